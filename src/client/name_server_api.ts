@@ -78,7 +78,7 @@ export class NameServerApi {
   async registerBroker(
     broker: BrokerIntroduction,
     body: RegisterBrokerBody,
-  ): Promise<RegisterBrokerResponse & { orderConfig?: Map<string, string> }> {
+  ): Promise<RegisterBrokerResponse & { orderConfig?: Map<string, string> | undefined }> {
     const bytes = encodeRegisterBroker(body);
     const fields = registerBrokerRequest.encode({
       ...broker,
@@ -100,7 +100,7 @@ export class NameServerApi {
   async queryDataVersion(
     broker: BrokerIdentityRequest,
     version: DataVersion,
-  ): Promise<{ changed: boolean; dataVersion?: DataVersion }> {
+  ): Promise<{ changed: boolean; dataVersion?: DataVersion | undefined }> {
     const fields = brokerIdentityRequest.encode(broker);
     const answer = await this.#call(RequestCode.QUERY_DATA_VERSION, fields, encodeJson(version.toJson()));
     return {
@@ -136,7 +136,7 @@ export class NameServerApi {
   }
 
   /** Names of clusters and brokers, and a broker that knows further system topics. */
-  async systemTopics(): Promise<{ topicList: string[]; brokerAddr?: string }> {
+  async systemTopics(): Promise<{ topicList: string[]; brokerAddr?: string | undefined }> {
     return decodeTopicList((await this.#call(RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_NS)).body);
   }
 

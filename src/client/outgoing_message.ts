@@ -6,9 +6,9 @@ import { Property } from "../protocol/message/properties.ts";
 export interface OutgoingMessage {
   topic: string;
   body: Uint8Array | string;
-  tags?: string;
+  tags?: string | undefined;
   /** Found by each of them (`queryByKey`). */
-  keys?: string | readonly string[];
+  keys?: string | readonly string[] | undefined;
   properties?: Record<string, string>;
   /** 1 is the shortest delay that the broker has. */
   delayLevel?: number;
@@ -17,7 +17,7 @@ export interface OutgoingMessage {
   /** The moment of delivery, ms since 1970. */
   deliverAtMs?: number;
   /** Of the first broker, by name, that has such a queue; left out: all queues in turn. */
-  queueId?: number;
+  queueId?: number | undefined;
 }
 
 /** Its properties as brokers and consumers read them, with a unique key. */

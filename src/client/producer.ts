@@ -37,7 +37,7 @@ export interface ProducerOptions {
   /** What brokers are told when they ask about a transaction; without it they ask again. */
   decide?: Decide;
   /** For clusters with access control. */
-  credentials?: Credentials;
+  credentials?: Credentials | undefined;
 }
 
 /** Where a message is. A status other than SEND_OK: stored, but less safely than asked. */
@@ -51,7 +51,7 @@ export interface SendResult {
   queueId: number;
   queueOffset: number;
   /** What takes back a message with `delayMs` or `deliverAtMs`, as long as it waits. */
-  recallHandle?: string;
+  recallHandle?: string | undefined;
 }
 
 /** A message that is stored, and at which broker. */

@@ -80,7 +80,7 @@ interface Given {
   /** Among all that was given. */
   position: number;
   /** The line of the same file that this one wins over, where it says something else. */
-  hiddenLine?: number;
+  hiddenLine?: number | undefined;
 }
 
 function winners(sources: readonly Source[]): Map<string, Given> {

@@ -10,7 +10,7 @@ export interface LoadOptions {
   /** Replaces defaults; the file wins over it. */
   presets?: Source;
   /** The file named with `-c`. */
-  file?: string;
+  file?: string | undefined;
   /** `--set` and other options, which win over the file. */
   overriding?: readonly Source[];
   machine?: Machine;

@@ -37,7 +37,7 @@ export interface NameServerSettings extends RouteSettings, TopicListSettings {
 export interface NameServerOptions {
   clock?: Clock;
   /** Absent: requests to see or change the configuration are not supported. */
-  config?: LiveConfig;
+  config?: LiveConfig | undefined;
 }
 
 export interface NameServer {
@@ -57,7 +57,7 @@ export interface NameServerParts {
   clock: Clock;
   /** The settings of the moment. */
   settings: () => NameServerSettings;
-  config?: LiveConfig;
+  config?: LiveConfig | undefined;
 }
 
 export function nameServerDispatch({ routes, kv, clock, settings, config }: NameServerParts): Dispatch {

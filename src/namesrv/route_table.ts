@@ -32,19 +32,19 @@ export interface Registration {
   readonly brokerName: string;
   readonly brokerId: number;
   readonly address: string;
-  readonly haServerAddr?: string;
-  readonly zoneName?: string;
+  readonly haServerAddr?: string | undefined;
+  readonly zoneName?: string | undefined;
   /** Absent: two minutes. */
-  readonly heartbeatTimeoutMs?: number;
+  readonly heartbeatTimeoutMs?: number | undefined;
   /** Absent where the broker is older than 5.0. */
-  readonly enableActingMaster?: boolean;
+  readonly enableActingMaster?: boolean | undefined;
   readonly body: RegisterBrokerBody;
 }
 
 /** What a slave is told of its master while that is alive; empty otherwise. */
 export interface Registered {
-  readonly masterAddr?: string;
-  readonly haServerAddr?: string;
+  readonly masterAddr?: string | undefined;
+  readonly haServerAddr?: string | undefined;
 }
 
 /** Another member of a group has the smallest id now. */
@@ -55,7 +55,7 @@ export interface MinBrokerIdChange {
   /** The member that left; absent where one joined. */
   readonly offlineBrokerAddr?: string;
   /** Where the member that joined is replicated from. */
-  readonly haBrokerAddr?: string;
+  readonly haBrokerAddr?: string | undefined;
   /** Members that should hear of it. */
   readonly receivers: readonly string[];
 }
@@ -460,7 +460,7 @@ export class RouteTable {
   }
 
   /** Those who were there before hear of a newcomer, all who remain of one that left. */
-  #reportMinId(group: Group, cause: { offlineBrokerAddr?: string; haBrokerAddr?: string }): void {
+  #reportMinId(group: Group, cause: { offlineBrokerAddr?: string; haBrokerAddr?: string | undefined }): void {
     const minBrokerId = smallestId(group);
     const everybody = cause.offlineBrokerAddr !== undefined || group.brokerAddrs.size === 1;
     const receivers = [...group.brokerAddrs].filter(([id]) => everybody || id !== minBrokerId);

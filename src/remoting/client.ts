@@ -19,7 +19,7 @@ export interface RemotingClientOptions {
   connectTimeoutMs?: number;
   limits?: Partial<ConnectionLimits>;
   /** Who asks, for peers with access control. */
-  credentials?: Credentials;
+  credentials?: Credentials | undefined;
   /** Called with every new connection before it is used. */
   onConnect?: (connection: Connection, address: string) => void;
 }

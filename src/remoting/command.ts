@@ -29,17 +29,17 @@ export interface Command {
 /** What a handler answers. */
 export interface Response {
   code: number;
-  remark?: string;
-  fields?: Fields;
+  remark?: string | undefined;
+  fields?: Fields | undefined;
   /** Several pieces are sent one after the other, without being joined first; they must not change any more. */
-  body?: Uint8Array | readonly Uint8Array[];
+  body?: Uint8Array | readonly Uint8Array[] | undefined;
   /** Called when the body's bytes have been copied, and may change again. Never where they go out as they are. */
-  onBodyCopied?: () => void;
+  onBodyCopied?: (() => void) | undefined;
 }
 
 /** What we ask of a peer. */
 export interface OutgoingRequest {
   code: number;
-  fields?: Fields;
-  body?: Uint8Array;
+  fields?: Fields | undefined;
+  body?: Uint8Array | undefined;
 }

@@ -53,14 +53,14 @@ export interface SocketConnectionOptions {
   /** Serves what the peer asks. */
   dispatch: Dispatch;
   clock: Clock;
-  limits?: Partial<ConnectionLimits>;
+  limits?: Partial<ConnectionLimits> | undefined;
   /**
    * Close when a call times out and nothing at all has come since it was sent: then the peer's machine is
    * gone, and a new connection finds out faster than TCP does.
    */
   closeWhenSilent?: boolean;
   /** Signs what is asked of the peer. */
-  sign?: Signer;
+  sign?: Signer | undefined;
 }
 
 /**

@@ -25,7 +25,7 @@ export interface ReplicationMasterOptions extends TransferOptions {
   port: number;
   /** A slave that has said nothing for so long is disconnected. */
   housekeepingIntervalMs: number;
-  network?: Network;
+  network?: Network | undefined;
 }
 
 export class ReplicationMaster {

@@ -56,8 +56,8 @@ export interface ReplicationSlaveOptions {
    * The master had another log when the two were last compared: so it is taken to have until they are again. Otherwise a
    * restart while it is away would have consumers served what it does not have.
    */
-  hasOtherLog?: boolean;
-  network?: Network;
+  hasOtherLog?: boolean | undefined;
+  network?: Network | undefined;
 }
 
 /** Whom a slave follows. */

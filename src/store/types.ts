@@ -97,7 +97,7 @@ export interface GetResult {
 export interface GetLimits {
   maxCount: number;
   /** Which messages are wanted; absent: every one. */
-  filter?: MessageFilter;
+  filter?: MessageFilter | undefined;
 }
 
 /** Which messages of a queue a reader wants. Asked in two steps, the cheap one first; none may throw. */

@@ -82,7 +82,7 @@ export interface OnlineGroup {
 export interface ConsumerRegistration {
   readonly data: ConsumerData;
   /** Absent in heartbeats of version 1. */
-  readonly fingerprint?: number;
+  readonly fingerprint?: number | undefined;
   /** The subscriptions stay what they are, `data` does not repeat them. */
   readonly keepsSubscriptions?: boolean;
   /** False: the group's members want no notice. */

@@ -50,7 +50,7 @@ export class Durability {
       flushMode: "SYNC" | "ASYNC";
       syncFlushTimeoutMs: number;
       /** Absent: nobody waits for slaves. */
-      replication?: { policy: ReplicaPolicy; replicas: Replicas };
+      replication?: { policy: ReplicaPolicy; replicas: Replicas } | undefined;
     },
   ) {
     this.#store = options.store;

@@ -62,7 +62,7 @@ export interface MasterReturnOptions extends TakeOverOptions {
    * What slaves are told that may do this master's work (`enableSlaveActingMaster`), so that they end it; and then what
    * they have delivered is not delivered again. Absent: they don't.
    */
-  announcement?: Announcement;
+  announcement?: Announcement | undefined;
   deletedTopics: Pick<DeletedTopics, "adopt" | "flush">;
   /**
    * Copies a slave's log from the end of this one up to `endOffset`. Rejects with a sentence where the two logs do

@@ -42,7 +42,7 @@ export interface ConsumerOffsetsOptions {
    * Of a slave: commits are remembered until its master has them, in this file too. No change here makes another
    * version: it is that of the master's table.
    */
-  readonly ownFile?: JsonFile;
+  readonly ownFile?: JsonFile | undefined;
   /**
    * Called when a group is moved back or loses its position, here or at the master, with the version of the table that
    * knows of it.

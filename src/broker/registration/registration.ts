@@ -48,7 +48,7 @@ export interface RegistrationOptions {
   /** Register at every period, not only when a name server's data differs. */
   forceRegister: boolean;
   /** Slaves may stand in for their master, so name servers have to see its death at once; absent: they may not. */
-  heartbeats?: HeartbeatSettings;
+  heartbeats?: HeartbeatSettings | undefined;
   /** Changed topics are registered one by one, without the broker. */
   singleTopicRegister: boolean;
   topics: RegisteredTopics;
@@ -57,7 +57,7 @@ export interface RegistrationOptions {
   /** Opens a connection; must end by itself, well or not. */
   connect: (address: string) => Promise<Connection>;
   /** A name server names topics of ours that must be written in order. */
-  onOrderTopics?: (topics: readonly string[]) => void;
+  onOrderTopics?: ((topics: readonly string[]) => void) | undefined;
   /** What a name server has answered to a registration: to a slave, where its master is. */
   onAnswer?: (nameServer: string, answer: RegisterBrokerResponse) => void;
   /** A name server's connection has ended; it is named as to `onAnswer`. */

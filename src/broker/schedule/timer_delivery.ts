@@ -186,7 +186,9 @@ export class TimerDelivery {
             if (message?.realTopic !== undefined) topics.set(unit, message.realTopic);
             if (message !== undefined && isBefore(unit, message, this.#options.pending.precisionMs)) {
               isForeign = true;
-            } else return message && this.#copyOf(unit, message, takenBack, travellers);
+              return undefined;
+            }
+            return message && this.#copyOf(unit, message, takenBack, travellers);
           };
           const message = reader.read(unit);
           return message instanceof Promise ? message.then(draftOf) : draftOf(message);

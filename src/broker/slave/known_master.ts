@@ -6,8 +6,8 @@ const logger = getLogger(["rmq", "broker"]);
 
 /** What a name server answers to a slave's registration; both absent while it knows no living master. */
 export interface MasterAnswer {
-  readonly masterAddr?: string;
-  readonly haServerAddr?: string;
+  readonly masterAddr?: string | undefined;
+  readonly haServerAddr?: string | undefined;
 }
 
 /**
@@ -95,7 +95,7 @@ export class KnownMaster {
     if (last?.masterAddr === this.#address && haAddress === this.#haAddress) return;
     this.#address = last?.masterAddr;
     this.#haAddress = haAddress;
-    if (last !== undefined) this.#heardOf({ address: last.masterAddr, haAddress });
+    if (last?.masterAddr !== undefined) this.#heardOf({ address: last.masterAddr, haAddress });
     if (this.#address === undefined) {
       // those that were restarted may know us before they know a master that is there
       logger.warn(

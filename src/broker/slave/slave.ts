@@ -29,7 +29,7 @@ export interface SlaveOptions {
   /** `haMasterAddress` */
   haMasterAddress: string | undefined;
   /** Where the master was before the last stop. */
-  masterNote?: MasterNote;
+  masterNote?: MasterNote | undefined;
   log: FollowingLog;
   /** What is copied beside the log. */
   steps: readonly CopyStep[];

@@ -42,9 +42,9 @@ export interface TopicsSettings {
 export interface NewTopic {
   readonly queueCount: number;
   readonly perm: number;
-  readonly order?: boolean;
+  readonly order?: boolean | undefined;
   readonly topicSysFlag?: number;
-  readonly attributes?: ReadonlyMap<string, string>;
+  readonly attributes?: ReadonlyMap<string, string> | undefined;
   /** Written a moment later: for topics that would be made again by themselves. */
   readonly soon?: boolean;
 }

@@ -17,8 +17,8 @@ export interface Candidate {
 export interface PlainCommand {
   readonly name: string;
   readonly summary: string;
-  readonly options?: Options;
-  readonly words?: readonly Candidate[];
+  readonly options?: Options | undefined;
+  readonly words?: readonly Candidate[] | undefined;
 }
 
 /** A shell must not wait long for names. */

@@ -57,7 +57,10 @@ interface GroupLag extends Lag {
 }
 
 /** Of all groups that brokers have positions of, furthest behind first. */
-async function lagOfAll(cluster: Cluster, choice: { cluster?: string; broker?: string }) {
+async function lagOfAll(
+  cluster: Cluster,
+  choice: { cluster?: string | undefined; broker?: string | undefined },
+) {
   const brokers = await cluster.readers(choice);
   const lags = new Map<string, GroupLag>();
   for (const [, list] of await cluster.each(brokers, allConsumeStats)) {

@@ -36,7 +36,7 @@ export interface Surroundings {
    */
   printOut?(text: string | Uint8Array): Promise<boolean>;
   /** Shows on the last line of the terminal where things stand; absent where there is no terminal. */
-  showProgress?(text: string): void;
+  showProgress?: ((text: string) => void) | undefined;
   /** Writes to the standard error output. */
   complain(text: string): void;
   /** Tells who started the process that it does now what it was started for; absent: nobody wants to know. */
@@ -46,15 +46,15 @@ export interface Surroundings {
   /** Runs another command line in a thread of its own, writing to `out`; absent in such a thread. */
   inWorker?(args: readonly string[], out: Surroundings): RunningWorker;
   /** Absent where the output goes elsewhere. */
-  readonly terminal?: Terminal;
+  readonly terminal?: Terminal | undefined;
   /** Variables of the environment. */
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** Asks the operator and gives the line of the answer; absent where nobody can be asked. */
-  ask?(question: string): Promise<string>;
+  ask?: ((question: string) => Promise<string>) | undefined;
   /** The standard input to its end; absent where it is a terminal. */
-  readInput?(): Promise<Uint8Array>;
+  readInput?: (() => Promise<Uint8Array>) | undefined;
   /** Hands on each key as it is pressed; absent without a keyboard. @returns what ends it */
-  readKeys?(onKey: (key: string) => void): () => void;
+  readKeys?: ((onKey: (key: string) => void) => () => void) | undefined;
   /** Resolves when the process is asked to end. */
   readonly stopRequested: Promise<void>;
 }

@@ -6,8 +6,8 @@ import type { Credentials } from "../../remoting/signature.ts";
 import { UsageError } from "../../base/usage_error.ts";
 
 export interface GivenCredentials {
-  readonly "access-key"?: string;
-  readonly "secret-key-file"?: string;
+  readonly "access-key"?: string | undefined;
+  readonly "secret-key-file"?: string | undefined;
 }
 
 /**

@@ -9,7 +9,10 @@ export interface TimeRange {
 }
 
 /** What `--from` and `--to` say; a time of day in `--to` is the first one after `--from`. @throws UsageError */
-export function timeRange({ from, to }: { from?: string; to?: string }, nowMs: number): TimeRange {
+export function timeRange(
+  { from, to }: { from?: string | undefined; to?: string | undefined },
+  nowMs: number,
+): TimeRange {
   const fromMs = momentOf("--from", from, nowMs);
   return { fromMs, toMs: momentOf("--to", to, nowMs, fromMs) };
 }

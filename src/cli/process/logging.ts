@@ -39,7 +39,7 @@ export const logOptions = {
   "log-files": { value: "COUNT", help: "So many rolled files are kept of each (default 10)" },
 } as const satisfies Readonly<Record<string, Option>>;
 
-export type LogOptions = { readonly [N in keyof typeof logOptions]?: string };
+export type LogOptions = { readonly [N in keyof typeof logOptions]?: string | undefined };
 
 /** Whose logs they are: it names the file of everything that has no file of its own. */
 export type LogRole = "broker" | "namesrv";

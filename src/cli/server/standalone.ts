@@ -80,7 +80,7 @@ function nameServerConfiguration(directory: string, sets: Source, port: string |
 }
 
 function brokerConfiguration(
-  given: { store?: string; configFile?: string },
+  given: { store?: string | undefined; configFile?: string | undefined },
   sets: Source,
   nameServer: string,
 ) {

@@ -22,9 +22,9 @@ export interface Broker extends AdminPeer {
 
 /** Which brokers a command is about; nothing said: all. */
 export interface BrokerChoice {
-  readonly cluster?: string;
+  readonly cluster?: string | undefined;
   /** A name or an address. */
-  readonly broker?: string;
+  readonly broker?: string | undefined;
 }
 
 /** Something that could not be asked or that refused. */
@@ -44,7 +44,7 @@ export interface ClusterOptions {
   /** How long each answer may take. */
   readonly timeoutMs: number;
   /** For clusters with access control. */
-  readonly credentials?: Credentials;
+  readonly credentials?: Credentials | undefined;
 }
 
 /** `host:port`; names of brokers have no colon. */
@@ -208,7 +208,7 @@ export class Cluster {
   }
 
   /** For producers that a command starts. */
-  get producerOptions(): { nameServers: string; group: string; credentials?: Credentials } {
+  get producerOptions(): { nameServers: string; group: string; credentials?: Credentials | undefined } {
     const nameServers = this.nameServers.join(";");
     return { nameServers, group: "RMQ_CLI_PRODUCER", credentials: this.#credentials };
   }

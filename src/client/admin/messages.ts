@@ -32,11 +32,11 @@ export interface PullFrom {
   readonly offset: number;
   readonly maxCount: number;
   /** `*`, or tags with `||` between. */
-  readonly tags?: string;
+  readonly tags?: string | undefined;
   /** An SQL92 expression over properties, in place of tags; the broker must allow it. */
-  readonly sql?: string;
+  readonly sql?: string | undefined;
   /** How long the broker may wait for a message to come; left out: it answers at once. */
-  readonly suspendMs?: number;
+  readonly suspendMs?: number | undefined;
 }
 
 /** Of a batch that is kept as one record the broker knows neither where the pull begins, nor tags. */

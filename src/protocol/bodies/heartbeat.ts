@@ -58,7 +58,7 @@ export interface CheckClientRequest {
   readonly clientId: string;
   readonly group: string;
   /** Absent from a client that has nothing to check. */
-  readonly subscription?: SubscriptionData;
+  readonly subscription?: SubscriptionData | undefined;
 }
 
 /**

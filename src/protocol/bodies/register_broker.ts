@@ -38,10 +38,10 @@ import {
 
 export interface RegisterBrokerBody {
   /** Absent where the sender gave none: then every registration counts as a change. */
-  readonly dataVersion?: DataVersion;
+  readonly dataVersion?: DataVersion | undefined;
   readonly topicConfigTable: ReadonlyMap<string, TopicConfig>;
   /** Absent leaves what was registered before; empty removes it. */
-  readonly filterServerList?: readonly string[];
+  readonly filterServerList?: readonly string[] | undefined;
   /** Of static topics. */
   readonly topicQueueMappingInfoMap: ReadonlyMap<string, TopicQueueMappingInfo>;
 }

@@ -66,7 +66,7 @@ export function hasUnitSub(topicSysFlag: number): boolean {
 /** A configuration with Apache's defaults for what `given` leaves out: 16 queues each way, readable and writable. */
 export function topicConfig(
   topicName: string,
-  given: Partial<Omit<TopicConfig, "topicName">> = {},
+  given: { [K in Exclude<keyof TopicConfig, "topicName">]?: TopicConfig[K] | undefined } = {},
 ): TopicConfig {
   return {
     topicName,

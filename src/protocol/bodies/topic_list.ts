@@ -5,7 +5,7 @@ import { asText, asTextList } from "./json_fields.ts";
 export interface TopicList {
   readonly topicList: Iterable<string>;
   /** Of a broker that can be asked for its own system topics. */
-  readonly brokerAddr?: string;
+  readonly brokerAddr?: string | undefined;
 }
 
 export function encodeTopicList(list: TopicList): Uint8Array {
@@ -13,7 +13,9 @@ export function encodeTopicList(list: TopicList): Uint8Array {
 }
 
 /** @throws MalformedError when it is no JSON object */
-export function decodeTopicList(body: Uint8Array | null): { topicList: string[]; brokerAddr?: string } {
+export function decodeTopicList(
+  body: Uint8Array | null,
+): { topicList: string[]; brokerAddr?: string | undefined } {
   const object = parseJsonObject(body);
   return { topicList: asTextList(object.topicList), brokerAddr: asText(object.brokerAddr) };
 }

@@ -31,19 +31,19 @@ export interface BrokerData {
   readonly brokerName: string;
   /** brokerId to `host:port`. */
   readonly brokerAddrs: ReadonlyMap<number, string>;
-  readonly zoneName?: string;
+  readonly zoneName?: string | undefined;
   readonly enableActingMaster: boolean;
 }
 
 export interface TopicRouteData {
   /** `brokerName:queues;…` of an order topic. */
-  readonly orderTopicConf?: string;
+  readonly orderTopicConf?: string | undefined;
   readonly queueDatas: readonly QueueData[];
   readonly brokerDatas: readonly BrokerData[];
   /** Broker address to the addresses of its filter servers. */
   readonly filterServerTable: ReadonlyMap<string, readonly string[]>;
   /** brokerName to mapping; only of static topics. */
-  readonly topicQueueMappingByBroker?: ReadonlyMap<string, TopicQueueMappingInfo>;
+  readonly topicQueueMappingByBroker?: ReadonlyMap<string, TopicQueueMappingInfo> | undefined;
 }
 
 /**

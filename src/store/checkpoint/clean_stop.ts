@@ -43,7 +43,7 @@ export interface CleanStop extends QueueTotals {
   logicsMsgTimestampMs: number;
   indexMsgTimestampMs: number;
   /** Absent where all queues have to be looked at. */
-  queues?: LeftQueues;
+  queues?: LeftQueues | undefined;
 }
 
 /** What tells whether the queues are those of which `rmq/queues.json` tells. */

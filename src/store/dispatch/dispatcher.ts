@@ -18,7 +18,7 @@ export interface DispatchEntry extends QueuedRecord {
   keys: IndexKey | undefined;
   properties: ReadonlyMap<string, string>;
   /** Entries in light queues. */
-  further?: readonly FurtherEntry[];
+  further?: readonly FurtherEntry[] | undefined;
 }
 
 /** Called when a message may be read; in the order of the log. */

@@ -19,7 +19,7 @@ export interface SegmentFilesOptions {
   files: Files;
   open: OpenFiles;
   /** After an unclean stop: directories whose names (of these files, or above them) may not be durable yet. */
-  unsyncedDirectories?: readonly string[];
+  unsyncedDirectories?: readonly string[] | undefined;
   /**
    * Keeps files open from a write to the sync after it. Once a file is closed, the system may forget that
    * writing its pages back has failed, and a later sync would not tell.

@@ -33,7 +33,7 @@ export interface ExpiredEntry {
   readonly size: number;
   readonly tagsCode: number;
   /** Of an entry of inner batches. */
-  readonly batch?: BatchUnit;
+  readonly batch?: BatchUnit | undefined;
 }
 
 /** What a message is to its entry in a queue of inner batches. */

@@ -42,8 +42,8 @@ export interface QueueToBuild {
     readonly physicalOffset: number;
     readonly size: number;
     readonly tagsCode: number;
-    readonly batch?: BatchUnit;
-  };
+    readonly batch?: BatchUnit | undefined;
+  } | undefined;
 }
 
 export interface RebuildOptions {
@@ -57,7 +57,7 @@ export interface RebuildOptions {
   /** Undefined: the index stays. */
   readonly index: IndexShape | undefined;
   /** Where the log ended when topics were deleted: what is before is in none of their queues. Absent: nobody knows. */
-  readonly deletedUpTo?: ReadonlyMap<string, number>;
+  readonly deletedUpTo?: ReadonlyMap<string, number> | undefined;
   /** Whether tags are indexed, too. */
   readonly indexTags: boolean;
   /** Delay of level n at n-1. */

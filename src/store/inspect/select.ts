@@ -29,16 +29,16 @@ export type Bound = { readonly physicalOffset: number } | { readonly queueOffset
 };
 
 export interface Selection {
-  readonly topic?: string;
-  readonly queueId?: number;
+  readonly topic?: string | undefined;
+  readonly queueId?: number | undefined;
   /** The first message wanted. */
-  readonly from?: Bound;
+  readonly from?: Bound | undefined;
   /** The last one: a message at this very place or time is wanted, too. */
-  readonly to?: Bound;
+  readonly to?: Bound | undefined;
   /** Unique key, or one of the keys. */
-  readonly key?: string;
+  readonly key?: string | undefined;
   /** Where a group stands: topic to queue to offset. Only messages from there on are wanted. */
-  readonly backlog?: ReadonlyMap<string, ReadonlyMap<number, number>>;
+  readonly backlog?: ReadonlyMap<string, ReadonlyMap<number, number>> | undefined;
   /** Walks the log even where queues would be quicker: finds what queues have lost. */
   readonly throughLog?: boolean;
 }

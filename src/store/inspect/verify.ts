@@ -40,9 +40,9 @@ export interface StoredTables {
   /** Names of all topics; undefined where they can't be read. */
   readonly topics: ReadonlySet<string> | undefined;
   /** Those of them that keep inner batches; absent: none. */
-  readonly batchTopics?: ReadonlySet<string>;
+  readonly batchTopics?: ReadonlySet<string> | undefined;
   /** Where the log ended when topics were deleted, as far as our brokers did it: queues need not have what is before. */
-  readonly deletedUpTo?: ReadonlyMap<string, number>;
+  readonly deletedUpTo?: ReadonlyMap<string, number> | undefined;
   readonly consumerOffsetFile: string;
   readonly consumerOffsets: readonly ConsumerOffset[];
   readonly delayOffsetFile: string;

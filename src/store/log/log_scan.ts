@@ -30,11 +30,11 @@ export interface ScanOptions {
   /** Whether each record must have a checksum over all of it. Absent: none needs to. */
   requireRecordCrc?: boolean;
   /** The record before the first one, where it is known: what the walk says of the last good record begins with it. */
-  before?: { physicalOffset: number; storeTimestampMs: number };
+  before?: { physicalOffset: number; storeTimestampMs: number } | undefined;
   /** Called now and then with the offset that the walk has come to. */
   onProgress?: (offset: number) => void;
   /** Records stored after this time may lack sectors: their machine may have lost power. Absent: none does. */
-  mayBeTornAfterMs?: number;
+  mayBeTornAfterMs?: number | undefined;
 }
 
 /** Why a walk through the log ended. */

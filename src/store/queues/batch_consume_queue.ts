@@ -273,7 +273,7 @@ export class BatchConsumeQueue {
     isBefore: (unit: BatchUnit) => boolean,
     low = this.#minUnit,
     high = this.#entries.end,
-  ): { before?: IndexedUnit; after?: IndexedUnit } {
+  ): { before?: IndexedUnit | undefined; after?: IndexedUnit | undefined } {
     let before: IndexedUnit | undefined;
     let after: IndexedUnit | undefined;
     while (low < high) {

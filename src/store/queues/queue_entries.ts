@@ -25,7 +25,7 @@ export interface QueueEntriesOptions {
   segments: SegmentFiles;
   entryBytes: number;
   /** What entries point into, if they do: written and made durable before them. */
-  extension?: ConsumeQueueExtension;
+  extension?: ConsumeQueueExtension | undefined;
 }
 
 export class QueueEntries {

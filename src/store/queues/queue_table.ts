@@ -288,7 +288,10 @@ export class QueueTable {
       for (const left of ofTopic.all()) {
         this.#sayWhereFailed(topic, left.queueId, () => {
           const queue = this.#resumed(topic, left);
-          if (queue === undefined) return found.push({ topic, left });
+          if (queue === undefined) {
+            found.push({ topic, left });
+            return;
+          }
           this.#take(queue, left);
           onOpened(queue);
         });

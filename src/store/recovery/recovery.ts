@@ -424,7 +424,7 @@ interface WalkStart {
   /** Up to here queues have everything, also where the walk begins earlier. */
   wholeEnd?: number;
   /** Of the place where everything was durable, if queues are not as they were there. */
-  settled?: QueueTotalsCheck;
+  settled?: QueueTotalsCheck | undefined;
 }
 
 /** Finds where everything was surely durable, and cuts the queues back to it. */

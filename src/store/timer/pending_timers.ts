@@ -405,7 +405,7 @@ export class PendingTimers {
     return timeMs - timeMs % this.precisionMs;
   }
 
-  #openFiles(): { log?: TimerLog; wheel?: TimerWheel; problem?: string } {
+  #openFiles(): { log?: TimerLog | undefined; wheel?: TimerWheel; problem?: string } {
     const { files, storeDirectory, logFileBytes: fileBytes, precisionMs, slotCount } = this.#options;
     const { logFlushPosition, queueOffset } = this.#checkpoint.values;
     const isToBeMade = logFlushPosition === 0 && queueOffset === 0 && this.#masterQueueOffset > 0;
@@ -428,7 +428,7 @@ export class PendingTimers {
   }
 
   /** @returns why the files can't be believed */
-  #recover({ log, wheel }: { log?: TimerLog; wheel?: TimerWheel }): string | undefined {
+  #recover({ log, wheel }: { log?: TimerLog | undefined; wheel?: TimerWheel }): string | undefined {
     const { logFlushPosition } = this.#checkpoint.values;
     if (log === undefined || wheel === undefined) return "files are missing";
     const { minPosition, fileEnd } = log;

@@ -43,7 +43,7 @@ export interface TimerWheelOptions {
   path: string;
   files: Files;
   precisionMs: number;
-  slotCount?: number;
+  slotCount?: number | undefined;
 }
 
 export class TimerWheel {
