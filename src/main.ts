@@ -4,18 +4,19 @@ import { setInterval } from "node:timers";
 import { isMainThread } from "node:worker_threads";
 import { processSurroundings } from "./cli/process/process.ts";
 import { run } from "./cli/run.ts";
+import { stoppingOnUncaught } from "./cli/process/uncaught.ts";
 import { startWorker, workerSurroundings } from "./cli/process/worker.ts";
 
 if (isMainThread) {
   const surroundings = processSurroundings();
-  // Timers of servers keep no process alive, and a master that waits for its slaves may have nothing else yet.
+  // Server timers are unreferenced, and a master that waits for its slaves has no open port yet.
   setInterval(() => {}, 0x7fffffff);
-  const status = await run(process.argv.slice(2), {
+  const status = await stoppingOnUncaught(run, process.argv.slice(2), {
     ...surroundings,
     inWorker: (args, out) => startWorker(import.meta.url, args, out),
   });
   await surroundings.exit(status);
 } else {
   const { args, surroundings, exit } = workerSurroundings();
-  exit(await run(args, surroundings));
+  exit(await stoppingOnUncaught(run, args, surroundings));
 }

@@ -1,19 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Periods that end together. A server has dozens of things to look at a few times a second; were each woken by a timer
- * of its own, an idle process would wake up so many times more often, which is what its idling costs.
+ * Runs periodic tasks on one shared timer. A server has dozens of them, and wake-ups are most of what an
+ * idle process costs.
  */
+import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "./clock.ts";
 import { Slices } from "./slices.ts";
 
-/** All periods end at multiples of this. */
-export const BEAT_MS = 100;
-/** And those that are multiples of this at multiples of it. */
-const LONG_BEAT_MS = 500;
-/** Timers may fire a moment before their time. */
-const EARLY_MS = 1;
+const logger = getLogger(["rmq", "base"]);
 
-interface Part {
+/** Tasks run at multiples of this interval. */
+export const BEAT_MS = 100;
+/** The coarser interval for tasks whose period is a multiple of it. */
+const LONG_BEAT_MS = 500;
+/** Timers may fire this much too early. */
+const EARLY_MS = 1;
+/** A task that keeps failing is logged at most this often. */
+const FAILURE_LOG_INTERVAL_MS = 60_000;
+
+/** Wraps a periodic callback so that an exception is logged instead of ending the process. */
+export function loggingFailures(clock: Pick<Clock, "monotonicMs">, callback: () => void): () => void {
+  let loggedMs = -Infinity;
+  return () => {
+    try {
+      callback();
+    } catch (error) {
+      if (clock.monotonicMs() - loggedMs < FAILURE_LOG_INTERVAL_MS) return;
+      loggedMs = clock.monotonicMs();
+      logger.error("a periodic task failed and will run again: {error}", { error });
+    }
+  };
+}
+
+interface Task {
   readonly periodMs: number;
   readonly beatMs: number;
   readonly callback: () => void;
@@ -22,9 +41,9 @@ interface Part {
 
 export class Beats {
   readonly #clock: Pick<Clock, "nowMs" | "monotonicMs" | "after">;
-  /** Beats are those of the wall clock, by which others look at full seconds. */
+  /** Aligns beats with the wall clock, because other timers fire at full seconds. */
   readonly #phaseMs: number;
-  readonly #parts = new Set<Part>();
+  readonly #tasks = new Set<Task>();
   #timer: Timer | undefined;
   #timerMs = Infinity;
 
@@ -33,17 +52,17 @@ export class Beats {
     this.#phaseMs = Math.floor(clock.nowMs() - clock.monotonicMs()) % LONG_BEAT_MS;
   }
 
-  /** Calls `callback` every `periodMs`, at the next beat; once after a time in which nothing could be called. */
+  /** Calls `callback` every `periodMs`, rounded up to a beat. Runs missed during a stall collapse into one. */
   every(periodMs: number, callback: () => void): Timer {
     const beatMs = periodMs % LONG_BEAT_MS === 0 ? LONG_BEAT_MS : BEAT_MS;
     const nextMs = this.#beatFrom(this.#clock.monotonicMs() + periodMs, beatMs);
-    const part = { periodMs, beatMs, callback, nextMs };
-    this.#parts.add(part);
-    this.#wakeAt(part.nextMs);
+    const task = { periodMs, beatMs, callback: loggingFailures(this.#clock, callback), nextMs };
+    this.#tasks.add(task);
+    this.#wakeAt(task.nextMs);
     return {
       cancel: () => {
-        this.#parts.delete(part);
-        if (this.#parts.size === 0) this.#sleep();
+        this.#tasks.delete(task);
+        if (this.#tasks.size === 0) this.#sleep();
       },
     };
   }
@@ -64,21 +83,17 @@ export class Beats {
     this.#timerMs = Infinity;
     const nowMs = this.#clock.monotonicMs() + EARLY_MS;
     const slices = new Slices(this.#clock);
-    try {
-      for (const part of this.#parts) {
-        if (part.nextMs > nowMs) continue;
-        // the others a moment later
-        if (slices.isOver) break;
-        // before it is called, so that one that fails is called again
-        const isLate = nowMs - part.nextMs > part.beatMs;
-        part.nextMs = this.#beatFrom((isLate ? nowMs : part.nextMs) + part.periodMs, part.beatMs);
-        part.callback();
-      }
-    } finally {
-      let nextMs = Infinity;
-      for (const part of this.#parts) nextMs = Math.min(nextMs, part.nextMs);
-      if (nextMs < Infinity) this.#wakeAt(nextMs);
+    for (const task of this.#tasks) {
+      if (task.nextMs > nowMs) continue;
+      // Yield to the event loop; the remaining tasks run a millisecond later.
+      if (slices.isOver) break;
+      const isLate = nowMs - task.nextMs > task.beatMs;
+      task.nextMs = this.#beatFrom((isLate ? nowMs : task.nextMs) + task.periodMs, task.beatMs);
+      task.callback();
     }
+    let nextMs = Infinity;
+    for (const task of this.#tasks) nextMs = Math.min(nextMs, task.nextMs);
+    if (nextMs < Infinity) this.#wakeAt(nextMs);
   };
 
   /** The first beat that is not before `ms`. */

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Time as the rooms see it, so that tests can move it by hand. */
+/** The source of all time, so that tests can control it. */
 export interface Clock {
   /** Milliseconds since 1970, as stamped on messages. May jump when an operator sets the time. */
   nowMs(): number;
-  /** Milliseconds of a clock that never goes back; only differences mean something. */
+  /** Milliseconds of a clock that never goes back; only differences are meaningful. */
   monotonicMs(): number;
   /** Calls `callback` once after `delayMs`. Does not keep the process alive. */
   after(delayMs: number, callback: () => void): Timer;
   /**
-   * Calls `callback` every `periodMs`, first after one period; where that is long, up to half a second later, to wake up
-   * for several things at once. Does not keep the process alive.
+   * Calls `callback` every `periodMs`, starting after one period. A long period may end up to half a second
+   * late, to share a wake-up with other tasks. Exceptions are logged. Does not keep the process alive.
    */
   every(periodMs: number, callback: () => void): Timer;
 }

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "node:timers";
-import { BEAT_MS } from "./beats.ts";
-import { Beats } from "./beats.ts";
-import { Clock } from "./clock.ts";
+import { BEAT_MS, Beats, loggingFailures } from "./beats.ts";
+import type { Clock } from "./clock.ts";
 
 export const systemClock: Clock = {
   nowMs: () => Date.now(),
@@ -13,7 +12,7 @@ export const systemClock: Clock = {
   },
   every(periodMs, callback) {
     if (periodMs >= BEAT_MS) return beats.every(periodMs, callback);
-    const timer = setInterval(callback, periodMs).unref();
+    const timer = setInterval(loggingFailures(systemClock, callback), periodMs).unref();
     return { cancel: () => clearInterval(timer) };
   },
 };

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
 import { Beats } from "../../src/base/beats.ts";
 import { systemClock } from "../../src/base/system_clock.ts";
+import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { until } from "../harness/until.ts";
 
@@ -84,17 +85,15 @@ describe("Beats", () => {
     assert.deepEqual(seen, ["third 100"]);
   });
 
-  test("one that fails keeps neither itself nor others from the next beat", () => {
+  test("a task that throws is logged once a minute, runs again and delays no other task", async () => {
     let count = 0;
     beats.every(100, () => {
-      if (++count === 1) throw new Error("once");
+      throw new Error(`failure ${++count}`);
     });
     beats.every(100, note("other"));
-    for (let ms = 0; ms < 99; ms++) clock.advance(1);
-    assert.throws(() => clock.advance(1), /once/);
-    for (let ms = 100; ms < 250; ms++) clock.advance(1);
-    assert.equal(count, 2);
-    assert.deepEqual(seen, ["other 101", "other 200"]);
+    const lines = await logged(() => clock.advance(60_150));
+    assert.deepEqual(lines.map((line) => line.split(": ").at(-1)), ["failure 1", "failure 601"]);
+    assert.deepEqual(seen.slice(0, 2), ["other 100", "other 200"]);
   });
 });
 
@@ -107,4 +106,12 @@ test("the system's clock calls again and again, after short and long periods, un
   assert.ok(performance.now() - beginMs >= 100);
   assert.ok(short > 0);
   for (const timer of timers) timer.cancel();
+});
+
+test("the system clock logs an exception of a task with a short period", async () => {
+  const lines = await logged(async (soFar) => {
+    const timer = systemClock.every(1, () => assert.fail("planted fault"));
+    await until(() => soFar().length > 0).finally(timer.cancel);
+  });
+  assert.match(lines[0], /periodic task failed.*planted fault/);
 });

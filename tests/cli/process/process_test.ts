@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -28,7 +31,7 @@ function runSource(source: string, args: string[], onOutput: (out: string, pid: 
 test("the first signal asks for the end, and a later one doesn't wait for it", async () => {
   let sent = 0;
   const { status, out } = await runSource(path("stubborn.ts"), [], (out, pid) => {
-    // the first one twice, as ctrl-c comes where the one who has started the process hands it on
+    // The first signal comes twice, like a ctrl-c that the parent forwards.
     const wanted = out.includes("still here") ? 3 : out.includes("ready") ? 2 : 0;
     while (sent < wanted) process.kill(pid, (["SIGTERM", "SIGINT", "SIGINT"] as const)[sent++]);
   });
@@ -51,3 +54,32 @@ test("the program writes everything before it ends, and tells its status", async
   assert.deepEqual([refused.status, refused.out], [1, ""]);
   assert.match(refused.err, /^--set: brokerRole=SLAVE is refused: [^\n]*\n$/);
 });
+
+for (
+  const [fault, name] of Object.entries({
+    exception: "an uncaught exception is logged and stops the broker in order",
+    rejection: "an unhandled rejection is logged and stops the broker in order",
+    worker: "an uncaught exception in a worker is logged and stops its broker in order",
+    hang: "a broker that does not stop after an uncaught exception exits anyway",
+  })
+) {
+  test(name, { timeout: 60_000 }, async () => {
+    const store = mkdtempSync(join(tmpdir(), "rmq-uncaught-"));
+    try {
+      const keys = ["bindAddress=127.0.0.1", "brokerIP1=127.0.0.1", "listenPort=0", "haListenPort=0"];
+      const sets = [...keys, `storePathRootDir=${store}`].flatMap((pair) => ["--set", pair]);
+      const { status, err } = await runSource(path("failing.ts"), [
+        fault,
+        "broker",
+        "--log-dir",
+        store,
+        ...sets,
+      ]);
+      assert.equal(status, 1, err);
+      assert.match(readFileSync(join(store, "broker.log"), "utf8"), /unexpected error: Error: planted fault/);
+      assert.equal(existsSync(join(store, "abort")), fault === "hang");
+    } finally {
+      rmSync(store, { recursive: true });
+    }
+  });
+}
