@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Looking at text as bytes, without making a string of it. Loops: for a few bytes a call out of the language costs more. */
+/** Reads text as bytes, without allocating a string. For a few bytes, a loop is faster than a native call. */
 
-/** Whether `expected` stands at `at`. */
+/** Whether `bytes` contains `expected` at index `at`. */
 export function startsAt(bytes: Uint8Array, at: number, expected: Uint8Array): boolean {
   for (let i = 0; i < expected.length; i++) if (bytes[at + i] !== expected[i]) return false;
   return true;
@@ -12,14 +12,14 @@ export function isText(bytes: Uint8Array, start: number, end: number, expected: 
   return end - start === expected.length && startsAt(bytes, start, expected);
 }
 
-/** The value of a hexadecimal digit; -1 where a byte is none. */
+/** The value of a hexadecimal digit; -1 for any other byte. */
 export function hexDigit(byte: number): number {
   if (byte >= 0x30 && byte <= 0x39) return byte - 0x30;
   const small = byte | 0x20;
   return small >= 0x61 && small <= 0x66 ? small - 0x57 : -1;
 }
 
-/** The integer from 0 up that `bytes[start..end)` spells, of at most 15 digits; -1 where it is none. */
+/** Parses `bytes[start..end)` as a non-negative integer of at most 15 digits; -1 if it is not one. */
 export function naturalIn(bytes: Uint8Array, start: number, end: number): number {
   if (start === end || end - start > 15) return -1;
   let value = 0;

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Copying fewer entries than this is cheaper than to count them. */
-const MIN_GONE = 8;
+/** Fewer deletions than this never trigger a copy. */
+const MIN_DELETIONS = 8;
 
 /**
- * A `Map` that lives long, while its entries come and go. The runtime's own makes a new table now and then, and lets the
- * old one refer to it: once one of them is older than a collection of new garbage, all that follow stay in memory with
- * everything that was in them, until all garbage is collected. Here it is a new `Map` after as many entries as it has.
+ * A long-lived `Map` of short-lived entries. When the runtime rehashes a `Map`, the old table points to the
+ * new one. Once one table reaches the old generation, it keeps all later tables and their entries alive until
+ * a full garbage collection. This class breaks the chain: it copies the map after `size` deletions.
  */
 export class ChurnMap<K, V> {
   #map = new Map<K, V>();
-  /** Entries that were deleted since. */
-  #goneCount = 0;
+  /** Deletions since the last copy. */
+  #deletionCount = 0;
 
   get size(): number {
     return this.#map.size;
@@ -25,27 +25,27 @@ export class ChurnMap<K, V> {
     return this.#map.has(key);
   }
 
-  /** Not while somebody goes through the entries. */
+  /** Must not be called during iteration. */
   set(key: K, value: V): void {
-    if (this.#goneCount >= MIN_GONE && this.#goneCount >= this.#map.size) {
+    if (this.#deletionCount >= MIN_DELETIONS && this.#deletionCount >= this.#map.size) {
       this.#map = new Map(this.#map);
-      this.#goneCount = 0;
+      this.#deletionCount = 0;
     }
     this.#map.set(key, value);
   }
 
   delete(key: K): boolean {
     const wasThere = this.#map.delete(key);
-    if (wasThere) this.#goneCount++;
+    if (wasThere) this.#deletionCount++;
     return wasThere;
   }
 
   clear(): void {
     this.#map = new Map();
-    this.#goneCount = 0;
+    this.#deletionCount = 0;
   }
 
-  /** In the order in which they were set. */
+  /** In insertion order. */
   keys(): MapIterator<K> {
     return this.#map.keys();
   }

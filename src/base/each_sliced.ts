@@ -2,20 +2,20 @@
 import type { Clock } from "./clock.ts";
 import { Slices } from "./slices.ts";
 
-/** Where that takes many slices, the loop is left to others between them for so many times as long. */
+/** A long job pauses this many times as long as its last slice took. */
 const PAUSE_PER_SLICE = 4;
-/** But no longer than this, however slow the disk was. */
+/** The longest pause, however slow the disk was. */
 const MAX_PAUSE_MS = 100;
 
-/** How long to pause after a slice where there are many. */
+/** How long a job with many slices pauses after one of them. */
 export function pauseMsAfter(sliceMs: number): number {
   return Math.min(sliceMs * PAUSE_PER_SLICE, MAX_PAUSE_MS);
 }
 
 /**
- * Does something for each item, with pauses in which the loop gets its turn, and the items may change.
- * @param pause after so long a slice; no longer than until others had their turn, unless told
- * @returns how long it took without the pauses
+ * Calls `work` for each item, yielding to the event loop between slices. `items` may change meanwhile.
+ * @param pause waits between slices; by default for one turn
+ * @returns the working time in ms, without the pauses
  */
 export async function eachSliced<T>(
   clock: Clock,

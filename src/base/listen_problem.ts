@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Why a port could not be listened on, to end a sentence for the operator. */
+/** Why listening failed, as the end of an error message. */
 export function listenProblem(error: unknown): string {
   const { code, message } = error as { code?: string; message: string };
   switch (code) {
     case "EADDRINUSE":
       return "the port is in use";
     case "EACCES":
-      return "this user may not have the port (those below 1024 are root's)";
+      return "permission denied (ports below 1024 need root)";
     // Deno says EINVAL.
     case "EADDRNOTAVAIL":
     case "EINVAL":

@@ -16,11 +16,10 @@ import {
 import { dirname } from "node:path";
 
 /**
- * Replaces a small file so that a crash leaves the old or the new content, never a mixture: writes a
- * neighbour, syncs it, renames it over, syncs the directory (made if it is missing). Durable on return. Who may read
- * and write the file stays as it was.
- * @param backup where the old content is kept, if there was any
- * @throws the errors of `node:fs`; the file is then as it was
+ * Atomically replaces a small file: writes a temporary file, syncs it, renames it and syncs the directory,
+ * which is created if missing. Durable on return. Owner and mode are preserved.
+ * @param backup where to keep the old content, if there was any
+ * @throws the errors of `node:fs`; the file is then unchanged
  */
 export function replaceFile(path: string, content: Uint8Array | string, backup?: string): void {
   const directory = dirname(path);
@@ -54,7 +53,7 @@ function keepAccess(path: string, { uid, gid, mode }: Stats): void {
     try {
       keep();
     } catch {
-      // Only root gives files away, and some file systems know neither.
+      // Only root may change the owner, and some file systems support neither call.
     }
   }
 }

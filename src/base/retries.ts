@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/** From here on attempts are no rarer. */
+/** The back-off stops growing at one attempt in this many. */
 const MAX_INTERVAL = 1024;
 
 /**
- * Whether something that costs more than it brings while it fails is to be tried again: at first soon, then ever more
- * seldom. @param failures since it last succeeded
+ * Exponential back-off for an optimization that only costs time while it fails.
+ * @param failures the count since the last success
  */
 export function isWorthATry(failures: number): boolean {
   return (failures & failures - 1) === 0 || failures % MAX_INTERVAL === 0;

@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Background work in slices, between which the loop serves others. Works that have given it back go on one in each turn:
- * several tables are written, sampled and cleaned at the same time, and together would hold it for as long as one
- * without slices.
+ * Splits background jobs into time slices, so that the event loop serves requests in between. Only one
+ * paused job resumes per turn: several together would block the loop for as long as one unsliced job.
  */
 import { setImmediate } from "node:timers";
 import type { Clock } from "./clock.ts";
 
-/** So long others may have to wait. */
+/** How long a job may block the event loop. */
 const SLICE_MS = 3;
 
 const waiting: (() => void)[] = [];
 
-/** The time that one work takes of the loop. */
+/** Tracks the event loop time of one job. */
 export class Slices {
   readonly #clock: Pick<Clock, "monotonicMs">;
   #startMs: number;
@@ -28,12 +27,12 @@ export class Slices {
     return this.#sliceMs >= SLICE_MS;
   }
 
-  /** All slices, without the pauses. */
+  /** The total time of all slices, without the pauses. */
   get workedMs(): number {
     return this.#workedMs + this.#sliceMs;
   }
 
-  /** @param pause after so long a slice; until others had their turn, unless told */
+  /** @param pause waits between slices; by default for one turn */
   async pause(pause: (sliceMs: number) => Promise<void> = nextTurn): Promise<void> {
     const sliceMs = this.#sliceMs;
     this.#workedMs += sliceMs;
@@ -46,14 +45,14 @@ export class Slices {
   }
 }
 
-/** Resolves when others had their turn. */
+/** Resolves in a later turn of the event loop. */
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => {
-    if (waiting.push(resolve) === 1) setImmediate(goOn);
+    if (waiting.push(resolve) === 1) setImmediate(resumeNext);
   });
 }
 
-function goOn(): void {
+function resumeNext(): void {
   waiting.shift()!();
-  if (waiting.length > 0) setImmediate(goOn);
+  if (waiting.length > 0) setImmediate(resumeNext);
 }

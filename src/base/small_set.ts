@@ -3,11 +3,11 @@
 const NOTHING: readonly never[] = [];
 
 /**
- * A `Set` of a few items, for those who have thousands of such sets: an empty one takes next to no memory, where the
- * runtime's own keeps its table of some hundred bytes. Who goes through it sees what was there when he began.
+ * A `Set` of a few items, for code that holds thousands of sets. An empty one takes almost no memory, while
+ * the built-in `Set` keeps a table of some hundred bytes. An iterator sees a snapshot.
  */
 export class SmallSet<T> {
-  /** Never changed, but replaced. */
+  /** Copied on write. */
   #items: readonly T[] = NOTHING;
 
   constructor(items: readonly T[] = NOTHING) {
@@ -26,7 +26,7 @@ export class SmallSet<T> {
     if (!this.has(item)) this.#items = [...this.#items, item];
   }
 
-  /** @returns whether it was there */
+  /** @returns whether the item was in the set */
   delete(item: T): boolean {
     if (!this.has(item)) return false;
     this.#items = this.size === 1 ? NOTHING : this.#items.filter((other) => other !== item);

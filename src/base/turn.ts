@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Work put off to the end of the current turn of the event loop, so that what one turn brought in is done
- * at once: one write to the log for all appends, then one socket write per connection for all answers.
+ * Defers work to the end of the current turn of the event loop, to batch it: one write to the log for all
+ * appends, then one socket write per connection for all responses.
  *
  * A turn ends when every socket that was ready has been read. All "write" callbacks run before the first
  * "send" callback, with the promises that they settle in between, so answers released by a write leave in
@@ -20,26 +20,23 @@ let isSending = false;
 let count = 0;
 
 /**
- * Calls `callback` once at the end of this turn, in the order of the calls within its phase. Callers keep
- * one function and remember that they are waiting, rather than make a new function each time. A "write"
- * asked for by a "send" callback belongs to the next turn. What a callback throws is logged.
+ * Calls `callback` once at the end of this turn, in call order within its phase. Callers should reuse one
+ * function instead of allocating a closure. A "write" requested by a "send" callback runs in the next turn.
+ * Exceptions are logged.
  */
 export function atEndOfTurn(phase: TurnPhase, callback: () => void): void {
   (phase === "write" ? writes : sends).push(callback);
   if (!scheduled) schedule();
 }
 
-/**
- * Runs the "send" callbacks that wait, before the turn ends: for answers that would else wait until everything that came
- * in with the turn has been looked at.
- */
+/** Runs the pending "send" callbacks early, so that responses don't wait for the rest of a long turn. */
 export function sendNow(): void {
   if (!isSending) runSends();
 }
 
 /**
- * Grows at the end of each turn, before its writes and after its sends. Undefined while nothing is put off: then
- * nobody tells one turn from the next.
+ * Increases at the end of each turn, before its writes and after its sends. Undefined while nothing is
+ * deferred, because turns are not tracked then.
  */
 export function turnCount(): number | undefined {
   return scheduled ? count : undefined;
@@ -59,7 +56,7 @@ function endWrites(): void {
 
 function endSends(): void {
   scheduled = false;
-  // Asked for by promise callbacks after this turn's writes.
+  // Promise callbacks may have requested writes after this turn's write phase.
   if (writes.length > 0) schedule();
   runSends();
   count++;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { turnCount } from "./turn.ts";
 
-/** A value as it was when it was first asked for in each part of a turn: a clock costs as much as a small message. */
+/** Caches a value for one phase of a turn: reading a clock costs as much as storing a small message. */
 export class TurnValue<T> {
   readonly #read: () => T;
   #turnCount: number | undefined;
@@ -20,7 +20,7 @@ export class TurnValue<T> {
     return this.#value as T;
   }
 
-  /** Has it read anew when it is next asked for. */
+  /** Drops the cached value. */
   forget(): void {
     this.#turnCount = undefined;
   }

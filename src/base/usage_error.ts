@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** A command line that can't be understood; the message is a sentence for the operator. */
+/** An invalid command line. The message is shown to the user. */
 export class UsageError extends Error {
   override name = "UsageError";
 }

@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The lock by which one process at a time has a store: on byte 0 of a file, as a Java broker takes it, so that
- * both kinds of broker keep each other out. [RMQ DefaultMessageStore.start: FileChannel.tryLock(0, 1)]
+ * The lock that gives one process exclusive use of a store. It covers byte 0 of a file, like Apache's, so that
+ * rmq and Apache brokers exclude each other. [RMQ DefaultMessageStore.start: FileChannel.tryLock(0, 1)]
  *
- * Java takes a POSIX record lock, which belongs to the process and ends as soon as the process closes any
- * descriptor of the file. We take one that belongs to the open file (OFD): Java sees it just the same, but
- * reading the file elsewhere in the process does not end it, and another worker of the process is kept out.
- * The system does not tell who holds such a lock, so byte 1, which Java leaves alone, carries a POSIX lock that
- * does. Both end with the process.
+ * Java takes a POSIX record lock, which is lost as soon as the process closes any descriptor of the file. We
+ * take an open file description (OFD) lock. It conflicts with Java's, survives other reads of the file, and
+ * excludes other workers of this process. The kernel does not report the holder of an OFD lock, so a POSIX
+ * lock on byte 1 provides the pid. Both locks end with the process.
  */
 import {
   closeSync,
@@ -25,15 +24,14 @@ import { setTimeout } from "node:timers";
 import { type Fcntl, loadFcntl } from "./libc.ts";
 
 export interface FileLock {
-  /** Lets others have the file. */
   release(): void;
 }
 
-/** Another process has the file. */
+/** Another process holds the lock. */
 export class FileLockedError extends Error {
   override name = "FileLockedError";
 
-  /** @param isHolderKnown false: the system does not tell which process it is */
+  /** @param isHolderKnown false if the kernel does not report the holder's pid */
   constructor(message: string, readonly isHolderKnown: boolean) {
     super(message);
   }
@@ -50,7 +48,7 @@ interface Abi {
   unlocked: number;
   getLock: number;
   setLock: number;
-  /** Undefined where the system's own headers don't promise it. */
+  /** Undefined if the platform's public headers lack OFD locks. */
   setLockOfOpenFile: number | undefined;
 }
 
@@ -81,8 +79,8 @@ const MACOS: Abi = {
 };
 
 /**
- * A killed process may be held up by a sync of the device: then it has let go of its number, but not of the lock.
- * So a lock of which nobody knows the holder is tried again for so long.
+ * How long to retry a lock whose holder is unknown. A killed process that is stuck in a sync has released
+ * its POSIX lock, which gives the pid, but not yet its OFD lock.
  */
 const WAIT_FOR_DYING_MS = 10_000;
 const RETRY_MS = 20;
@@ -90,22 +88,22 @@ const RETRY_MS = 20;
 const JAVA_BYTE = 0;
 const PID_BYTE = 1;
 
-/** Real paths of the directories whose lock this process (or this worker of it) has. */
+/** Real paths of the directories that this thread has locked. */
 const held = new Set<string>();
 
 /**
- * Locks a store's file `lock`, which is made if need be, until `release` or the end of the process.
- * @throws FileLockedError when somebody has it; an error of `node:fs`
+ * Locks a store's `lock` file, creating it if needed, until `release` or the end of the process.
+ * @throws FileLockedError if it is already locked; errors of `node:fs`
  */
 export async function lockFile(path: string, waitForDyingMs = WAIT_FOR_DYING_MS): Promise<FileLock> {
   const fcntl = await loadFcntl();
   const directory = realpathSync(dirname(path));
-  // Looked at before the file is opened: closing that descriptor would end a POSIX lock.
+  // Check before opening the file: closing a second descriptor would release the POSIX lock.
   if (held.has(directory)) throw new FileLockedError(`${directory} is in use by this very process`, true);
   const descriptor = openSync(path, constants.O_RDWR | constants.O_CREAT);
   try {
     await takeWhenFree(fcntl, descriptor, directory, waitForDyingMs);
-    // Only Apache writes each time: so the file tells whether it has had the store.
+    // Only Apache writes on every start, so the modification time shows whether it has used the store.
     if (fstatSync(descriptor).size === 0) writeSync(descriptor, "lock", 0);
   } catch (error) {
     closeSync(descriptor);
@@ -119,17 +117,16 @@ export async function lockFile(path: string, waitForDyingMs = WAIT_FOR_DYING_MS)
   };
 }
 
-/** A process that has a file. */
 export interface LockHolder {
-  /** 0 where the system does not tell, as for a process of another container. */
+  /** 0 if unknown, as for a process in another container. */
   readonly pid: number;
   readonly description: string;
 }
 
-/** Who has a store's file `lock`, without taking it or writing; undefined where nobody has. @throws an error of `node:fs` */
+/** The holder of a `lock` file, or undefined if it is free. Read-only. @throws errors of `node:fs` */
 export async function findLockHolder(path: string): Promise<LockHolder | undefined> {
   if (!existsSync(path)) return undefined;
-  // Looked at before the file is opened, as above.
+  // Check before opening the file: closing a second descriptor would release the POSIX lock.
   if (held.has(realpathSync(dirname(path)))) return { pid: process.pid, description: describe(process.pid) };
   const fcntl = await loadFcntl();
   const abi = abiOfPlatform();
@@ -177,11 +174,9 @@ function take(fcntl: Fcntl, descriptor: number, directory: string): void {
       pid > 0,
     );
   }
-  // Nobody has it: a system without locks of open files.
+  // The lock is free, but this system has no OFD locks.
   if (call(abi.setLock, JAVA_BYTE) === undefined) {
-    throw new Error(
-      `${directory}: its file system refuses to lock files, so a store can't be kept safe there`,
-    );
+    throw new Error(`${directory}: the file system does not support locks, which a store needs`);
   }
 }
 
@@ -189,12 +184,12 @@ function abiOfPlatform(): Abi {
   return process.platform === "darwin" ? MACOS : LINUX;
 }
 
-/** The system does not tell it for locks of open files; the lock on the other byte does. */
+/** An OFD lock reports no pid; the POSIX lock on `PID_BYTE` does. */
 function pidOf(holder: { pid: number }, ofPidByte: () => { pid: number } | undefined): number {
   return holder.pid > 0 ? holder.pid : Math.max(0, ofPidByte()?.pid ?? 0);
 }
 
-/** One call for a write lock on one byte; undefined when the system refuses, else what it wrote into the struct. */
+/** Calls `fcntl` with a one-byte write lock. Returns the resulting struct, or undefined on failure. */
 function callFcntl(
   fcntl: Fcntl,
   abi: Abi,
@@ -211,7 +206,7 @@ function callFcntl(
   return { type: view.getInt16(abi.typeAt, true), pid: view.getInt32(abi.pidAt, true) };
 }
 
-/** The system knows no number for a process of another container. */
+/** The kernel reports no pid for a process in another container. */
 function describe(pid: number): string {
   if (pid <= 0) return "a process that can't be seen from here";
   try {

@@ -1,12 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * The calls that `node:fs` does not offer: `fcntl` with a record lock, and `syncfs`, by way of each runtime's
- * foreign function interface.
- */
+/** System calls that `node:fs` lacks, through each runtime's FFI: `fcntl` for record locks, and `syncfs`. */
 import process from "node:process";
 import { runtimeName } from "./name.ts";
 
-/** `fcntl(descriptor, command, lock)`: 0, or -1 when the system refuses. `lock` is read and written. */
+/** Returns 0, or -1 on failure. `lock` is read and written. */
 export type Fcntl = (descriptor: number, command: number, lock: Uint8Array) => number;
 
 /** glibc; musl under the name that Alpine gives it. */
@@ -16,20 +13,20 @@ const LIBRARIES: Record<string, readonly string[]> = {
 };
 
 /**
- * Apple's arm64 passes the variable arguments of a C function on the stack only; six idle ones fill the
- * registers, so that the lock goes where `fcntl` looks for it.
+ * Apple's arm64 ABI passes variadic arguments on the stack. Six dummy arguments fill the registers, so that
+ * the lock goes where `fcntl` expects it.
  */
 const idleArguments = process.platform === "darwin" && process.arch === "arm64" ? 6 : 0;
 
 let fcntl: Promise<Fcntl> | undefined;
 
-/** Finds `fcntl` of the C library that this process uses. @throws where there is none that we know */
+/** Loads `fcntl` from the C library. @throws if no known C library is found */
 export function loadFcntl(): Promise<Fcntl> {
   fcntl ??= load();
   return fcntl;
 }
 
-/** Finds `syncfs(descriptor)`: 0, or -1 when something could not be written. @throws where there is none, as on macOS */
+/** Loads `syncfs(descriptor)`, which returns 0, or -1 on a write error. @throws if missing, as on macOS */
 export function loadSyncfs(): Promise<(descriptor: number) => number> {
   return loadWith(async (name) => {
     if (runtimeName === "deno") {
@@ -72,7 +69,7 @@ function openOnDeno(name: string): Fcntl {
 }
 
 async function openOnBun(name: string): Promise<Fcntl> {
-  // A name in a variable: Deno would look for the module when it checks types.
+  // A variable keeps Deno's type checker from resolving the module.
   const module = "bun:ffi";
   const { dlopen } = await import(module);
   const idle = Array<"u64">(idleArguments).fill("u64");

@@ -1,4 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** What runs this program. `node:` APIs are the same on both; what differs is kept in this directory. */
+/** The current runtime. All code that depends on it lives in this folder. */
 export const runtimeName: "bun" | "deno" = "Deno" in globalThis ? "deno" : "bun";

@@ -5,10 +5,9 @@ import process from "node:process";
 import { loadSyncfs } from "./libc.ts";
 
 /**
- * Makes everything durable that is on the file system of `path`, whoever has written it: one call in place of a
- * sync of each file. It blocks the thread, for seconds where there is much.
- * @returns false where that can't be had: Linux tells of pages that could not be written since 5.8, others never
- * @throws where something could not be written
+ * Syncs the whole file system of `path` with one call instead of one per file. May block for seconds.
+ * @returns false if unsupported: only Linux 5.8 and later reports write errors to `syncfs`
+ * @throws on a write error
  */
 export async function syncFileSystem(path: string): Promise<boolean> {
   if (process.platform !== "linux" || !tellsErrors(release())) return false;

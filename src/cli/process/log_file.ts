@@ -3,9 +3,8 @@ import { Buffer } from "node:buffer";
 import { closeSync, fstatSync, openSync, renameSync, writeSync } from "node:fs";
 
 /**
- * A log file that is rolled by its size: what is in `broker.log` moves on to `broker.log.1`, and so on. Each line is
- * written anew: where one can't be, as the disk is full, no descriptor is left or somebody has taken the file away, it
- * is missing, and later ones are not.
+ * A log file that is rotated by size: `broker.log` becomes `broker.log.1`, and so on. A failed write (a full
+ * disk, no free descriptor, a removed directory) loses only its own line.
  */
 export class LogFile {
   readonly #path: string;
@@ -14,7 +13,7 @@ export class LogFile {
   #descriptor: number | undefined;
   #bytes = 0;
 
-  /** @param rolledCount so many are kept beside the one that is written */
+  /** @param rolledCount how many rotated files to keep */
   constructor(path: string, maxBytes: number, rolledCount: number) {
     this.#path = path;
     this.#maxBytes = maxBytes;
@@ -22,8 +21,8 @@ export class LogFile {
   }
 
   /**
-   * With the system on return, so that it outlives the process; not synced, for everybody would wait for the disk.
-   * @throws what the system says
+   * Hands the text to the kernel, so it survives the process. Does not sync: that would block the event loop.
+   * @throws errors of `node:fs`
    */
   write(text: string): void {
     const bytes = Buffer.from(text);
@@ -43,7 +42,7 @@ export class LogFile {
   }
 
   #roll(descriptor: number): void {
-    // First of all: its number may be that of another file as soon as it is closed.
+    // Forget the descriptor first: once closed, its number may be reused for another file.
     this.#descriptor = undefined;
     closeSync(descriptor);
     for (let number = this.#rolledCount; number > 0; number--) {
@@ -51,7 +50,7 @@ export class LogFile {
       try {
         renameSync(younger, `${this.#path}.${number}`);
       } catch {
-        // there are not so many yet, or somebody has taken it away
+        // This generation does not exist yet, or was removed.
       }
     }
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Where logs go: warnings to the standard error output, and everything from `info` on to files that are named and
- * rolled as Apache's are. Rooms only say what they have to say, by category.
+ * Routes log records by category: warnings to standard error, and `info` and above to files that are named
+ * and rotated like Apache's.
  */
 import { accessSync, constants, mkdirSync } from "node:fs";
 import { homedir } from "node:os";
@@ -20,7 +20,7 @@ import {
   withFilter,
 } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
-import { type Option } from "../command/args.ts";
+import type { Option } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import { LogFile } from "./log_file.ts";
@@ -34,14 +34,14 @@ export const logOptions = {
     value: "DIR",
     help: "Directory of log files, or none (default: RMQ_LOG_DIR, or ~/logs/rocketmqlogs)",
   },
-  "log-format": { value: "FORMAT", help: "Lines of log files: text (default) or json" },
-  "log-size": { value: "MB", help: "A log file is rolled when it has so many megabytes (default 100)" },
-  "log-files": { value: "COUNT", help: "So many rolled files are kept of each (default 10)" },
+  "log-format": { value: "FORMAT", help: "Format of log files: text (default) or json" },
+  "log-size": { value: "MB", help: "Rotate a log file at this size (default 100)" },
+  "log-files": { value: "COUNT", help: "Rotated files to keep per log (default 10)" },
 } as const satisfies Readonly<Record<string, Option>>;
 
 export type LogOptions = { readonly [N in keyof typeof logOptions]?: string | undefined };
 
-/** Whose logs they are: it names the file of everything that has no file of its own. */
+/** Names the log file for categories that have no file of their own. */
 export type LogRole = "broker" | "namesrv";
 
 /** Categories with a file of their own. [RMQ rmq.broker.logback.xml] */
@@ -56,7 +56,7 @@ const NO_FILES = "none";
 const DEFAULT_FILE_MB = 100;
 const DEFAULT_FILE_COUNT = 10;
 
-/** @throws UsageError for an option's value that can't be */
+/** @throws UsageError for an invalid option value */
 export async function configureLogging(
   given: LogOptions,
   role: LogRole,
@@ -77,8 +77,8 @@ export async function configureLogging(
   const hasFiles = Object.keys(sinks).length > 1;
   const lowestLevel = level ?? (hasFiles ? "info" : "warning");
   const own = hasFiles
-    ? Object.entries(OWN_FILES).map(([room, file]): LoggerConfig<string, string> => ({
-      ...{ category: ["rmq", room], lowestLevel, parentSinks: "override" },
+    ? Object.entries(OWN_FILES).map(([name, file]): LoggerConfig<string, string> => ({
+      ...{ category: ["rmq", name], lowestLevel, parentSinks: "override" },
       sinks: ["errors", file],
     }))
     : [];
@@ -94,7 +94,7 @@ export async function configureLogging(
   if (problem !== undefined) complain(`no log files are written: ${problem}\n`);
 }
 
-/** The directory that the process uses unless told: RMQ_LOG_DIR, or Apache's. */
+/** The default log directory: RMQ_LOG_DIR, or Apache's. */
 export function usualLogDirectory(): string {
   return process.env.RMQ_LOG_DIR || join(homedir(), "logs", "rocketmqlogs");
 }
@@ -103,16 +103,14 @@ function directoryOf(given: string | undefined): string | undefined {
   return given === undefined || given === NO_FILES ? undefined : resolve(given);
 }
 
-/** Makes the directory. @returns why no files can be written there */
+/** Creates the directory. @returns the reason if it is not writable */
 function unusable(directory: string): string | undefined {
   try {
     mkdirSync(directory, { recursive: true });
     accessSync(directory, constants.W_OK);
     return undefined;
   } catch (error) {
-    return `${directory}: ${
-      (error as Error).message
-    }. Choose another directory with --log-dir, or --log-dir none`;
+    return `${directory}: ${messageOf(error)}. Choose another directory with --log-dir, or --log-dir none`;
   }
 }
 
@@ -166,7 +164,7 @@ function textFormat(describe: (value: unknown) => string): TextFormatter {
   });
 }
 
-/** That a disk is full or a file is not ours needs no stack to be understood. */
+/** System errors, such as a full disk, are clear without a stack trace. */
 function isSystemError(value: unknown): value is Error {
   return value instanceof Error && "syscall" in value;
 }

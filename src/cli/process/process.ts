@@ -6,11 +6,11 @@ import type { Surroundings, Terminal } from "../command/command.ts";
 import { usualLogDirectory } from "./logging.ts";
 import { notifyReady } from "./systemd.ts";
 
-/** Terminals understand it as: empty the line from here on. */
+/** ANSI: erase to the end of the line. */
 const ERASE_REST = "\x1b[K";
 
 const SIGNALS = ["SIGTERM", "SIGINT"] as const;
-/** One ctrl-c may come twice: from the terminal, and from who has started us (`deno task`, `npx`). */
+/** One ctrl-c may arrive twice: from the terminal, and forwarded by the parent (`deno task`, `npx`). */
 const SAME_SIGNAL_MS = 500;
 
 export interface ProcessSurroundings extends Surroundings {
@@ -19,11 +19,11 @@ export interface ProcessSurroundings extends Surroundings {
 }
 
 /**
- * The real process. The first SIGTERM or SIGINT asks for an orderly end; a second one doesn't wait for it: what
- * was acknowledged is safe, and the next start recovers.
+ * The real process. The first SIGTERM or SIGINT requests an orderly stop. A second one exits immediately:
+ * acknowledged messages are safe, and the next start recovers.
  */
 export function processSurroundings(): ProcessSurroundings {
-  // Whoever read our output may be gone (`rmq broker -p | head`); that is no reason to fail.
+  // A closed pipe (`rmq broker -p | head`) is not a failure.
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
   const stopRequested = stopRequest();
   const { stdin, stdout, stderr } = process;
@@ -64,12 +64,12 @@ function stopRequest(): Promise<void> {
   });
 }
 
-/** Of those who read our output and have gone (`| head`). */
+/** Error codes that mean the reader has closed the pipe (`| head`). */
 const GONE = new Set(["EPIPE", "ECONNRESET", "ERR_STREAM_DESTROYED"]);
 
-/** The standard output, or that of errors. A file may be on a disk that is full, and whoever reads a pipe may be gone. */
+/** Standard output or standard error, tolerating a full disk and a closed pipe. */
 class OutputStream {
-  /** Something was not written for another reason than that nobody reads it. */
+  /** Whether a write failed for a reason other than a closed pipe. */
   hasLost = false;
   readonly #stream: NodeJS.WriteStream;
   #isBroken = false;
@@ -78,7 +78,7 @@ class OutputStream {
     this.#stream = stream;
   }
 
-  /** Resolves when a text has gone out. @returns false when nobody reads it @throws Error when it can't be written */
+  /** Resolves once the text is written. @returns false if the pipe is closed @throws on other errors */
   write(text: string | Uint8Array): Promise<boolean> {
     return new Promise((resolve, reject) => {
       // One runtime never calls back for a stream that has thrown.
@@ -98,17 +98,17 @@ class OutputStream {
     });
   }
 
-  /** Resolves when what was written before has gone out, or can't. */
+  /** Resolves once all earlier writes have finished or failed. */
   async written(): Promise<void> {
     await this.write("");
   }
 }
 
-/** Where a terminal does not tell its size. */
+/** For terminals that report no size. */
 const DEFAULT_COLUMNS = 80;
 const DEFAULT_ROWS = 24;
 
-/** https://no-color.org: colours are unwanted where NO_COLOR says anything. */
+/** https://no-color.org: any value of NO_COLOR disables colours. */
 function terminalOf(stream: NodeJS.WriteStream): Terminal {
   const { NO_COLOR, TERM } = process.env;
   return {
@@ -122,12 +122,12 @@ function terminalOf(stream: NodeJS.WriteStream): Terminal {
   };
 }
 
-/** On the standard error output, so that it is seen where the output goes into a file. No answer is an empty one. */
+/** Prompts on standard error, which stays visible when output is redirected. End of input gives "". */
 function ask(question: string, stopRequested: Promise<void>): Promise<string> {
   return new Promise((resolve) => {
     const lines = createInterface({ input: process.stdin, terminal: false });
     const answer = (text: string) => {
-      // First, because closing is an answer, too: none.
+      // Resolve first: closing resolves with "".
       resolve(text);
       lines.close();
     };

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** How `rmq shutdown` finds the processes of this machine: by locks, which end with their process whatever happens. */
+/** Lets `rmq shutdown` find local servers. It uses locks, which cannot outlive their process. */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import process from "node:process";
@@ -8,26 +8,22 @@ import { findLockHolder, lockFile } from "../../base/runtime/file_lock.ts";
 
 const logger = getLogger(["rmq", "cli"]);
 
-/** A process that serves, for others to find. */
+/** The files that mark a running server. */
 export interface RunningMark {
-  /** Takes the files away again. */
   remove(): void;
 }
 
-/** Where a name server leaves its lock and its pid: beside its table of keys, apart by port. */
+/** The directory of a name server's lock and pid file: next to its KV table, one per port. */
 export function nameServerRunDirectory(kvTableFile: string, port: number): string {
   return join(dirname(kvTableFile), `rmq-namesrv-${port}`);
 }
 
-/** Where a broker leaves its pid. Its lock is the store's. */
+/** A broker needs only a pid file; the store has the lock. */
 function brokerPidFile(storeDirectory: string): string {
   return join(storeDirectory, "rmq", "broker.pid");
 }
 
-/**
- * Leaves lock and pid of a name server. It serves without them, too: that it can't be found is only told to the
- * operator.
- */
+/** Creates a name server's lock and pid file. A failure is only logged: the server works without them. */
 export async function markNameServer(kvTableFile: string, port: number): Promise<RunningMark> {
   const directory = nameServerRunDirectory(kvTableFile, port);
   try {
@@ -43,16 +39,13 @@ export async function markNameServer(kvTableFile: string, port: number): Promise
   } catch (error) {
     logger.warn(
       "{directory} can't be written, so `rmq shutdown namesrv` won't find this name server: {error}",
-      {
-        directory,
-        error,
-      },
+      { directory, error },
     );
     return { remove() {} };
   }
 }
 
-/** Leaves the pid of a broker, for tools that watch processes. */
+/** Writes a broker's pid file, for process monitors. */
 export function markBroker(storeDirectory: string): RunningMark {
   const file = brokerPidFile(storeDirectory);
   try {
@@ -68,7 +61,7 @@ function writePid(file: string): void {
   writeFileSync(file, `${process.pid}\n`);
 }
 
-/** Who holds a lock; undefined where nobody does. */
+/** The pid that holds a lock; undefined if the lock is free. */
 export async function processOf(lock: string): Promise<number | undefined> {
   return (await findLockHolder(lock))?.pid;
 }

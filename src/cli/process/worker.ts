@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Commands that run in worker threads of this process, so that several brokers fill a machine: each has its own event
- * loop and memory. A worker is this program once more; what it writes, and that it ended, it tells by messages.
+ * Runs commands in worker threads, so that several brokers can use several cores. Each worker is a copy of
+ * this program with its own event loop and heap. It sends its output and exit status as messages.
  */
-import { RunningWorker } from "../command/command.ts";
 import { parentPort, Worker, workerData } from "node:worker_threads";
-import type { Surroundings } from "../command/command.ts";
+import type { RunningWorker, Surroundings } from "../command/command.ts";
 
-/** From a worker. */
-type Told = { print: string } | { complain: string } | { ready: string } | { ended: number };
+type WorkerMessage = { print: string } | { complain: string } | { ready: string } | { ended: number };
 const STOP = "stop";
 
 /** @param program the module that the process was started with */
@@ -19,11 +17,11 @@ export function startWorker(program: string, args: readonly string[], out: Surro
     resolve(status);
     void worker.terminate();
   };
-  worker.on("message", (told: Told) => {
-    if ("print" in told) out.print(told.print);
-    else if ("complain" in told) out.complain(told.complain);
-    else if ("ready" in told) out.ready?.(told.ready);
-    else end(told.ended);
+  worker.on("message", (message: WorkerMessage) => {
+    if ("print" in message) out.print(message.print);
+    else if ("complain" in message) out.complain(message.complain);
+    else if ("ready" in message) out.ready?.(message.ready);
+    else end(message.ended);
   });
   worker.on("error", (error) => {
     out.complain(`${error instanceof Error ? error.stack ?? error.message : String(error)}\n`);
@@ -33,14 +31,14 @@ export function startWorker(program: string, args: readonly string[], out: Surro
   return { ended, stop: () => worker.postMessage(STOP) };
 }
 
-/** The other side: what a command in a worker sees of the process, and what it was told to do. */
+/** Inside a worker: its command line and its view of the process. */
 export function workerSurroundings(): {
   args: readonly string[];
   surroundings: Surroundings;
   exit(status: number): void;
 } {
   const port = parentPort!;
-  const tell = (told: Told) => port.postMessage(told);
+  const post = (message: WorkerMessage) => port.postMessage(message);
   const stopRequested = new Promise<void>((resolve) => {
     port.on("message", (asked) => {
       if (asked === STOP) resolve();
@@ -49,11 +47,11 @@ export function workerSurroundings(): {
   return {
     args: (workerData as { args: readonly string[] }).args,
     surroundings: {
-      print: (text) => tell({ print: text }),
-      complain: (text) => tell({ complain: text }),
-      ready: (status) => tell({ ready: status }),
+      print: (text) => post({ print: text }),
+      complain: (text) => post({ complain: text }),
+      ready: (status) => post({ ready: status }),
       stopRequested,
     },
-    exit: (status) => tell({ ended: status }),
+    exit: (status) => post({ ended: status }),
   };
 }

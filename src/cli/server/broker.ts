@@ -23,20 +23,20 @@ const options = {
     value: "FILE",
     multiple: true,
     help:
-      "Configuration file (Java properties, the keys of Apache RocketMQ). Given more than once: a broker for\n" +
-      "each, in one process, each with a thread of its own; they need stores and ports of their own",
+      "Configuration file (Java properties with Apache RocketMQ's keys). Repeat it to run several brokers,\n" +
+      "one thread each; every broker needs its own store and ports",
   },
   namesrvAddr: {
     short: "n",
     value: "ADDRS",
-    help: "Name servers, host:port with ; between them; wins over everything",
+    help: "Name servers as host:port, separated by ; (overrides all other sources)",
   },
-  set: { value: "KEY=VALUE", multiple: true, help: "Set a key; wins over the file; may be repeated" },
+  set: { value: "KEY=VALUE", multiple: true, help: "Set a key, overriding the file; may be repeated" },
   printConfigItem: { short: "p", help: "Print all keys with their values, and exit" },
   printImportantConfig: { short: "m", help: "Print the important keys only, and exit" },
   "give-up-slave-log": {
     help:
-      "Start a master with its log as it is, even if a slave has messages beyond it: they are\ngiven up (docs/cluster.md)",
+      "Start a master even if a slave has messages beyond the master's log; those\nmessages are lost (docs/cluster.md)",
   },
   "enable-proxy": { help: "Refused: the gRPC proxy is not built" },
   ...logOptions,
@@ -46,16 +46,15 @@ const options = {
 export const brokerCommand: Command = {
   summary: "Run a broker: a master, or a slave",
   options,
-  help: `Runs a broker: it stores messages and gives them to consumers.
+  help: `Runs a broker, which stores messages and delivers them to consumers.
 
   rmq broker [options]
 
 ${describeOptions(options)}
-It listens on port 10911, and on 10909 for older clients, unless listenPort says otherwise; messages are kept in
-~/store unless storePathRootDir does. Without -c, config/broker.properties in the store is read if there is one.
-docs/configuration.md lists all keys. SIGTERM and SIGINT end it, and so does \`rmq shutdown broker\`; a second signal
-doesn't wait. Brokers that run are asked by \`rmq broker list\`, \`status\`, \`config get\`, \`config set\`, \`drain\`,
-\`resume\` and \`clean\`.
+By default it listens on port 10911 (listenPort) and on 10909 for older clients, and keeps messages in ~/store
+(storePathRootDir). Without -c it reads config/broker.properties in the store, if present. docs/configuration.md
+lists all keys. SIGTERM, SIGINT or \`rmq shutdown broker\` stops it; a second signal exits immediately. To manage
+running brokers, use \`rmq broker list\`, \`status\`, \`config get\`, \`config set\`, \`drain\`, \`resume\` and \`clean\`.
 `,
   async run(args, surroundings) {
     const given = parseOptions(options, args);
@@ -79,7 +78,7 @@ doesn't wait. Brokers that run are asked by \`rmq broker list\`, \`status\`, \`c
     }
     if (given["give-up-slave-log"] && configuration.settings.brokerRole === "SLAVE") {
       throw new UsageError(
-        "--give-up-slave-log is for a master. To have a slave begin anew, move its store away and start it.",
+        "--give-up-slave-log is for a master. To reset a slave, move its store away and start it again.",
       );
     }
     const broker = await runBroker(configuration, surroundings, given["give-up-slave-log"]);
@@ -97,11 +96,11 @@ function overridingOf(given: Given<typeof options>): Source[] {
   return [sourceOfPairs("--set", given.set), ...nameServers];
 }
 
-/** A broker for each file. When one of them ends, the others are stopped too: who watches the process starts it again. */
+/** Runs one broker per file. If one exits, all stop, so that a supervisor restarts the process. */
 async function runSeveral(given: Given<typeof options>, surroundings: Surroundings): Promise<number> {
   const { inWorker, stopRequested } = surroundings;
   if (given.printConfigItem || given.printImportantConfig) {
-    throw new UsageError("-p and -m tell of one configuration: give -c once.");
+    throw new UsageError("-p and -m print one configuration: give -c once.");
   }
   const files = new Set(given.configFile.map((file) => resolve(file)));
   if (files.size < given.configFile.length) throw new UsageError("the same file is given twice.");
@@ -109,7 +108,7 @@ async function runSeveral(given: Given<typeof options>, surroundings: Surroundin
     throw new UsageError("--give-up-slave-log is for one broker: give -c once.");
   }
   const overriding = overridingOf(given);
-  requireApart(given.configFile.map((file) => {
+  requireNoSharing(given.configFile.map((file) => {
     return { file, ...loadBrokerConfiguration({ file, overriding }).configuration.settings };
   }));
   if (inWorker === undefined) throw new UsageError("several brokers can't be run from here: give -c once.");
@@ -121,9 +120,9 @@ async function runSeveral(given: Given<typeof options>, surroundings: Surroundin
       return value === undefined || name === "log-dir" ? [] : [`--${name}`, value];
     }),
   ];
-  // Each in its own directory: two threads can't roll the same file.
+  // Each broker logs to its own directory: two threads cannot rotate the same file.
   const logDirectory = given["log-dir"] ?? surroundings.logDirectory ?? "none";
-  const logNames = namesApart(given.configFile);
+  const logNames = uniqueNames(given.configFile);
   let startingCount = files.size;
   const ready = () => {
     if (--startingCount === 0) surroundings.ready?.(`${files.size} brokers serve`);
@@ -139,8 +138,8 @@ async function runSeveral(given: Given<typeof options>, surroundings: Surroundin
   return Math.max(...await Promise.all(ends));
 }
 
-/** The files' names without what is behind their last dot; of files with the same name, the later ones have a number. */
-function namesApart(files: readonly string[]): string[] {
+/** The file names without extensions, numbered where they would collide. */
+function uniqueNames(files: readonly string[]): string[] {
   const names = new Set<string>();
   for (const file of files) {
     const name = basename(file).replace(/\.[^.]*$/, "");
@@ -152,11 +151,11 @@ function namesApart(files: readonly string[]): string[] {
 }
 
 /**
- * Told before any of them starts. Two that write into one log write over each other's messages, and a log that is not in
- * its store has no lock.
- * @throws UsageError where two want the same store, log or port
+ * Checked before any broker starts: a log outside its store has no lock, and two brokers that share a log
+ * overwrite each other's messages.
+ * @throws UsageError if two brokers use the same store, log or port
  */
-function requireApart(
+function requireNoSharing(
   brokers: readonly {
     file: string;
     storeDirectory: string;
@@ -181,8 +180,8 @@ function requireApart(
   }
 }
 
-/** What the system says of a file, with the place that the operator has chosen for it. */
-function asOfStore(error: unknown, storeDirectory: string): unknown {
+/** Adds the store directory to a system error. */
+function withStorePath(error: unknown, storeDirectory: string): unknown {
   if (!(error instanceof Error) || !("syscall" in error)) return error;
   return new Error(`the store ${storeDirectory} (storePathRootDir) can't be opened: ${error.message}`, {
     cause: error,
@@ -190,9 +189,9 @@ function asOfStore(error: unknown, storeDirectory: string): unknown {
 }
 
 /**
- * Starts it, leaves its pid for tools, and says so as Apache does.
- * @param givesUpSlaveLog what a slave has beyond the master's log is given up
- * @returns undefined where the process was asked to end before the broker served
+ * Starts a broker, writes its pid file and prints Apache's boot line.
+ * @param givesUpSlaveLog start even if a slave has messages beyond this master's log
+ * @returns undefined if a stop was requested during the start
  */
 export async function runBroker(
   configuration: Configuration<BrokerSettings>,
@@ -210,13 +209,13 @@ export async function runBroker(
     stopping: stopping.signal,
   }).catch((error) => {
     if (error === stopping.signal.reason) return undefined;
-    throw asOfStore(error, storeDirectory);
+    throw withStorePath(error, storeDirectory);
   });
   if (broker === undefined) return undefined;
   const mark = markBroker(storeDirectory);
   if (nameServerAddresses.length === 0 && nameServerLookupUrl === undefined) {
     logger.warn(
-      "no name server is named, so clients don't find this broker: say where one is with -n, namesrvAddr or NAMESRV_ADDR",
+      "no name server is named, so clients don't find this broker: set -n, namesrvAddr or NAMESRV_ADDR",
     );
   }
   const nameServers = configuration.entries.get("namesrvAddr");

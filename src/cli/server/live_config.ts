@@ -8,7 +8,7 @@ import { DataVersion } from "../../protocol/bodies/data_version.ts";
 
 const logger = getLogger(["rmq", "config"]);
 
-/** The configuration as administrators of a broker or a name server see and change it. */
+/** The configuration of a running server, as admin requests read and change it. */
 export function liveConfig<S>(
   configuration: Configuration<S>,
   nowMs: () => number = systemClock.nowMs,

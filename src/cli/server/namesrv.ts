@@ -19,11 +19,11 @@ const options = {
   configFile: {
     short: "c",
     value: "FILE",
-    help: "Configuration file (Java properties, the keys of Apache RocketMQ)",
+    help: "Configuration file (Java properties with Apache RocketMQ's keys)",
   },
-  set: { value: "KEY=VALUE", multiple: true, help: "Set a key; wins over the file; may be repeated" },
+  set: { value: "KEY=VALUE", multiple: true, help: "Set a key, overriding the file; may be repeated" },
   printConfigItem: { short: "p", help: "Print all keys with their values, and exit" },
-  namesrvAddr: { short: "n", value: "ADDRS", help: "Accepted as Apache does, without effect" },
+  namesrvAddr: { short: "n", value: "ADDRS", help: "Ignored; accepted for compatibility with Apache" },
   ...logOptions,
   help: { short: "h", help: "Print this text" },
 } as const;
@@ -31,13 +31,13 @@ const options = {
 export const namesrvCommand: Command = {
   summary: "Run a name server",
   options,
-  help: `Runs a name server: brokers register with it, clients learn from it where topics are.
+  help: `Runs a name server: brokers register with it, and clients ask it for the routes of topics.
 
   rmq namesrv [options]
 
 ${describeOptions(options)}
-It listens on port 9876 unless listenPort says otherwise. Without -c, ~/namesrv/namesrv.properties is read if
-there is one. SIGTERM and SIGINT end it.
+By default it listens on port 9876 (listenPort). Without -c it reads ~/namesrv/namesrv.properties, if present.
+SIGTERM or SIGINT stops it.
 `,
   async run(args, surroundings) {
     const given = parseOptions(options, args);
@@ -59,7 +59,7 @@ there is one. SIGTERM and SIGINT end it.
   },
 };
 
-/** Starts it, leaves its mark for `rmq shutdown`, says so as Apache does, and hands it changes of its configuration. */
+/** Starts a name server, marks it for `rmq shutdown` and prints Apache's boot line. */
 export async function runNameServer(
   configuration: Configuration<NameServerSettings>,
   { print }: Pick<Surroundings, "print">,
@@ -80,11 +80,11 @@ export async function runNameServer(
   return { ...nameServer, stop };
 }
 
-/** The HTTP server that tells clients the name servers; undefined where none is wanted. */
+/** Starts the HTTP server from which clients look up name servers, if one is configured. */
 async function listeningForLookups(settings: NameServerSettings, ownPort: number) {
   const { bindAddress, nsaddrHttpPort } = settings;
   if (nsaddrHttpPort === 0) return undefined;
-  // loaded only here: most name servers have no HTTP port, and start sooner without it
+  // Loaded on demand: most name servers have no HTTP port, and start faster without this code.
   const { httpApp } = await import("../../http/app.ts");
   const { listenHttp } = await import("../../http/listen.ts");
   const { nameServerList } = await import("../../http/name_servers.ts");
@@ -96,7 +96,7 @@ async function orProblem<T>(listening: Promise<T>, address: string): Promise<T> 
   try {
     return await listening;
   } catch (error) {
-    // The table of keys may be what can't be had.
+    // The error may come from the KV table instead.
     if ((error as { syscall?: string }).syscall !== "listen") throw error;
     throw new Error(`the name server can't listen on ${address}: ${listenProblem(error)}`, { cause: error });
   }

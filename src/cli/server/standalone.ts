@@ -15,7 +15,7 @@ import { runNameServer } from "./namesrv.ts";
 const logger = getLogger(["rmq", "config"]);
 
 const options = {
-  store: { value: "DIR", help: "Directory of everything that is kept (default ./data)" },
+  store: { value: "DIR", help: "Data directory (default ./data)" },
   configFile: { short: "c", value: "FILE", help: "Configuration file of the broker" },
   set: {
     value: "KEY=VALUE",
@@ -30,20 +30,20 @@ const options = {
 export const standaloneCommand: Command = {
   summary: "Run a name server and one broker in one process, for development",
   options,
-  help: `Runs a name server and one broker in one process: all that clients on this machine need.
+  help: `Runs a name server and one broker in one process, for clients on this machine.
 
   rmq standalone [options]
 
 ${describeOptions(options)}
 Clients connect to 127.0.0.1:9876. For clients on other machines set brokerIP1 to the address of this one.
-listenPort is the broker's: --set listenPort=20911.
+listenPort sets the broker's port: --set listenPort=20911.
 `,
   async run(args, surroundings) {
     const given = parseOptions(options, args);
     if (given.help) return printHelp(surroundings, standaloneCommand.help), 0;
     await configureLogging(given, "broker", surroundings);
     const sets = sourceOfPairs("--set", given.set);
-    // Checked before anything is started; the name server's port is known only then.
+    // Validate before starting anything. The name server's real port is not known yet.
     const draft = brokerConfiguration(given, sets, "127.0.0.1:9876");
     const nameServerDirectory = join(draft.settings.storeDirectory, "namesrv");
     const nameServerConfig = nameServerConfiguration(nameServerDirectory, sets, given["namesrv-port"]);
@@ -101,7 +101,7 @@ function brokerConfiguration(
   }).configuration;
 }
 
-/** Keys that both roles know are set for both, but for the ports. */
+/** A key that both roles know applies to both, except `listenPort`. */
 function isForNameServer(key: string): boolean {
   return Object.hasOwn(nameServerRoleKeys, key) && key !== "listenPort";
 }
