@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { plainBodyOf } from "../protocol/plain_body.ts";
 import { parseProperties, Property } from "../protocol/message/properties.ts";
-import { asBuffer, decodeRecord } from "../protocol/message/record.ts";
+import { CorruptRecordError, mapRecords, requireRecord } from "../protocol/message/records.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { SysFlag } from "../protocol/message/sys_flag.ts";
 import { ResponseError } from "../protocol/response_error.ts";
@@ -36,33 +36,36 @@ export interface MessageHost {
 
 /** The messages of a pull's, view's or query's answer. @throws ResponseError when the body can't be read */
 export function messagesOf(body: Uint8Array): ReceivedMessage[] {
-  const bytes = asBuffer(body);
-  const messages: ReceivedMessage[] = [];
-  for (let at = 0; at < bytes.length;) {
-    const record = decodeRecord(bytes, at);
-    if (typeof record === "string") {
-      throw new ResponseError(ResponseCode.SYSTEM_ERROR, `a message in the answer can't be read: ${record}`);
-    }
-    const properties = parseProperties(record.properties);
-    messages.push({
-      topic: record.topic,
-      queueId: record.queueId,
-      queueOffset: record.queueOffset,
-      physicalOffset: record.physicalOffset,
-      messageId: properties.get(Property.UNIQ_KEY) ?? "",
-      tags: properties.get(Property.TAGS),
-      properties,
-      body: record.body,
-      sysFlag: record.sysFlag,
-      bornTimestampMs: record.bornTimestampMs,
-      bornHost: record.bornHost,
-      storeTimestampMs: record.storeTimestampMs,
-      storeHost: record.storeHost,
-      reconsumeTimes: record.reconsumeTimes,
-    });
-    at += record.totalBytes;
+  try {
+    return mapRecords([body], messageAt);
+  } catch (error) {
+    if (!(error instanceof CorruptRecordError)) throw error;
+    throw new ResponseError(
+      ResponseCode.SYSTEM_ERROR,
+      `a message in the response can't be read: ${error.defect}`,
+    );
   }
-  return messages;
+}
+
+function messageAt(bytes: Uint8Array, at: number): ReceivedMessage {
+  const record = requireRecord(bytes, at);
+  const properties = parseProperties(record.properties);
+  return {
+    topic: record.topic,
+    queueId: record.queueId,
+    queueOffset: record.queueOffset,
+    physicalOffset: record.physicalOffset,
+    messageId: properties.get(Property.UNIQ_KEY) ?? "",
+    tags: properties.get(Property.TAGS),
+    properties,
+    body: record.body,
+    sysFlag: record.sysFlag,
+    bornTimestampMs: record.bornTimestampMs,
+    bornHost: record.bornHost,
+    storeTimestampMs: record.storeTimestampMs,
+    storeHost: record.storeHost,
+    reconsumeTimes: record.reconsumeTimes,
+  };
 }
 
 /** A message as its consumer is handed it: what its sender has compressed is unpacked. */

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import type { Buffer } from "node:buffer";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
-import { asBuffer, decodeRecord, type MessageRecord, readLong } from "../../protocol/message/record.ts";
+import { type MessageRecord, readLong } from "../../protocol/message/record.ts";
+import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 
 /**
@@ -17,20 +19,14 @@ export function queueOffsetIn(topic: string, record: MessageRecord): number {
 
 /** The same for all messages of an answer of the store. @throws Error for a message that was not read from there */
 export function queueOffsetsIn(topic: string, records: readonly Uint8Array[]): number[] {
-  const isLight = isLightName(topic);
-  const offsets: number[] = [];
-  for (const bytes of records) {
-    const buffer = asBuffer(bytes);
-    for (let at = 0; at < buffer.length; at += buffer.readInt32BE(at)) {
-      offsets.push(isLight ? lightOffset(topic, buffer, at) : readLong(buffer, at + 20));
-    }
-  }
-  return offsets;
+  if (!isLightName(topic)) return mapRecords(records, storedQueueOffset);
+  return mapRecords(records, (bytes, at) => {
+    const offset = queueOffsetIn(topic, requireRecord(bytes, at, false));
+    if (Number.isSafeInteger(offset)) return offset;
+    throw new Error(`a message read from light queue ${topic} has no offset for that queue`);
+  });
 }
 
-function lightOffset(topic: string, buffer: Uint8Array, at: number): number {
-  const record = decodeRecord(buffer, at, false);
-  const offset = typeof record === "string" ? NaN : queueOffsetIn(topic, record);
-  if (Number.isSafeInteger(offset)) return offset;
-  throw new Error(`a message of the light queue ${topic} does not say which one it is there`);
+function storedQueueOffset(bytes: Buffer, at: number): number {
+  return readLong(bytes, at + 20);
 }

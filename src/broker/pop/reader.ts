@@ -13,12 +13,8 @@ import {
   startOffsetItem,
 } from "../../protocol/pop_receipt.ts";
 import { encodeProperties, parseProperties, Property } from "../../protocol/message/properties.ts";
-import {
-  decodeRecord,
-  measureRecord,
-  type MessageRecord,
-  writeRecord,
-} from "../../protocol/message/record.ts";
+import { measureRecord, type MessageRecord, writeRecord } from "../../protocol/message/record.ts";
+import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { type CheckPoint, MAX_CHECK_POINT_MESSAGES } from "../../protocol/bodies/check_point.ts";
@@ -422,17 +418,11 @@ export function withOriginalTopic(
   pop: CheckPointName,
   records: readonly Uint8Array[],
 ): Uint8Array[] {
-  const shown: Uint8Array[] = [];
-  for (const bytes of records) {
-    for (let at = 0; at < bytes.length;) {
-      const record = decodeRecord(bytes, at, false);
-      if (typeof record === "string") throw new Error(`a record of a retry topic can't be read: ${record}`);
-      // One that has no room for its receipt stays as it is: clients know what to do with the retry topic's name.
-      shown.push(viewOf(record, topic, pop) ?? bytes.subarray(at, at + record.totalBytes));
-      at += record.totalBytes;
-    }
-  }
-  return shown;
+  return mapRecords(records, (bytes, at) => {
+    const record = requireRecord(bytes, at, false);
+    // A record without space for the receipt stays unchanged: clients also understand the retry topic's name.
+    return viewOf(record, topic, pop) ?? bytes.subarray(at, at + record.totalBytes);
+  });
 }
 
 function viewOf(record: MessageRecord, topic: string, pop: CheckPointName): Uint8Array | undefined {

@@ -6,7 +6,8 @@
 import type { CheckPoint } from "../../protocol/bodies/check_point.ts";
 import type { TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 import { pullRequest, pullResponse } from "../../protocol/headers/pull.ts";
-import { decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
+import { requireRecord } from "../../protocol/message/records.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
@@ -67,8 +68,7 @@ async function pullOne(
   if (answer.code !== ResponseCode.SUCCESS || answer.body === null) {
     throw new ResponseError(answer.code, answer.remark ?? "it has no such message");
   }
-  const record = decodeRecord(answer.body, 0);
-  if (typeof record === "string") throw new Error(`the message can't be read: ${record}`);
+  const record = requireRecord(answer.body);
   // it begins further on: the one that is asked for has expired
   return queueOffsetIn(topic, record) === offset ? record : undefined;
 }

@@ -23,10 +23,10 @@ import {
 } from "../../protocol/bodies/check_point.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
-import { decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
+import { decodeQueueRead, decodeRecords, type QueueRead } from "../../protocol/message/records.ts";
 import {
   type Appended,
-  type GetResult,
   type MessageDraft,
   MessageIllegalError,
   QueueRefusedError,
@@ -279,17 +279,19 @@ class ReviveQueue {
       this.#nextOffset = offset + 1;
       return true;
     }
-    for (const record of recordsIn(result.records)) this.#take(record);
+    for (const record of result.records) this.#take(record);
     const isMoved = result.nextBeginOffset > offset;
     if (isMoved) this.#nextOffset = result.nextBeginOffset;
     return isMoved;
   }
 
   /** Entries; undefined for one that can't be read for long: it is left out. @throws what the disk says */
-  async #read(offset: number): Promise<GetResult | undefined> {
+  async #read(offset: number): Promise<QueueRead | undefined> {
     const { store, reviveTopic } = this.#options;
     try {
-      return await store.getMessages(reviveTopic, this.#queueId, offset, { maxCount: BATCH });
+      return decodeQueueRead(
+        await store.getMessages(reviveTopic, this.#queueId, offset, { maxCount: BATCH }),
+      );
     } catch (error) {
       const what = `the check point or acknowledgement ${offset} of revive queue ${this.#queueId}`;
       const place = placeOfMessage(store, what, reviveTopic, offset, this.#queueId);
@@ -495,7 +497,7 @@ class ReviveQueue {
     const { topic, queueId } = checkPoint;
     const got = this.#options.store.getMessages(topic, queueId, offset, { maxCount: 1 });
     const result = got instanceof Promise ? await got : got;
-    for (const record of recordsIn(result.records)) {
+    for (const record of decodeRecords(result.records)) {
       if (queueOffsetIn(topic, record) === offset) {
         return this.#isOther(checkPoint, record) ? undefined : record;
       }
@@ -576,15 +578,4 @@ class ReviveQueue {
 
 function isSame(a: CheckPoint, b: CheckPoint): boolean {
   return a.invisibleMs === b.invisibleMs && a.offsets.join() === b.offsets.join();
-}
-
-function* recordsIn(blocks: readonly Uint8Array[]): Iterable<MessageRecord> {
-  for (const bytes of blocks) {
-    for (let at = 0; at < bytes.length;) {
-      const record = decodeRecord(bytes, at);
-      if (typeof record === "string") throw new Error(`a record can't be read: ${record}`);
-      at += record.totalBytes;
-      yield record;
-    }
-  }
 }

@@ -15,15 +15,11 @@ import { checkTransactionStateRequest } from "../../protocol/headers/transaction
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord, RecordPlace } from "../../protocol/message/record.ts";
+import { decodeQueueRead, type QueueRead } from "../../protocol/message/records.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import { isMediumError } from "../../store/files/files.ts";
-import {
-  type GetResult,
-  type MessageDraft,
-  MessageIllegalError,
-  StoreRefusedError,
-} from "../../store/types.ts";
+import { type MessageDraft, MessageIllegalError, StoreRefusedError } from "../../store/types.ts";
 import { placeOfMessage, type PlaceWatch, type UnreadablePlaces } from "../files/unreadable_places.ts";
 import {
   checkTimesOf,
@@ -37,7 +33,7 @@ import {
   toRenewed,
 } from "./half.ts";
 import { type CheckSettings, judge, nextLookMs } from "./judge.ts";
-import { recordsOf, type Transactions, type TransactionStore } from "./transactions.ts";
+import type { Transactions, TransactionStore } from "./transactions.ts";
 import { isNearStart, isWide, type Place, Waiting } from "./waiting.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -155,7 +151,7 @@ export class TransactionCheck {
       if (result === "PASSED") continue;
       if (result.nextBeginOffset <= offset) break;
       const next = Math.min(result.nextBeginOffset, end);
-      isOver = await this.#serve(waiting, next, recordsOf(result), isCrowded);
+      isOver = await this.#serve(waiting, next, result.records, isCrowded);
       await nextTurn();
     }
     if (waiting.isKept) this.#waiting = waiting;
@@ -181,11 +177,11 @@ export class TransactionCheck {
    * Reads halves from one on. One that can't be read keeps those behind it from nothing: the next rounds try again.
    * @throws what the disk says where that may be something else
    */
-  async #read(offset: number, end: number, waiting: Waiting): Promise<GetResult | "PASSED"> {
+  async #read(offset: number, end: number, waiting: Waiting): Promise<QueueRead | "PASSED"> {
     const { store, transactions } = this.#options;
     const maxCount = transactions.openRun(offset, end, BATCH_COUNT);
     try {
-      return await store.getMessages(HALF_TOPIC, HALF_QUEUE_ID, offset, { maxCount });
+      return decodeQueueRead(await store.getMessages(HALF_TOPIC, HALF_QUEUE_ID, offset, { maxCount }));
     } catch (error) {
       if (!isMediumError(error)) throw error;
       const what = `the half message ${offset} of a transaction`;

@@ -13,7 +13,7 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { Slices } from "../../base/slices.ts";
-import { decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";
+import { decodeQueueRead, decodeRecords, type QueueRead } from "../../protocol/message/records.ts";
 import {
   type Appended,
   type GetResult,
@@ -269,7 +269,7 @@ export class Transactions {
         place.offset++;
         continue;
       }
-      for (const record of recordsOf(result)) {
+      for (const record of result.records) {
         if (record.queueOffset >= place.end) break;
         const halfOffsets = halfOffsetsOf(record);
         // Anybody can send to this topic, and memory grows up to the last half that is settled.
@@ -295,10 +295,10 @@ export class Transactions {
    * Op messages; undefined for one that can't be read for long: producers are asked again about what it has settled.
    * @throws what the disk says
    */
-  async #opsFrom(offset: number): Promise<GetResult | undefined> {
+  async #opsFrom(offset: number): Promise<QueueRead | undefined> {
     const { store } = this.#options;
     try {
-      return await store.getMessages(OP_TOPIC, HALF_QUEUE_ID, offset, { maxCount: 32 });
+      return decodeQueueRead(await store.getMessages(OP_TOPIC, HALF_QUEUE_ID, offset, { maxCount: 32 }));
     } catch (error) {
       const what = `the note ${offset} of settled transactions`;
       if (this.#watch.givesUp(placeOfMessage(store, what, OP_TOPIC, offset), error)) return undefined;
@@ -422,16 +422,4 @@ export class Transactions {
   }
 }
 
-/** The messages of an answer of the store. */
-export function recordsOf(result: GetResult): MessageRecord[] {
-  const records: MessageRecord[] = [];
-  for (const bytes of result.records) {
-    for (let at = 0; at < bytes.length;) {
-      const record = decodeRecord(bytes, at);
-      if (typeof record === "string") break;
-      records.push(record);
-      at += record.totalBytes;
-    }
-  }
-  return records;
-}
+export const recordsOf = (result: GetResult) => decodeRecords(result.records);

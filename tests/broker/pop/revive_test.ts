@@ -11,6 +11,7 @@ import { badRecord } from "../../harness/bad_sector.ts";
 import { logged } from "../../harness/logged.ts";
 import type { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
+import { corruptBody } from "../transactions/corrupt_body.ts";
 import { bodiesOf, PopParts } from "./parts.ts";
 
 const SECOND = 1000;
@@ -450,5 +451,17 @@ test("what was acknowledged just before the clock was set back does not come aga
   assert.deepEqual(await parts.popNow(), []);
   await parts.pass(610 * SECOND);
   assert.deepEqual(await parts.popNow(), []);
+  await parts.close();
+});
+
+test("a corrupt checkpoint is eventually skipped, and later ones are revived", async () => {
+  const parts = await broker();
+  corruptBody(parts.parts, REVIVE_TOPIC, 0);
+  await parts.send("T", ["a", "b"]);
+  const header = { maxMsgNums: "1", invisibleTime: "5000" };
+  await parts.popNow({ header });
+  await parts.popNow({ header });
+  await parts.pass(80 * SECOND);
+  assert.deepEqual(await parts.parts.bodies("%RETRY%G_T"), ["b"]);
   await parts.close();
 });

@@ -21,6 +21,7 @@ import { ManualClock } from "../../harness/manual_clock.ts";
 import { bodyBytes, MemoryConnection } from "../../harness/memory_connection.ts";
 import type { MemoryFiles } from "../../harness/memory_files.ts";
 import { SeededRandom } from "../../harness/seeded_random.ts";
+import { corruptBody } from "./corrupt_body.ts";
 
 const HALF = "RMQ_SYS_TRANS_HALF_TOPIC";
 const OP = "RMQ_SYS_TRANS_OP_HALF_TOPIC";
@@ -922,4 +923,37 @@ test("a thousand open halves whose log files are deleted are left out at once, a
   assert.ok(left > 300, `${left} have expired`);
   assert.deepEqual(lines.filter((line) => line.includes("half")).length, 1, lines.join("\n"));
   assert.equal(broker.transactions.transactions.openCount, 1000 - left);
+});
+
+describe("a corrupt record", () => {
+  const checkedBodies = (connection: MemoryConnection) =>
+    new Set(questionsTo(connection).map(({ record }) => bodyOf(record)));
+
+  test("of a half message is retried, then skipped; the half messages after it are checked", async () => {
+    for (const body of ["a", "b", "c"]) await sendHalf(body);
+    await broker.close();
+    await start({ files: broker.files, clock: broker.clock });
+    corruptBody(broker, HALF, 1);
+    const connection = producer();
+    await pass(70_000);
+    assert.deepEqual(checkedBodies(connection), new Set(["a", "c"]));
+    assert.equal(offsets().half, 1);
+    await pass(700_000);
+    assert.equal(broker.transactions.transactions.openCount, 0);
+    const noted = new TextDecoder().decode(broker.files.read("/store/rmq/unreadable.json"));
+    assert.match(noted, /half message 1.*BODY_CRC/s);
+  });
+
+  test("of an op message reopens only its own transaction", async () => {
+    const sent = [await sendHalf("a"), await sendHalf("b"), await sendHalf("c")];
+    await broker.transactions.stop();
+    for (const half of sent) await end(half, COMMIT);
+    await broker.close();
+    broker = await BrokerParts.open({ files: broker.files, clock: broker.clock });
+    corruptBody(broker, OP, 1);
+    broker.transactions.start();
+    const connection = producer();
+    await pass(400_000);
+    assert.deepEqual(checkedBodies(connection), new Set(["b"]));
+  });
 });
