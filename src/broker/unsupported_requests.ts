@@ -3,15 +3,7 @@ import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import type { Handler } from "../remoting/request.ts";
 
-/** What this broker can't do yet, said in a sentence that an operator understands. */
-interface NotBuilt {
-  codes: readonly number[];
-  remark: string;
-  /** Unless told, the code that every peer takes for "this broker does not know that". */
-  code?: number;
-}
-
-const TABLE: readonly NotBuilt[] = [
+const TABLE: readonly { codes: readonly number[]; remark: string }[] = [
   {
     codes: [RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC],
     remark: "static topics are not supported by this broker",
@@ -51,13 +43,14 @@ const TABLE: readonly NotBuilt[] = [
   },
   {
     codes: [RequestCode.SWITCH_TIMER_ENGINE],
-    remark: "this broker does not know several timer engines: timed messages are kept in files",
+    remark: "this broker has only one timer engine: timed messages are kept in files",
   },
 ];
 
-/** Answers requests that are known but not built; codes served by nobody are answered by `Dispatch`. */
+/** Rejects Apache's requests that rmq does not support, with the reason. `Dispatch` rejects unknown codes. */
 export function unsupportedRequestHandlers(): [number, Handler][] {
-  return TABLE.flatMap(({ codes, code = ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark }) =>
+  const code = ResponseCode.REQUEST_CODE_NOT_SUPPORTED;
+  return TABLE.flatMap(({ codes, remark }) =>
     codes.map((requestCode): [number, Handler] => [requestCode, () => ({ code, remark })])
   );
 }

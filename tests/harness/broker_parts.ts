@@ -4,35 +4,36 @@
  * memory files, with a clock moved by hand and without sockets.
  */
 import { Clients } from "../../src/broker/clients/clients.ts";
-import { ConsumerFilters } from "../../src/broker/filter/consumer_filters.ts";
-import { ConsumerOffsets } from "../../src/broker/offsets/consumer_offsets.ts";
-import { DelayDelivery } from "../../src/broker/schedule/delay_delivery.ts";
-import { DueMessages, toReadQueue } from "../../src/broker/schedule/due_messages.ts";
-import { Durability } from "../../src/broker/durability/durability.ts";
-import { Groups } from "../../src/broker/groups/groups.ts";
-import { adminTimerHandlers } from "../../src/broker/schedule/admin_timer.ts";
-import { withDelay } from "../../src/broker/schedule/delay_levels.ts";
-import { replyHandlers } from "../../src/broker/send/reply_message.ts";
-import { openTransactions, type TransactionService } from "../../src/broker/transactions/open.ts";
 import { heartbeatHandlers } from "../../src/broker/clients/heartbeat.ts";
+import { QueueLocks } from "../../src/broker/clients/queue_locks.ts";
+import { Durability } from "../../src/broker/durability/durability.ts";
+import { JsonFile } from "../../src/broker/files/json_file.ts";
+import { UnreadablePlaces } from "../../src/broker/files/unreadable_places.ts";
+import { ConsumerFilters } from "../../src/broker/filter/consumer_filters.ts";
+import { Subscription } from "../../src/broker/filter/subscription.ts";
+import { Groups } from "../../src/broker/groups/groups.ts";
+import { ConsumerOffsets } from "../../src/broker/offsets/consumer_offsets.ts";
+import { PullHold } from "../../src/broker/pull/pull_hold.ts";
+import { pullHandlers, pullOperation } from "../../src/broker/pull/pull_message.ts";
+import { queryMessageHandlers } from "../../src/broker/pull/query_message.ts";
+import { ReadRules } from "../../src/broker/pull/read_rules.ts";
+import { adminTimerHandlers } from "../../src/broker/schedule/admin_timer.ts";
+import { DelayDelivery } from "../../src/broker/schedule/delay_delivery.ts";
+import { withDelay } from "../../src/broker/schedule/delay_levels.ts";
+import { DueMessages, toReadQueue } from "../../src/broker/schedule/due_messages.ts";
+import { recallHandlers, recallOperation } from "../../src/broker/schedule/recall_message.ts";
+import { Timers } from "../../src/broker/schedule/timers.ts";
 import { FastBatches } from "../../src/broker/send/fast/fast_batch.ts";
 import { FastPuts } from "../../src/broker/send/fast/fast_put.ts";
 import { FastSends } from "../../src/broker/send/fast/fast_send.ts";
-import { pullHandlers } from "../../src/broker/pull/pull_message.ts";
-import { queryMessageHandlers } from "../../src/broker/pull/query_message.ts";
-import { recallHandlers } from "../../src/broker/schedule/recall_message.ts";
-import { sendHandlers } from "../../src/broker/send/send_message.ts";
-import { sendBackHandlers } from "../../src/broker/send/send_back.ts";
-import { PullHold } from "../../src/broker/pull/pull_hold.ts";
-import { JsonFile } from "../../src/broker/files/json_file.ts";
-import { openStore } from "../../src/broker/topics/queue_kinds.ts";
-import { ReadRules } from "../../src/broker/pull/read_rules.ts";
-import { QueueLocks } from "../../src/broker/clients/queue_locks.ts";
+import { replyHandlers } from "../../src/broker/send/reply_message.ts";
+import { sendBackHandlers, sendBackOperation } from "../../src/broker/send/send_back.ts";
+import { sendHandlers, sendOperation } from "../../src/broker/send/send_message.ts";
 import { Statistics } from "../../src/broker/stats/statistics.ts";
-import { Subscription } from "../../src/broker/filter/subscription.ts";
-import { Timers } from "../../src/broker/schedule/timers.ts";
+import { openStore } from "../../src/broker/topics/queue_kinds.ts";
 import { Topics } from "../../src/broker/topics/topics.ts";
-import { UnreadablePlaces } from "../../src/broker/files/unreadable_places.ts";
+import { endTransactionHandlers } from "../../src/broker/transactions/end_transaction.ts";
+import { openTransactions, type TransactionService } from "../../src/broker/transactions/open.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import type { BrokerSettings } from "../../src/config/broker_settings.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
@@ -44,11 +45,11 @@ import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { hostAddress } from "../../src/remoting/host_address.ts";
 import type { MessageStore } from "../../src/store/message_store.ts";
 import type { MessageDraft } from "../../src/store/types.ts";
-import { until } from "./until.ts";
 import { ManualClock } from "./manual_clock.ts";
 import { bodyBytes, MemoryConnection } from "./memory_connection.ts";
 import { MemoryFiles } from "./memory_files.ts";
 import { bodiesOf } from "./store.ts";
+import { until } from "./until.ts";
 
 const STORE = "/store";
 /** Of the timer wheel: about two hours and a half. */
@@ -238,21 +239,22 @@ export class BrokerParts {
     const { clusterName, brokerName, queryMaxCount, indexQueryMaxCount } = settings;
     const more = { clock, clusterName, brokerName, timed };
     const onBegun = (topic: string) => this.transactions.metrics.onBegun(topic);
+    const send = sendOperation({ ...sends, ...more, hasLocks, published: () => this.published(), onBegun });
     this.dispatch = new Dispatch(
       new Map([
-        ...sendHandlers({ ...sends, ...more, hasLocks, published: () => this.published(), onBegun }),
-        ...recallHandlers({ ...sends, ...more }),
+        ...sendHandlers(send, now),
+        ...recallHandlers(recallOperation({ ...sends, ...more }), now),
         ...adminTimerHandlers({ timers: this.timers }),
-        ...sendBackHandlers(sends),
-        ...pullHandlers({
+        ...sendBackHandlers(sendBackOperation(sends)),
+        ...pullHandlers(pullOperation({
           ...{ store, topics, groups, offsets, hold, rules, statistics, clock, settings: now },
           online: (group) => clients.consumerGroup(group),
           parseSubscription: Subscription.parse,
           filterOf: (group, topic, subscription) => filters.filterOf(group, topic, subscription),
-        }),
+        })),
         ...queryMessageHandlers({ store, queryMaxCount, indexQueryMaxCount }),
         ...heartbeatHandlers({ clock, clients, groups, topics, filters, settings: now }),
-        ...this.transactions.handlers,
+        ...endTransactionHandlers(this.transactions.end, this.transactions.resumeCheck),
         ...replyHandlers({
           ...{ store, durability, topics, statistics, clock, settings: now, storeHost: STORE_HOST },
           connectionOf: (clientId) => clients.connectionOf(clientId),

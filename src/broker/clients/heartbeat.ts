@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** HEART_BEAT, UNREGISTER_CLIENT, CHECK_CLIENT_CONFIG: clients say who they are. [RMQ ClientManageProcessor] */
+/** HEART_BEAT, UNREGISTER_CLIENT, CHECK_CLIENT_CONFIG: client registration. [RMQ ClientManageProcessor] */
 import type { Clock } from "../../base/clock.ts";
 import {
   type ConsumerData,
@@ -10,17 +10,17 @@ import {
 import { Perm, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
 import { heartbeatResponse, unregisterClientRequest } from "../../protocol/headers/client.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
+import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import type { Response } from "../../remoting/command.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import type { Response } from "../../remoting/command.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
-import type { ClientIdentity, Clients } from "./clients.ts";
 import type { ConsumerFilters } from "../filter/consumer_filters.ts";
-import type { Groups } from "../groups/groups.ts";
 import { requireServedExpression, Subscription } from "../filter/subscription.ts";
-import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import type { Groups } from "../groups/groups.ts";
 import type { Topics } from "../topics/topics.ts";
+import type { ClientIdentity, Clients } from "./clients.ts";
 
 export interface HeartbeatOptions {
   readonly clock: Clock;
@@ -32,13 +32,13 @@ export interface HeartbeatOptions {
 }
 
 export interface HeartbeatSettings {
-  /** Consumers that pull by themselves are not registered. */
+  /** Whether pull consumers are left unregistered. */
   readonly rejectPullConsumers: boolean;
   /** Whether consumers may filter by SQL92 expressions. */
   readonly propertyFilter: boolean;
 }
 
-/** What one heartbeat may make us remember; far above what any client sends. */
+/** Bounds on the memory that one heartbeat can claim, far above what any client sends. */
 const MAX_GROUPS = 4096;
 const MAX_SUBSCRIPTIONS_PER_GROUP = 4096;
 const MAX_TAGS = 4096;
@@ -48,39 +48,43 @@ const MAX_EXPRESSION_LENGTH = 64 * 1024;
 
 const OK: Response = { code: ResponseCode.SUCCESS };
 
-export function heartbeatHandlers(options: HeartbeatOptions): [number, Handler][] {
+export function heartbeatHandlers(
+  options: HeartbeatOptions,
+  register = (client: ClientIdentity, heartbeat: Heartbeat) => registerClient(options, client, heartbeat),
+): [number, Handler][] {
   return [
-    [RequestCode.HEART_BEAT, (request) => handleHeartbeat(options, request)],
+    [RequestCode.HEART_BEAT, ({ body, connection, command: { language, version } }) => {
+      const heartbeat = decodeHeartbeat(body, options.clock.nowMs());
+      const { clientId } = heartbeat;
+      const client = { connection, clientId, language: LANGUAGES[language] ?? "OTHER", version };
+      const fields = heartbeatResponse.encode({
+        IS_SUPPORT_HEART_BEAT_V2: "true",
+        IS_SUB_CHANGE: String(register(client, heartbeat)),
+      });
+      return { code: ResponseCode.SUCCESS, fields };
+    }],
     [RequestCode.UNREGISTER_CLIENT, (request) => handleUnregister(options, request)],
     [RequestCode.CHECK_CLIENT_CONFIG, (request) => handleCheckClient(options, request)],
   ];
 }
 
-function handleHeartbeat(options: HeartbeatOptions, request: Request): Response {
-  const heartbeat = decodeHeartbeat(request.body, options.clock.nowMs());
+/** Registers the client in its groups. @returns whether its next heartbeat must include the subscriptions */
+export function registerClient(
+  options: HeartbeatOptions,
+  client: ClientIdentity,
+  heartbeat: Heartbeat,
+): boolean {
   checkSize(heartbeat);
-  const client: ClientIdentity = {
-    connection: request.connection,
-    clientId: heartbeat.clientId,
-    language: LANGUAGES[request.command.language] ?? "OTHER",
-    version: request.command.version,
-  };
   const isVersion2 = heartbeat.fingerprint !== 0;
   let wantsSubscriptions = !isVersion2;
   for (const data of heartbeat.consumers) {
     if (registerConsumer(options, client, data, heartbeat)) wantsSubscriptions = true;
   }
   for (const group of heartbeat.producerGroups) options.clients.registerProducer(group, client);
-  return {
-    code: ResponseCode.SUCCESS,
-    fields: heartbeatResponse.encode({
-      IS_SUPPORT_HEART_BEAT_V2: "true",
-      IS_SUB_CHANGE: String(wantsSubscriptions),
-    }),
-  };
+  return wantsSubscriptions;
 }
 
-/** A group that may not be made is passed over without an error, so that the client's other groups live. */
+/** Silently skips a group that may not be created, so that the client's other groups still register. */
 function registerConsumer(
   options: HeartbeatOptions,
   client: ClientIdentity,
@@ -123,18 +127,18 @@ function handleUnregister({ clients, groups }: HeartbeatOptions, request: Reques
   return OK;
 }
 
-/** Sent before a consumer with an expression other than tags starts; it does not start unless this succeeds. */
+/** A consumer with a non-tag expression sends this first, and starts only if it succeeds. */
 function handleCheckClient({ clock, settings }: HeartbeatOptions, request: Request): Response {
   const { subscription } = decodeCheckClientRequest(request.body, clock.nowMs());
   if (subscription === undefined) return OK;
   requireServedExpression(subscription.expressionType, settings().propertyFilter);
   limit(subscription.subString.length, MAX_EXPRESSION_LENGTH, "characters in an expression");
-  // Throws where the expression can't be read: the only place at which its author is told.
+  // Throws if the expression does not parse: the only time that the application sees the error.
   void new Subscription(subscription).filter;
   return OK;
 }
 
-/** @throws ResponseError INVALID_PARAMETER when a heartbeat says more than can be meant */
+/** @throws ResponseError INVALID_PARAMETER if the heartbeat exceeds a limit */
 function checkSize(heartbeat: Heartbeat): void {
   const { clientId, producerGroups, consumers } = heartbeat;
   limit(clientId.length, MAX_CLIENT_ID_LENGTH, "characters in the client's id");

@@ -1,154 +1,96 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * CHANGE_MESSAGE_INVISIBLETIME (200053): a consumer needs longer for a popped message, or wants it to come again
- * sooner. The message gets a check point of its own and is acknowledged to the old one; what the answer says is
- * part of its new receipt. [RMQ ChangeInvisibleTimeProcessor]
+ * CHANGE_MESSAGE_INVISIBLETIME (200053): a consumer extends or shortens the invisible time of a popped message.
+ * The message gets a checkpoint of its own and is acknowledged in the old one. [RMQ ChangeInvisibleTimeProcessor]
  */
 import type { Clock } from "../../base/clock.ts";
-import type { CheckPoint, PoppedBatch } from "../../protocol/bodies/check_point.ts";
-import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import type { HeaderOf } from "../../protocol/header.ts";
 import {
   type ChangeInvisibleTimeRequest,
   changeInvisibleTimeRequest,
   changeInvisibleTimeResponse,
 } from "../../protocol/headers/pop.ts";
-import { type CheckPointName, decodeReceipt, ORDER_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
+import { decodeReceipt, ORDER_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import type { Response } from "../../remoting/command.ts";
-import { errorResponse } from "../../remoting/dispatch.ts";
-import { type Handler, LATER, type Request } from "../../remoting/request.ts";
-import type { Appended } from "../../store/types.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+import type { Handler } from "../../remoting/request.ts";
+import { type Call, handlerOf, type Operation } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
 import { asResponseError, mapStoreErrors } from "../durability/put_outcome.ts";
+import type { PopAckOptions } from "./ack_message.ts";
 import { requireAckTarget } from "./pop_target.ts";
 
-export interface PopInvisibleTimeOptions {
-  topics: { get(topic: string): TopicConfig | undefined };
-  store: {
-    minOffset(topic: string, queueId: number): number;
-    maxOffset(topic: string, queueId: number): number;
-  };
-  offsets: { query(group: string, topic: string, queueId: number): number };
-  order: {
-    setVisibleAt(
-      topic: string,
-      group: string,
-      queueId: number,
-      queueOffset: number,
-      popTimeMs: number,
-      visibleAtMs: number,
-    ): void;
-  };
-  reviveLog: {
-    appendCheckPoint(checkPoint: CheckPoint, reviveQueueId: number): Appended;
-    appendAck(batch: PoppedBatch, invisibleMs: number, offset: number, reviveQueueId: number): Appended;
-  };
-  /** Check points that are in memory only; those that go elsewhere never are. */
-  buffer: { ack(batch: PoppedBatch, offsets: readonly number[], endOffset: number): boolean };
-  durability: { when(endOffset: number, mayWait: boolean, settle: (outcome: Outcome) => void): void };
-  /** Check points are stored elsewhere: of two that go there, the second may be stored alone. */
-  storesRemotely?: boolean;
-  /** @throws ResponseError MESSAGE_ILLEGAL for a queue that the revive topic does not have */
-  requireReviveQueue: (reviveQueueId: number) => void;
+interface InvisibleTimeOptions extends PopAckOptions {
   clock: Clock;
 }
 
-export function popInvisibleTimeHandlers(options: PopInvisibleTimeOptions): [number, Handler][] {
-  return [[RequestCode.CHANGE_MESSAGE_INVISIBLETIME, (request) => handle(options, request)]];
-}
+/** The parts of the new receipt that differ from the old one. */
+export type InvisibleTimeResult = HeaderOf<typeof changeInvisibleTimeResponse>;
 
-function handle(options: PopInvisibleTimeOptions, request: Request): Response | typeof LATER {
-  const change = changeInvisibleTimeRequest.decode(request.fields);
-  const { topic, queueId, offset } = change;
-  requireAckTarget(options, topic, queueId);
-  const { store } = options;
-  if (offset < store.minOffset(topic, queueId) || offset >= store.maxOffset(topic, queueId)) {
-    return { code: ResponseCode.NO_MESSAGE };
-  }
-  const name = decodeReceipt(change.extraInfo);
-  if (name.reviveQueueId === ORDER_REVIVE_QUEUE) return changeInOrder(options, change, name);
-  options.requireReviveQueue(name.reviveQueueId);
-  // its check points differ by this alone where the message was the first of its pop
-  const popTimeMs = Math.max(options.clock.nowMs(), name.popTimeMs + 1);
-  const respond = (outcome: Outcome) =>
-    request.respond(
-      outcome instanceof Error
-        ? errorResponse(asResponseError(outcome), request)
-        : answer(popTimeMs, change.invisibleTime, name.reviveQueueId),
-    );
-  const { durability, storesRemotely } = options;
-  // The new check point comes before the acknowledgement in the log, so that there is never neither.
-  const { endOffset } = mapStoreErrors(() => putAnew(options, change, name, popTimeMs));
-  if (acknowledgeInMemory(options, change, name, endOffset)) {
-    durability.when(endOffset, true, respond);
-    return LATER;
-  }
-  if (!storesRemotely) {
-    durability.when(mapStoreErrors(() => acknowledge(options, change, name)).endOffset, true, respond);
-    return LATER;
-  }
-  durability.when(endOffset, true, (outcome) => {
-    if (outcome instanceof Error) return respond(outcome);
-    try {
-      durability.when(acknowledge(options, change, name).endOffset, true, respond);
-    } catch (error) {
-      request.respond(errorResponse(asResponseError(error), request));
-    }
-  });
-  return LATER;
-}
-
-/** The message's own check point. */
-function putAnew(
-  { reviveLog }: PopInvisibleTimeOptions,
-  change: ChangeInvisibleTimeRequest,
-  { reviveQueueId, brokerName }: CheckPointName,
-  nowMs: number,
-): Appended {
-  const { topic, consumerGroup: group, queueId, offset, invisibleTime } = change;
-  return reviveLog.appendCheckPoint({
-    ...{ topic, group, queueId, startOffset: offset, popTimeMs: nowMs, brokerName },
-    ...{ invisibleMs: invisibleTime, offsets: [offset], acked: 0, rePutTimes: 0 },
-  }, reviveQueueId);
-}
-
-/** To the check point that the message had, where that was not written yet. */
-function acknowledgeInMemory(
-  { buffer }: PopInvisibleTimeOptions,
-  { topic, consumerGroup: group, queueId, offset }: ChangeInvisibleTimeRequest,
-  { startOffset, popTimeMs, brokerName }: CheckPointName,
-  endOffset: number,
-): boolean {
-  return buffer.ack({ topic, group, queueId, startOffset, popTimeMs, brokerName }, [offset], endOffset);
-}
-
-/** To the check point that the message had. */
-function acknowledge(
-  { reviveLog }: PopInvisibleTimeOptions,
-  { topic, consumerGroup: group, queueId, offset }: ChangeInvisibleTimeRequest,
-  { startOffset, popTimeMs, invisibleMs, reviveQueueId, brokerName }: CheckPointName,
-): Appended {
-  const batch = { topic, group, queueId, startOffset, popTimeMs, brokerName };
-  return reviveLog.appendAck(batch, invisibleMs, offset, reviveQueueId);
-}
-
-/** The receipt stays, the invisible time counts from the pop. */
-function changeInOrder(
-  options: PopInvisibleTimeOptions,
-  change: ChangeInvisibleTimeRequest,
-  { popTimeMs }: CheckPointName,
-): Response {
-  const { topic, consumerGroup: group, queueId, offset } = change;
-  if (offset < options.offsets.query(group, topic, queueId)) return answer(0, 0, 0);
-  const visibleAtMs = options.clock.nowMs() + change.invisibleTime;
-  options.order.setVisibleAt(topic, group, queueId, offset, popTimeMs, visibleAtMs);
-  return answer(popTimeMs, visibleAtMs - popTimeMs, ORDER_REVIVE_QUEUE);
-}
-
-function answer(popTime: number, invisibleTime: number, reviveQid: number): Response {
-  return {
+export function popInvisibleTimeHandlers(
+  change: Operation<ChangeInvisibleTimeRequest, InvisibleTimeResult>,
+): [number, Handler][] {
+  const encode = (result: InvisibleTimeResult) => ({
     code: ResponseCode.SUCCESS,
-    fields: changeInvisibleTimeResponse.encode({ popTime, invisibleTime, reviveQid }),
+    fields: changeInvisibleTimeResponse.encode(result),
+  });
+  return [[RequestCode.CHANGE_MESSAGE_INVISIBLETIME, handlerOf(changeInvisibleTimeRequest, change, encode)]];
+}
+
+export function changeInvisibleTime(
+  options: InvisibleTimeOptions,
+  change: ChangeInvisibleTimeRequest,
+  call: Call<InvisibleTimeResult>,
+): void {
+  const { topic, consumerGroup: group, queueId, offset, invisibleTime } = change;
+  const { store, pop } = options;
+  requireAckTarget(options, topic, queueId);
+  if (offset < store.minOffset(topic, queueId) || offset >= store.maxOffset(topic, queueId)) {
+    throw new ResponseError(ResponseCode.NO_MESSAGE, `queue ${queueId} of ${topic} has no offset ${offset}`);
+  }
+  const { startOffset, popTimeMs, invisibleMs, reviveQueueId, brokerName } = decodeReceipt(change.extraInfo);
+  if (reviveQueueId === ORDER_REVIVE_QUEUE) return call.answer(changeInOrder(options, change, popTimeMs));
+  pop.requireReviveQueue(reviveQueueId);
+  const { durability, reviveLog } = pop;
+  const old = { topic, group, queueId, startOffset, popTimeMs, brokerName };
+  const renewed = {
+    ...old,
+    startOffset: offset,
+    // For the first message of a pop, only the pop time tells the two checkpoints apart.
+    popTimeMs: Math.max(options.clock.nowMs(), popTimeMs + 1),
+    invisibleMs: invisibleTime,
+    offsets: [offset],
+    acked: 0,
+    rePutTimes: 0,
   };
+  const respond = (outcome: Outcome) => {
+    if (outcome instanceof Error) call.fail(asResponseError(outcome));
+    else call.answer({ popTime: renewed.popTimeMs, invisibleTime, reviveQid: reviveQueueId });
+  };
+  const ackOld = () => {
+    try {
+      durability.when(reviveLog.appendAck(old, invisibleMs, offset, reviveQueueId).endOffset, true, respond);
+    } catch (error) {
+      call.fail(asResponseError(error));
+    }
+  };
+  // The new checkpoint precedes the ack in the log, so that the message always has a checkpoint.
+  const { endOffset } = mapStoreErrors(() => reviveLog.appendCheckPoint(renewed, reviveQueueId));
+  if (pop.buffer.ack(old, [offset], endOffset)) return durability.when(endOffset, true, respond);
+  if (!pop.storesRemotely) return ackOld();
+  // Another broker might store the ack but not the checkpoint, so wait for the checkpoint first.
+  durability.when(endOffset, true, (outcome) => outcome instanceof Error ? respond(outcome) : ackOld());
+}
+
+/** An ordered pop keeps its receipt, so the returned invisible time counts from the pop. */
+function changeInOrder(
+  { offsets, clock, pop }: InvisibleTimeOptions,
+  { topic, consumerGroup: group, queueId, offset, invisibleTime }: ChangeInvisibleTimeRequest,
+  popTimeMs: number,
+): InvisibleTimeResult {
+  if (offset < offsets.query(group, topic, queueId)) return { popTime: 0, invisibleTime: 0, reviveQid: 0 };
+  const visibleAtMs = clock.nowMs() + invisibleTime;
+  pop.order.setVisibleAt(topic, group, queueId, offset, popTimeMs, visibleAtMs);
+  return { popTime: popTimeMs, invisibleTime: visibleAtMs - popTimeMs, reviveQid: ORDER_REVIVE_QUEUE };
 }

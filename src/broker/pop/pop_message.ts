@@ -1,30 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * POP_MESSAGE (200050): messages of any queue for any member of a group, each for one of them until it is
- * acknowledged or its invisible time has passed. [RMQ PopMessageProcessor]
+ * POP_MESSAGE (200050): gives any member of a group messages from any queue. A popped message is hidden from
+ * the group until it is acknowledged or its invisible time ends. [RMQ PopMessageProcessor]
  */
 import type { Clock } from "../../base/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import type { HeaderOf } from "../../protocol/header.ts";
 import { ALL_QUEUES, type PopRequest, popRequest, popResponse } from "../../protocol/headers/pop.ts";
+import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
 import { joinItems, ORDER_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import type { Response } from "../../remoting/command.ts";
 import { MANY_UNSENT_BYTES } from "../../remoting/connection.ts";
-import { errorResponse } from "../../remoting/dispatch.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
-import { type Handler, LATER, type Request } from "../../remoting/request.ts";
+import type { Handler } from "../../remoting/request.ts";
 import type { MessageFilter } from "../../store/types.ts";
+import { type Call, handlerOf, type Operation } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
-import { type HeldPop, type HoldOutcome, holdTimes } from "./hold.ts";
-import { Popped, type PopQuery } from "./reader.ts";
-import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
-import { popsByPriority } from "../send/priority.ts";
 import { asResponseError } from "../durability/put_outcome.ts";
-import type { Subscription } from "../filter/subscription.ts";
+import type { ConsumerFilters } from "../filter/consumer_filters.ts";
+import { Subscription } from "../filter/subscription.ts";
+import { popsByPriority } from "../send/priority.ts";
+import { type HeldPop, type HoldOutcome, holdTimes } from "./hold.ts";
 import { type PopTargetOptions, requirePopTarget, requireReadableBroker } from "./pop_target.ts";
-
-type PopSubscription = Pick<Subscription, "filter" | "expressionType" | "subString">;
+import { Popped, type PopQuery } from "./reader.ts";
 
 export interface PopOptions extends PopTargetOptions {
   reader: {
@@ -37,15 +37,8 @@ export interface PopOptions extends PopTargetOptions {
     readonly arrivalCount: number;
   };
   durability: { when(endOffset: number, mayWait: boolean, settle: (outcome: Outcome) => void): void };
-  /** What comes with the request. @throws ResponseError SUBSCRIPTION_PARSE_FAILED, … */
-  parseSubscription: (
-    topic: string,
-    expression: string | undefined,
-    type: string | undefined,
-  ) => PopSubscription;
-  /** Its filter, as the group's. @throws ResponseError SUBSCRIPTION_PARSE_FAILED */
-  filterOf: (group: string, topic: string, subscription: PopSubscription) => MessageFilter | undefined;
-  /** Nobody is given anything: the master is back for which this slave did it. */
+  filters: Pick<ConsumerFilters, "filterOf">;
+  /** True on a former acting master whose master has returned. */
   isPaused: () => boolean;
   clock: Clock;
   settings: () => PopSettings;
@@ -54,62 +47,78 @@ export interface PopOptions extends PopTargetOptions {
 export interface PopSettings {
   readonly brokerPermission: number;
   readonly advertisedHost: string;
-  /** Check points are timed messages: without those there is no POP. */
+  /** Checkpoints are timed messages, so POP needs timers. */
   readonly timersEnabled: boolean;
   readonly reviveQueueCount: number;
-  /** Of 100 requests, those that look at the retry topic first; the others look there when there is room. */
+  /** Share of pops that read the retry topic first; the rest read it last, if the batch is not full. */
   readonly popFromRetryPercent: number;
-  /** The same of those that are given messages by their priority. */
+  /** `popFromRetryPercent` for pops by priority. */
   readonly popFromRetryPercentByPriority: number;
-  /** By priority, the last queue comes first. */
+  /** Whether the last queue has the highest priority. */
   readonly popsLastQueueFirst: boolean;
-  /** Retry topics are named in the new form. */
+  /** Whether retry topics get V2 names. */
   readonly popRetryTopicV2: boolean;
-  /** And those of the old form are still read. */
+  /** Whether retry topics with V1 names are still read. */
   readonly popReadsRetryTopicV1: boolean;
 }
 
 const MAX_COUNT = 32;
-/** A request may come so much later than its time ends; then nobody waits for the answer. */
+/** A pop that arrives this long after its poll time is rejected: the client has given up. */
 const LATE_MS = 500;
 
-/** What an error says of what was popped; clients look for these numbers in every answer. */
+/** Clients expect these fields in an error response too. */
 const NOTHING = { popTime: "0", invisibleTime: "0", reviveQid: "0", restNum: "0" };
 
-/** One queue that is going to be read. */
+/** A queue to read. */
 interface Place {
   readonly topic: string;
   readonly queueId: number;
-  /** Read only while there is room in the answer. */
+  /** Skip the queue once the batch is full. */
   readonly ifRoom: boolean;
 }
 
-export function popHandlers(options: PopOptions): [number, Handler][] {
-  let turn = 0;
-  return [[RequestCode.POP_MESSAGE, (request) => {
-    new Pop(options, request, popRequest.decode(request.fields), turn++).serve();
-    return LATER;
-  }]];
+export interface PopResult extends HeaderOf<typeof popResponse> {
+  /** SUCCESS with messages; otherwise POLLING_TIMEOUT, or POLLING_FULL if too many pops are held. */
+  code: number;
+  /** The stored records; one element may hold several. */
+  records: readonly Uint8Array[];
 }
 
-/** One request, which may be served more than once: whenever there may be something for it. */
+export function popOperation(options: PopOptions): Operation<PopRequest, PopResult> {
+  let turn = 0;
+  return (query, call) => new Pop(options, call, query, turn++).serve();
+}
+
+export function popHandlers(pop: Operation<PopRequest, PopResult>): [number, Handler][] {
+  return [[RequestCode.POP_MESSAGE, handlerOf(popRequest, pop, encodePopResult, () => NOTHING)]];
+}
+
+export function encodePopResult(result: PopResult): Response {
+  const { code, records } = result;
+  const fields = popResponse.encode(result);
+  return code === ResponseCode.SUCCESS
+    ? { code, remark: "FOUND", fields, body: records }
+    : { code, remark: "NO_MESSAGE_IN_QUEUE", fields };
+}
+
+/** One pop, served again each time that it is woken. */
 class Pop implements HeldPop {
-  readonly request: Request;
+  #call: Call<PopResult>;
   #options: PopOptions;
   #header: PopRequest;
-  /** Shares check points out among the queues of the revive topic. */
+  /** Spreads checkpoints over the queues of the revive topic. */
   #turn: number;
   /** By the monotonic clock. */
   #sentMs: number;
   readonly deadlineMs: number;
   #filter: MessageFilter | undefined;
 
-  constructor(options: PopOptions, request: Request, header: PopRequest, turn: number) {
-    this.request = request;
+  constructor(options: PopOptions, call: Call<PopResult>, header: PopRequest, turn: number) {
+    this.#call = call;
     this.#options = options;
     this.#header = header;
     this.#turn = turn;
-    const { sentMs, deadlineMs } = holdTimes(options.clock, request.connection, header);
+    const { sentMs, deadlineMs } = holdTimes(options.clock, call.connection, header);
     this.#sentMs = sentMs;
     this.deadlineMs = deadlineMs;
   }
@@ -127,7 +136,7 @@ class Pop implements HeldPop {
   }
 
   get connection() {
-    return this.request.connection;
+    return this.#call.connection;
   }
 
   get filter() {
@@ -135,7 +144,7 @@ class Pop implements HeldPop {
   }
 
   wake(): void {
-    // what is read for nobody would stay invisible
+    // Messages popped for a closed connection would stay invisible.
     if (!this.connection.closed) this.serve();
   }
 
@@ -143,24 +152,21 @@ class Pop implements HeldPop {
     try {
       const config = this.#check();
       const { consumerGroup, topic, exp, expType } = this.#header;
-      const subscription = this.#options.parseSubscription(topic, exp, exp ? expType : undefined);
-      this.#filter = this.#options.filterOf(consumerGroup, topic, subscription);
+      const subscription = Subscription.parse(topic, exp, exp ? expType : undefined);
+      this.#filter = this.#options.filters.filterOf(consumerGroup, topic, subscription);
       const popped = new Popped();
-      const query = this.#wish();
+      const query = this.#query();
       if (this.connection.unsentBytes > MANY_UNSENT_BYTES) return this.#answerUnread(query, popped);
       const arrivals = this.#options.hold.arrivalCount;
       const reading = this.#read(query, this.#places(config), popped, 0);
-      if (reading === undefined) {
-        this.#answer(query, popped);
-        return;
-      }
+      if (reading === undefined) return this.#answer(query, popped);
       reading.then(() => {
-        // what arrived meanwhile, and queues that are free again, have woken nobody
+        // Messages that arrived and queues that were freed during the read woke no pop.
         if (popped.sawBusy || this.#options.hold.arrivalCount !== arrivals) popped.hasMore = true;
         this.#answer(query, popped);
-      }).catch((error) => this.#answerError(error));
+      }).catch((error) => this.#call.fail(error));
     } catch (error) {
-      this.#answerError(error);
+      this.#call.fail(error);
     }
   }
 
@@ -195,7 +201,7 @@ class Pop implements HeldPop {
     return requirePopTarget(this.#options, this.#header);
   }
 
-  #wish(): PopQuery {
+  #query(): PopQuery {
     const { topic, consumerGroup, maxMsgNums, invisibleTime, initMode, order, attemptId } = this.#header;
     const { clock, settings } = this.#options;
     return {
@@ -212,7 +218,7 @@ class Pop implements HeldPop {
     };
   }
 
-  /** No queue twice: the client could not tell its messages apart. Nor both retry topics, for the same reason. */
+  /** Never a queue twice, nor both retry topics: the client could not tell their messages apart. */
   #places(config: TopicConfig): Place[] {
     const { topic, consumerGroup, order } = this.#header;
     const { groups, settings } = this.#options;
@@ -233,13 +239,13 @@ class Pop implements HeldPop {
     return isFirst ? [...retry, ...normal] : [...normal, ...retry];
   }
 
-  /** The one that has something to read; either where both have. */
+  /** The retry topic that has a backlog; a random one if both have. */
   #retryTopic(): TopicConfig | undefined {
     const { topic, consumerGroup: group } = this.#header;
     const { topics, reader, settings } = this.#options;
     const { popRetryTopicV2: isV2, popReadsRetryTopicV1 } = settings();
     const old = topics.get(popRetryTopicV1(topic, group));
-    // also where the new form is no longer wanted: messages may wait there
+    // Read the V2 topic even if V2 names are turned off: it may still hold messages.
     const config = topics.get(popRetryTopicV2(topic, group));
     if (!isV2 && config === undefined) return old;
     const readsOld = !isV2 || popReadsRetryTopicV1;
@@ -247,7 +253,7 @@ class Pop implements HeldPop {
     return config !== undefined && reader.isBehind(group, config) && Math.random() < 0.5 ? config : old;
   }
 
-  /** Reads places from one on; a promise only where the disk is waited for. */
+  /** Reads the queues from index `from` on. Returns a promise only if a read waits for the disk. */
   #read(query: PopQuery, places: readonly Place[], popped: Popped, from: number): Promise<void> | undefined {
     for (let index = from; index < places.length; index++) {
       const { topic, queueId, ifRoom } = places[index];
@@ -271,39 +277,35 @@ class Pop implements HeldPop {
     const { hold, durability } = this.#options;
     if (popped.messageCount > 0) {
       if (popped.restCount > 0) hold.wakeOne(this.topic, this.group, this.queueId);
-      const response = this.#response(ResponseCode.SUCCESS, "FOUND", query, popped);
-      if (popped.endOffset === 0) this.request.respond(response);
-      else durability.when(popped.endOffset, true, (outcome) => this.#respondWhenStored(response, outcome));
+      const result = this.#result(ResponseCode.SUCCESS, query, popped);
+      if (popped.endOffset === 0) return this.#call.answer(result);
+      durability.when(popped.endOffset, true, (outcome) => {
+        // Without a stored checkpoint the messages are not delivered; a later pop gets them.
+        if (outcome instanceof Error) this.#call.fail(asResponseError(outcome));
+        else this.#call.answer(result);
+      });
       return;
     }
     const outcome = hold.hold(this);
     if (outcome === "HELD") {
-      this.request.release();
+      this.#call.release();
       if (popped.hasMore && !popped.isRefused) hold.wakeOne(this.topic, this.group, this.queueId);
       return;
     }
     const code = outcome === "FULL" ? ResponseCode.POLLING_FULL : ResponseCode.POLLING_TIMEOUT;
-    this.request.respond(this.#response(code, "NO_MESSAGE_IN_QUEUE", query, popped));
+    this.#call.answer(this.#result(code, query, popped));
   }
 
-  /** What has woken this pop is for another one. */
+  /** The connection is congested: leave the messages to another pop. */
   #answerUnread(query: PopQuery, popped: Popped): void {
     this.#options.hold.wakeOne(this.topic, this.group, this.queueId);
-    this.request.respond(this.#response(ResponseCode.POLLING_TIMEOUT, "NO_MESSAGE_IN_QUEUE", query, popped));
+    this.#call.answer(this.#result(ResponseCode.POLLING_TIMEOUT, query, popped));
   }
 
-  /** Without their check points the messages are nobody's, and are popped again. */
-  #respondWhenStored(response: Response, outcome: Outcome): void {
-    if (outcome instanceof Error) this.#answerError(asResponseError(outcome));
-    else this.request.respond(response);
-  }
-
-  #answerError(error: unknown): void {
-    this.request.respond({ fields: NOTHING, ...errorResponse(error, this.request) });
-  }
-
-  #response(code: number, remark: string, query: PopQuery, popped: Popped): Response {
-    const fields = popResponse.encode({
+  #result(code: number, query: PopQuery, popped: Popped): PopResult {
+    return {
+      code,
+      records: popped.records,
       popTime: query.popTimeMs,
       invisibleTime: query.invisibleMs,
       reviveQid: query.reviveQueueId,
@@ -311,20 +313,17 @@ class Pop implements HeldPop {
       startOffsetInfo: joinItems(popped.startOffsets),
       msgOffsetInfo: joinItems(popped.messageOffsets),
       orderCountInfo: query.isOrdered ? joinItems(popped.orderCounts) : undefined,
-    });
-    return popped.messageCount === 0
-      ? { code, remark, fields }
-      : { code, remark, fields, body: popped.records };
+    };
   }
 }
 
-/** What was read before a queue that can't be is given out already: it needs an answer. @throws the error without such */
+/** Messages read before a queue failed are already popped and must be delivered. Rethrows if there are none. */
 function endWith(popped: Popped, error: unknown): undefined {
   if (popped.records.length === 0) throw error;
   return undefined;
 }
 
-/** All queues of a topic, beginning anywhere, so that none is always the last. */
+/** All queues of a topic from a random start, so that none is always last. */
 function queuesOf({ topicName, readQueueNums }: TopicConfig, ifRoom: boolean): Place[] {
   const first = Math.floor(Math.random() * readQueueNums);
   return Array.from({ length: readQueueNums }, (_, index) => ({

@@ -4,20 +4,20 @@ import type { Clock } from "../../base/clock.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isReadable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { type PullRequest, pullRequest, pullResponse } from "../../protocol/headers/pull.ts";
+import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+import { isSystemGroup } from "../../protocol/topic_name.ts";
 import type { Response } from "../../remoting/command.ts";
 import { type Connection, MANY_UNSENT_BYTES } from "../../remoting/connection.ts";
-import { errorResponse } from "../../remoting/dispatch.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
-import { type Handler, LATER, type Request } from "../../remoting/request.ts";
+import type { Handler } from "../../remoting/request.ts";
 import type { GetLimits, GetResult, GetStatus, MessageFilter, ReadableQueues } from "../../store/types.ts";
+import { type Call, handlerOf } from "../call.ts";
+import { requireServedExpression, type Subscription } from "../filter/subscription.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { HeldPull } from "./pull_hold.ts";
 import type { ReadRules } from "./read_rules.ts";
-import { requireServedExpression, type Subscription } from "../filter/subscription.ts";
-import { isSystemGroup } from "../../protocol/topic_name.ts";
 
 /** Which messages of a topic a group wants. */
 type Wanted = Pick<Subscription, "expressionType" | "subString" | "subVersion" | "filter">;
@@ -25,7 +25,7 @@ type Wanted = Pick<Subscription, "expressionType" | "subString" | "subVersion" |
 /** A group whose members have sent heartbeats. */
 export interface PullingGroup {
   readonly isBroadcast: boolean;
-  /** Its members pull by themselves, rather than have a client push to them. */
+  /** Whether the members are pull consumers rather than push consumers. */
   readonly isActive: boolean;
   subscription(topic: string): Wanted | undefined;
   hasConnection(connectionId: number): boolean;
@@ -46,11 +46,13 @@ export interface PullOptions {
   filterOf: (group: string, topic: string, subscription: Wanted) => MessageFilter | undefined;
   offsets: Pick<ConsumerOffsets, "commit" | "notePulled" | "tellReset">;
   hold: { hold(pull: HeldPull): void; readonly count: number };
-  /** Whether this broker is read now, and who is asked next. */
+  /** Whether this broker serves reads now, and which broker the client should read next. */
   rules: Pick<ReadRules, "requireReadable" | "suggestedBroker" | "leavesOffset">;
   statistics: {
     onDelivered(topic: string, group: string, messageCount: number, byteCount: number): void;
     onGetMiss(): void;
+    /** How long a pull occupied the event loop. */
+    onGetTime(ms: number): void;
   };
   clock: Clock;
   settings: () => PullSettings;
@@ -66,32 +68,71 @@ export interface PullSettings {
   readonly shortPollingMs: number;
 }
 
-/** A client that asks to be held for longer is answered earlier; its own time-out comes long before. */
+/** Caps the hold time that a client asks for; its own timeout comes much earlier. */
 const MAX_SUSPEND_MS = 120_000;
 /**
- * Pulls that wait don't count among the requests for which a connection is read no further, up to so many of
- * all connections: they cost memory (some 700 bytes each), and clients ask for them.
+ * Up to this many held pulls, over all connections, are exempt from a connection's limit of requests in
+ * flight. Each costs about 700 bytes, and clients decide how many there are.
  */
 const MAX_FREE_PULLS = 200_000;
-/** A slave that lacks what is asked for is asked again after so long, and not at once. */
+/** A slave that lacks the requested offset delays its response, so that the client does not spin. */
 const LACKING_PAUSE_MS = 1000;
-/** No answer holds more messages, whatever a client asks for: the queue's entries are read for so many. */
+/** Caps the batch size that a client asks for, because that many queue entries are read. */
 const MAX_MESSAGES = 10_000;
 
-/** Which of the reasons for NO_PERMISSION it was. [RMQ ForbiddenType] */
+/** The reason for a NO_PERMISSION. [RMQ ForbiddenType] */
 const Forbidden = { BROKER: 1, GROUP: 2, TOPIC: 3, BROADCAST: 4, SUBSCRIPTION: 5 } as const;
 
-export function pullHandlers(options: PullOptions): [number, Handler][] {
-  const handle: Handler = (request) => {
-    new Pull(options, request, pullRequest.decode(request.fields)).serve();
-    return LATER;
+export interface PullResult {
+  /** SUCCESS, PULL_NOT_FOUND, PULL_RETRY_IMMEDIATELY or PULL_OFFSET_MOVED. */
+  code: number;
+  status: GetStatus | "OFFSET_RESET";
+  suggestWhichBrokerId: number;
+  nextBeginOffset: number;
+  minOffset: number;
+  maxOffset: number;
+  topicSysFlag: number;
+  groupSysFlag: number | undefined;
+  /** The stored records; one element may hold several. */
+  records: readonly Uint8Array[];
+  /** Lets the store reuse the memory of `records`. Optional; call it only after copying them. */
+  onCopied: (() => void) | undefined;
+}
+
+/** @param isLite whether the client is a lite pull consumer, which a broker can be set to reject */
+export type PullOperation = (query: PullRequest, call: Call<PullResult>, isLite?: boolean) => void;
+
+const NO_RECORDS: readonly Uint8Array[] = [];
+
+export function pullOperation(options: PullOptions): PullOperation {
+  const { clock, statistics } = options;
+  return (query, call, isLite = false) => {
+    const startMs = clock.monotonicMs();
+    new Pull(options, call, query, isLite).serve();
+    statistics.onGetTime(clock.monotonicMs() - startMs);
   };
-  return [[RequestCode.PULL_MESSAGE, handle], [RequestCode.LITE_PULL_MESSAGE, handle]];
+}
+
+export function pullHandlers(pull: PullOperation): [number, Handler][] {
+  const litePull: PullOperation = (query, call) => pull(query, call, true);
+  return [
+    [RequestCode.PULL_MESSAGE, handlerOf(pullRequest, pull, encodeResult)],
+    [RequestCode.LITE_PULL_MESSAGE, handlerOf(pullRequest, litePull, encodeResult)],
+  ];
+}
+
+function encodeResult(result: PullResult): Response {
+  const { code, status: remark, records, onCopied } = result;
+  // Only errors have a `forbiddenType`.
+  const fields = pullResponse.encode(result as PullResult & { forbiddenType: undefined });
+  if (records.length === 0) return { code, remark, fields };
+  return { code, remark, fields, body: records, onBodyCopied: onCopied };
 }
 
 /** One pull, which may be served twice: at once, and after it was held. */
 class Pull implements HeldPull {
-  readonly request: Request;
+  #call: Call<PullResult>;
+  #isLite: boolean;
   #options: PullOptions;
   #header: PullRequest;
   #mayBeHeld: boolean;
@@ -99,9 +140,10 @@ class Pull implements HeldPull {
   #deadlineMs = 0;
   #filter: MessageFilter | undefined;
 
-  constructor(options: PullOptions, request: Request, header: PullRequest) {
+  constructor(options: PullOptions, call: Call<PullResult>, header: PullRequest, isLite: boolean) {
     this.#options = options;
-    this.request = request;
+    this.#call = call;
+    this.#isLite = isLite;
     this.#header = header;
     this.#mayBeHeld = (header.sysFlag & PullSysFlag.SUSPEND) !== 0;
   }
@@ -119,7 +161,7 @@ class Pull implements HeldPull {
   }
 
   get connection() {
-    return this.request.connection;
+    return this.#call.connection;
   }
 
   get filter() {
@@ -130,40 +172,32 @@ class Pull implements HeldPull {
     return this.#deadlineMs;
   }
 
-  /** Answers the request, or has it held. */
+  /** Answers the call or holds it. */
   serve(): void {
     try {
       this.#options.rules.requireReadable();
       const config = this.#checkTarget();
-      this.#filter = this.#options.filterOf(
-        this.#header.consumerGroup,
-        this.#header.topic,
-        this.#subscription(),
-      );
       const { consumerGroup, topic, queueId, queueOffset, maxMsgNums } = this.#header;
+      this.#filter = this.#options.filterOf(consumerGroup, topic, this.#subscription());
       const group = this.#options.online(consumerGroup);
       const id = this.#hasWaited ? undefined : this.connection.id;
       const reset = this.#options.offsets.tellReset(consumerGroup, topic, queueId, queueOffset, id) ??
         group?.tellMove(this.connection, topic, queueId, queueOffset);
-      if (reset !== undefined) {
-        this.#answerReset(config, reset);
-        return;
-      }
-      // not when the disk has answered: an administrator may move the group meanwhile
-      if ((this.#header.sysFlag & PullSysFlag.COMMIT_OFFSET) !== 0) {
-        this.#header.sysFlag &= ~PullSysFlag.COMMIT_OFFSET;
+      if (reset !== undefined) return this.#answerReset(config, reset);
+      // Commit before the read: the offset may be reset while the read waits for the disk.
+      if (!this.#hasWaited && (this.#header.sysFlag & PullSysFlag.COMMIT_OFFSET) !== 0) {
         this.#options.offsets.commit(consumerGroup, topic, queueId, this.#header.commitOffset);
       }
       const maxCount = Math.min(Math.max(1, maxMsgNums), MAX_MESSAGES);
       const limits: GetLimits = { maxCount, filter: this.#filter };
       const result = this.#options.store.getMessages(topic, queueId, queueOffset, limits);
       if (result instanceof Promise) {
-        result.then((result) => this.#answer(config, result)).catch((error) => this.#answerError(error));
+        result.then((result) => this.#answer(config, result)).catch((error) => this.#call.fail(error));
       } else {
         this.#answer(config, result);
       }
     } catch (error) {
-      this.#answerError(error);
+      this.#call.fail(error);
     }
   }
 
@@ -174,14 +208,14 @@ class Pull implements HeldPull {
     this.serve();
   }
 
-  /** Who may read what where. */
+  /** Checks that the group and the queue exist and may be read. */
   #checkTarget(): TopicConfig {
     const { consumerGroup, topic, queueId } = this.#header;
     const settings = this.#options.settings();
     if (!isReadable(settings.brokerPermission)) {
       throw this.#forbidden(Forbidden.BROKER, "the broker may not be read from (brokerPermission)");
     }
-    if (this.request.code === RequestCode.LITE_PULL_MESSAGE && !settings.litePull) {
+    if (this.#isLite && !settings.litePull) {
       throw this.#forbidden(Forbidden.BROKER, "the broker for lite pull consumers is forbidden");
     }
     const group = this.#options.groups.find(consumerGroup);
@@ -213,15 +247,12 @@ class Pull implements HeldPull {
     return config;
   }
 
-  /** What the consumer wants: as the request says, or as its heartbeat did. */
+  /** The subscription in the request, or else the one from the group's heartbeats. */
   #subscription(): Wanted {
     const { consumerGroup, topic, sysFlag, expressionType } = this.#header;
-    let subscription: Wanted;
-    if ((sysFlag & PullSysFlag.SUBSCRIPTION) !== 0) {
-      subscription = this.#options.parseSubscription(topic, this.#header.subscription, expressionType);
-    } else {
-      subscription = this.#registeredSubscription();
-    }
+    const subscription = (sysFlag & PullSysFlag.SUBSCRIPTION) !== 0
+      ? this.#options.parseSubscription(topic, this.#header.subscription, expressionType)
+      : this.#registeredSubscription();
     requireServedExpression(subscription.expressionType, this.#options.settings().propertyFilter);
     if (this.#options.settings().rejectPullConsumers && !isSystemGroup(consumerGroup)) {
       const group = this.#options.online(consumerGroup);
@@ -284,15 +315,13 @@ class Pull implements HeldPull {
     } else {
       statistics.onGetMiss();
     }
-    const response = this.#response(code, config, result.status, result);
-    if (result.records.length > 0) {
-      response.body = result.records;
-      response.onBodyCopied = result.giveBack;
-    }
-    this.request.respond(response);
+    const pulled = this.#result(code, config, result.status, result);
+    pulled.records = result.records;
+    pulled.onCopied = result.giveBack;
+    this.#call.answer(pulled);
   }
 
-  /** Of a slave: what is asked for is not here (yet). The pull waits for it, and is then repeated as it was. */
+  /** This slave lacks the offset. The pull waits, and the client then repeats it unchanged. */
   #answerLacking(config: TopicConfig, result: GetResult): void {
     const { queueOffset } = this.#header;
     const isBeyond = queueOffset >= result.maxOffset;
@@ -301,29 +330,25 @@ class Pull implements HeldPull {
     this.#options.statistics.onGetMiss();
     const isAtEnd = codeOf(result.status, queueOffset) === ResponseCode.PULL_NOT_FOUND;
     const code = isAtEnd ? ResponseCode.PULL_NOT_FOUND : ResponseCode.PULL_RETRY_IMMEDIATELY;
-    const place = { ...result, nextBeginOffset: queueOffset };
-    const respond = () => this.request.respond(this.#response(code, config, result.status, place));
+    const range = { ...result, nextBeginOffset: queueOffset };
+    const respond = () => this.#call.answer(this.#result(code, config, result.status, range));
     if (!mayWait || isBeyond) return respond();
-    this.request.release();
+    this.#call.release();
     this.#options.clock.after(LACKING_PAUSE_MS, respond);
   }
 
-  /** The client repeats the pull as it was, when it has read what comes before this answer. */
+  /** The connection is congested. The client repeats the pull once it has read the earlier responses. */
   #answerUnread(config: TopicConfig, result: GetResult): void {
-    const place = { ...result, nextBeginOffset: this.#header.queueOffset };
-    this.request.respond(this.#response(ResponseCode.PULL_RETRY_IMMEDIATELY, config, result.status, place));
+    const range = { ...result, nextBeginOffset: this.#header.queueOffset };
+    this.#call.answer(this.#result(ResponseCode.PULL_RETRY_IMMEDIATELY, config, result.status, range));
   }
 
   #answerReset(config: TopicConfig, offset: number): void {
     const { topic, queueId } = this.#header;
     const { store } = this.#options;
     const minOffset = store.minOffset(topic, queueId);
-    const place = { nextBeginOffset: offset, minOffset, maxOffset: store.maxOffset(topic, queueId) };
-    this.request.respond(this.#response(ResponseCode.PULL_OFFSET_MOVED, config, "OFFSET_RESET", place));
-  }
-
-  #answerError(error: unknown): void {
-    this.request.respond(errorResponse(error, this.request));
+    const range = { nextBeginOffset: offset, minOffset, maxOffset: store.maxOffset(topic, queueId) };
+    this.#call.answer(this.#result(ResponseCode.PULL_OFFSET_MOVED, config, "OFFSET_RESET", range));
   }
 
   /** @returns whether the pull waits now */
@@ -334,34 +359,33 @@ class Pull implements HeldPull {
     this.#mayBeHeld = false;
     this.#deadlineMs = this.#options.clock.monotonicMs() + Math.min(suspendMs, MAX_SUSPEND_MS);
     const { hold } = this.#options;
-    this.request.unwatch();
-    if (hold.count < MAX_FREE_PULLS) this.request.release();
+    if (hold.count < MAX_FREE_PULLS) this.#call.release();
+    else this.#call.unwatch?.();
     hold.hold(this);
     return true;
   }
 
-  #response(
+  #result(
     code: number,
     config: TopicConfig,
-    status: string,
-    place: { nextBeginOffset: number; minOffset: number; maxOffset: number },
-  ): Response {
+    status: PullResult["status"],
+    range: { nextBeginOffset: number; minOffset: number; maxOffset: number },
+  ): PullResult {
     const { consumerGroup, topic, queueId } = this.#header;
     const group = this.#options.groups.find(consumerGroup);
     const isInside = status === "FOUND" || status === "NO_MATCHED_MESSAGE";
-    const lastOffset = isInside ? place.nextBeginOffset - 1 : -1;
+    const lastOffset = isInside ? range.nextBeginOffset - 1 : -1;
     return {
       code,
-      remark: status,
-      fields: pullResponse.encode({
-        suggestWhichBrokerId: this.#options.rules.suggestedBroker(group, topic, queueId, lastOffset),
-        nextBeginOffset: place.nextBeginOffset,
-        minOffset: place.minOffset,
-        maxOffset: place.maxOffset,
-        topicSysFlag: config.topicSysFlag,
-        groupSysFlag: group?.groupSysFlag,
-        forbiddenType: undefined,
-      }),
+      status,
+      suggestWhichBrokerId: this.#options.rules.suggestedBroker(group, topic, queueId, lastOffset),
+      nextBeginOffset: range.nextBeginOffset,
+      minOffset: range.minOffset,
+      maxOffset: range.maxOffset,
+      topicSysFlag: config.topicSysFlag,
+      groupSysFlag: group?.groupSysFlag,
+      records: NO_RECORDS,
+      onCopied: undefined,
     };
   }
 

@@ -1,18 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * RECALL_MESSAGE (370): a producer takes back a message that waits for its moment. Stored is another message, for
- * the same moment, that names it; success only says that this one is stored. [RMQ RecallMessageProcessor]
+ * RECALL_MESSAGE (370): a producer cancels a timed message. The broker stores a tombstone for the same delivery
+ * time; success only means that the tombstone is stored. [RMQ RecallMessageProcessor]
  */
 import type { Clock } from "../../base/clock.ts";
-import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
-import { isWritable } from "../../protocol/bodies/topic_config.ts";
+import { isWritable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import type { HeaderOf } from "../../protocol/header.ts";
 import { recallMessageRequest, recallMessageResponse } from "../../protocol/headers/recall.ts";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import { type Handler, LATER, type Request } from "../../remoting/request.ts";
+import type { Handler } from "../../remoting/request.ts";
 import type { Appended, MessageDraft, StoredHost } from "../../store/types.ts";
+import { type Call, handlerOf, type Operation, operationOf } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
 import { decodeRecallHandle, type RecallHandle } from "./recall_handle.ts";
 import { timerDraft } from "./timer_request.ts";
@@ -24,7 +25,7 @@ export interface RecallOptions {
   clock: Clock;
   storeHost: StoredHost;
   brokerName: string;
-  /** @throws ResponseError where the draft can't wait for the moment that it asks for */
+  /** @throws ResponseError if the draft's delivery time is not allowed */
   timed: (draft: MessageDraft) => void;
   settings: () => {
     readonly recallEnabled: boolean;
@@ -33,43 +34,48 @@ export interface RecallOptions {
     readonly acceptSendsFromMs: number;
     readonly brokerPermission: number;
     readonly timerMaxDelayMs: number;
-    readonly regionId: string;
   };
 }
 
 const TAG = "_RECALL_TAG_";
 const BODY = new TextEncoder().encode("0");
 
-export function recallHandlers(options: RecallOptions): [number, Handler][] {
-  return [[RequestCode.RECALL_MESSAGE, (request) => handleRecall(options, request)]];
+export type RecallRequest = HeaderOf<typeof recallMessageRequest>;
+export type RecallResult = HeaderOf<typeof recallMessageResponse>;
+
+export function recallOperation(options: RecallOptions): Operation<RecallRequest, RecallResult> {
+  return operationOf(options, recall);
 }
 
-function handleRecall(options: RecallOptions, request: Request): typeof LATER {
-  const { topic, recallHandle, producerGroup = "" } = recallMessageRequest.decode(request.fields);
-  const handle = checkedHandle(options, topic, recallHandle);
-  const { regionId } = options.settings();
+export function recallHandlers(
+  operation: Operation<RecallRequest, RecallResult>,
+  settings: () => { readonly regionId: string },
+): [number, Handler][] {
+  const encode = (result: RecallResult) => ({
+    code: ResponseCode.SUCCESS,
+    fields: { ...recallMessageResponse.encode(result), MSG_REGION: settings().regionId },
+  });
+  return [[RequestCode.RECALL_MESSAGE, handlerOf(recallMessageRequest, operation, encode)]];
+}
+
+function recall(options: RecallOptions, message: RecallRequest, call: Call<RecallResult>): void {
+  const handle = checkedHandle(options, message.topic, message.recallHandle);
   let appended: Appended;
   try {
-    const draft = recallDraft(options, request, handle, producerGroup);
+    const draft = recallDraft(options, call.connection.remote, handle, message.producerGroup ?? "");
     options.timed(draft);
-    // the very moment that the message has, so that both share a slot whatever timerPrecisionMs becomes
+    // Use the message's exact delivery time, so that both share a slot even if timerPrecisionMs changes.
     appended = options.store.append(timerDraft(draft, handle.timeMs - 1));
   } catch (error) {
     throw failed(error);
   }
   options.durability.when(appended.endOffset, true, (outcome) => {
-    if (outcome instanceof Error) {
-      const { code, remark } = failed(outcome);
-      request.respond({ code, remark });
-      return;
-    }
-    const fields = { ...recallMessageResponse.encode({ msgId: handle.uniqueKey }), MSG_REGION: regionId };
-    request.respond({ code: ResponseCode.SUCCESS, fields });
+    if (outcome instanceof Error) call.fail(failed(outcome));
+    else call.answer({ msgId: handle.uniqueKey });
   });
-  return LATER;
 }
 
-/** @throws ResponseError in Apache's words */
+/** @throws ResponseError with Apache's remarks */
 function checkedHandle(options: RecallOptions, topic: string, text: string): RecallHandle {
   const { clock, settings, topics, brokerName } = options;
   const { recallEnabled, acceptSendsFromMs, brokerPermission, recallWhenNotWritable, timerMaxDelayMs } =
@@ -94,7 +100,7 @@ function checkedHandle(options: RecallOptions, topic: string, text: string): Rec
 
 function recallDraft(
   { clock, storeHost, settings }: RecallOptions,
-  request: Request,
+  bornHost: StoredHost,
   { topic, timeMs, uniqueKey }: RecallHandle,
   producerGroup: string,
 ): MessageDraft {
@@ -113,7 +119,7 @@ function recallDraft(
     flag: 0,
     sysFlag: 0,
     bornTimestampMs: nowMs,
-    bornHost: request.connection.remote,
+    bornHost,
     storeHost,
     reconsumeTimes: 0,
     preparedTransactionOffset: 0,
@@ -127,7 +133,7 @@ function refuse(code: ResponseCode, why: string): never {
   throw new ResponseError(code, `recall failed, ${why}`);
 }
 
-/** Whatever kept the message from being stored. */
+/** Apache reports every failure to store the tombstone with this remark. */
 function failed(cause: unknown): ResponseError {
   return new ResponseError(ResponseCode.SYSTEM_ERROR, "recall failed, execute error", { cause });
 }

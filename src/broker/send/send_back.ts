@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * CONSUMER_SEND_MSG_BACK (36): a consumer could not deal with a message and wants it again later, or, after
- * too many tries, among the dead letters. [RMQ AbstractSendMessageProcessor.consumerSendMsgBack]
+ * CONSUMER_SEND_MSG_BACK (36): schedules a retry of a message that a consumer failed to process, or makes it a
+ * dead letter after too many retries. [RMQ AbstractSendMessageProcessor.consumerSendMsgBack]
  */
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isWritable, Perm, type TopicConfig, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
@@ -9,18 +9,19 @@ import { type SendBackRequest, sendBackRequest } from "../../protocol/headers/se
 import { isIdOf, offsetMessageId } from "../../protocol/message/message_id.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
+import { dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import { SysFlag } from "../../protocol/message/sys_flag.ts";
-import { Version } from "../../protocol/version.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import { type Handler, LATER, type Request } from "../../remoting/request.ts";
+import { Version } from "../../protocol/version.ts";
+import { type Handler, LATER } from "../../remoting/request.ts";
+import { draftOfRecord } from "../../store/record_draft.ts";
 import type { Appended, MessageDraft, StoredHost } from "../../store/types.ts";
-import { withDelay } from "../schedule/delay_levels.ts";
+import { type Call, encodeSuccess, type Operation, operationOf, RequestCall } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
 import { mapStoreErrors, statusName } from "../durability/put_outcome.ts";
-import { draftOfRecord } from "../../store/record_draft.ts";
-import { dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { withDelay } from "../schedule/delay_levels.ts";
 import type { NewTopic } from "../topics/topics.ts";
 
 export interface SendBackOptions {
@@ -44,12 +45,20 @@ export interface SendBackOptions {
 /** The first retry waits at this level, each further one at the next. */
 const FIRST_RETRY_LEVEL = 3;
 
-export function sendBackHandlers(options: SendBackOptions): [number, Handler][] {
-  return [[RequestCode.CONSUMER_SEND_MSG_BACK, (request) => handleSendBack(options, request)]];
+export function sendBackOperation(options: SendBackOptions): Operation<SendBackRequest, void> {
+  return operationOf(options, sendBack);
 }
 
-function handleSendBack(options: SendBackOptions, request: Request) {
-  const back = sendBackRequest.decode(request.fields);
+export function sendBackHandlers(operation: Operation<SendBackRequest, void>): [number, Handler][] {
+  return [[RequestCode.CONSUMER_SEND_MSG_BACK, (request) => {
+    const back = sendBackRequest.decode(request.fields);
+    if (request.command.version < Version.V3_4_9) back.maxReconsumeTimes = undefined;
+    operation(back, new RequestCall(request, encodeSuccess));
+    return LATER;
+  }]];
+}
+
+function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<void>): void {
   const group = options.groups.find(back.group);
   if (group === undefined) {
     throw new ResponseError(
@@ -63,21 +72,19 @@ function handleSendBack(options: SendBackOptions, request: Request) {
       "the broker may not be written to (brokerPermission)",
     );
   }
-  if (group.retryQueueNums <= 0) return { code: ResponseCode.SUCCESS };
+  if (group.retryQueueNums <= 0) return call.answer();
   const message = options.store.readMessage(back.offset);
   if (message === undefined || isOther(message, back)) {
     throw new ResponseError(ResponseCode.SYSTEM_ERROR, `look message by offset failed, ${back.offset}`);
   }
   if ((message.sysFlag & SysFlag.INNER_BATCH) !== 0) {
-    // the client sends the one message that it could not deal with by itself then
+    // On this error the client resends the one failed message itself.
     throw new ResponseError(
       ResponseCode.SYSTEM_ERROR,
       `the message is one of a batch that is kept as one record, ${back.offset}`,
     );
   }
-  const max = request.command.version >= Version.V3_4_9 && back.maxReconsumeTimes !== undefined
-    ? back.maxReconsumeTimes
-    : group.retryMaxTimes;
+  const max = back.maxReconsumeTimes ?? group.retryMaxTimes;
   const isDead = message.reconsumeTimes >= max || back.delayLevel < 0;
   const draft = isDead ? deadLetter(options, back, message) : retry(options, back, message, group);
   const appended = mapStoreErrors(() => options.store.append(draft));
@@ -85,18 +92,15 @@ function handleSendBack(options: SendBackOptions, request: Request) {
   if (isDead) options.statistics.onDeadLetter(back.originTopic ?? message.topic, back.group);
   else options.statistics.onSentBack(back.originTopic ?? message.topic, back.group);
   options.durability.when(appended.endOffset, true, (outcome) => {
-    if (outcome === "STORED") request.respond({ code: ResponseCode.SUCCESS });
-    else {
-      // the client sends the message again by itself: rather twice than never
-      request.respond({ code: ResponseCode.SYSTEM_ERROR, remark: statusName(outcome) });
-    }
+    if (outcome === "STORED") return call.answer();
+    // The client then resends the message itself: a duplicate is better than a loss.
+    call.fail(new ResponseError(ResponseCode.SYSTEM_ERROR, statusName(outcome)));
   });
-  return LATER;
 }
 
 /**
- * Whether another message lies where the consumer's was: a power cut, or a slave that took its master's place, may have
- * lost the end of the log. The client sends the one that it has by itself then.
+ * Whether the offset holds a different message than the consumer's: a power cut or a failover may have lost
+ * the end of the log. The client then resends its copy itself.
  */
 function isOther({ properties }: MessageRecord, { originMsgId, offset }: SendBackRequest): boolean {
   const uniqueKey = parseProperties(properties).get(Property.UNIQ_KEY);
@@ -114,7 +118,7 @@ function retry(
   const level = back.delayLevel === 0 ? FIRST_RETRY_LEVEL + message.reconsumeTimes : back.delayLevel;
   const propertyMap = propertiesOf(options, message);
   propertyMap.set(Property.DELAY, String(level));
-  // The group may have been given more queues since the topic was made; consumers read those of the topic.
+  // The group's retry queue count may have grown since the topic was created; consumers go by the topic's.
   const queueCount = Math.max(1, Math.min(group.retryQueueNums, config.readQueueNums));
   const queueId = Math.floor(Math.random() * queueCount);
   return withDelay(copyOf(options, message, topic, queueId, propertyMap), options.delayLevelCount);
@@ -147,7 +151,7 @@ function makeTopic(
   return config;
 }
 
-/** The message's properties, with the topic and id that it had first. */
+/** The message's properties, plus its original topic and id. */
 function propertiesOf(options: SendBackOptions, message: MessageRecord): Map<string, string> {
   const propertyMap = parseProperties(message.properties);
   if (!propertyMap.has(Property.RETRY_TOPIC)) propertyMap.set(Property.RETRY_TOPIC, message.topic);

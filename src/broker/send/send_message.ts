@@ -3,6 +3,8 @@
 import type { Clock } from "../../base/clock.ts";
 import { decodeBatch } from "../../protocol/batch_body.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { Perm } from "../../protocol/bodies/topic_config.ts";
+import type { Fields } from "../../protocol/header.ts";
 import { decodeSendV1, decodeSendV2, type SendRequest } from "../../protocol/headers/send.ts";
 import { createUniqueKey, offsetMessageId } from "../../protocol/message/message_id.ts";
 import {
@@ -13,29 +15,28 @@ import {
   Property,
   removeProperty,
 } from "../../protocol/message/properties.ts";
+import { dlqTopicOf, isRetryTopic, RETRY_PREFIX } from "../../protocol/message/retry_topic.ts";
+import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
-import { Version } from "../../protocol/version.ts";
-import type { Fields } from "../../protocol/header.ts";
-import type { Response } from "../../remoting/command.ts";
-import { errorResponse } from "../../remoting/dispatch.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import { requireTopicName } from "../../protocol/topic_name.ts";
+import { Version } from "../../protocol/version.ts";
+import type { Response } from "../../remoting/command.ts";
 import { type Handler, LATER, type Request } from "../../remoting/request.ts";
 import type { Appended, MessageDraft, StoredHost } from "../../store/types.ts";
-import { withDelay } from "../schedule/delay_levels.ts";
-import { illegal, requireBuiltKind, requirePlain } from "./draft_rules.ts";
+import { type Call, RequestCall } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
-import { hasInapplicablePriority } from "./priority.ts";
 import { asResponseError, sendAnswer } from "../durability/put_outcome.ts";
+import { withDelay } from "../schedule/delay_levels.ts";
 import { recallHandleOf } from "../schedule/recall_handle.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import type { MessageKind } from "../stats/statistics.ts";
-import { SendStamp } from "./send_stamp.ts";
-import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
 import { isHalf, toHalf } from "../transactions/half.ts";
-import { dlqTopicOf, isRetryTopic, RETRY_PREFIX } from "../../protocol/message/retry_topic.ts";
-import { requireTopicName } from "../../protocol/topic_name.ts";
+import { illegal, requireBuiltKind, requirePlain } from "./draft_rules.ts";
+import { hasInapplicablePriority } from "./priority.ts";
+import { SendStamp, stampFields, type StampSettings } from "./send_stamp.ts";
+import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
 
 export interface SendOptions {
   store: {
@@ -46,32 +47,29 @@ export interface SendOptions {
   };
   durability: { when(endOffset: number, mayWait: boolean, settle: (outcome: Outcome) => void): void };
   topics: TargetTopics;
-  /** Resolves when name servers know the topics as they are: the one who makes a topic finds its route at once. */
+  /** Resolves once the name servers know the topics, so that a producer finds the route of a topic it created. */
   published: () => Promise<void>;
   groups: { find(group: string): GroupConfig | undefined };
-  /** Whether any queue of the group is locked by a member, which tells an ordered group. */
+  /** Whether a member of the group holds a queue lock, which marks the group as ordered. */
   hasLocks: (group: string) => boolean;
   statistics: SendStatistics;
   clock: Clock;
-  /** As stored in messages and message ids: the address that clients are given. */
+  /** The advertised address, as stored in messages and message ids. */
   storeHost: StoredHost;
   clusterName: string;
   brokerName: string;
   delayLevelCount: number;
-  /** The draft as it waits for the moment that it asks for, or as it is. @throws ResponseError where that can't be */
+  /** Redirects a timed message to the timer topic. @throws ResponseError if its time is not allowed */
   timed: (draft: MessageDraft) => MessageDraft;
   /** Called when a transaction on a message of this topic has begun. */
   onBegun: (topic: string) => void;
-  /** What may change while the broker runs. */
   settings: () => SendSettings;
 }
 
-export interface SendSettings extends TargetSettings {
+export interface SendSettings extends TargetSettings, StampSettings {
   readonly maxMessageBytes: number;
-  readonly regionId: string;
-  readonly traceOn: boolean;
   readonly rejectTransactions: boolean;
-  /** Messages may be in the light queues that they name. */
+  /** Whether a message may name light queues to be dispatched to. */
   readonly multiDispatch: boolean;
 }
 
@@ -81,24 +79,67 @@ export interface SendStatistics {
   onDeadLetter(topic: string, group: string): void;
 }
 
-const MAX_BATCH_TOPIC_LENGTH = 127;
-/** Their number is stored as a Java short. */
-const MAX_INNER_MESSAGES = 0x7fff;
+export interface SendResult {
+  /** Anything but "STORED" means stored, but less safely than configured. */
+  outcome: Exclude<Outcome, Error>;
+  /** The offset message id; one for each record of a batch, separated by commas. */
+  msgId: string;
+  queueId: number;
+  queueOffset: number;
+  /** The unique key of a single message. */
+  transactionId?: string | undefined;
+  recallHandle?: string | undefined;
+  /** The unique key of a batch that is stored as one record. */
+  batchUniqId?: string;
+}
 
-export function sendHandlers(options: SendOptions): [number, Handler][] {
+export type SendOperation = (
+  message: SendRequest,
+  body: Uint8Array,
+  clientVersion: number,
+  call: Call<SendResult>,
+) => void;
+
+const MAX_BATCH_TOPIC_LENGTH = 127;
+/** The count is stored as a Java short. */
+const MAX_INNER_MESSAGES = 0x7fff;
+const NO_BODY = new Uint8Array(0);
+
+export function sendOperation(options: SendOptions): SendOperation {
   const sender = new Sender(options);
+  return sender.send.bind(sender);
+}
+
+export function sendHandlers(send: SendOperation, settings: () => StampSettings): [number, Handler][] {
+  const commonFields = () => stampFields(settings());
+  const encode = (result: SendResult) => encodeResult(result, commonFields());
+  const handle = (request: Request, message: SendRequest): typeof LATER => {
+    const call = new RequestCall(request, encode, commonFields);
+    send(message, request.body ?? NO_BODY, request.command.version, call);
+    return LATER;
+  };
   return [
-    [RequestCode.SEND_MESSAGE, (request) => sender.handle(request, decodeSendV1(request.fields))],
-    [RequestCode.SEND_MESSAGE_V2, (request) => sender.handle(request, decodeSendV2(request.fields))],
+    [RequestCode.SEND_MESSAGE, (request) => handle(request, decodeSendV1(request.fields))],
+    [RequestCode.SEND_MESSAGE_V2, (request) => handle(request, decodeSendV2(request.fields))],
     [RequestCode.SEND_BATCH_MESSAGE, (request) => {
-      const send = decodeSendV2(request.fields);
-      send.batch = true;
-      return sender.handle(request, send);
+      const message = decodeSendV2(request.fields);
+      message.batch = true;
+      return handle(request, message);
     }],
   ];
 }
 
-/** Set by the broker, or meant for none but the one who read the message before. */
+function encodeResult(result: SendResult, fields: Fields): Response {
+  fields.msgId = result.msgId;
+  fields.queueId = String(result.queueId);
+  fields.queueOffset = String(result.queueOffset);
+  if (result.transactionId !== undefined) fields.transactionId = result.transactionId;
+  if (result.recallHandle !== undefined) fields.recallHandle = result.recallHandle;
+  if (result.batchUniqId !== undefined) fields.batchUniqId = result.batchUniqId;
+  return sendAnswer(result.outcome, { code: ResponseCode.SUCCESS, fields });
+}
+
+/** Properties that the broker sets, or that belong to an earlier delivery of the message. */
 const NOT_FROM_SENDERS = [Property.POP_CK, Property.MSG_REGION, Property.TRACE_ON, Property.CLUSTER];
 
 class Sender {
@@ -111,26 +152,27 @@ class Sender {
     this.#target = new SendTarget(options);
   }
 
-  handle(request: Request, send: SendRequest): typeof LATER | Response {
+  send(send: SendRequest, body: Uint8Array, clientVersion: number, call: Call<SendResult>): void {
     try {
-      if (send.batch) this.#sendBatch(request, send);
-      else this.#sendOne(request, send);
-      return LATER;
+      // Apache 5.x rejects an empty body with this code.
+      if (body.length === 0) throw new ResponseError(ResponseCode.SYSTEM_ERROR, "the message has no body");
+      if (send.batch) this.#sendBatch(call, send, body);
+      else this.#sendOne(call, send, body, clientVersion);
     } catch (error) {
-      return this.#refusal(errorResponse(asResponseError(error), request));
+      this.#fail(call, error);
     }
   }
 
-  #sendOne(request: Request, send: SendRequest): void {
-    const body = requireBody(request);
+  #sendOne(call: Call<SendResult>, send: SendRequest, body: Uint8Array, clientVersion: number): void {
     const propertyMap = parseProperties(send.properties);
     const { queueId, isNewTopic } = this.#target.of(send, propertyMap);
     const { multiDispatch } = this.#options.settings();
     requireBuiltKind(send.sysFlag, send.reconsumeTimes, propertyMap, multiDispatch);
     const lightQueues = propertyMap.get(Property.INNER_MULTI_DISPATCH);
     if (lightQueues !== undefined) this.#requireLightQueues(lightQueues, send.properties.length);
-    let draft = this.#draft(request, send, queueId, body, propertyMap);
-    if (isRetryTopic(send.topic)) draft = this.#checkRetry(draft, send, request.command.version);
+    const bornHost = call.connection.remote;
+    let draft = this.#draft(bornHost, send, queueId, body, propertyMap);
+    if (isRetryTopic(send.topic)) draft = this.#checkRetry(draft, send, clientVersion);
     const isTransactional = isHalf(send.reconsumeTimes, propertyMap);
     if (isTransactional) draft = this.#half(draft);
     else draft = this.#options.timed(withDelay(draft, this.#options.delayLevelCount));
@@ -142,16 +184,15 @@ class Sender {
       endOffset - physicalOffset,
       isTransactional ? "transaction" : kindOf(draft.propertyMap),
     );
-    const fields = this.#commonFields();
-    fields.msgId = offsetMessageId(this.#options.storeHost, physicalOffset);
-    fields.queueId = String(queueId);
-    fields.queueOffset = String(queueOffset);
-    fields.transactionId = draft.propertyMap.get(Property.UNIQ_KEY)!;
-    if (draft.topic === TIMER_TOPIC) {
-      const handle = recallHandleOf(draft.propertyMap, this.#options.brokerName);
-      if (handle !== undefined) fields.recallHandle = handle;
-    }
-    this.#acknowledge(request, endOffset, mayWait(draft.propertyMap), fields, isNewTopic);
+    const { storeHost, brokerName } = this.#options;
+    this.#acknowledge(call, endOffset, mayWait(draft.propertyMap), isNewTopic, {
+      outcome: "STORED",
+      msgId: offsetMessageId(storeHost, physicalOffset),
+      queueId,
+      queueOffset,
+      transactionId: draft.propertyMap.get(Property.UNIQ_KEY),
+      recallHandle: draft.topic === TIMER_TOPIC ? recallHandleOf(draft.propertyMap, brokerName) : undefined,
+    });
   }
 
   /** @throws ResponseError MESSAGE_ILLEGAL */
@@ -160,7 +201,7 @@ class Sender {
     if (problem !== undefined) throw illegal(problem);
   }
 
-  /** @throws ResponseError where transactions are not wanted */
+  /** @throws ResponseError if transactions are disabled or the message is invalid */
   #half(draft: MessageDraft): MessageDraft {
     if (this.#options.settings().rejectTransactions) {
       throw new ResponseError(
@@ -171,13 +212,14 @@ class Sender {
     if (!draft.propertyMap.has(Property.PRODUCER_GROUP)) {
       throw illegal("a transactional message needs the property PGROUP: whom to ask about it");
     }
-    // it waits for its commit first; but what could not be delivered then is refused now
+    // The delay starts at the commit, but an invalid delivery time is rejected now.
     this.#options.timed(withDelay(draft, this.#options.delayLevelCount));
     return toHalf(draft);
   }
 
-  #sendBatch(request: Request, send: SendRequest): void {
-    const body = requireBody(request);
+  #sendBatch(call: Call<SendResult>, send: SendRequest, body: Uint8Array): void {
+    const { store, storeHost } = this.#options;
+    const bornHost = call.connection.remote;
     const { topic } = send;
     const { maxMessageBytes } = this.#options.settings();
     if (body.length > maxMessageBytes) {
@@ -196,32 +238,30 @@ class Sender {
       const propertyMap = parseProperties(part.properties);
       requireBuiltKind(send.sysFlag, send.reconsumeTimes, propertyMap);
       requirePlain(propertyMap);
-      const draft = this.#plainDraft(request, send, queueId, part.body, part.properties, propertyMap);
+      const draft = this.#plainDraft(bornHost, send, queueId, part.body, part.properties, propertyMap);
       draft.flag = part.flag;
       return draft;
     });
     if (drafts.length === 0) throw illegal("the batch holds no message");
     const batchId = outer.get(Property.UNIQ_KEY);
-    if (holdsBatches && batchId !== undefined) {
-      const fields = { batchUniqId: batchId, queueId: String(queueId) };
-      const draft = this.#innerBatch(request, send, queueId, body, outer);
-      this.#sendInnerBatch(request, draft, drafts.length, fields, isNewTopic);
-      return;
+    const isOneRecord = holdsBatches && batchId !== undefined;
+    if (isOneRecord && drafts.length > MAX_INNER_MESSAGES) {
+      throw illegal(`the batch holds ${drafts.length} messages, at most ${MAX_INNER_MESSAGES} are allowed`);
     }
-    const appended = this.#options.store.appendBatch(drafts);
+    const appended = isOneRecord
+      ? [store.appendInnerBatch(this.#innerBatch(bornHost, send, queueId, body, outer), drafts.length)]
+      : store.appendBatch(drafts);
     const { endOffset } = appended[appended.length - 1];
     this.#options.statistics.onStored(topic, drafts.length, endOffset - appended[0].physicalOffset);
-    const fields = this.#commonFields();
-    const { storeHost } = this.#options;
-    fields.msgId = appended.map(({ physicalOffset }) => offsetMessageId(storeHost, physicalOffset)).join(",");
-    fields.queueId = String(queueId);
-    fields.queueOffset = String(appended[0].queueOffset);
-    this.#acknowledge(request, endOffset, mayWait(outer), fields, isNewTopic);
+    const msgId = appended.map(({ physicalOffset }) => offsetMessageId(storeHost, physicalOffset)).join(",");
+    const result: SendResult = { outcome: "STORED", msgId, queueId, queueOffset: appended[0].queueOffset };
+    if (isOneRecord) result.batchUniqId = batchId;
+    this.#acknowledge(call, endOffset, mayWait(outer), isNewTopic, result);
   }
 
-  /** The batch as one record: its parts stay as they were sent, and have no more properties than that. */
+  /** The batch as one record. Its messages stay as they were sent, without added properties. */
   #innerBatch(
-    request: Request,
+    bornHost: StoredHost,
     send: SendRequest,
     queueId: number,
     body: Uint8Array,
@@ -230,51 +270,26 @@ class Sender {
     for (const name of NOT_FROM_SENDERS) outer.delete(name);
     outer.delete(Property.INNER_BASE);
     for (const [name, value] of this.#stampNow().properties) outer.set(name, value);
-    return this.#plainDraft(request, send, queueId, body, "", outer);
-  }
-
-  #sendInnerBatch(
-    request: Request,
-    draft: MessageDraft,
-    messageCount: number,
-    fields: Fields,
-    isNewTopic: boolean,
-  ): void {
-    if (messageCount > MAX_INNER_MESSAGES) {
-      throw illegal(`the batch holds ${messageCount} messages, at most ${MAX_INNER_MESSAGES} are allowed`);
-    }
-    const { physicalOffset, queueOffset, endOffset } = this.#options.store.appendInnerBatch(
-      draft,
-      messageCount,
-    );
-    this.#options.statistics.onStored(draft.topic, messageCount, endOffset - physicalOffset);
-    Object.assign(fields, this.#commonFields());
-    fields.msgId = offsetMessageId(this.#options.storeHost, physicalOffset);
-    fields.queueOffset = String(queueOffset);
-    this.#acknowledge(request, endOffset, mayWait(draft.propertyMap), fields, isNewTopic);
+    return this.#plainDraft(bornHost, send, queueId, body, "", outer);
   }
 
   #acknowledge(
-    request: Request,
+    call: Call<SendResult>,
     endOffset: number,
     mayWait: boolean,
-    fields: Fields,
     isNewTopic: boolean,
+    result: SendResult,
   ): void {
-    const stored: Response = { code: ResponseCode.SUCCESS, fields };
     this.#options.durability.when(endOffset, mayWait, (outcome) => {
-      if (outcome instanceof Error) {
-        request.respond(this.#refusal(sendAnswer(outcome, stored)));
-        return;
-      }
-      const answer = outcome === "STORED" ? stored : sendAnswer(outcome, stored);
-      const respond = () => request.respond(answer);
-      if (isNewTopic) void this.#options.published().then(respond, respond);
-      else respond();
+      if (outcome instanceof Error) return this.#fail(call, outcome);
+      result.outcome = outcome;
+      if (!isNewTopic) return call.answer(result);
+      const answer = () => call.answer(result);
+      void this.#options.published().then(answer, answer);
     });
   }
 
-  /** A message to a retry topic comes from a consumer; one that was tried too often goes to the dead letters. */
+  /** Redirects a message for a retry topic to the dead-letter topic once its retries are used up. */
   #checkRetry(draft: MessageDraft, send: SendRequest, version: number): MessageDraft {
     const groupName = send.topic.slice(RETRY_PREFIX.length);
     const group = this.#options.groups.find(groupName);
@@ -287,13 +302,16 @@ class Sender {
     const max = version >= Version.V3_4_9 && send.maxReconsumeTimes !== undefined
       ? send.maxReconsumeTimes
       : group.retryMaxTimes;
-    // Consumers say how often they have tried; who does not gives the group a dead letter once more.
+    // Consumers state their retry count. A message without one is a dead letter being resent to the group.
     const isRetry = send.reconsumeTimes > 0 || send.maxReconsumeTimes !== undefined;
     if (send.reconsumeTimes <= max && !(isRetry && this.#options.hasLocks(groupName))) return draft;
     const topic = dlqTopicOf(groupName);
-    const made = this.#options.topics.createForSendBack(topic, { queueCount: 1, perm: 6 });
-    if (made === undefined) {
-      throw new ResponseError(ResponseCode.SYSTEM_ERROR, `the topic ${topic} can't be made`);
+    const config = this.#options.topics.createForSendBack(topic, {
+      queueCount: 1,
+      perm: Perm.READ | Perm.WRITE,
+    });
+    if (config === undefined) {
+      throw new ResponseError(ResponseCode.SYSTEM_ERROR, `cannot create the topic ${topic}`);
     }
     this.#options.statistics.onDeadLetter(send.topic, groupName);
     const propertyMap = new Map(draft.propertyMap);
@@ -302,7 +320,7 @@ class Sender {
   }
 
   #draft(
-    request: Request,
+    bornHost: StoredHost,
     send: SendRequest,
     queueId: number,
     body: Uint8Array,
@@ -324,7 +342,7 @@ class Sender {
       propertyMap.set(Property.UNIQ_KEY, key);
       properties = appendProperty(properties, Property.UNIQ_KEY, key);
     }
-    return this.#plainDraft(request, send, queueId, body, properties, propertyMap);
+    return this.#plainDraft(bornHost, send, queueId, body, properties, propertyMap);
   }
 
   #stampNow(): SendStamp {
@@ -334,7 +352,7 @@ class Sender {
   }
 
   #plainDraft(
-    request: Request,
+    bornHost: StoredHost,
     send: SendRequest,
     queueId: number,
     body: Uint8Array,
@@ -347,7 +365,7 @@ class Sender {
       flag: send.flag,
       sysFlag: send.sysFlag & ~(TRANSACTION_MASK | SysFlag.MULTI_TAGS),
       bornTimestampMs: send.bornTimestamp,
-      bornHost: request.connection.remote,
+      bornHost,
       storeHost: this.#options.storeHost,
       reconsumeTimes: send.reconsumeTimes,
       preparedTransactionOffset: 0,
@@ -357,28 +375,20 @@ class Sender {
     };
   }
 
-  /** What a sender is told of a message that is not stored. */
-  #refusal({ code, remark }: Response): Response {
-    // Anything else is the sender's mistake: operators look here for what is wrong with the broker.
-    if (code === ResponseCode.SERVICE_NOT_AVAILABLE) this.#options.statistics.onRefused();
-    return { code, remark, fields: this.#commonFields() };
-  }
-
-  #commonFields(): Fields {
-    return { ...this.#stampNow().answerFields };
+  #fail(call: Call<SendResult>, cause: unknown): void {
+    const error = asResponseError(cause);
+    // Count only the broker's own failures, not the mistakes of producers.
+    if (error instanceof ResponseError && error.code === ResponseCode.SERVICE_NOT_AVAILABLE) {
+      this.#options.statistics.onRefused();
+    }
+    call.fail(error);
   }
 }
 
-/** Absent means that the sender waits for the flush. */
+/** Whether the producer waits for the flush, which is the default. */
 export function mayWait(properties: ReadonlyMap<string, string>): boolean {
   const wait = properties.get(Property.WAIT);
   return wait === undefined || wait.toLowerCase() === "true";
-}
-
-/** A frame can't tell an empty body from none; Apache 5.x refuses both with SYSTEM_ERROR. */
-function requireBody(request: Request): Uint8Array {
-  if (request.body !== null) return request.body;
-  throw new ResponseError(ResponseCode.SYSTEM_ERROR, "the message has no body");
 }
 
 function kindOf(properties: ReadonlyMap<string, string>): MessageKind {

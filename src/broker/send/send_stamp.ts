@@ -7,13 +7,17 @@ export interface StampSettings {
   readonly traceOn: boolean;
 }
 
-/** What a broker says of itself in every message and in every answer to one: the same until the settings change. */
+/** The fields of every response to a send, errors included. */
+export function stampFields({ regionId, traceOn }: StampSettings): Fields {
+  return { MSG_REGION: regionId, TRACE_ON: String(traceOn) };
+}
+
+/** What the broker adds to every message and send response, cached until the settings change. */
 export class SendStamp {
   /** Added to the properties of messages. */
   readonly properties: readonly [string, string][];
-  /** The same as a property string. */
+  /** `properties`, encoded. */
   readonly text: string;
-  /** Stand in every answer, also to a message that is not stored. */
   readonly answerFields: Readonly<Fields>;
 
   constructor(readonly settings: StampSettings, clusterName: string) {
@@ -24,6 +28,6 @@ export class SendStamp {
       [Property.CLUSTER, clusterName],
     ];
     this.text = encodeProperties(this.properties);
-    this.answerFields = { MSG_REGION: regionId, TRACE_ON: String(traceOn) };
+    this.answerFields = stampFields(settings);
   }
 }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a slave refuses, for only its master may change anything. [RMQ SendMessageProcessor, AdminBrokerProcessor] */
+/** The requests that a slave rejects: only its master writes. [RMQ SendMessageProcessor, AdminBrokerProcessor] */
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler } from "../../remoting/request.ts";
 
 interface FixedAnswer {
@@ -12,7 +13,7 @@ interface FixedAnswer {
 
 const ANSWERS: readonly FixedAnswer[] = [
   {
-    // Producers take this for a reason to try another broker.
+    // This code makes producers try another broker.
     codes: [
       RequestCode.SEND_MESSAGE,
       RequestCode.SEND_MESSAGE_V2,
@@ -53,39 +54,37 @@ const ANSWERS: readonly FixedAnswer[] = [
       "Can't modify topic or subscription group from slave broker, please execute it from master broker.",
   },
   {
-    // Tools send it to all members of a brokerName and stop at the first that refuses.
+    // Tools send these to every member of a replica set, and stop at the first error.
     codes: [RequestCode.DELETE_TOPIC_IN_BROKER, RequestCode.DELETE_SUBSCRIPTIONGROUP],
     code: ResponseCode.SUCCESS,
     remark: "nothing to do: a slave forgets what its master has forgotten",
   },
 ];
 
-/** What a slave serves that stands in for its master, and has elsewhere what has to be stored. */
+/** An acting master serves these, and writes to another broker instead of its own log. */
 const SERVED_ACTING: readonly number[] = [
+  RequestCode.END_TRANSACTION,
   RequestCode.POP_MESSAGE,
   RequestCode.ACK_MESSAGE,
   RequestCode.BATCH_ACK_MESSAGE,
   RequestCode.CHANGE_MESSAGE_INVISIBLETIME,
 ];
 
-/**
- * `handlers` with fixed answers in place of what changes messages or tables.
- * @param isActing whether the slave does its master's work now
- * @param acting how it serves then what it serves otherwise than a master
- */
+/** The error with which a slave rejects a request that writes. */
+export function slaveRejection(requestCode: number): ResponseError {
+  const { code, remark } = ANSWERS.find(({ codes }) => codes.includes(requestCode))!;
+  return new ResponseError(code, remark);
+}
+
+/** Replaces the handlers that write messages or metadata with fixed responses, given without decoding. */
 export function onSlave(
   handlers: ReadonlyMap<number, Handler>,
-  isActing: () => boolean = () => false,
-  acting: readonly [number, Handler][] = [],
+  isActing: () => boolean,
 ): Map<number, Handler> {
   const served = new Map(handlers);
-  const whileActing = new Map([
-    ...[...handlers].filter(([requestCode]) => SERVED_ACTING.includes(requestCode)),
-    ...acting,
-  ]);
   for (const { codes, code, remark } of ANSWERS) {
     for (const requestCode of codes) {
-      const handler = whileActing.get(requestCode);
+      const handler = SERVED_ACTING.includes(requestCode) ? handlers.get(requestCode) : undefined;
       served.set(
         requestCode,
         handler === undefined

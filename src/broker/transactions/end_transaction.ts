@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * END_TRANSACTION (37): a producer commits or rolls back, by itself or because it was asked; clients send it
- * one-way. RESUME_CHECK_HALF_MESSAGE (323): an operator wants producers to be asked once more about a transaction
- * that was given up. [RMQ EndTransactionProcessor, AdminBrokerProcessor.resumeCheckHalfMessage]
+ * END_TRANSACTION (37): a producer commits or rolls back, on its own or after a transaction check; clients send
+ * it one-way. RESUME_CHECK_HALF_MESSAGE (323): an operator restarts the checks of an abandoned transaction.
+ * [RMQ EndTransactionProcessor, AdminBrokerProcessor.resumeCheckHalfMessage]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -14,16 +14,16 @@ import {
 import { isIdOf, parseOffsetMessageId } from "../../protocol/message/message_id.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";
+import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import { SysFlag } from "../../protocol/message/sys_flag.ts";
-import type { Response } from "../../remoting/command.ts";
-import { formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
+import { formatAddress } from "../../remoting/connection.ts";
 import { type Handler, LATER, type Request } from "../../remoting/request.ts";
 import type { Appended, MessageDraft } from "../../store/types.ts";
+import { type Call, encodeSuccess, type Operation, RequestCall } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
-import { mapStoreErrors, sendAnswer } from "../durability/put_outcome.ts";
+import { asResponseError, mapStoreErrors, sendAnswer } from "../durability/put_outcome.ts";
 import {
   GIVEN_UP_TOPIC,
   type Half,
@@ -55,32 +55,44 @@ export interface EndTransactionOptions {
     onBegun(topic: string): void;
     onEnded(topic: string, decision: "COMMIT" | "ROLLBACK", bornTimestampMs: number): void;
   };
-  /** A committed message as it is stored: one with a delay waits from now on. @throws ResponseError */
+  /** Prepares a committed message for the store; its delay, if any, starts now. @throws ResponseError */
   asStored: (draft: MessageDraft) => MessageDraft;
   clock: Clock;
   settings: () => { readonly transactionTimeoutMs: number };
 }
 
-const SUCCESS: Response = { code: ResponseCode.SUCCESS };
-
-export function endTransactionHandlers(options: EndTransactionOptions): [number, Handler][] {
+export function endTransactionHandlers(
+  operation: Operation<EndTransactionRequest, void>,
+  resumeCheck: Handler,
+): [number, Handler][] {
   return [
-    [RequestCode.END_TRANSACTION, (request) => handleEnd(options, request)],
-    [RequestCode.RESUME_CHECK_HALF_MESSAGE, (request) => handleResume(options, request)],
+    [RequestCode.END_TRANSACTION, (request) => {
+      const end = endTransactionRequest.decode(request.fields);
+      if (!isDecided(end)) {
+        logger.debug("{peer} left the transaction {msgId} undecided: {remark}", {
+          peer: formatAddress(request.connection.remote),
+          msgId: end.msgId,
+          remark: request.command.remark,
+        });
+      }
+      operation(end, new RequestCall(request, encodeSuccess));
+      return LATER;
+    }],
+    [RequestCode.RESUME_CHECK_HALF_MESSAGE, resumeCheck],
   ];
 }
 
-function handleEnd(options: EndTransactionOptions, request: Request): Response | typeof LATER {
-  const end = endTransactionRequest.decode(request.fields);
+function isDecided({ commitOrRollback }: EndTransactionRequest): boolean {
+  return commitOrRollback === SysFlag.TRANSACTION_COMMIT || commitOrRollback === SysFlag.TRANSACTION_ROLLBACK;
+}
+
+export function endTransaction(
+  options: EndTransactionOptions,
+  end: EndTransactionRequest,
+  call: Call<void>,
+): void {
+  if (!isDecided(end)) return call.answer();
   const isCommit = end.commitOrRollback === SysFlag.TRANSACTION_COMMIT;
-  if (!isCommit && end.commitOrRollback !== SysFlag.TRANSACTION_ROLLBACK) {
-    logger.debug("{peer} has not decided about the transaction {msgId}: {remark}", {
-      peer: formatAddress(request.connection.remote),
-      msgId: end.msgId,
-      remark: request.command.remark,
-    });
-    return SUCCESS;
-  }
   const half = requireHalf(options, end);
   mapStoreErrors(() => {
     const final = isCommit ? options.asStored(toCommitted(half)) : undefined;
@@ -88,15 +100,15 @@ function handleEnd(options: EndTransactionOptions, request: Request): Response |
       const decision = isCommit ? "COMMIT" : "ROLLBACK";
       if (counts) options.metrics.onEnded(half.realTopic, decision, half.record.bornTimestampMs);
       // Clients can't tell "stored, but not flushed in time" from a failure here. [RMQ sendFinalMessage]
-      request.respond(outcome instanceof Error ? sendAnswer(outcome, SUCCESS) : SUCCESS);
+      if (outcome instanceof Error) call.fail(asResponseError(outcome));
+      else call.answer();
     });
   });
-  return LATER;
 }
 
-/** @throws ResponseError where the request does not fit the half message, or comes too late */
+/** @throws ResponseError if the request does not match the half message, or comes too late */
 function requireHalf(options: EndTransactionOptions, end: EndTransactionRequest): Half {
-  // A producer that did not wait for the flush of its half (WAIT=false) decides before it.
+  // With WAIT=false the decision may arrive before the half message is flushed.
   const bytes = options.store.readWrittenRecord(end.commitLogOffset);
   const record = bytes && decodeRecord(bytes);
   const isThere = typeof record === "object" && record.topic === HALF_TOPIC &&
@@ -109,7 +121,7 @@ function requireHalf(options: EndTransactionOptions, end: EndTransactionRequest)
   ) {
     throw new ResponseError(
       ResponseCode.ILLEGAL_OPERATION,
-      "the time is over that the producer wanted not to be asked: it will be asked",
+      "the transaction timed out; its producer will be checked",
     );
   }
   if (half.producerGroup !== end.producerGroup) throw refused("The producer group wrong");
@@ -120,7 +132,7 @@ function requireHalf(options: EndTransactionOptions, end: EndTransactionRequest)
 }
 
 /**
- * Whether another half lies where the producer's was: a power cut, or a slave that took its master's place, may have
+ * Whether the offset holds a different half message than the producer's: a power cut or a failover may have
  * lost the end of the log.
  */
 function isOther({ properties }: Half, end: EndTransactionRequest): boolean {
@@ -129,7 +141,7 @@ function isOther({ properties }: Half, end: EndTransactionRequest): boolean {
   return ![end.transactionId, end.msgId].some((id) => isIdOf(id, uniqueKey, end.commitLogOffset));
 }
 
-function handleResume(options: EndTransactionOptions, request: Request): Response | typeof LATER {
+export function resumeCheck(options: EndTransactionOptions, request: Request): typeof LATER {
   const { msgId } = resumeCheckRequest.decode(request.fields);
   const place = parseOffsetMessageId(msgId);
   const record = place && options.store.readMessage(place.physicalOffset);
@@ -139,7 +151,7 @@ function handleResume(options: EndTransactionOptions, request: Request): Respons
   const appended = mapStoreErrors(() => options.store.append(toRenewed(half, 0)));
   options.durability.when(appended.endOffset, true, (outcome) => {
     if (!(outcome instanceof Error)) options.metrics.onBegun(half.realTopic);
-    const answer = sendAnswer(outcome, SUCCESS);
+    const answer = sendAnswer(outcome, encodeSuccess());
     request.respond(outcome === "STORED" ? answer : { ...answer, code: ResponseCode.SYSTEM_ERROR });
   });
   return LATER;

@@ -1,22 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Puts the parts of transactions together. */
+/** Opens the transaction service of a broker. */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
+import { Perm } from "../../protocol/bodies/topic_config.ts";
+import type { EndTransactionRequest } from "../../protocol/headers/transaction.ts";
 import type { HostAddress } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { Files } from "../../store/files/files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { MessageDraft } from "../../store/types.ts";
+import { type Operation, operationOf } from "../call.ts";
 import type { Clients } from "../clients/clients.ts";
-import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Durability } from "../durability/durability.ts";
-import { endTransactionHandlers } from "./end_transaction.ts";
+import { JsonFile } from "../files/json_file.ts";
+import type { UnreadablePlaces } from "../files/unreadable_places.ts";
+import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Topics } from "../topics/topics.ts";
-import type { UnreadablePlaces } from "../files/unreadable_places.ts";
-import { JsonFile } from "../files/json_file.ts";
 import { TransactionCheck } from "./check.ts";
+import { endTransaction, resumeCheck } from "./end_transaction.ts";
 import { GIVEN_UP_TOPIC } from "./half.ts";
 import type { CheckSettings } from "./judge.ts";
 import type { OpLogSettings } from "./op_log.ts";
@@ -39,14 +42,14 @@ export interface TransactionParts {
   clock: Clock;
   storeHost: HostAddress;
   brokerName: string;
-  /** A message as it is stored: one with a delay waits from now on. */
+  /** Prepares a committed message for the store; its delay, if any, starts now. */
   asStored: (draft: MessageDraft) => MessageDraft;
   settings: () => CheckSettings & OpLogSettings & { readonly transactionMetricsFlushIntervalMs: number };
 }
 
-/** Transactions of one broker. */
 export interface TransactionService {
-  readonly handlers: [number, Handler][];
+  readonly end: Operation<EndTransactionRequest, void>;
+  readonly resumeCheck: Handler;
   readonly transactions: Transactions;
   readonly metrics: TransactionMetrics;
   start(): void;
@@ -54,7 +57,7 @@ export interface TransactionService {
 }
 
 export function openTransactions(parts: TransactionParts): TransactionService {
-  const { store, clients, durability, clock, settings } = parts;
+  const { clients, durability, clock, settings } = parts;
   const file = new JsonFile(parts.files, clock, join(parts.directory, "transactionMetrics"));
   const metrics = new TransactionMetrics(file, clock);
   const transactions = new Transactions({
@@ -66,20 +69,22 @@ export function openTransactions(parts: TransactionParts): TransactionService {
     transactions,
     metrics,
     producers: clients,
-    makeGivenUpTopic: () => parts.topics.createForSendBack(GIVEN_UP_TOPIC, { queueCount: 1, perm: 6 }),
+    makeGivenUpTopic: () =>
+      parts.topics.createForSendBack(GIVEN_UP_TOPIC, { queueCount: 1, perm: Perm.READ | Perm.WRITE }),
   });
-  const { asStored } = parts;
+  const options = { ...parts, transactions, metrics };
   let keeping: Timer | undefined;
   const keep = async () => {
     try {
       metrics.keepOnly((topic) => parts.topics.get(topic) !== undefined);
       await metrics.persist();
     } catch (error) {
-      logger.error("the counts of transactions can't be kept: {error}", { error });
+      logger.error("cannot save the transaction metrics: {error}", { error });
     }
   };
   return {
-    handlers: endTransactionHandlers({ store, durability, transactions, metrics, clock, settings, asStored }),
+    end: operationOf(options, endTransaction),
+    resumeCheck: (request) => resumeCheck(options, request),
     transactions,
     metrics,
     start() {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { endElsewhereHandlers } from "../../../src/broker/failover/end_elsewhere.ts";
+import { endElsewhere } from "../../../src/broker/failover/end_elsewhere.ts";
+import { endTransactionHandlers } from "../../../src/broker/transactions/end_transaction.ts";
 import { offsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { encodeProperties } from "../../../src/protocol/message/properties.ts";
 import type { MessageRecord } from "../../../src/protocol/message/record.ts";
@@ -21,28 +22,27 @@ const HALF = {
 
 function asking(answer: number | Error, isHandedOver = true) {
   const sent: [string, Record<string, string>][] = [];
-  const dispatch = new Dispatch(
-    new Map(endElsewhereHandlers({
-      store: { readMessage: (offset) => offset === 4000 ? HALF : undefined },
-      placeOf: (queueOffset) =>
-        isHandedOver && queueOffset === 7
-          ? {
-            address: "b:1",
-            fields: {
-              msgId: offsetMessageId({ ip: Uint8Array.of(10, 0, 0, 2), port: 1 }, 9000),
-              ...{ queueId: "0", queueOffset: "3" },
-            },
-          }
-          : undefined,
-      client: {
-        request(address: string, request: OutgoingRequest) {
-          sent.push([address, request.fields as Record<string, string>]);
-          if (answer instanceof Error) return Promise.reject(answer);
-          return new MemoryConnection({ onRequest: () => ({ code: answer }) }).request(request, 1000);
-        },
+  const end = endElsewhere({
+    store: { readMessage: (offset) => offset === 4000 ? HALF : undefined },
+    placeOf: (queueOffset) =>
+      isHandedOver && queueOffset === 7
+        ? {
+          address: "b:1",
+          fields: {
+            msgId: offsetMessageId({ ip: Uint8Array.of(10, 0, 0, 2), port: 1 }, 9000),
+            ...{ queueId: "0", queueOffset: "3" },
+          },
+        }
+        : undefined,
+    client: {
+      request(address: string, request: OutgoingRequest) {
+        sent.push([address, request.fields as Record<string, string>]);
+        if (answer instanceof Error) return Promise.reject(answer);
+        return new MemoryConnection({ onRequest: () => ({ code: answer }) }).request(request, 1000);
       },
-    })),
-  );
+    },
+  });
+  const dispatch = new Dispatch(new Map(endTransactionHandlers(end, () => assert.fail("not requested"))));
   const ask = async (given: Record<string, string> = {}) => {
     const fields = {
       ...{ producerGroup: "p", tranStateTableOffset: "7", commitLogOffset: "4000", commitOrRollback: "8" },

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { pullHandlers } from "../../../src/broker/pull/pull_message.ts";
 import { Subscription } from "../../../src/broker/filter/subscription.ts";
+import { pullHandlers, pullOperation } from "../../../src/broker/pull/pull_message.ts";
 import { javaHashCode } from "../../../src/protocol/message/java_string.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";
@@ -501,14 +501,14 @@ describe("a held pull", () => {
   test("holds them up where very many pulls wait, so that memory has an end", async () => {
     const held: unknown[] = [];
     const { store, topics, groups, offsets, rules, statistics, clock } = broker;
-    const handlers = pullHandlers({
+    const handlers = pullHandlers(pullOperation({
       ...{ store, topics, groups, offsets, rules, statistics, clock },
       hold: { count: 200_000, hold: (pull) => held.push(pull) },
       online: () => undefined,
       parseSubscription: Subscription.parse,
       filterOf: (_group, _topic, subscription) => subscription.filter,
       settings: () => broker.settings,
-    });
+    }));
     const connection = new MemoryConnection();
     const fields = { consumerGroup: "g", topic: "T", queueId: "0", queueOffset: "0", maxMsgNums: "1" };
     const more = { sysFlag: "6", commitOffset: "0", suspendTimeoutMillis: "15000", subVersion: "0" };

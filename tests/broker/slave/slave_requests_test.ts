@@ -17,10 +17,10 @@ const CODES = [
   RequestCode.CHANGE_MESSAGE_INVISIBLETIME,
 ];
 
-test("a slave serves pops and acknowledgements only while it does its master's work, and sends never", async () => {
+test("a slave serves pops, acks and transaction decisions only as acting master, and never sends", async () => {
   let isActing = false;
   const served: [number, Handler][] = CODES.map((code) => [code, () => ({ code: ResponseCode.SUCCESS })]);
-  const dispatch = new Dispatch(onSlave(new Map(served), () => isActing, []));
+  const dispatch = new Dispatch(onSlave(new Map(served), () => isActing));
   const answers = () =>
     Promise.all(
       CODES.map(async (code) => (await new MemoryConnection().ask(dispatch, { code, fields: {} })).code),
@@ -28,18 +28,5 @@ test("a slave serves pops and acknowledgements only while it does its master's w
   const { SUCCESS, SERVICE_NOT_AVAILABLE: refused, SLAVE_NOT_AVAILABLE } = ResponseCode;
   assert.deepEqual(await answers(), [refused, SLAVE_NOT_AVAILABLE, refused, refused, refused, refused]);
   isActing = true;
-  assert.deepEqual(await answers(), [refused, SLAVE_NOT_AVAILABLE, SUCCESS, SUCCESS, SUCCESS, SUCCESS]);
-});
-
-test("what a slave serves in its own way while it acts is refused before", async () => {
-  let isActing = false;
-  const code = RequestCode.END_TRANSACTION;
-  const table = new Map<number, Handler>([[code, () => assert.fail("the master's way")]]);
-  const dispatch = new Dispatch(
-    onSlave(table, () => isActing, [[code, () => ({ code: ResponseCode.SUCCESS })]]),
-  );
-  const answer = async () => (await new MemoryConnection().ask(dispatch, { code, fields: {} })).code;
-  assert.equal(await answer(), ResponseCode.SLAVE_NOT_AVAILABLE);
-  isActing = true;
-  assert.equal(await answer(), ResponseCode.SUCCESS);
+  assert.deepEqual(await answers(), [refused, SUCCESS, SUCCESS, SUCCESS, SUCCESS, SUCCESS]);
 });

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The effects of administrative requests that span several parts of the broker. */
+import { normalTopicOf } from "../protocol/message/retry_topic.ts";
+import { RequestCode } from "../protocol/request_code.ts";
+import { type Handler, LATER } from "../remoting/request.ts";
+import { NO_OFFSET } from "./offsets/offset_table.ts";
+import type { BrokerParts } from "./parts.ts";
+
+/** Removes everything that belongs to a topic, except its configuration. */
+export function forgetTopic(parts: BrokerParts, topic: string): void {
+  const { offsets, clients } = parts;
+  offsets.removeTopic(topic);
+  parts.store.deleteTopic(topic);
+  parts.deletedTopics.note(topic);
+  parts.statistics.removeTopic(topic);
+  parts.hold.wakeTopic(topic);
+  parts.pop.forgetTopic(topic);
+  // Connected consumers remember their offsets, and would skip that many messages of a recreated topic.
+  for (const group of clients.groupsSubscribedTo(topic)) {
+    const queueCount = parts.topics.get(topic)?.readQueueNums ?? 0;
+    for (let queueId = 0; queueId < queueCount; queueId++) {
+      offsets.beginAnew(group, topic, queueId);
+      clients.move(group, topic, queueId, 0);
+    }
+  }
+}
+
+/**
+ * Starts the topic's groups at offset 0 of its new queues. Otherwise an offline group that consumes from the
+ * last offset would skip everything sent to these queues before it returns.
+ */
+export function addQueues(
+  { offsets, store }: BrokerParts,
+  topic: string,
+  fromId: number,
+  endId: number,
+): void {
+  const groups = offsets.groupsOf(topic);
+  for (let queueId = fromId; queueId < endId && groups.length > 0; queueId++) {
+    if (store.maxOffset(topic, queueId) > 0) continue;
+    for (const group of groups) {
+      if (offsets.query(group, topic, queueId) === NO_OFFSET) offsets.commit(group, topic, queueId, 0);
+    }
+  }
+}
+
+/** Removes the offsets and the pop state of a deleted group. */
+export function removeOffsets({ offsets, pop, topics, store }: BrokerParts, group: string): void {
+  const retryTopics = offsets.topicsOf(group).filter((topic) => normalTopicOf(topic, group) !== topic);
+  offsets.removeGroup(group);
+  pop.forgetGroup(group);
+  // A recreated group starts after the old group's retries. The retry topics stay: checkpoints refer to their
+  // messages, and another group may have messages there.
+  for (const topic of retryTopics) {
+    const queueCount = topics.get(topic)?.readQueueNums ?? 0;
+    for (let queueId = 0; queueId < queueCount; queueId++) {
+      offsets.commit(group, topic, queueId, store.maxOffset(topic, queueId));
+    }
+  }
+}
+
+/** Delays the response to some requests until their change is published or durable. */
+export function answeredWhenKept(
+  { published, offsets, resets, deletedTopics }: BrokerParts,
+  handlers: [number, Handler][],
+): typeof handlers {
+  const saveOffsets = async () => {
+    resets.flush();
+    deletedTopics.flush();
+    await offsets.flush();
+  };
+  const steps = new Map<number, () => Promise<void>>([
+    // A client that creates a topic finds its route as soon as it has the response.
+    [RequestCode.UPDATE_AND_CREATE_TOPIC, published],
+    [RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, published],
+    // Old offsets restored by a crash would skip messages of a recreated topic or group, or undo a rewind.
+    [RequestCode.DELETE_TOPIC_IN_BROKER, saveOffsets],
+    [RequestCode.CLEAN_UNUSED_TOPIC, saveOffsets],
+    [RequestCode.DELETE_SUBSCRIPTIONGROUP, saveOffsets],
+    [RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, saveOffsets],
+    [RequestCode.CLONE_GROUP_OFFSET, saveOffsets],
+  ]);
+  return handlers.map(([code, handler]) => {
+    const keep = steps.get(code);
+    if (keep === undefined) return [code, handler];
+    return [code, (request) => {
+      const outcome = handler(request);
+      return outcome === LATER ? LATER : keep().then(() => outcome);
+    }];
+  });
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A call of a broker operation, independent of the protocol that carried it. */
+import type { Fields } from "../protocol/header.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import type { Response } from "../remoting/command.ts";
+import type { Connection } from "../remoting/connection.ts";
+import { errorResponse } from "../remoting/dispatch.ts";
+import { type Handler, LATER, type Request } from "../remoting/request.ts";
+
+/**
+ * Ends with one `answer` or one `fail`, possibly before the operation returns; neither may throw. A long poll
+ * whose connection closes may never end. Callbacks, unlike promises, answer all waiters of a flush in one turn.
+ */
+export interface Call<R> {
+  readonly connection: Connection;
+  answer(result: R): void;
+  /** @param error a ResponseError carries a code; a MalformedError is bad input; anything else is unexpected */
+  fail(error: unknown): void;
+  /** The call has become a long poll: it is not slow, and does not count against the connection's limit. */
+  release(): void;
+  /** Like `release`, but the call still counts against the connection's limit. */
+  unwatch?(): void;
+}
+
+export type Operation<Input, Result> = (input: Input, call: Call<Result>) => void;
+
+/** A call that arrived as a remoting request. */
+export class RequestCall<R> implements Call<R> {
+  /** @param errorFields the fields that clients expect in an error response too */
+  constructor(
+    readonly request: Request,
+    readonly encode: (result: R) => Response,
+    readonly errorFields?: () => Fields,
+  ) {}
+
+  get connection(): Connection {
+    return this.request.connection;
+  }
+
+  answer(result: R): void {
+    this.request.respond(this.encode(result));
+  }
+
+  fail(error: unknown): void {
+    const response = errorResponse(error, this.request);
+    if (this.errorFields !== undefined) response.fields ??= this.errorFields();
+    this.request.respond(response);
+  }
+
+  release(): void {
+    this.request.release();
+  }
+
+  unwatch(): void {
+    this.request.unwatch();
+  }
+}
+
+/** The remoting handler of an operation whose whole input is the request's header. */
+export function handlerOf<Input, Result>(
+  header: { decode(fields: Fields | null): Input },
+  operation: Operation<Input, Result>,
+  encode: (result: Result) => Response,
+  errorFields?: () => Fields,
+): Handler {
+  return (request) => {
+    operation(header.decode(request.fields), new RequestCall(request, encode, errorFields));
+    return LATER;
+  };
+}
+
+/** The response of an operation without a result. */
+export function encodeSuccess(): Response {
+  return { code: ResponseCode.SUCCESS };
+}
+
+/** Binds `serve` to its options, and fails the call with anything that `serve` throws. */
+export function operationOf<Options, Input, Result>(
+  options: Options,
+  serve: (options: Options, input: Input, call: Call<Result>) => void,
+): Operation<Input, Result> {
+  return (input, call) => {
+    try {
+      serve(options, input, call);
+    } catch (error) {
+      call.fail(error);
+    }
+  };
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What producers and consumers can ask of a broker, in plain values. Every protocol calls these. */
+import type { Heartbeat } from "../protocol/bodies/heartbeat.ts";
+import type { TopicRouteData } from "../protocol/bodies/topic_route.ts";
+import type { SendBackRequest } from "../protocol/headers/send.ts";
+import type { EndTransactionRequest } from "../protocol/headers/transaction.ts";
+import { RequestCode } from "../protocol/request_code.ts";
+import type { MessageDraft } from "../store/types.ts";
+import type { Call, Operation } from "./call.ts";
+import type { ClientIdentity } from "./clients/clients.ts";
+import { registerClient } from "./clients/heartbeat.ts";
+import { Subscription } from "./filter/subscription.ts";
+import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
+import type { BrokerParts } from "./parts.ts";
+import { type PopOperations, popOperations } from "./pop/requests.ts";
+import { type PullOperation, pullOperation } from "./pull/pull_message.ts";
+import { recallOperation, type RecallRequest, type RecallResult } from "./schedule/recall_message.ts";
+import { intakeOf } from "./send/intake.ts";
+import { sendBackOperation } from "./send/send_back.ts";
+import { mayWait, type SendOperation, sendOperation } from "./send/send_message.ts";
+import { slaveRejection } from "./slave/slave_requests.ts";
+
+/**
+ * Each operation applies the broker's rules itself: role, permissions, required replicas and statistics. An
+ * operation that takes a `Call` never throws; its errors go to `call.fail`.
+ */
+export interface Operations extends PopOperations {
+  readonly send: SendOperation;
+  readonly sendBack: Operation<SendBackRequest, void>;
+  readonly recall: Operation<RecallRequest, RecallResult>;
+  readonly endTransaction: Operation<EndTransactionRequest, void>;
+  readonly pull: PullOperation;
+  /** @returns whether the client must send its subscriptions again @throws ResponseError if it is oversized */
+  heartbeat(client: ClientIdentity, heartbeat: Heartbeat): boolean;
+  /** The table of consumer offsets. It does not check that the group and the queue exist. */
+  readonly offsets: Pick<ConsumerOffsets, "query" | "commit">;
+  /** The topic's route as the name servers know it. */
+  route(topic: string): Promise<TopicRouteData | undefined>;
+}
+
+export function openOperations(parts: BrokerParts): Operations {
+  const { clients, filters, transactions } = parts;
+  const { clusterName, brokerName, brokerRole, delayLevelsMs } = parts.settings();
+  const writing = {
+    ...parts,
+    ...intakeOf(parts),
+    clusterName,
+    brokerName,
+    delayLevelCount: delayLevelsMs.length,
+    timed: (draft: MessageDraft) => parts.timers.draftFor(draft),
+  };
+  const operations: Operations = {
+    send: sendOperation({
+      ...writing,
+      // A producer that does not wait needs no replicas. [RMQ CommitLog.needHandleHA]
+      ...intakeOf(parts, ({ propertyMap }) => mayWait(propertyMap)),
+      hasLocks: (group) => parts.locks.hasLiveLock(group),
+      onBegun: (topic) => transactions.metrics.onBegun(topic),
+    }),
+    sendBack: sendBackOperation(writing),
+    recall: recallOperation(writing),
+    endTransaction: transactions.end,
+    ...popOperations(parts),
+    pull: pullOperation({
+      ...parts,
+      online: (group) => clients.consumerGroup(group),
+      parseSubscription: Subscription.parse,
+      filterOf: (group, topic, subscription) => filters.filterOf(group, topic, subscription),
+    }),
+    heartbeat: (client, heartbeat) => registerClient(parts, client, heartbeat),
+    offsets: parts.offsets,
+    route: (topic) => parts.route!(topic),
+  };
+  return brokerRole === "SLAVE" ? slaveOperations(operations, parts) : operations;
+}
+
+/** A slave rejects an operation exactly when it rejects the corresponding remoting request. */
+function slaveOperations(master: Operations, parts: BrokerParts): Operations {
+  const reject = (code: number, call: Call<never>) => call.fail(slaveRejection(code));
+  const whileActing = <I, R>(code: number, operation: Operation<I, R> | undefined): Operation<I, R> => {
+    return (input, call) => operation && parts.isActing() ? operation(input, call) : reject(code, call);
+  };
+  return {
+    ...master,
+    send: (_message, _body, _version, call) => reject(RequestCode.SEND_MESSAGE, call),
+    sendBack: (_, call) => reject(RequestCode.CONSUMER_SEND_MSG_BACK, call),
+    recall: (_, call) => reject(RequestCode.RECALL_MESSAGE, call),
+    endTransaction: whileActing(RequestCode.END_TRANSACTION, parts.actingHandlers[0]),
+    pop: whileActing(RequestCode.POP_MESSAGE, master.pop),
+    ack: whileActing(RequestCode.ACK_MESSAGE, master.ack),
+    batchAck: whileActing(RequestCode.BATCH_ACK_MESSAGE, master.batchAck),
+    changeInvisibleTime: whileActing(RequestCode.CHANGE_MESSAGE_INVISIBLETIME, master.changeInvisibleTime),
+  };
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The opened parts of a broker, from which its operations and request handlers are built. */
+import type { Clock } from "../base/clock.ts";
+import { REPLACED_MASTER, REPLACED_MASTER_TIME } from "../client/master_api.ts";
+import type { BrokerSettings } from "../config/broker_settings.ts";
+import type { TopicRouteData } from "../protocol/bodies/topic_route.ts";
+import type { EndTransactionRequest } from "../protocol/headers/transaction.ts";
+import type { HostAddress } from "../remoting/connection.ts";
+import type { SlowRequests } from "../remoting/slow_requests.ts";
+import type { MessageStore } from "../store/message_store.ts";
+import type { LiveConfig } from "./admin/admin_config.ts";
+import type { Operation } from "./call.ts";
+import type { Clients } from "./clients/clients.ts";
+import type { ClusterQueues } from "./clients/cluster_queues.ts";
+import type { QueueLocks } from "./clients/queue_locks.ts";
+import type { Durability } from "./durability/durability.ts";
+import type { ConsumerFilters } from "./filter/consumer_filters.ts";
+import type { Groups } from "./groups/groups.ts";
+import type { HaInfoOptions } from "./ha/ha_info.ts";
+import type { ReplicaSet } from "./ha/replica_set.ts";
+import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
+import type { OffsetResets } from "./offsets/offset_resets.ts";
+import type { PopConsumption } from "./pop/consumption.ts";
+import type { PullHold } from "./pull/pull_hold.ts";
+import type { ReadRules } from "./pull/read_rules.ts";
+import type { DelayDelivery } from "./schedule/delay_delivery.ts";
+import type { Timers } from "./schedule/timers.ts";
+import type { PutTimes } from "./stats/put_times.ts";
+import type { RateSampler } from "./stats/rates.ts";
+import { runtimeInfo } from "./stats/runtime_info.ts";
+import type { Statistics } from "./stats/statistics.ts";
+import type { DeletedTopics } from "./topics/deleted_topics.ts";
+import type { Topics } from "./topics/topics.ts";
+import type { TransactionService } from "./transactions/open.ts";
+
+export interface BrokerParts {
+  clock: Clock;
+  store: MessageStore;
+  topics: Topics;
+  groups: Groups;
+  offsets: ConsumerOffsets;
+  resets: OffsetResets;
+  deletedTopics: DeletedTopics;
+  clients: Clients;
+  filters: ConsumerFilters;
+  locks: QueueLocks;
+  durability: Durability;
+  hold: PullHold;
+  rules: ReadRules;
+  delay: DelayDelivery;
+  transactions: TransactionService;
+  timers: Timers;
+  pop: PopConsumption;
+  statistics: Statistics;
+  rates: RateSampler;
+  putTimes: PutTimes;
+  /** Throws while too few replicas are in sync; undefined if none is required. */
+  requireMembers: (() => void) | undefined;
+  replicaSet: Pick<ReplicaSet, "status" | "minBrokerIdChanged" | "replacedMaster">;
+  haInfo: HaInfoOptions;
+  /** Whether this broker serves clients as a master or acting master. */
+  isActive: () => boolean;
+  /** Whether this broker is a slave that acts as master. */
+  isActing: () => boolean;
+  /** How an acting master ends a transaction. */
+  actingHandlers: Operation<EndTransactionRequest, void>[];
+  storeHost: HostAddress;
+  /** The advertised `host:port`. */
+  address: () => string;
+  settings: () => BrokerSettings;
+  config: LiveConfig;
+  configBlackList: readonly string[];
+  space: (path: string) => { totalBytes: number; usableBytes: number };
+  onPermissionChanged: () => void;
+  onNameServersChanged: () => void;
+  /** Resolves once the name servers know the current topics. */
+  published: () => Promise<void>;
+  route?: (topic: string) => Promise<TopicRouteData | undefined>;
+  clusterQueues: ClusterQueues;
+  slow: SlowRequests;
+}
+
+/** The table that GET_BROKER_RUNTIME_INFO returns. */
+export function runtimeInfoOf(parts: BrokerParts): ReadonlyMap<string, string> {
+  const { storeDirectory, commitLogDirectory } = parts.settings();
+  const info = runtimeInfo({
+    ...parts,
+    storeDirectory,
+    commitLogDirectory,
+    isActive: parts.isActive(),
+    acceptSendsFromMs: () => parts.settings().acceptSendsFromMs,
+    delayProgress: () => parts.delay.progress(),
+    timerStatus: () => parts.timers.status(),
+  });
+  // The replaced master may still be alive; it learns here that it was replaced.
+  const { replacedMaster } = parts.replicaSet;
+  if (replacedMaster !== undefined) {
+    info.set(REPLACED_MASTER, replacedMaster.address);
+    info.set(REPLACED_MASTER_TIME, String(replacedMaster.promotedMs));
+  }
+  return info;
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The store as producers see it: it rejects writes while required replicas are missing, and times each put. */
+import type { Clock } from "../../base/clock.ts";
+import type { MessageStore } from "../../store/message_store.ts";
+import type { MessageDraft } from "../../store/types.ts";
+import type { Durability } from "../durability/durability.ts";
+import type { PutTimes } from "../stats/put_times.ts";
+
+interface IntakeParts {
+  store: MessageStore;
+  durability: Pick<Durability, "when">;
+  putTimes: Pick<PutTimes, "record">;
+  clock: Clock;
+  /** Throws while too few replicas are in sync; undefined if none is required. */
+  requireMembers: (() => void) | undefined;
+}
+
+interface Intake {
+  store: Pick<
+    MessageStore,
+    "append" | "appendBatch" | "appendInnerBatch" | "lightQueueProblem" | "readMessage"
+  >;
+  durability: Pick<Durability, "when">;
+}
+
+export function intakeOf(
+  { store, durability, putTimes, clock, requireMembers }: IntakeParts,
+  needsReplicas: (draft: MessageDraft) => boolean = () => true,
+): Intake {
+  const check = (drafts: readonly MessageDraft[]) => {
+    if (drafts.some(needsReplicas)) requireMembers?.();
+  };
+  return {
+    store: requireMembers === undefined ? store : {
+      append: (draft) => (check([draft]), store.append(draft)),
+      appendBatch: (drafts) => (check(drafts), store.appendBatch(drafts)),
+      appendInnerBatch: (draft, count) => (check([draft]), store.appendInnerBatch(draft, count)),
+      lightQueueProblem: (names, propertiesLength) => store.lightQueueProblem(names, propertiesLength),
+      readMessage: (offset) => store.readMessage(offset),
+    },
+    durability: {
+      when(endOffset, mayWait, settle) {
+        const startMs = clock.monotonicMs();
+        durability.when(endOffset, mayWait, (outcome) => {
+          putTimes.record(clock.monotonicMs() - startMs);
+          settle(outcome);
+        });
+      },
+    },
+  };
+}
+
+/** The store of the fast path, which times its puts itself. */
+export function fastIntakeOf(
+  { store, requireMembers }: IntakeParts,
+): Pick<MessageStore, "appendEncoded" | "appendEncodedBatch"> {
+  return requireMembers === undefined ? store : {
+    appendEncoded: (message) => (requireMembers(), store.appendEncoded(message)),
+    appendEncodedBatch: (message, parts) => (requireMembers(), store.appendEncodedBatch(message, parts)),
+  };
+}
