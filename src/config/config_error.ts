@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** One thing wrong with the configuration. */
 export interface ConfigProblem {
-  /** Where it stands: `broker.conf:12`, `--set`, `-n`, …; undefined where no place is to blame. */
+  /** Where the key was set: `broker.conf:12`, `--set`, `-n`, … */
   readonly place: string | undefined;
   readonly key: string | undefined;
   readonly message: string;
 }
 
-/** Everything that is wrong with a configuration, at once. Nothing was started or changed. */
+/** Lists every problem of a configuration. Nothing was started or changed. */
 export class ConfigError extends Error {
   override name = "ConfigError";
 
@@ -19,7 +18,7 @@ export class ConfigError extends Error {
   }
 }
 
-/** A change over the network touches a key that may not be changed so. Nothing was changed. */
+/** A request tried to change a blacklisted key. Nothing was changed. The message is Apache's. */
 export class ConfigBlackListError extends Error {
   override name = "ConfigBlackListError";
 

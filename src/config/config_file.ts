@@ -12,7 +12,7 @@ import {
 } from "./properties_file.ts";
 import type { Source } from "./resolve.ts";
 
-/** A properties file as a source. @throws ConfigError if it can't be read as one */
+/** @throws ConfigError if the file is unreadable or malformed */
 export function readConfigFile(path: string): Source {
   const text = textOfBytes(withoutByteOrderMark(path, readBytes(path)));
   try {
@@ -24,7 +24,7 @@ export function readConfigFile(path: string): Source {
   }
 }
 
-/** Editors of Windows write one before UTF-8. It would be part of the first key. @throws ConfigError for UTF-16 */
+/** Windows editors write a BOM, which would become part of the first key. @throws ConfigError for UTF-16 */
 function withoutByteOrderMark(path: string, bytes: Uint8Array): Uint8Array {
   const [first, second, third] = bytes;
   if (first === 0xef && second === 0xbb && third === 0xbf) return bytes.subarray(3);
@@ -44,14 +44,14 @@ function readBytes(path: string): Uint8Array {
 }
 
 /**
- * Changes keys in a file and keeps everything else in it; the old file stays beside it as `.bak`. A file that
- * is missing is made, with its directory. After a crash there is the old or the new file. Durable on return.
+ * Changes keys atomically and durably, keeping the rest of the file and saving the old version as `.bak`.
+ * Creates the file and its directory if missing.
  *
- * @throws errors of `node:fs`; the file is then as it was
+ * @throws errors of `node:fs`, leaving the file unchanged
  */
 export function changeConfigFile(path: string, changes: ReadonlyMap<string, string>): void {
   if (!fs.existsSync(path)) return replaceFile(path, bytesOfText(writeProperties(changes)));
-  // The link stays, its target changes.
+  // Keep a symlink and replace its target.
   const target = fs.realpathSync(path);
   const edited = editProperties(textOfBytes(withoutByteOrderMark(target, fs.readFileSync(target))), changes);
   replaceFile(target, bytesOfText(edited), `${target}.bak`);

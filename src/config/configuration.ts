@@ -1,65 +1,56 @@
 // SPDX-License-Identifier: Apache-2.0
 import { changeConfigFile, readConfigFile } from "./config_file.ts";
 import { ConfigBlackListError, ConfigError } from "./config_error.ts";
-import type { KeyTable, ValuesOf } from "./key.ts";
+import type { KeyTable } from "./key.ts";
 import type { Machine } from "./machine.ts";
 import { parseProperties, PropertiesSyntaxError, writeProperty } from "./properties_file.ts";
 import { resolve, type Resolved, type Role, type Source } from "./resolve.ts";
 
 export interface ConfigurationOptions<K extends KeyTable, S> {
-  role: Role<K>;
+  role: Role<K, S>;
   /** Lowest precedence first. */
   sources: readonly Source[];
   /** Sources whose keys win over the file at every start: `--set`, the command line. */
   overriding: readonly Source[];
   machine: Machine;
-  /** Where changed keys are written; made if missing. */
+  /** Where changes are saved; created if missing. */
   file: string;
-  /** Keys that nobody may change over the network; those of `configBlackList` are added. */
-  unchangeable: readonly string[];
-  toSettings(values: ValuesOf<K>): S;
 }
 
-/** What a change did. */
 export interface ConfigChange {
-  /** Keys whose new value counts from now on. */
+  /** Keys that took effect immediately. */
   readonly applied: readonly string[];
-  /** Keys whose new value counts from the next start. */
   readonly atNextStart: readonly string[];
-  /** Keys that are not known here; nothing was done about them. */
+  /** Unknown keys. */
   readonly ignored: readonly string[];
-  /** Sentences for the log. */
   readonly warnings: readonly string[];
 }
 
 /**
- * The configuration of a running name server or broker: its settings, the same as key and text, and the way to
- * change it while it runs.
- *
- * What is shown (`entries`) includes changes that wait for the next start; what counts (`settings`) does not.
+ * The configuration of a running name server or broker. `entries` includes changes that wait for a restart;
+ * `settings` does not.
  */
 export class Configuration<S, K extends KeyTable = KeyTable> {
   #options: ConfigurationOptions<K, S>;
-  /** Changes of this run, all of them and those that count at once. */
+  /** All changes since startup, and the subset that applied immediately. */
   #changed = new Map<string, string>();
   #changedLive = new Map<string, string>();
   #shown: Resolved<K>;
   #settings: S;
   #listeners: ((settings: S, keys: readonly string[]) => void)[] = [];
 
-  /** @throws ConfigError with everything that is wrong */
+  /** @throws ConfigError listing every problem */
   constructor(options: ConfigurationOptions<K, S>) {
     this.#options = options;
     this.#shown = this.#resolve(this.#changed);
-    this.#settings = options.toSettings(this.#shown.values);
+    this.#settings = options.role.toSettings(this.#shown.values);
   }
 
-  /** Never changed in place: after a change there is another object. */
+  /** Immutable: a change replaces the object. */
   get settings(): S {
     return this.#settings;
   }
 
-  /** What the operator should know about the files and options read at the start. */
   get warnings(): readonly string[] {
     return this.#shown.warnings;
   }
@@ -69,7 +60,7 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     return this.#shown.texts;
   }
 
-  /** Lines for `-p`, or for `-m` only the important keys; a key without value is shown empty. */
+  /** The output of `-p` (all) or `-m` (important). An unset key is printed empty. */
   print(which: "all" | "important"): string {
     const { keys } = this.#options.role;
     const names = new Set([...Object.keys(keys), ...this.entries.keys()]);
@@ -88,20 +79,19 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
   /** Keys that no client may change. */
   get blackList(): readonly string[] {
     const listed = (this.#shown.values as { configBlackList?: readonly string[] }).configBlackList ?? [];
-    return [...new Set([...this.#options.unchangeable, ...listed])];
+    return [...new Set([...this.#options.role.unchangeable, ...listed])];
   }
 
-  /** `listener` is called after each change with the new settings and the keys that count from now on. */
+  /** Calls `listener` after each live change with the new settings and the changed keys. */
   onChange(listener: (settings: S, keys: readonly string[]) => void): void {
     this.#listeners.push(listener);
   }
 
   /**
-   * Does what UPDATE_BROKER_CONFIG and UPDATE_NAMESRV_CONFIG ask: checks, writes the file, then applies. Keys
-   * that are not known are ignored, as Apache does.
+   * Validates the changes, saves them, then applies them. Unknown keys are ignored, as in Apache.
    *
-   * @throws ConfigBlackListError, ConfigError; errors of `node:fs` if the file can't be written and a key waits
-   *   for the next start. In all cases nothing was changed.
+   * @throws ConfigBlackListError, ConfigError, or a `node:fs` error if a key that needs a restart can't be
+   *   saved. Nothing has changed in these cases.
    */
   update(asked: ReadonlyMap<string, string>): ConfigChange {
     const forbidden = this.blackList.filter((name) => asked.has(name));
@@ -113,7 +103,7 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     const shown = this.#resolve(new Map([...this.#changed, ...changes]));
     const live = [...changes].filter(([name]) => this.#options.role.keys[name]?.live);
     const changedLive = new Map([...this.#changedLive, ...live]);
-    const settings = this.#options.toSettings(this.#resolve(changedLive).values);
+    const settings = this.#options.role.toSettings(this.#resolve(changedLive).values);
     const warnings = [
       ...this.#persist(new Map([...this.#lackingInFile(asked), ...changes])),
       ...this.#overriddenAtStart(changes),
@@ -140,10 +130,7 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     return resolve(role, [...sources, change], machine);
   }
 
-  /**
-   * What was asked for and is shown already, but would be gone after a restart: the file could not be written then, or
-   * somebody has changed it since.
-   */
+  /** Requested values that are already set but not in the file, after a failed write or a manual edit. */
   #lackingInFile(asked: ReadonlyMap<string, string>): [name: string, value: string][] {
     const shown = [...asked].filter(([name, value]) => this.entries.get(name) === value);
     if (shown.length === 0) return [];
@@ -154,7 +141,7 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     });
   }
 
-  /** A file that can't be written (a read-only mount) must not hinder a change that counts at once anyway. */
+  /** An unwritable file (a read-only mount) must not block a live change. */
   #persist(changes: ReadonlyMap<string, string>): string[] {
     if (changes.size === 0) return [];
     try {
@@ -163,7 +150,7 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     } catch (error) {
       if ([...changes.keys()].some((name) => !this.#options.role.keys[name]?.live)) throw error;
       return [
-        `The change counts only until the next start: ${this.#options.file} can't be written: ${error}.`,
+        `The change lasts only until the next start: ${this.#options.file} can't be written: ${error}.`,
       ];
     }
   }
@@ -172,14 +159,14 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     const { overriding, role } = this.#options;
     return overriding.flatMap(({ name, entries }) =>
       entries.filter(({ key }) => changes.has(key)).map(({ key, value }) => {
-        const text = role.keys[key]?.secret ? "what it was" : value;
+        const text = role.keys[key]?.secret ? "its old value" : value;
         return `At the next start ${name} sets ${key} to ${text} again.`;
       })
     );
   }
 }
 
-/** What a file says now; nothing where it can't be read. */
+/** The file's current entries; empty if it is unreadable. */
 function textsIn(file: string): ReadonlyMap<string, string> {
   try {
     return new Map(readConfigFile(file).entries.map(({ key, value }) => [key, value]));
@@ -189,7 +176,7 @@ function textsIn(file: string): ReadonlyMap<string, string> {
   }
 }
 
-/** Java properties in the body of a request. @throws ConfigError */
+/** Parses a request body of Java properties. @throws ConfigError */
 export function parseChanges(body: string): ReadonlyMap<string, string> {
   try {
     return new Map(parseProperties(body).map(({ key, value }) => [key, value]));

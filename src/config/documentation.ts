@@ -1,79 +1,77 @@
 // SPDX-License-Identifier: Apache-2.0
-import { brokerAreas } from "./broker_config.ts";
+import { brokerAreas } from "./broker_settings.ts";
 import type { Area, Key } from "./key.ts";
-import { nameServerAreas } from "./name_server_config.ts";
+import { nameServerAreas } from "./name_server_settings.ts";
 
-/** The text of `docs/configuration.md`: how configuration works, and every key of the tables. */
-export function configurationPage(): string {
-  return [
-    INTRODUCTION,
-    role("Keys of brokers", brokerAreas),
-    role("Keys of name servers", nameServerAreas),
-  ].join("\n");
+/** The generated pages of `docs/`, by file name. */
+export function configurationPages(): Record<string, string> {
+  return {
+    "configuration.md": page(CONFIGURATION, supportedSection),
+    "ignored-keys.md": page(IGNORED_KEYS, ignoredSection),
+  };
 }
 
-const INTRODUCTION = `<!-- Made by \`deno task docs\` from src/config/keys. Don't edit. -->
+const CONFIGURATION = `# Configuration
 
-# Configuration
-
-\`rmq\` takes the configuration files of Apache RocketMQ: the same keys, the same spelling, the same units. [conf/](../conf) has examples.
+\`rmq\` reads Apache RocketMQ's configuration files, with the same keys and units. [conf/](../conf) has examples. This page lists the keys that have an effect; the rest are [ignored or rejected](ignored-keys.md).
 
 \`\`\`
 rmq broker -c broker.conf -n 10.0.0.1:9876 --set flushDiskType=SYNC_FLUSH
-rmq broker -c broker.conf -p          # all keys with their values, and exit
-rmq broker -c broker.conf -m          # only the important ones
+rmq broker -c broker.conf -p          # print all keys and exit
+rmq broker -c broker.conf -m          # print the important keys and exit
 \`\`\`
 
-**Where a value comes from.** Defaults, then the file, then \`--set key=value\`, then options such as \`-n\`: what comes later wins. \`NAMESRV_ADDR\` and \`ROCKETMQ_HOME\` in the environment replace the defaults of \`namesrvAddr\` and \`rocketmqHome\`. Without \`-c\`, a broker reads \`config/broker.properties\` in its store, and a name server \`~/namesrv/namesrv.properties\`, if there is one: that is where keys changed over the network are kept.
+**Precedence**, lowest first: defaults, the file, \`--set key=value\`, options such as \`-n\`. The environment variables \`NAMESRV_ADDR\` and \`ROCKETMQ_HOME\` set the defaults of \`namesrvAddr\` and \`rocketmqHome\`. Without \`-c\`, a broker uses \`config/broker.properties\` in its store and a name server uses \`~/namesrv/namesrv.properties\`; neither file has to exist.
 
-**The file** is a Java properties file: \`key=value\` lines, comments begin with \`#\` or \`!\`, a backslash escapes (write \`\\\\\` for one) and at the end of a line continues it. It is read as ISO-8859-1; other characters are written \`\\u4f60\`.
+**The format** is Java properties: \`key=value\` lines, and comments that start with \`#\` or \`!\`. A backslash escapes the next character (write \`\\\\\` for a backslash) or continues the line. The encoding is ISO-8859-1; write other characters as \`\\u4f60\`.
 
-**Mistakes are errors.** Apache silently ignores a value it can't read, and takes \`true\` with a blank behind it for false. \`rmq\` doesn't start then, and names the file, the line, the key and what is allowed, for all bad keys at once. An unknown key is a warning, with the nearest known name; so is a key that stands twice in a file with different values (the last one counts), and a path that begins with \`~\`, which only shells know. Keys that choose another disk layout, another role, or a protection that \`rmq\` does not have are refused; other keys without effect are listed in one warning.
+**Invalid values are errors.** Apache ignores a value it can't parse, and reads \`true\` with a trailing space as false. \`rmq\` does not start, and reports every invalid key with its file, line and allowed values. It warns about an unknown key, a key set twice to different values (the last wins), and a path that starts with \`~\`, which is not expanded.
 
-**Changing keys while running.** \`mqadmin updateBrokerConfig\` and \`updateNamesrvConfig\` change the file (comments stay, the old file becomes \`.bak\`). Keys marked *at once* take effect immediately, the others at the next start.
+**Changes at run time.** \`mqadmin updateBrokerConfig\` and \`updateNamesrvConfig\` update the file, keep its comments and save the old version as \`.bak\`. Keys marked *live* apply immediately, the others at the next start.
 
-In the tables, *count* means a whole number without a unit, *ms* milliseconds, *s* seconds, *h* hours.
+In the tables, *count* is a whole number, *ms* milliseconds, *s* seconds and *h* hours.
 `;
 
-function role(title: string, areas: readonly Area[]): string {
-  return [`## ${title}\n`, ...areas.map(areaSection)].join("\n");
-}
+const IGNORED_KEYS = `# Ignored keys
 
-function areaSection({ title, about, keys }: Area): string {
-  const rows = Object.entries(keys);
-  const working = rows.filter(([, key]) => key.standing !== "not yet");
-  const waiting = rows.filter(([, key]) => key.standing === "not yet");
+These Apache RocketMQ keys have no effect in \`rmq\`; [Configuration](configuration.md) lists those that do. They are still validated, printed by \`-p\` and reported to tools, so existing files keep working. One warning at startup names those that differ from their default.
+
+Some keys select a disk layout, role or protection that \`rmq\` lacks. Ignoring them would be unsafe, so any value but the default is **rejected** and the server does not start.
+`;
+
+function page(introduction: string, section: (area: Area) => string[]): string {
   return [
-    `### ${title}\n\n${about}\n`,
-    ...working.length > 0
-      ? [table(["Key", "Value", "Default", "Meaning", "A change counts"], working.map(workingRow))]
-      : [],
-    ...waiting.length > 0
-      ? [
-        `Known, without effect yet:\n`,
-        table(["Key", "Value", "Default", "Meaning in Apache"], waiting.map(waitingRow)),
-      ]
-      : [],
+    "<!-- Generated by `deno task docs` from src/config/keys. Don't edit. -->\n",
+    introduction,
+    "## Broker keys\n",
+    ...brokerAreas.flatMap(section),
+    "## Name server keys\n",
+    ...nameServerAreas.flatMap(section),
   ].join("\n");
 }
 
-function workingRow([name, key]: [string, Key]): string[] {
-  return [
-    ...cells(name, key),
-    key.standing === "fixed"
-      ? `refused if not ${defaultWords(key)}`
-      : key.live
-      ? "at once"
-      : "at the next start",
-  ];
+function supportedSection(area: Area): string[] {
+  const rows = Object.entries(area.keys).filter(([, key]) => key.support === "supported")
+    .map(([name, key]) => [...cells(name, key), key.meaning ?? "", key.live ? "yes" : ""]);
+  return section(area, ["Key", "Value", "Default", "Meaning", "Live"], rows);
 }
 
-function waitingRow([name, key]: [string, Key]): string[] {
-  return cells(name, key);
+function ignoredSection(area: Area): string[] {
+  const rows = Object.entries(area.keys).filter(([, key]) => key.support !== "supported").map((
+    [name, key],
+  ) => [
+    ...cells(name, key),
+    key.support === "fixed" ? `${key.meaning} Other values are **rejected**.` : "",
+  ]);
+  return section(area, ["Key", "Value", "Default", "Note"], rows);
+}
+
+function section({ title, about }: Area, head: string[], rows: string[][]): string[] {
+  return rows.length === 0 ? [] : [`### ${title}\n${about && `\n${about}\n`}`, table(head, rows)];
 }
 
 function cells(name: string, key: Key): string[] {
-  return [`\`${name}\``, key.kind.unit, defaultWords(key), key.meaning];
+  return [`\`${name}\``, key.kind.unit, defaultWords(key)];
 }
 
 function defaultWords({ fallback }: Key): string {

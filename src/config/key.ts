@@ -1,124 +1,135 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Kind } from "./kinds.ts";
+/**
+ * Declares configuration keys. One entry in `keys/` gives a key its validation, default, documentation and
+ * typed field in `BrokerSettings` or `NameServerSettings`:
+ *
+ *     slaveTimeout: key(ms(), 3000).as("slaveTimeoutMs").doc("How long a send waits for slaves."),
+ */
+import { bytes, count, flag, type Kind, long, ms, seconds, text } from "./kinds.ts";
 import type { Machine } from "./machine.ts";
 
-/**
- * What is known of one key. `Unset` is `undefined` for a key without default and `never` for the others, so
- * that the values of a table have exact types.
- */
-export interface Key<T = unknown> {
-  readonly kind: Kind<unknown>;
-  /** As text, since it is read like a given one; undefined: the key is not set unless someone sets it. */
-  readonly fallback: string | ComputedDefault | undefined;
-  /** One line, in words that a newcomer understands. */
-  readonly meaning: string;
-  readonly standing: Standing;
-  /** A new value counts at once; otherwise at the next start. */
-  readonly live: boolean;
+interface KeyOptions<T> {
+  /** A change applies immediately instead of at the next start. */
+  readonly live?: boolean;
   /** Printed by `-m`. */
-  readonly important: boolean;
-  /** Never told to a client. */
-  readonly secret: boolean;
-  /** Why a valid value is refused all the same; undefined: it isn't. */
-  readonly refuse: ((value: unknown) => string | undefined) | undefined;
-  /** Only for the compiler. */
-  readonly valueType?: () => T;
+  readonly important?: boolean;
+  /** Never sent to a client. */
+  readonly secret?: boolean;
+  /** Returns the reason if a well-formed value is not supported. */
+  reject?(value: T): string | undefined;
 }
 
-/**
- * - `acts`: rmq does what the key says.
- * - `not yet`: known, without effect; one warning names those that a file sets to something else.
- * - `fixed`: choosing anything but the default is refused, because ignoring it would break a promise.
- */
-export type Standing = "acts" | "not yet" | "fixed";
+/** A key with values of type `T` that contributes the fields `S` to the settings. */
+export interface Key<T = unknown, S = unknown> extends KeyOptions<T> {
+  readonly kind: Kind<T>;
+  /** The default, as text because it is parsed like any other value. Undefined means unset. */
+  readonly fallback: string | ComputedDefault | undefined;
+  readonly support: "supported" | "ignored" | "fixed";
+  readonly meaning?: string;
+  toSetting?(value: T): S;
+  /** Exposes the value as the setting `name`, optionally converted. */
+  as<N extends string, V = T>(name: N, convert?: (value: T) => V): Key<T, Record<N, NoInfer<V>>>;
+  /** Sets the description for docs/configuration.md. */
+  doc(meaning: string): Key<T, S>;
+}
 
 /** A default that depends on the machine or on other keys. */
 export interface ComputedDefault {
-  /** For tables. */
+  /** How the documentation describes it. */
   readonly words: string;
   of(machine: Machine, textOf: (key: string) => string | undefined): string | undefined;
 }
 
-export type KeyTable = Readonly<Record<string, Key>>;
+type Default = string | number | boolean | ComputedDefault | undefined;
 
-/** The values that the keys of a table have once they are read. */
-export type ValuesOf<K extends KeyTable> = {
-  readonly [N in keyof K]: K[N] extends Key<infer T> ? T : never;
+/** A key that has an effect. Without a default, its value may be undefined. */
+export function key<T, D extends Default>(
+  kind: Kind<T>,
+  fallback: D,
+  options?: KeyOptions<T>,
+): Key<T | Extract<D, undefined>> {
+  return {
+    ...options,
+    kind,
+    fallback: typeof fallback === "object" ? fallback : fallback?.toString(),
+    support: "supported",
+    as(name, convert) {
+      return { ...this, toSetting: (value: T) => ({ [name]: convert ? convert(value) : value }) } as never;
+    },
+    doc(meaning) {
+      return { ...this, meaning };
+    },
+  };
+}
+
+/** A key that must keep its default, because ignoring another value would be unsafe for `reason`. */
+export function fixed<T>(kind: Kind<T>, fallback: T & Default, reason: string, options?: KeyOptions<T>): Key {
+  const reject = (value: T) => value === fallback ? undefined : reason;
+  return { ...key(kind, fallback, { ...options, reject }), support: "fixed" };
+}
+
+/** A key of Apache that is validated and reported to tools but has no effect. Most fit in an `ignored` list. */
+export function ignoredKey<T>(kind: Kind<T>, fallback: Default, options?: KeyOptions<T>): Key {
+  return { ...key(kind, fallback, options), support: "ignored" };
+}
+
+const LIST_KINDS: Readonly<Record<string, Kind<unknown>>> = {
+  flag: flag(),
+  count: count(),
+  count64: long("count"),
+  ms: ms(),
+  ms64: long("ms"),
+  s: seconds(),
+  s64: long("s"),
+  bytes: bytes(),
+  bytes64: long("bytes"),
+  text: text(),
+  path: text("path"),
 };
 
-/** A heading of the documentation and its keys. */
-export interface Area {
-  readonly title: string;
-  readonly about: string;
-  readonly keys: KeyTable;
-}
-
-export interface KeyOptions<T> {
-  live?: true;
-  important?: true;
-  secret?: true;
-  refuse?: (value: T) => string | undefined;
-}
-
-type Default = string | number | boolean | ComputedDefault;
-
-/** A key that rmq acts on. */
-export function acts<T>(kind: Kind<T>, fallback: Default, meaning: string, options?: KeyOptions<T>): Key<T>;
-export function acts<T>(
-  kind: Kind<T>,
-  fallback: undefined,
-  meaning: string,
-  options?: KeyOptions<T>,
-): Key<T | undefined>;
-export function acts<T>(
-  kind: Kind<T>,
-  fallback: Default | undefined,
-  meaning: string,
-  options?: KeyOptions<T>,
-) {
-  return makeKey(kind, fallback, meaning, "acts", options);
-}
-
-/** A key that has no effect yet. */
-export function notYet<T>(
-  kind: Kind<T>,
-  fallback: Default | undefined,
-  meaning: string,
-  options?: KeyOptions<T>,
-): Key<T | undefined> {
-  return makeKey(kind, fallback, meaning, "not yet", options);
-}
-
-/** A key that must keep its default; `because` is a sentence that says why, for the operator who wants another value. */
-export function fixed<T>(
-  kind: Kind<T>,
-  fallback: Default,
-  meaning: string,
-  because: string,
-  options?: Omit<KeyOptions<T>, "refuse">,
-): Key<T> {
-  const standard = JSON.stringify(fallback);
-  return makeKey(kind, fallback, meaning, "fixed", {
-    ...options,
-    refuse: (value) => (JSON.stringify(value) === standard ? undefined : because),
+/**
+ * Ignored keys as a list of `name[:kind][=default]`. Without a kind, the default makes it a flag or a count.
+ * A leading `*` marks a key as important. The result type hides the keys, so no setting can read one.
+ */
+export function ignored(list: string): Record<never, Key> {
+  const entries = list.trim().split(/\s+/).map((item) => {
+    const [, star, name, kindName, fallback] = /^(\*)?([\w.]+)(?::(\w+))?(?:=(.*))?$/.exec(item) ?? [];
+    const kind = LIST_KINDS[kindName ?? (fallback === "true" || fallback === "false" ? "flag" : "count")];
+    if (name === undefined || kind === undefined) throw new Error(`invalid key declaration "${item}"`);
+    return [name, ignoredKey(kind, fallback, { important: star !== undefined })];
   });
+  return Object.fromEntries(entries);
 }
 
-function makeKey<T>(
-  kind: Kind<T>,
-  fallback: Default | undefined,
-  meaning: string,
-  standing: Standing,
-  options: KeyOptions<T> = {},
-): Key<T> {
-  return {
-    kind,
-    fallback: fallback === undefined || typeof fallback === "object" ? fallback : String(fallback),
-    meaning,
-    standing,
-    live: options.live ?? false,
-    important: options.important ?? false,
-    secret: options.secret ?? false,
-    refuse: options.refuse as Key["refuse"],
-  };
+/** A conversion for limits that are applied silently, as in Apache. */
+export const clamp = (min: number, max = Infinity) => (value: number) => Math.min(Math.max(value, min), max);
+
+export type KeyTable = Readonly<Record<string, Key>>;
+
+/** A section of the documentation and its keys. */
+export interface Area<K = KeyTable> {
+  readonly title: string;
+  readonly keys: K;
+  readonly about: string;
+}
+
+export const area = <K>(title: string, keys: K, about = ""): Area<K> => ({ title, keys, about });
+
+/** The parsed values of a table, by key name. */
+export type ValuesOf<K> = { readonly [N in keyof K]: K[N] extends { kind: Kind<infer T> } ? T : never };
+
+/** The intersection of the property types of `T`. */
+type Merged<T> = { [N in keyof T]: (part: T[N]) => void }[keyof T] extends (all: infer A) => void ? A : never;
+
+/** Merges the keys of `areas` into one table, in order. */
+export function keysOf<const A extends readonly Area[]>(areas: A) {
+  type Tables = { [I in keyof A & `${number}`]: A[I] extends Area<infer K> ? K : never };
+  return Object.assign({}, ...areas.map(({ keys }) => keys)) as Merged<Tables>;
+}
+
+/** The settings that `keys` declare with `as`. */
+export function settingsOf<K extends KeyTable>(keys: K, values: ValuesOf<K>) {
+  type Parts = { [N in keyof K]: ReturnType<NonNullable<K[N]["toSetting"]>> };
+  const parts = Object.entries(keys).map(([name, key]) => key.toSetting?.(values[name]));
+  return Object.assign({}, ...parts) as Merged<Parts>;
 }

@@ -2,27 +2,26 @@
 import * as v from "valibot";
 import { withoutBrackets } from "../base/hosts.ts";
 
-/** How the text of a key becomes a value: its unit, what is allowed, and the schema that checks and converts. */
+/** The type of a key: validates its text and converts it to a value. */
 export interface Kind<T> {
-  /** Unit or sort of value, for tables: `ms`, `count`, `true or false`, … */
+  /** For the documentation: `ms`, `count`, `true or false`, … */
   readonly unit: string;
-  /** What is allowed; ends the sentence "… must be". */
+  /** Completes the error message "… must be". */
   readonly allowed: string;
   readonly schema: v.GenericSchema<string, T>;
 }
 
 const INT_MAX = 2 ** 31 - 1;
 
-/** Java's `true` or `false` in any case. Java takes every other text, `true ` included, for false; here it is an error. */
+/** Case-insensitive. Java reads any other text, even `true `, as false; here it is an error. */
 export function flag(): Kind<boolean> {
-  const allowed = "true or false";
-  return kind("true or false", allowed, (text) => {
+  return kind("true or false", "true or false", (text) => {
     if (/^true$/i.test(text)) return true;
     return /^false$/i.test(text) ? false : undefined;
   });
 }
 
-/** A whole number of 32 bits, between two bounds. */
+/** A 32-bit integer; the bounds are inclusive. */
 export function int(unit: string, min = 0, max = INT_MAX): Kind<number> {
   return kind(unit, `${nounOf(unit)} from ${min} to ${max}`, (text) => {
     const value = /^[+-]?[0-9]+$/.test(text) ? Number(text) : NaN;
@@ -30,7 +29,7 @@ export function int(unit: string, min = 0, max = INT_MAX): Kind<number> {
   });
 }
 
-/** A whole number of 64 bits; beyond what a JavaScript number holds exactly it counts as the largest such number. */
+/** A 64-bit integer, capped at `Number.MAX_SAFE_INTEGER`. */
 export function long(unit: string, min = 0): Kind<number> {
   return kind(unit, `${nounOf(unit)} from ${min} to ${LONG_MAX}`, (text) => {
     if (!/^[+-]?[0-9]{1,20}$/.test(text)) return undefined;
@@ -68,14 +67,13 @@ export const percent = (): Kind<number> => int("percent", 0, 100);
 /** 0 lets the system choose. */
 export const port = (): Kind<number> => int("port", 0, 65535);
 
-/** A number with a fraction, as Java writes them. */
+/** A non-negative number in Java's floating-point syntax. */
 export function decimal(unit: string): Kind<number> {
   return kind(unit, "a number that is not negative", (text) => {
     return /^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?$/.test(text) ? Number(text) : undefined;
   });
 }
 
-/** Any text; blanks around it don't count. */
 export function text(unit = "text"): Kind<string> {
   return trimmed(unit, "text", (value) => value);
 }
@@ -87,35 +85,33 @@ export function name(unit = "text"): Kind<string> {
 
 export const path = (): Kind<string> => name("path");
 
-/** An address of a machine, or its name. IPv6 may stand in brackets, as Apache writes it. */
+/** An IP address or host name. IPv6 may be in brackets, as Apache writes it. */
 export function host(): Kind<string> {
   return trimmed("address", "text that is not empty", (value) => withoutBrackets(value) || undefined);
 }
 
-/** One of some words, spelled exactly so. */
+/** Case-sensitive. */
 export function oneOf<const W extends string>(...words: W[]): Kind<W> {
   return trimmed(words.join(", "), listOfWords(words), (value) => words.find((word) => word === value));
 }
 
-/** `host:port` items with `;` between them; no item is an empty list. */
 export function nameServers(): Kind<readonly string[]> {
   const allowed = "host:port items separated by ;, such as 10.0.0.1:9876;10.0.0.2:9876";
   return trimmed("addresses", allowed, (value) => {
-    const items = value.split(";").map((item) => item.trim()).filter((item) => item !== "");
+    const items = splitList(value, ";");
     return items.every(isHostAndPort) ? items : undefined;
   });
 }
 
-/** Whether a text is `host:port`, an IPv6 host in brackets. */
+/** An IPv6 host must be in brackets. */
 export function isHostAndPort(item: string): boolean {
   const match = /^(\[[0-9a-fA-F:.%]+\]|[^\s:,;/]+):([0-9]{1,5})$/.exec(item);
   return match !== null && Number(match[2]) >= 1 && Number(match[2]) <= 65535;
 }
 
-/** Hours of the day with `;` between them. */
 export function hoursOfDay(): Kind<readonly number[]> {
   return trimmed("hours of the day", "hours from 00 to 23 separated by ;, such as 04 or 04;16", (value) => {
-    const items = value.split(";").map((item) => item.trim()).filter((item) => item !== "");
+    const items = splitList(value, ";");
     const valid = items.length > 0 && items.every((item) => /^[0-9]{1,2}$/.test(item) && Number(item) <= 23);
     return valid ? items.map(Number) : undefined;
   });
@@ -133,34 +129,30 @@ export function delayLevels(): Kind<readonly number[]> {
   });
 }
 
-/** Names with `;` between them. */
-export function nameList(): Kind<readonly string[]> {
-  return trimmed("names", "names separated by ;", (value) => {
-    return value.split(";").map((item) => item.trim()).filter((item) => item !== "");
+export const nameList = (): Kind<readonly string[]> =>
+  trimmed("names", "names separated by ;", (value) => splitList(value, ";"));
+
+/** Metric labels. */
+export function labels(): Kind<Readonly<Record<string, string>>> {
+  const allowed = "name:value items separated by commas, names of letters, digits and _";
+  return trimmed("key:value,…", allowed, (value) => {
+    const pairs = splitList(value, ",").map((item) => /^([a-zA-Z_][a-zA-Z0-9_]*):(.*)$/.exec(item));
+    return pairs.every((pair) => pair !== null)
+      ? Object.fromEntries(pairs.map((pair) => [pair[1], pair[2].trim()]))
+      : undefined;
   });
 }
 
-/** `name:value` items with `,` between them: labels of metrics. */
-export function labels(): Kind<Readonly<Record<string, string>>> {
-  return trimmed(
-    "key:value,…",
-    "name:value items separated by commas, names of letters, digits and _",
-    (value) => {
-      const items = value.split(",").map((item) => item.trim()).filter((item) => item !== "");
-      const pairs = items.map((item) => /^([a-zA-Z_][a-zA-Z0-9_]*):(.*)$/.exec(item));
-      return pairs.every((pair) => pair !== null)
-        ? Object.fromEntries(pairs.map((pair) => [pair![1], pair![2].trim()]))
-        : undefined;
-    },
-  );
+function splitList(value: string, separator: string): string[] {
+  return value.split(separator).map((item) => item.trim()).filter((item) => item !== "");
 }
 
-/** Text kinds: blanks around the value don't count, as in Java. */
+/** Text kinds ignore surrounding whitespace, as in Java. */
 function trimmed<T>(unit: string, allowed: string, read: (text: string) => T | undefined): Kind<T> {
   return kind(unit, allowed, (text) => read(text.trim()));
 }
 
-/** `read` gives undefined for what is not allowed. */
+/** `read` returns undefined for invalid text. */
 function kind<T>(unit: string, allowed: string, read: (text: string) => T | undefined): Kind<T> {
   const schema = v.pipe(
     v.string(),
@@ -174,7 +166,7 @@ function kind<T>(unit: string, allowed: string, read: (text: string) => T | unde
   return { unit, allowed, schema };
 }
 
-/** Blanks at the end of a line are seen by nobody: say so where they alone are the fault. */
+/** Trailing whitespace is invisible, so mention it when it is the only problem. */
 function blankHint(text: string, read: (text: string) => unknown): string {
   return text !== text.trim() && read(text.trim()) !== undefined ? ", without blanks around it" : "";
 }

@@ -4,12 +4,12 @@ import { isIPv4 } from "node:net";
 import { availableParallelism, homedir, hostname, networkInterfaces } from "node:os";
 import process from "node:process";
 
-/** What defaults depend on. */
+/** The properties of the host that defaults depend on. */
 export interface Machine {
   readonly processors: number;
   readonly hostName: string;
   readonly homeDirectory: string;
-  /** The address that others are told when nothing else is configured. */
+  /** The default advertised address. */
   readonly localAddress: string;
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
@@ -30,10 +30,9 @@ interface InterfaceAddress {
 }
 
 /**
- * The address of this machine that peers most likely reach: the first IPv4 address that is not of a home or
- * office network (192.168), else the last IPv4 address, else the first IPv6 address that is known beyond its link,
- * else 127.0.0.1. Bridges (of containers) don't count.
- * `[RMQ NetworkUtil.getLocalAddress]`
+ * The address that peers can most likely reach: the first IPv4 address outside 192.168/16, else the last IPv4
+ * address, else the first IPv6 address that is not link-local, else 127.0.0.1. Skips container bridges.
+ * [RMQ NetworkUtil.getLocalAddress]
  */
 export function chooseLocalAddress(
   interfaces: Readonly<Record<string, InterfaceAddress[] | undefined>>,

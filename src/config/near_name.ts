@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * The known name that someone most likely meant, or undefined if none is near: at most a third of the letters
- * may differ, and case never counts.
- */
+/** The closest known name, ignoring case; undefined if more than a third of the letters differ. */
 export function nearestName(given: string, known: Iterable<string>): string | undefined {
   const wanted = given.toLowerCase();
   let nearest: string | undefined;
@@ -15,7 +12,7 @@ export function nearestName(given: string, known: Iterable<string>): string | un
   return nearest;
 }
 
-/** Letters to add, remove or replace to make one text the other. */
+/** Levenshtein distance. */
 export function editDistance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, index) => index);
   for (let i = 1; i <= a.length; i++) {

@@ -2,25 +2,25 @@
 import { Buffer } from "node:buffer";
 
 /**
- * Java's properties format, read as `java.util.Properties.load` reads it, and edited so that comments stay.
+ * Parses Java properties like `java.util.Properties.load`, and edits them without losing comments.
  *
- * A logical line may go on over several natural lines (a backslash at the end). The key ends at the first `=`,
- * `:` or blank that has no backslash before it. Blanks before the key, around the separator and at the start
- * of continued lines don't count; **blanks at the end of the value do**. Of equal keys the last one counts.
+ * A trailing backslash continues a logical line on the next natural line. The key ends at the first unescaped
+ * `=`, `:` or whitespace. Whitespace before the key, around the separator and at the start of a continuation
+ * is ignored; **trailing whitespace is part of the value**. The last of duplicate keys wins.
  */
 
 /** One logical line. */
 export interface Property {
   readonly key: string;
   readonly value: string;
-  /** Natural line on which it starts; the first is 1. */
+  /** Number of the first natural line, from 1. */
   readonly line: number;
-  /** Where it starts and ends in the text, without the line end. */
+  /** Range in the text, without the line terminator. */
   readonly start: number;
   readonly end: number;
 }
 
-/** A `\u` that four hexadecimal digits don't follow: Java refuses the whole file for it. */
+/** A malformed `\u` escape. Java also rejects the whole file. */
 export class PropertiesSyntaxError extends Error {
   override name = "PropertiesSyntaxError";
 
@@ -29,7 +29,7 @@ export class PropertiesSyntaxError extends Error {
   }
 }
 
-/** All logical lines of a text, in its order. @throws PropertiesSyntaxError */
+/** @throws PropertiesSyntaxError */
 export function parseProperties(text: string): Property[] {
   const lines = new LogicalLines(text);
   const properties: Property[] = [];
@@ -40,17 +40,17 @@ export function parseProperties(text: string): Property[] {
   return properties;
 }
 
-/** A file's bytes as text: one character a byte, as Java does. */
+/** Decodes ISO-8859-1, as Java does. */
 export function textOfBytes(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
 }
 
-/** The reverse of `textOfBytes`. Characters above 0xff can't occur in what `writeProperties` writes. */
+/** Encodes ISO-8859-1. `writeProperties` escapes every character outside ASCII. */
 export function bytesOfText(text: string): Uint8Array {
   return Buffer.from(text, "latin1");
 }
 
-/** Lines `key=value\n` sorted by key, from which Java reads the same again. */
+/** Formats `key=value` lines, sorted by key. */
 export function writeProperties(properties: Iterable<readonly [key: string, value: string]>): string {
   return [...properties]
     .sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0))
@@ -58,15 +58,12 @@ export function writeProperties(properties: Iterable<readonly [key: string, valu
     .join("");
 }
 
-/** One line without its end. Escapes only what would be read differently: operators read these files too. */
+/** Formats one line, without terminator. Escapes as little as possible, because operators read these files. */
 export function writeProperty(key: string, value: string): string {
   return `${escape(key, /[=: #!\\]/)}=${escape(value, /\\/)}`;
 }
 
-/**
- * The text with other values, everything else as it was: the last line of a key is replaced (it may have been
- * several natural lines), a new key is added at the end.
- */
+/** Replaces the last logical line of each changed key and appends new keys. All other text is kept. */
 export function editProperties(text: string, changes: ReadonlyMap<string, string>): string {
   const lastOf = new Map(parseProperties(text).map((property) => [property.key, property]));
   const replaced = [...lastOf.values()].filter(({ key }) => changes.has(key)).sort((a, b) =>
@@ -87,11 +84,11 @@ export function editProperties(text: string, changes: ReadonlyMap<string, string
   return result + writeProperties(added);
 }
 
-/** Cuts a text into logical lines, without their leading blanks, comments and line ends. */
+/** Splits text into logical lines, dropping leading whitespace, comments and line terminators. */
 class LogicalLines {
   #text: string;
   #position = 0;
-  /** Of the natural line at `#position`. */
+  /** Number of the natural line at `#position`. */
   #lineNumber = 1;
   line = 0;
   start = 0;
@@ -101,13 +98,13 @@ class LogicalLines {
     this.#text = text;
   }
 
-  /** The next one; undefined at the end. `line`, `start` and `end` then describe it. */
+  /** Returns the next line and sets `line`, `start` and `end`; undefined at the end. */
   next(): string | undefined {
     let content = "";
     while (this.#position < this.#text.length) {
       const natural = this.#naturalLine();
       if (content === "") {
-        // Java takes the line after a lone backslash for a new one: it may be a comment.
+        // Java treats the line after a lone backslash as a new line, so it may be a comment.
         if (natural.trimmed === "" || natural.trimmed[0] === "#" || natural.trimmed[0] === "!") continue;
         this.line = natural.number;
         this.start = natural.start;
@@ -120,7 +117,7 @@ class LogicalLines {
     return undefined;
   }
 
-  /** Nothing comes that could go on. A lone backslash is then an empty key in Java, unless CR and LF end it. */
+  /** True at the end of the text. There, Java reads a lone backslash as an empty key unless CRLF follows. */
   #isLast(content: string): boolean {
     return this.#position >= this.#text.length && (content !== "" || !this.#text.endsWith("\r\n"));
   }
@@ -166,7 +163,7 @@ function unescape(text: string, line: number): string {
 
 const ESCAPED: Readonly<Record<string, string>> = { "\t": "\\t", "\n": "\\n", "\r": "\\r", "\f": "\\f" };
 
-/** `special` names the printable characters that need a backslash here; a leading blank always does. */
+/** `special` matches the printable characters to escape. A leading space is always escaped. */
 function escape(text: string, special: RegExp): string {
   return text.replace(/[^]/g, (character, position: number) => {
     if (character in ESCAPED) return ESCAPED[character];

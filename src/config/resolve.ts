@@ -5,36 +5,33 @@ import type { Key, KeyTable, ValuesOf } from "./key.ts";
 import type { Machine } from "./machine.ts";
 import { nearestName } from "./near_name.ts";
 
-/** Where keys are given: a file, `--set`, … */
+/** A source of keys, such as a file or `--set`. */
 export interface Source {
-  /** As an operator knows it. */
+  /** Shown in errors and warnings. */
   readonly name: string;
-  readonly entries: readonly SourceEntry[];
+  readonly entries: readonly { readonly key: string; readonly value: string; readonly line?: number }[];
 }
 
-export interface SourceEntry {
-  readonly key: string;
-  readonly value: string;
-  /** In a file. */
-  readonly line?: number;
-}
-
-/** The keys of one role. */
-export interface Role<K extends KeyTable> {
+/** How a broker or a name server is configured. */
+export interface Role<K extends KeyTable, S = unknown> {
   /** In the plural: `brokers`. */
   readonly title: string;
   readonly keys: K;
   /** Keys of the other role, to recognise a mix-up. */
-  readonly foreign: { readonly title: string; readonly names: readonly string[] };
-  /** What values that are good by themselves can't mean together; undefined: they can. */
+  readonly foreign: { readonly title: string; readonly keys: KeyTable };
+  /** The key that reports the path of the configuration file. */
+  readonly fileKey: string;
+  /** Keys that can't be changed over the network, whatever `configBlackList` says. */
+  readonly unchangeable: readonly string[];
+  /** Finds values that are valid alone but conflict with each other. */
   contradiction?(values: ValuesOf<K>): { key: string; reason: string } | undefined;
+  toSettings(values: ValuesOf<K>): S;
 }
 
 export interface Resolved<K extends KeyTable> {
   readonly values: ValuesOf<K>;
   /** Every key that has a value, defaults included, in the table's order; then the unknown ones. */
   readonly texts: ReadonlyMap<string, string>;
-  /** Sentences for the operator. */
   readonly warnings: readonly string[];
 }
 
@@ -42,7 +39,7 @@ export interface Resolved<K extends KeyTable> {
  * Fills in defaults, checks and converts every key. Later sources win over earlier ones, later lines over
  * earlier ones; only the text that wins is checked.
  *
- * @throws ConfigError with everything that is wrong
+ * @throws ConfigError listing every problem
  */
 export function resolve<K extends KeyTable>(
   role: Role<K>,
@@ -64,7 +61,7 @@ export function resolve<K extends KeyTable>(
   return { values: values as ValuesOf<K>, texts, warnings };
 }
 
-/** The text of one key before anything is checked: given, or the default. */
+/** The unvalidated text of one key, or its default. */
 export function textOfKey(
   keys: KeyTable,
   name: string,
@@ -77,9 +74,9 @@ export function textOfKey(
 interface Given {
   value: string;
   place: string;
-  /** Among all that was given. */
+  /** Index among the entries of all sources. */
   position: number;
-  /** The line of the same file that this one wins over, where it says something else. */
+  /** An earlier line of the same file that sets a different value. */
   hiddenLine?: number | undefined;
 }
 
@@ -96,20 +93,16 @@ function winners(sources: readonly Source[]): Map<string, Given> {
   return given;
 }
 
-/** What is allowed, as in Java, and hardly meant. */
+/** Warns about entries that are valid but probably mistakes. */
 function misleading(keys: KeyTable, given: ReadonlyMap<string, Given>): string[] {
   return [...given].flatMap(([name, { value, place, hiddenLine }]) => {
     const warnings = [];
     if (hiddenLine !== undefined) {
-      warnings.push(
-        `${place}: ${name} stands in line ${hiddenLine}, too, with another value: that one has no effect.`,
-      );
+      warnings.push(`${place}: ${name} overrides a different value on line ${hiddenLine}.`);
     }
     const [, variable] = /^\s*(~|\$\w+|\$\{[^}/]+\})(?:\/|$)/.exec(value) ?? [];
     if (variable !== undefined && Object.hasOwn(keys, name) && keys[name].kind.unit === "path") {
-      warnings.push(
-        `${place}: ${name}=${value} is in a directory named ${variable} where rmq was started: write it out.`,
-      );
+      warnings.push(`${place}: ${name}=${value}: ${variable} is not expanded; use the full path.`);
     }
     return warnings;
   });
@@ -117,7 +110,8 @@ function misleading(keys: KeyTable, given: ReadonlyMap<string, Given>): string[]
 
 function textFinder(keys: KeyTable, given: ReadonlyMap<string, Given>, machine: Machine) {
   return function textOf(name: string): string | undefined {
-    return given.get(name)?.value ?? defaultText(keys[name], machine, textOf);
+    const fallback = keys[name]?.fallback;
+    return given.get(name)?.value ?? (typeof fallback === "object" ? fallback.of(machine, textOf) : fallback);
   };
 }
 
@@ -129,14 +123,6 @@ function textsOf(keys: KeyTable, given: ReadonlyMap<string, Given>, machine: Mac
     if (text !== undefined) texts.set(name, text);
   }
   return texts;
-}
-
-function defaultText(
-  key: Key | undefined,
-  machine: Machine,
-  textOf: (name: string) => string | undefined,
-): string | undefined {
-  return typeof key?.fallback === "object" ? key.fallback.of(machine, textOf) : key?.fallback;
 }
 
 function checkedValues<K extends KeyTable>(
@@ -154,17 +140,17 @@ function checkedValues<K extends KeyTable>(
   for (const issue of result.issues ?? []) complain(String(issue.path![0].key), issue.message);
   const broken = new Set(problems.map(({ key }) => key));
   const values = result.output as Record<string, unknown>;
-  for (const [name, { refuse }] of Object.entries(keys)) {
-    if (refuse === undefined || values[name] === undefined || broken.has(name)) continue;
-    const reason = refuse(values[name]);
-    if (reason !== undefined) complain(name, `is refused: ${reason}`);
+  for (const [name, { reject }] of Object.entries(keys)) {
+    if (reject === undefined || values[name] === undefined || broken.has(name)) continue;
+    const reason = reject(values[name]);
+    if (reason !== undefined) complain(name, `is rejected: ${reason}`);
   }
   const contradicted = problems.length > 0 ? undefined : contradiction?.(values as ValuesOf<K>);
-  if (contradicted !== undefined) complain(contradicted.key, `is refused: ${contradicted.reason}`);
+  if (contradicted !== undefined) complain(contradicted.key, `is rejected: ${contradicted.reason}`);
   return { values, problems: problems.sort((a, b) => position(a) - position(b)) };
 }
 
-/** A default can be wrong only where it comes from outside, such as from the environment. */
+/** Only a computed default can be invalid, such as one from the environment. */
 function placeOfDefault({ fallback }: Key): string {
   return typeof fallback === "object" ? `default (${fallback.words})` : "default";
 }
@@ -176,14 +162,14 @@ function schemaOf(keys: KeyTable) {
 }
 
 function unknownWarning(role: Role<KeyTable>, name: string, { place }: Given): string {
-  if (role.foreign.names.includes(name)) {
-    return `${place}: ${name} is a key of ${role.foreign.title}; ${role.title} don't look at it.`;
+  if (Object.hasOwn(role.foreign.keys, name)) {
+    return `${place}: ${name} is a key of ${role.foreign.title}; ${role.title} ignore it.`;
   }
   const near = nearestName(name, Object.keys(role.keys));
-  return `${place}: ${name} is no known key${near === undefined ? "" : `; did you mean ${near}?`}`;
+  return `${place}: ${name} is not a known key${near === undefined ? "" : `; did you mean ${near}?`}`;
 }
 
-/** One sentence that names all keys that were set, differ from their default, and change nothing. */
+/** One warning that names every ignored key set to a non-default value. */
 function withoutEffect(
   keys: KeyTable,
   values: Readonly<Record<string, unknown>>,
@@ -199,7 +185,7 @@ function withoutEffect(
     return standard.success && JSON.stringify(standard.output) === JSON.stringify(values[name]);
   };
   const named = Object.entries(keys)
-    .filter(([name, key]) => key.standing === "not yet" && given.has(name) && !isDefault(name))
+    .filter(([name, key]) => key.support === "ignored" && given.has(name) && !isDefault(name))
     .map(([name, key]) => (key.secret ? name : `${name}=${texts.get(name)}`));
-  return named.length === 0 ? [] : [`Known, but without effect in rmq yet: ${named.join(", ")}.`];
+  return named.length === 0 ? [] : [`These keys have no effect in rmq: ${named.join(", ")}.`];
 }

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Writes docs/configuration.md (`deno task docs`). A test checks that the page is the current one.
+// Run by `deno task docs`. A test checks that the pages are up to date.
 import { writeFileSync } from "node:fs";
-import { configurationPage } from "./documentation.ts";
+import { configurationPages } from "./documentation.ts";
 
-writeFileSync(new URL("../../docs/configuration.md", import.meta.url), configurationPage());
+for (const [name, text] of Object.entries(configurationPages())) {
+  writeFileSync(new URL(`../../docs/${name}`, import.meta.url), text);
+}

@@ -226,7 +226,7 @@ test("keys that would break a promise are refused with a reason", () => {
     const { problems } = refusal(pair);
     assert.equal(problems.length, 1, pair);
     assert.ok(problems[0].message.startsWith(`${pair} `), problems[0].message);
-    assert.match(problems[0].message, /is refused: \S.{15,}\.$|must be/, pair);
+    assert.match(problems[0].message, /is rejected: \S.{15,}\.$|must be/, pair);
   }
   assert.equal(
     refusal(...REFUSED.filter((pair) => !/brokerRole|brokerId/.test(pair))).problems.length,
@@ -242,7 +242,7 @@ test("a slave has an id above 0, and a master has not", () => {
   );
   assert.match(refusal("brokerRole=SLAVE").problems[0].message, /a slave needs a brokerId above 0/);
   assert.match(refusal("brokerId=1").problems[0].message, /only slaves have an id above 0/);
-  assert.match(refusal("haMasterAddress=somewhere").problems[0].message, /no host:port/);
+  assert.match(refusal("haMasterAddress=somewhere").problems[0].message, /expected host:port/);
 });
 
 test("every key that the tables call fixed is refused when it is changed", () => {
@@ -253,7 +253,7 @@ test("every key that the tables call fixed is refused when it is changed", () =>
     v1: "v2",
     ASYNC_MASTER: "SLAVE",
   };
-  const fixed = Object.entries(brokerKeys as KeyTable).filter(([, { standing }]) => standing === "fixed");
+  const fixed = Object.entries(brokerKeys as KeyTable).filter(([, { support }]) => support === "fixed");
   assert.ok(fixed.length > 10);
   for (const [name, { fallback }] of fixed) refusal(`${name}=${other[fallback as string] ?? "something"}`);
 });
@@ -274,15 +274,15 @@ test("keys without effect are named in one warning, if they are set to something
     'initAuthenticationUser={"username":"u","password":"secret"}',
   );
   assert.deepEqual(warnings, [
-    "Known, but without effect in rmq yet: transientStorePoolEnable=true, initAuthenticationUser, sendMessageThreadPoolNums=16.",
+    "These keys have no effect in rmq: transientStorePoolEnable=true, initAuthenticationUser, sendMessageThreadPoolNums=16.",
   ]);
 });
 
 test("an unknown key is a warning with the nearest known name", () => {
   assert.deepEqual(load("flushDiskTyp=SYNC_FLUSH", "kvConfigPath=/x", "my.own=1").warnings, [
-    "--set: flushDiskTyp is no known key; did you mean flushDiskType?",
-    "--set: kvConfigPath is a key of name servers; brokers don't look at it.",
-    "--set: my.own is no known key",
+    "--set: flushDiskTyp is not a known key; did you mean flushDiskType?",
+    "--set: kvConfigPath is a key of name servers; brokers ignore it.",
+    "--set: my.own is not a known key",
   ]);
 });
 
@@ -293,14 +293,14 @@ test("a key that stands twice in a file with different values is a warning, and 
     const { configuration } = loadBrokerConfiguration({ file, machine: testMachine });
     assert.equal(configuration.settings.flushMode, "ASYNC");
     assert.deepEqual(configuration.warnings, [
-      `${file}:3: flushDiskType stands in line 1, too, with another value: that one has no effect.`,
+      `${file}:3: flushDiskType overrides a different value on line 1.`,
     ]);
   }));
 
 test("a path that begins with ~ or a variable is a warning, for only shells know what it means", () => {
   for (const name of ["~", "$HOME", "${user.home}"]) {
     assert.deepEqual(load(`storePathRootDir=${name}/store`).warnings, [
-      `--set: storePathRootDir=${name}/store is in a directory named ${name} where rmq was started: write it out.`,
+      `--set: storePathRootDir=${name}/store: ${name} is not expanded; use the full path.`,
     ]);
   }
   assert.deepEqual(load("storePathRootDir=/srv/~/store", "brokerName=~").warnings, []);
@@ -341,7 +341,7 @@ test("a file in the store that names another store is refused", () =>
     const presets = sourceOfKey("presets", "storePathRootDir", directory);
     assert.throws(
       () => loadBrokerConfiguration({ presets, machine: testMachine }),
-      /broker\.properties:2: storePathRootDir=\/elsewhere names another store/,
+      /broker\.properties:2: storePathRootDir=\/elsewhere is not the store that contains this file/,
     );
   }));
 

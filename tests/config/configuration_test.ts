@@ -141,7 +141,7 @@ test("a change says where the next start overrides it", () =>
 test("a change of a key without effect says so", () =>
   withConfiguration((configuration) => {
     const { warnings } = configuration.update(parseChanges("sendMessageThreadPoolNums=32"));
-    assert.deepEqual(warnings, ["Known, but without effect in rmq yet: sendMessageThreadPoolNums=32."]);
+    assert.deepEqual(warnings, ["These keys have no effect in rmq: sendMessageThreadPoolNums=32."]);
   }));
 
 test("without a file changes go to the store, which the next start reads", () =>
@@ -182,7 +182,7 @@ test("where the file can't be written, only keys that count at once can be chang
     assert.equal(configuration.settings.brokerPermission, 4);
     assert.match(
       warnings[0],
-      /^The change counts only until the next start: .*broker\.conf can't be written/,
+      /^The change lasts only until the next start: .*broker\.conf can't be written/,
     );
     assert.throws(() => configuration.update(parseChanges("brokerPermission=2\nflushIntervalCommitLog=1")));
     assert.equal(configuration.settings.brokerPermission, 4);
@@ -190,7 +190,7 @@ test("where the file can't be written, only keys that count at once can be chang
     assert.equal(readFileSync(file, "latin1"), FILE);
 
     const again = () => configuration.update(parseChanges("brokerPermission=4"));
-    assert.match(again().warnings[0], /^The change counts only until the next start/);
+    assert.match(again().warnings[0], /^The change lasts only until the next start/);
     rmdirSync(`${file}.tmp`);
     assert.deepEqual(again(), { applied: [], atNextStart: [], ignored: [], warnings: [] });
     assert.equal(readFileSync(file, "latin1"), `${FILE}brokerPermission=4\n`);

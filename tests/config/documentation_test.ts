@@ -2,16 +2,18 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { configurationPage } from "../../src/config/documentation.ts";
+import { configurationPages } from "../../src/config/documentation.ts";
 
-test("docs/configuration.md is what `deno task docs` makes", () => {
-  const page = readFileSync(new URL("../../docs/configuration.md", import.meta.url), "utf8");
-  assert.ok(page === configurationPage(), "run `deno task docs`");
-});
+for (const name of ["configuration.md", "ignored-keys.md"]) {
+  test(`docs/${name} is up to date`, () => {
+    const page = readFileSync(new URL(`../../docs/${name}`, import.meta.url), "utf8");
+    assert.ok(page === configurationPages()[name], "run `deno task docs`");
+  });
+}
 
-test("every row of a table has as many cells as its head", () => {
+test("every table row has as many cells as its header", () => {
   let width = 0;
-  for (const line of configurationPage().split("\n")) {
+  for (const line of Object.values(configurationPages()).join("\n").split("\n")) {
     if (!line.startsWith("|")) {
       width = 0;
       continue;

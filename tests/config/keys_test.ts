@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import * as v from "valibot";
-import { brokerAreas, brokerKeys } from "../../src/config/broker_config.ts";
+import { brokerAreas, brokerKeys } from "../../src/config/broker_settings.ts";
 import type { Key, KeyTable } from "../../src/config/key.ts";
-import { nameServerAreas, nameServerRoleKeys } from "../../src/config/name_server_config.ts";
+import { nameServerAreas, nameServerRoleKeys } from "../../src/config/name_server_settings.ts";
 import { testMachine } from "./test_machine.ts";
 
 interface ApacheKey {
@@ -98,17 +98,27 @@ for (
 
   test(`every key of ${role} has a meaning of one line and a default that it takes itself`, () => {
     for (const [name, key] of Object.entries(table as KeyTable)) {
-      assert.match(key.meaning, /^[A-Z0-9].*\.$/, name);
+      if (key.support !== "ignored") assert.match(key.meaning!, /^[A-Z0-9].*\.$/, name);
       const text = defaultText(key);
       if (text === undefined) continue;
       const result = v.safeParse(key.kind.schema, text);
       assert.ok(result.success, `${name}=${text}`);
-      assert.equal(key.refuse?.(result.output), undefined, name);
+      assert.equal(key.reject?.(result.output), undefined, name);
     }
   });
 
   test(`only keys of ${role} that are acted on can take effect at once`, () => {
-    const wrong = Object.entries(table as KeyTable).filter(([, key]) => key.live && key.standing !== "acts");
+    const wrong = Object.entries(table as KeyTable).filter(([, key]) =>
+      key.live && key.support !== "supported"
+    );
     assert.deepEqual(wrong, []);
   });
 }
+
+test("no two keys declare the same setting", () => {
+  for (const table of [brokerKeys, nameServerRoleKeys] as KeyTable[]) {
+    const names = Object.values(table).flatMap((key) => Object.keys(key.toSetting?.("1") ?? {}));
+    assert.ok(names.length > 10);
+    assert.deepEqual(names, [...new Set(names)]);
+  }
+});

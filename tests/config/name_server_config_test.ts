@@ -60,11 +60,11 @@ test("the file that an earlier run wrote is read where none is named", () =>
   }));
 
 test("a controller and another environment are refused, a broker's keys are a mix-up", () => {
-  assert.throws(() => load("enableControllerInNamesrv=true"), /is refused: failover by a controller/);
-  assert.throws(() => load("clusterTest=true"), /is refused: asking another environment/);
-  assert.throws(() => load("tls.server.mode=enforcing"), /is refused: TLS/);
+  assert.throws(() => load("enableControllerInNamesrv=true"), /is rejected: failover by a controller/);
+  assert.throws(() => load("clusterTest=true"), /is rejected: asking another environment/);
+  assert.throws(() => load("tls.server.mode=enforcing"), /is rejected: TLS/);
   assert.deepEqual(load("brokerName=x", "tls.server.mode=permissive").warnings, [
-    "--set: brokerName is a key of brokers; name servers don't look at it.",
-    "Known, but without effect in rmq yet: tls.server.mode=permissive.",
+    "--set: brokerName is a key of brokers; name servers ignore it.",
+    "These keys have no effect in rmq: tls.server.mode=permissive.",
   ]);
 });

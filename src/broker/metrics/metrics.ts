@@ -3,7 +3,7 @@
 import { httpApp } from "../../http/app.ts";
 import { listenProblem } from "../../base/listen_problem.ts";
 import { listenHttp } from "../../http/listen.ts";
-import type { BrokerSettings, ObservationSettings } from "../../config/broker_settings.ts";
+import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { type MetricsPage, metricsPage } from "./page.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -143,7 +143,7 @@ async function write(page: MetricsPage, clock: Clock): Promise<void> {
 }
 
 export interface MetricsServerOptions {
-  place: Pick<NonNullable<ObservationSettings["metrics"]>, "host" | "port">;
+  place: Pick<NonNullable<BrokerSettings["metrics"]>, "host" | "port">;
   metrics: MetricsPage;
   /** Why the broker takes no messages now. */
   unreadiness: () => string | undefined;

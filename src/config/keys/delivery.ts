@@ -1,208 +1,90 @@
 // SPDX-License-Identifier: Apache-2.0
-import { acts, type Area, type KeyTable, notYet } from "../key.ts";
+import { area, ignored, ignoredKey, key } from "../key.ts";
 import { bytes, count, flag, int, long, ms, oneOf, percent } from "../kinds.ts";
 
-export const sendKeys = {
-  maxMessageSize: acts(bytes(1), 4194304, "Longest message body that is taken.", { live: true }),
-  startAcceptSendRequestTimeStamp: acts(
-    long("ms since 1970"),
-    0,
-    "Sends before this moment are refused, so that a restarted broker can wait for consumers.",
-    { live: true },
-  ),
-  asyncSendEnable: notYet(flag(), true, "Don't hold a thread while a message is being stored."),
-  enableNetWorkFlowControl: notYet(flag(), false, "Hold back connections whose peers read too slowly."),
-} satisfies KeyTable;
+export const sendArea = area("Sending", {
+  maxMessageSize: key(bytes(1), 4194304, { live: true }).as("maxMessageBytes")
+    .doc("Maximum size of a message body."),
+  startAcceptSendRequestTimeStamp: key(long("ms since 1970"), 0, { live: true }).as("acceptSendsFromMs")
+    .doc("Reject sends before this time, so that a restarted broker can wait for consumers."),
+  ...ignored(`asyncSendEnable=true  enableNetWorkFlowControl=false`),
+});
 
-export const pullKeys = {
-  longPollingEnable: acts(flag(), true, "Hold a pull that finds nothing as long as its client asks for.", {
-    live: true,
-  }),
-  shortPollingTimeMills: acts(long("ms"), 1000, "How long it is held when longPollingEnable is false.", {
-    live: true,
-  }),
-  maxTransferBytesOnMessageInMemory: acts(bytes(1), 262144, "Bytes that one pull of recent messages gives.", {
-    important: true,
-  }),
-  maxTransferCountOnMessageInMemory: acts(count(1), 32, "Messages that one pull of recent messages gives.", {
-    important: true,
-  }),
-  maxTransferBytesOnMessageInDisk: acts(bytes(1), 65536, "Bytes that one pull of older messages gives.", {
-    important: true,
-  }),
-  maxTransferCountOnMessageInDisk: acts(count(1), 8, "Messages that one pull of older messages gives.", {
-    important: true,
-  }),
-  accessMessageInMemoryMaxRatio: acts(
-    percent(),
-    40,
-    "Messages within so much of the machine's memory from the log's end count as recent.",
-    { important: true },
-  ),
-  accessMessageInMemoryHotRatio: notYet(int("percent"), 26, "The same for the cold data check."),
-  litePullMessageEnable: acts(flag(), true, "Serve consumers that pull with LITE_PULL_MESSAGE.", {
-    live: true,
-  }),
-  rejectPullConsumerEnable: acts(
-    flag(),
-    false,
-    "Refuse consumers that pull by themselves instead of subscribing.",
-    { live: true },
-  ),
-  pullBatchMaxMessageCount: notYet(count(1), 160, "Longest batch of a read from inside the process."),
-  maxFilterMessageSize: notYet(bytes(), 16000, "Queue bytes that one filtered read looks through."),
-  transferMsgByHeap: notYet(flag(), true, "Copy messages to the heap instead of sending file regions."),
-  slaveReadEnable: acts(
-    flag(),
-    false,
-    "A master sends consumers that read old messages to a slave, and a slave serves them while its master is there.",
-    { live: true },
-  ),
-  offsetCheckInSlave: acts(
-    flag(),
-    false,
-    "A slave corrects offsets outside its queues as a master does; otherwise the consumer asks again.",
-    { live: true },
-  ),
-  diskFallRecorded: notYet(flag(), true, "Count how far consumers are behind on disk."),
-  disableConsumeIfConsumerReadSlowly: notYet(flag(), false, "Stop a group that is too far behind."),
-  consumerFallbehindThreshold: notYet(long("bytes"), 17179869184, "How far behind is too far."),
-  readUnCommitted: notYet(flag(), false, "Show consumers what is not yet safe on all in-sync replicas."),
-  maxConsumeQueueScan: notYet(count(), 20000, "Queue entries that an estimate of a group's lag looks at."),
-  sampleCountThreshold: notYet(count(), 5000, "Above so many entries the estimate takes samples."),
-  sampleSteps: notYet(count(), 32, "Samples that the cold data check takes."),
-  estimateAccumulation: notYet(flag(), true, "Estimate the lag of groups that filter."),
-} satisfies KeyTable;
+export const pullArea = area("Pulling", {
+  longPollingEnable: key(flag(), true, { live: true }).as("longPolling")
+    .doc("Hold an empty pull for as long as the client asks."),
+  shortPollingTimeMills: key(long("ms"), 1000, { live: true }).as("shortPollingMs")
+    .doc("How long an empty pull is held when longPollingEnable is false."),
+  maxTransferBytesOnMessageInMemory: key(bytes(1), 262144, { important: true }).as("pullMaxBytesInMemory")
+    .doc("Maximum bytes per pull of recent messages."),
+  maxTransferCountOnMessageInMemory: key(count(1), 32, { important: true }).as("pullMaxCountInMemory")
+    .doc("Maximum messages per pull of recent messages."),
+  maxTransferBytesOnMessageInDisk: key(bytes(1), 65536, { important: true }).as("pullMaxBytesOnDisk")
+    .doc("Maximum bytes per pull of older messages."),
+  maxTransferCountOnMessageInDisk: key(count(1), 8, { important: true }).as("pullMaxCountOnDisk")
+    .doc("Maximum messages per pull of older messages."),
+  accessMessageInMemoryMaxRatio: key(percent(), 40, { important: true }).as("inMemoryPercent")
+    .doc("Size of the commit log tail that counts as recent, as a share of the machine's memory."),
+  accessMessageInMemoryHotRatio: ignoredKey(int("percent"), 26),
+  litePullMessageEnable: key(flag(), true, { live: true }).as("litePull")
+    .doc("Serve consumers that pull with LITE_PULL_MESSAGE."),
+  rejectPullConsumerEnable: key(flag(), false, { live: true }).as("rejectPullConsumers")
+    .doc("Reject pull consumers; push consumers are still served."),
+  pullBatchMaxMessageCount: ignoredKey(count(1), 160),
+  ...ignored(`maxFilterMessageSize:bytes=16000  transferMsgByHeap=true`),
+  slaveReadEnable: key(flag(), false, { live: true }).as("slaveReads")
+    .doc("Masters redirect lagging consumers to a slave, and slaves serve them while the master is up."),
+  offsetCheckInSlave: key(flag(), false, { live: true }).as("slaveChecksOffsets")
+    .doc("A slave corrects out-of-range offsets as a master does; otherwise the consumer retries."),
+  ...ignored(`
+    diskFallRecorded=true  disableConsumeIfConsumerReadSlowly=false
+    consumerFallbehindThreshold:bytes64=17179869184  readUnCommitted=false  maxConsumeQueueScan=20000
+    sampleCountThreshold=5000  sampleSteps=32  estimateAccumulation=true
+  `),
+}, "A pull can always return one message, whatever its size.");
 
-export const filterKeys = {
-  enablePropertyFilter: acts(
-    flag(),
-    false,
-    "Let consumers filter with SQL92 expressions over properties.",
-    { live: true },
-  ),
-  enableCalcFilterBitMap: acts(
-    flag(),
-    false,
-    "Work out filters once for all groups when messages are stored; needs enableConsumeQueueExt.",
-  ),
-  filterSupportRetry: acts(flag(), false, "Apply SQL92 filters to retried messages, too.", { live: true }),
-  expectConsumerNumUseFilter: acts(
-    int("count", 1, 100_000),
-    32,
-    "Filtering groups of a topic that the bit map is made for.",
-  ),
-  maxErrorRateOfBloomFilter: acts(int("percent", 1, 99), 20, "Wrong hits that the bit map may give."),
-  filterDataCleanTimeSpan: acts(long("ms"), 86400000, "Filters of groups gone for so long are forgotten.", {
-    live: true,
-  }),
-} satisfies KeyTable;
+export const filterArea = area("Filters", {
+  enablePropertyFilter: key(flag(), false, { live: true }).as("propertyFilter")
+    .doc("Let consumers filter with SQL92 expressions over properties."),
+  enableCalcFilterBitMap: key(flag(), false).as("filterBitMaps")
+    .doc("Evaluate all groups' filters when a message is stored. Needs enableConsumeQueueExt."),
+  filterSupportRetry: key(flag(), false, { live: true }).as("filterRetries")
+    .doc("Apply SQL92 filters to retried messages, too."),
+  expectConsumerNumUseFilter: key(int("count", 1, 100_000), 32).as("bloomGroupCount")
+    .doc("Expected number of filtering groups per topic; sizes the Bloom filter."),
+  maxErrorRateOfBloomFilter: key(int("percent", 1, 99), 20).as("bloomErrorPercent")
+    .doc("False positive rate of the Bloom filter."),
+  filterDataCleanTimeSpan: key(long("ms"), 86400000, { live: true }).as("filterExpiryMs")
+    .doc("How long the filter of an offline group is kept."),
+}, "Tag filters are always enabled.");
 
-export const clientKeys = {
-  channelExpiredTimeout: acts(
-    long("ms", 1),
-    120000,
-    "A client that sent no heartbeat for so long is forgotten.",
-    { live: true },
-  ),
-  notifyConsumerIdsChangedEnable: acts(
-    flag(),
-    true,
-    "Tell a group's members at once when one joins or leaves, so that queues are shared anew.",
-    { live: true },
-  ),
-  realTimeNotifyConsumerChange: notYet(flag(), true, "Tell them without gathering changes first."),
-  subscriptionExpiredTimeout: notYet(
-    long("ms"),
-    600000,
-    "A subscription that was not renewed for so long is dropped.",
-  ),
-  enableRegisterProducer: notYet(flag(), true, "Remember producers that send heartbeats."),
-  enableFastChannelEventProcess: notYet(
-    flag(),
-    false,
-    "Look only at groups of a closed connection's client.",
-  ),
-  printChannelGroups: notYet(flag(), false, "Log clients with many groups on one connection."),
-  printChannelGroupsMinNum: notYet(count(), 5, "How many are many."),
-  lockInStrictMode: notYet(flag(), false, "Lock queues on all replicas of the broker."),
-  serverLoadBalancerEnable: acts(
-    flag(),
-    true,
-    "Share out queues for clients that ask for it; otherwise each of them is given every queue.",
-    { live: true },
-  ),
-  defaultMessageRequestMode: acts(
-    oneOf("PULL", "POP"),
-    "PULL",
-    "How such clients get messages unless `mqadmin setConsumeMode` has said it of their group.",
-    { live: true },
-  ),
-  defaultPopShareQueueNum: acts(
-    count(-1),
-    -1,
-    "With how many further members one that pops shares its queues; -1 or 0: all share all.",
-    { live: true },
-  ),
-  loadBalancePollNameServerInterval: notYet(
-    long("ms"),
-    30000,
-    "How often routes are asked for to share out queues.",
-  ),
-  cleanOfflineBrokerInterval: notYet(ms(), 30000, "How often routes are cleaned of brokers that are gone."),
-} satisfies KeyTable;
+export const clientArea = area("Clients", {
+  channelExpiredTimeout: key(long("ms", 1), 120000, { live: true }).as("clientExpiryMs")
+    .doc("A client is unregistered after this long without a heartbeat."),
+  notifyConsumerIdsChangedEnable: key(flag(), true, { live: true }).as("notifyConsumerIdsChanged")
+    .doc("Notify a group's members when one joins or leaves, so that they rebalance immediately."),
+  ...ignored(`
+    realTimeNotifyConsumerChange=true  subscriptionExpiredTimeout:ms64=600000  enableRegisterProducer=true
+    enableFastChannelEventProcess=false  printChannelGroups=false  printChannelGroupsMinNum=5
+    lockInStrictMode=false
+  `),
+  serverLoadBalancerEnable: key(flag(), true, { live: true }).as("sharesOutQueues")
+    .doc("Balance queues among clients that ask for an assignment; otherwise each gets every queue."),
+  defaultMessageRequestMode: key(oneOf("PULL", "POP"), "PULL", { live: true }).as("defaultRequestMode")
+    .doc("Mode of broker-assigned consumers, unless `mqadmin setConsumeMode` sets one for the group."),
+  defaultPopShareQueueNum: key(count(-1), -1, { live: true }).as("defaultPopShareCount")
+    .doc("Number of other members a POP consumer shares its queues with; -1 or 0: all."),
+  ...ignored(`loadBalancePollNameServerInterval:ms64=30000  cleanOfflineBrokerInterval:ms=30000`),
+});
 
-export const offsetKeys = {
-  flushConsumerOffsetInterval: acts(ms(1), 5000, "How often the positions of groups are written to disk."),
-  useServerSideResetOffset: acts(
-    flag(),
-    true,
-    "A reset waits in the broker for the group's next pull; otherwise its clients are called.",
-    { live: true },
-  ),
-  flushConsumerOffsetHistoryInterval: notYet(ms(), 60000, "Unused."),
-  consumerOffsetUpdateVersionStep: notYet(
-    long("count"),
-    500,
-    "Changes of positions that make a new data version.",
-  ),
-  delayOffsetUpdateVersionStep: notYet(
-    long("count"),
-    200,
-    "Changes of delay positions that make a new data version.",
-  ),
-  enableBroadcastOffsetStore: notYet(
-    flag(),
-    true,
-    "Keep positions of broadcasting clients that come through a proxy.",
-  ),
-  broadcastOffsetExpireSecond: notYet(
-    long("s"),
-    120,
-    "Such a position is forgotten when its client is gone for so long.",
-  ),
-  broadcastOffsetExpireMaxSecond: notYet(long("s"), 300, "And after so long in any case."),
-  forwardTimeout: notYet(long("ms"), 3000, "How long a request handed on to another broker may take."),
-} satisfies KeyTable;
-
-export const sendArea: Area = { title: "Sending", about: "What is taken from producers.", keys: sendKeys };
-
-export const pullArea: Area = {
-  title: "Pulling",
-  about: "How much a pull gives, and how long it waits. A pull may always give one message, however long.",
-  keys: pullKeys,
-};
-
-export const filterArea: Area = { title: "Filters", about: "Filters by tag always work.", keys: filterKeys };
-
-export const clientArea: Area = {
-  title: "Clients and groups at work",
-  about: "Who is there.",
-  keys: clientKeys,
-};
-
-export const offsetArea: Area = {
-  title: "Positions of groups",
-  about: "Consumer offsets.",
-  keys: offsetKeys,
-};
+export const offsetArea = area("Consumer offsets", {
+  flushConsumerOffsetInterval: key(ms(1), 5000).as("consumerOffsetFlushIntervalMs")
+    .doc("How often consumer offsets are written to disk."),
+  useServerSideResetOffset: key(flag(), true, { live: true }).as("serverSideResetOffset")
+    .doc("Apply an offset reset at the group's next pull; otherwise send it to the clients."),
+  ...ignored(`
+    flushConsumerOffsetHistoryInterval:ms=60000  consumerOffsetUpdateVersionStep:count64=500
+    delayOffsetUpdateVersionStep:count64=200  enableBroadcastOffsetStore=true
+    broadcastOffsetExpireSecond:s64=120  broadcastOffsetExpireMaxSecond:s64=300  forwardTimeout:ms64=3000
+  `),
+});

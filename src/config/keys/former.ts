@@ -1,21 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-import { acts, type Area, type KeyTable, notYet } from "../key.ts";
-import { bytes, count, flag } from "../kinds.ts";
+import { area, ignored, key } from "../key.ts";
+import { bytes } from "../kinds.ts";
 
-/** Keys of 4.9 that 5.x dropped. Tools of 4.9 still look for some of them, so they are shown. */
-export const formerKeys = {
-  filterServerNums: notYet(count(), 0, "Processes for filters written in Java."),
-  commercialEnable: notYet(flag(), true, "Count for billing."),
-  commercialTimerCount: notYet(count(), 1, "Weight of a delayed message in it."),
-  commercialTransCount: notYet(count(), 1, "Weight of a transactional message."),
-  commercialBigCount: notYet(count(), 1, "Weight of a long message."),
-  maxDelayTime: notYet(count(), 40, "Days that a message may be delayed."),
-  haSlaveFallbehindMax: acts(bytes(), 268435456, "Old name of haMaxGapNotInSync."),
-  isEnableBatchPush: notYet(flag(), false, "Shown to tools: see enableBatchPush."),
-} satisfies KeyTable;
-
-export const formerArea: Area = {
-  title: "Keys of 4.9",
-  about: "No longer in 5.x. All but haSlaveFallbehindMax have no effect.",
-  keys: formerKeys,
-};
+export const formerArea = area("Keys of 4.9", {
+  ...ignored(`
+    filterServerNums=0  commercialEnable=true  commercialTimerCount=1  commercialTransCount=1
+    commercialBigCount=1  maxDelayTime=40
+  `),
+  haSlaveFallbehindMax: key(bytes(), 268435456).doc("Old name of haMaxGapNotInSync."),
+  ...ignored(`isEnableBatchPush=false`),
+}, "Removed in 5.x, but tools of 4.9 still read some of them.");

@@ -1,140 +1,66 @@
 // SPDX-License-Identifier: Apache-2.0
-import { join } from "node:path";
-import { acts, type Area, fixed, type KeyTable, notYet } from "../key.ts";
-import { count, flag, long, nameList, nameServers, path, port, seconds, text } from "../kinds.ts";
+import { join, resolve } from "node:path";
+import { area, fixed, ignored, key } from "../key.ts";
+import { flag, long, nameList, nameServers, path, port, seconds, text } from "../kinds.ts";
 import { nettyKeys } from "./network.ts";
 
-export const nameServerKeys = {
-  orderMessageEnable: acts(flag(), false, "Routes carry the order configuration of their topic.", {
-    live: true,
-  }),
-  returnOrderTopicConfigToBroker: acts(
-    flag(),
-    true,
-    "Answer a broker's registration with all order configurations.",
-    { live: true },
-  ),
-  scanNotActiveBrokerInterval: acts(
-    long("ms", 1),
-    5000,
-    "How often brokers are looked for that no longer register.",
-  ),
-  enableAllTopicList: acts(flag(), true, "Tell clients all topics.", { live: true }),
-  enableTopicList: acts(flag(), true, "Tell clients the topics of a cluster, of units, and of the system.", {
-    live: true,
-  }),
-  needWaitForService: acts(
-    flag(),
-    false,
-    "After a start refuse routes for a while, until brokers have registered.",
-    { live: true },
-  ),
-  waitSecondsForService: acts(seconds(), 45, "How long that while is.", { live: true }),
-  deleteTopicWithBrokerRegistration: acts(
-    flag(),
-    false,
-    "A registration removes the broker's topics that it does not name. Needs enableSingleTopicRegister at the brokers.",
-    { live: true },
-  ),
-  supportActingMaster: acts(flag(), false, "Routes show a slave in the place of its dead master.", {
-    live: true,
-  }),
-  notifyMinBrokerIdChanged: acts(
-    flag(),
-    false,
-    "Tell the brokers of a name when the lowest id among them changes.",
-    { live: true },
-  ),
-  enableControllerInNamesrv: fixed(
-    flag(),
-    false,
-    "Run a controller in the same process.",
-    "failover by a controller is not built yet",
-  ),
-  clusterTest: fixed(
-    flag(),
-    false,
-    "Ask another environment's name servers for routes that are unknown here.",
-    "asking another environment's name servers is not built",
-  ),
-  productEnvName: notYet(text(), "center", "That environment."),
-  clientRequestThreadPoolNums: notYet(count(), 8, "Threads for routes. There is one event loop here."),
-  defaultThreadPoolNums: notYet(count(), 16, "Threads for everything else."),
-  clientRequestThreadPoolQueueCapacity: notYet(count(), 50000, "Routes that may wait for a thread."),
-  defaultThreadPoolQueueCapacity: notYet(count(), 10000, "Other requests that may wait."),
-  unRegisterBrokerQueueCapacity: notYet(count(), 3000, "Brokers whose removal may wait."),
-} satisfies KeyTable;
+export const nameServerArea = area("Routes and brokers", {
+  orderMessageEnable: key(flag(), false, { live: true }).as("orderConfigInRoutes")
+    .doc("Routes carry the order configuration of their topic."),
+  returnOrderTopicConfigToBroker: key(flag(), true, { live: true }).as("orderConfigToBrokers")
+    .doc("Include all order configurations in the response to a broker's registration."),
+  scanNotActiveBrokerInterval: key(long("ms", 1), 5000).as("brokerScanIntervalMs")
+    .doc("How often to scan for expired brokers."),
+  enableAllTopicList: key(flag(), true, { live: true }).as("allTopicList")
+    .doc("Let clients list all topics."),
+  enableTopicList: key(flag(), true, { live: true }).as("topicLists")
+    .doc("Let clients list cluster, unit and system topics."),
+  needWaitForService: key(flag(), false, { live: true })
+    .doc("Reject route requests for waitSecondsForService after startup, while brokers register."),
+  waitSecondsForService: key(seconds(), 45, { live: true })
+    .doc("Length of the wait that needWaitForService enables."),
+  deleteTopicWithBrokerRegistration: key(flag(), false, { live: true }).as("deleteTopicsByRegistration")
+    .doc("Remove topics missing from a broker's registration. Brokers need enableSingleTopicRegister."),
+  supportActingMaster: key(flag(), false, { live: true }).as("actingMaster")
+    .doc("Routes show a slave as acting master while its master is offline."),
+  notifyMinBrokerIdChanged: key(flag(), false, { live: true }).as("notifyMinBrokerIdChanged")
+    .doc("Notify the members of a replica set when its lowest broker id changes."),
+  enableControllerInNamesrv: fixed(flag(), false, "failover by a controller is not supported")
+    .doc("Run a controller in the same process."),
+  clusterTest: fixed(flag(), false, "asking another environment's name servers is not supported")
+    .doc("Ask another environment's name servers for routes that are unknown here."),
+  ...ignored(`
+    productEnvName:text=center  clientRequestThreadPoolNums=8  defaultThreadPoolNums=16
+    clientRequestThreadPoolQueueCapacity=50000  defaultThreadPoolQueueCapacity=10000
+    unRegisterBrokerQueueCapacity=3000
+  `),
+});
 
-export const nameServerFileKeys = {
-  kvConfigPath: acts(
-    path(),
-    {
-      words: "~/namesrv/kvConfig.json",
-      of: (machine) => join(machine.homeDirectory, "namesrv", "kvConfig.json"),
-    },
-    "File of the key-value table, which holds the order configurations.",
-  ),
-  configStorePath: acts(
-    path(),
-    {
-      words: "the -c file, else ~/namesrv/namesrv.properties",
-      of: (machine) => join(machine.homeDirectory, "namesrv", "namesrv.properties"),
-    },
-    "File that changed keys are written to.",
-  ),
-  configBlackList: acts(
-    nameList(),
-    "configBlackList;configStorePath;kvConfigPath",
-    "Keys that no administrator may change over the network; these three and rocketmqHome never can be.",
-  ),
-  rocketmqHome: acts(
-    text("path"),
-    { words: "$ROCKETMQ_HOME", of: (machine) => machine.environment.ROCKETMQ_HOME ?? "" },
-    "Directory of the installation; shown to tools, nothing is read from it.",
-  ),
-} satisfies KeyTable;
+export const nameServerFileArea = area("Files", {
+  kvConfigPath: key(path(), {
+    words: "~/namesrv/kvConfig.json",
+    of: (machine) => join(machine.homeDirectory, "namesrv", "kvConfig.json"),
+  }).as("kvTableFile", resolve).doc("File of the key-value table, which holds the order configurations."),
+  configStorePath: key(path(), {
+    words: "the -c file, else ~/namesrv/namesrv.properties",
+    of: (machine) => join(machine.homeDirectory, "namesrv", "namesrv.properties"),
+  }).as("configFile", resolve).doc("File that changed keys are written to."),
+  configBlackList: key(nameList(), "configBlackList;configStorePath;kvConfigPath")
+    .doc("Keys that can't be changed over the network, in addition to the defaults and rocketmqHome."),
+  rocketmqHome: key(text("path"), {
+    words: "$ROCKETMQ_HOME",
+    of: (machine) => machine.environment.ROCKETMQ_HOME ?? "",
+  }).doc("Installation directory. Only reported to tools; nothing is read from it."),
+}, "Routes are kept in memory only; brokers register again after a restart.");
 
-/** Ours: with Apache a web server of the operator's own answers clients that look name servers up. */
-export const nameServerLookupKeys = {
-  nsaddrHttpPort: acts(
-    port(),
-    0,
-    "Port of an HTTP server that tells clients the name servers at /rocketmq/nsaddr, and /health; 0: none.",
-  ),
-  nsaddrHttpAddresses: acts(
-    nameServers(),
-    "",
-    "The list that it tells; empty: this name server, at the address at which the client came in.",
-  ),
-} satisfies KeyTable;
+export const nameServerLookupArea = area("Lookup over HTTP", {
+  nsaddrHttpPort: key(port(), 0).as("nsaddrHttpPort")
+    .doc("HTTP port that serves /rocketmq/nsaddr and /health; 0 disables it."),
+  nsaddrHttpAddresses: key(nameServers(), "").as("nsaddrHttpAddresses")
+    .doc("Name servers to return. If empty, this one, at the address that the client connected to."),
+}, "Only in rmq. Serves clients whose `rocketmq.namesrv.domain` points at this port.");
 
-export const nameServerNetworkKeys = {
-  listenPort: acts(port(), 9876, "Port for brokers and clients."),
+export const nameServerNetworkArea = area("Network", {
+  listenPort: key(port(), 9876).as("listenPort").doc("Port for brokers and clients."),
   ...nettyKeys,
-} satisfies KeyTable;
-
-export const nameServerArea: Area = {
-  title: "Routes and brokers",
-  about: "What a name server tells, and to whom.",
-  keys: nameServerKeys,
-};
-
-export const nameServerFileArea: Area = {
-  title: "Files",
-  about: "Routes are kept in memory only; brokers register again. These files are all that is kept.",
-  keys: nameServerFileKeys,
-};
-
-export const nameServerNetworkArea: Area = {
-  title: "Network",
-  about: "Port and address. The keys of Netty's threads and buffers are known but mean nothing here.",
-  keys: nameServerNetworkKeys,
-};
-
-export const nameServerLookupArea: Area = {
-  title: "Lookup over HTTP",
-  about:
-    "For clients without a list of name servers: they ask http://jmenv.tbsite.net:8080/rocketmq/nsaddr, or the host that " +
-    "rocketmq.namesrv.domain names. These keys are not Apache's.",
-  keys: nameServerLookupKeys,
-};
+});

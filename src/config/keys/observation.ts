@@ -1,69 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
-import { acts, type Area, type KeyTable, notYet } from "../key.ts";
+import { area, ignored, ignoredKey, key } from "../key.ts";
 import { count, flag, int, labels, long, ms, oneOf, port, text } from "../kinds.ts";
 
-export const observationKeys = {
-  enableDetailStat: notYet(flag(), true, "Count by topic, queue and group."),
-  autoDeleteUnusedStats: notYet(flag(), true, "Drop the counters of deleted topics and groups."),
-  accountStatsEnable: notYet(flag(), true, "Count by account."),
-  accountStatsPrintZeroValues: notYet(flag(), true, "Log counters that stand at zero."),
-  maxStatsIdleTimeInMinutes: notYet(int("min", -1), -1, "Drop counters unchanged for so long; -1: never."),
-  enableLmqStats: notYet(flag(), false, "Count light message queues, too."),
-  commercialBaseCount: notYet(count(), 1, "Unit that messages are billed by."),
-  commercialSizePerMsg: notYet(count(), 4096, "Bytes that are billed as one message."),
-  highSpeedMode: notYet(flag(), false, "Unused."),
-  slowRequestThresholdMs: acts(
-    ms(0),
-    1000,
-    "A request that takes longer is logged, and so is a broker that does nothing at all for so long; 0: none.",
-    { live: true },
-  ),
-  metricsExporterType: acts(
-    oneOf("DISABLE", "PROM", "OTLP_GRPC", "LOG", "0", "1", "2", "3"),
-    "DISABLE",
-    "Where metrics go: DISABLE, PROM: to a port that Prometheus reads, or LOG: to broker_metrics.log. Also 0, 2 and 3.",
-    {
-      refuse: (value) =>
-        ["OTLP_GRPC", "1"].includes(value)
-          ? "metrics are not pushed; use PROM, which collectors of OpenTelemetry can read (receiver prometheus)"
-          : undefined,
-    },
-  ),
-  metricsPromExporterPort: acts(
-    port(),
-    5557,
-    "Port for Prometheus, and for health checks (/healthz, /readyz).",
-  ),
-  metricsPromExporterHost: acts(
-    text("address"),
-    "",
-    "Address that this port is opened on; empty: brokerIP1.",
-  ),
-  metricsGrpcExporterTarget: notYet(text("address"), "", "Collector that metrics are sent to."),
-  metricsGrpcExporterHeader: notYet(text("key:value,…"), "", "Headers for it.", { secret: true }),
-  metricGrpcExporterTimeOutInMills: notYet(long("ms"), 3000, "How long sending metrics may take."),
-  metricGrpcExporterIntervalInMills: notYet(long("ms"), 60000, "How often metrics are sent."),
-  metricLoggingExporterIntervalInMills: acts(long("ms", 1), 10000, "How often LOG writes them."),
-  metricsOtelCardinalityLimit: acts(count(), 50000, "Samples that one metric may have."),
-  metricsLabel: acts(labels(), "", "Labels added to all metrics."),
-  exporterMetricsEnable: acts(
-    flag(),
-    false,
-    "Show metrics under the names of rocketmq-exporter, too, for dashboards that were made for it.",
-  ),
-  metricsInDelta: notYet(flag(), false, "Report increases, not totals."),
-  enableRemotingMetrics: notYet(flag(), true, "Metrics of requests."),
-  enableMessageStoreMetrics: notYet(flag(), true, "Metrics of the store."),
-  enablePopMetrics: acts(flag(), true, "Metrics of POP."),
-  enableConnectionMetrics: notYet(flag(), true, "Metrics of connections."),
-  enableTransactionMetrics: acts(flag(), true, "Metrics of transactions."),
-  enableStatsMetrics: notYet(flag(), true, "Metrics of the counters above."),
-  enableRequestMetrics: notYet(flag(), true, "Metrics of topics and groups created."),
-  enableLagAndDlqMetrics: notYet(flag(), true, "Metrics of lag and of dead letters."),
-} satisfies KeyTable;
-
-export const observationArea: Area = {
-  title: "Counters and metrics",
-  about: "What is counted, and who is told.",
-  keys: observationKeys,
-};
+export const observationArea = area("Counters and metrics", {
+  ...ignored(`
+    enableDetailStat=true  autoDeleteUnusedStats=true  accountStatsEnable=true
+    accountStatsPrintZeroValues=true
+  `),
+  maxStatsIdleTimeInMinutes: ignoredKey(int("min", -1), -1),
+  ...ignored(`enableLmqStats=false  commercialBaseCount=1  commercialSizePerMsg=4096  highSpeedMode=false`),
+  slowRequestThresholdMs: key(ms(0), 1000, { live: true }).as("slowRequestMs")
+    .doc("Log requests and event loop stalls that last this long; 0 disables it."),
+  metricsExporterType: key(oneOf("DISABLE", "PROM", "OTLP_GRPC", "LOG", "0", "1", "2", "3"), "DISABLE", {
+    reject: (value) =>
+      ["OTLP_GRPC", "1"].includes(value)
+        ? "metrics are not pushed; use PROM, which OpenTelemetry's prometheus receiver can scrape"
+        : undefined,
+  }).doc("DISABLE (0), PROM (2) to serve Prometheus, or LOG (3) to write broker_metrics.log."),
+  metricsPromExporterPort: key(port(), 5557)
+    .doc("Port for Prometheus, and for health checks (/healthz, /readyz)."),
+  metricsPromExporterHost: key(text("address"), "")
+    .doc("Address that the Prometheus port listens on; empty: brokerIP1."),
+  ...ignored(`metricsGrpcExporterTarget:text=`),
+  metricsGrpcExporterHeader: ignoredKey(text("key:value,…"), "", { secret: true }),
+  ...ignored(`metricGrpcExporterTimeOutInMills:ms64=3000  metricGrpcExporterIntervalInMills:ms64=60000`),
+  metricLoggingExporterIntervalInMills: key(long("ms", 1), 10000)
+    .doc("How often the LOG exporter writes metrics; at most once a second."),
+  metricsOtelCardinalityLimit: key(count(), 50000).doc("Maximum samples per metric."),
+  metricsLabel: key(labels(), "").doc("Labels added to all metrics."),
+  exporterMetricsEnable: key(flag(), false)
+    .doc("Also export metrics under rocketmq-exporter's names, for existing dashboards."),
+  ...ignored(`metricsInDelta=false  enableRemotingMetrics=true  enableMessageStoreMetrics=true`),
+  enablePopMetrics: key(flag(), true).doc("Export POP metrics."),
+  ...ignored(`enableConnectionMetrics=true`),
+  enableTransactionMetrics: key(flag(), true).doc("Export transaction metrics."),
+  ...ignored(`enableStatsMetrics=true  enableRequestMetrics=true  enableLagAndDlqMetrics=true`),
+});

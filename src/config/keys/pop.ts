@@ -1,147 +1,64 @@
 // SPDX-License-Identifier: Apache-2.0
-import { acts, type Area, fixed, type KeyTable, notYet } from "../key.ts";
-import { bytes, count, flag, int, long, ms, seconds } from "../kinds.ts";
+import { area, fixed, ignored, key } from "../key.ts";
+import { count, flag, int, long, ms } from "../kinds.ts";
 
-const NO_ROCKSDB = "there is no RocksDB in rmq to keep what POP clients have taken";
+const NO_ROCKSDB = "rmq has no RocksDB to keep POP state";
 
-export const popKeys = {
-  popPollingSize: acts(count(), 1024, "POP requests of one group that may wait at one queue.", {
-    live: true,
-  }),
-  popPollingMapSize: acts(count(), 100000, "Groups and queues at which POP requests may wait.", {
-    live: true,
-  }),
-  popPollingMapExpireTimeSeconds: notYet(
-    seconds(),
-    600,
-    "A queue without waiting requests is forgotten after so long; here it is at once.",
-  ),
-  maxPopPollingSize: acts(long("count"), 100000, "POP requests that may wait in all.", { live: true }),
-  popLongPollingForceNotifyInterval: acts(
-    long("count"),
-    800,
-    "Messages whose offset is a multiple of this wake a waiting request even if its filter lets none pass.",
-    { live: true },
-  ),
-  reviveQueueNum: acts(count(1, 998), 8, "Queues of the topic that holds check points."),
-  reviveInterval: acts(long("ms", 1), 1000, "How often check points are looked at."),
-  reviveMaxSlow: notYet(long("count"), 3, "Rounds after which a slow queue of check points is reported."),
-  reviveScanTime: acts(long("ms"), 10000, "How long one look may take.", { live: true }),
-  reviveAckWaitMs: notYet(long("ms"), 180000, "How long to wait for a late acknowledgement."),
-  enableSkipLongAwaitingAck: notYet(flag(), false, "Stop waiting for late acknowledgements."),
-  popReviveMaxReturnSizePerRead: notYet(
-    bytes(),
-    16384,
-    "Bytes that one read of messages to be redelivered gives.",
-  ),
-  popReviveMaxAttemptTimes: notYet(count(), 16, "Attempts to put a message up for redelivery."),
-  popReviveConcurrency: notYet(count(), 32, "Messages put up for redelivery at the same time."),
-  enablePopLog: notYet(flag(), false, "Log what POP does."),
-  enablePopBufferMerge: acts(
-    flag(),
-    false,
-    "Match check points and acknowledgements in memory: less is written; after a crash what was popped last comes again.",
-    { live: true },
-  ),
-  popCkStayBufferTime: acts(ms(), 10000, "How long a check point stays in memory.", { live: true }),
-  popCkStayBufferTimeOut: acts(
-    ms(),
-    3000,
-    "A check point whose messages are visible again so soon after that is written at once.",
-    { live: true },
-  ),
-  popCkMaxBufferSize: acts(count(), 200000, "Check points in memory.", { live: true }),
-  popCkOffsetMaxQueueSize: acts(
-    count(),
-    20000,
-    "Positions of one group in one queue that are not committed yet; beyond, check points are written at once.",
-    { live: true },
-  ),
-  enablePopBatchAck: notYet(flag(), false, "Store acknowledgements in batches."),
-  appendAckAsync: notYet(flag(), false, "Don't wait until an acknowledgement is stored."),
-  appendCkAsync: notYet(flag(), false, "Don't wait until a check point is stored."),
-  skipWhenCKRePutReachMaxTimes: acts(
-    flag(),
-    false,
-    "Give up on a message that could not be put up for redelivery 17 times; otherwise every two hours is tried again.",
-    { live: true },
-  ),
-  enableNotifyBeforePopCalculateLag: notYet(
-    flag(),
-    true,
-    "Wake waiting requests before the lag is computed.",
-  ),
-  enableNotifyAfterPopOrderLockRelease: acts(
-    flag(),
-    true,
-    "Wake ordered requests when the invisible time of a queue's last batch is over.",
-    { live: true },
-  ),
-  initPopOffsetByCheckMsgInMem: acts(
-    flag(),
-    true,
-    "A new group that wants the newest messages begins with the first of a queue that is still in memory.",
-    { live: true },
-  ),
-  retrieveMessageFromPopRetryTopicV1: acts(
-    flag(),
-    true,
-    "With enableRetryTopicV2, still read retry topics with names of the old form.",
-    { live: true },
-  ),
-  enableRetryTopicV2: acts(
-    flag(),
-    false,
-    "Name new retry topics %RETRY%group+topic instead of %RETRY%group_topic.",
-    { live: true },
-  ),
-  useSeparateRetryQueue: notYet(flag(), false, "Retry topics have as many queues as their topic."),
-  popFromRetryProbability: acts(
-    int("percent"),
-    20,
-    "How many POP requests look at the retry topic first.",
-    { live: true },
-  ),
-  popFromRetryProbabilityForPriority: acts(
-    int("percent"),
-    0,
-    "The same for requests that are given messages by their priority.",
-    { live: true },
-  ),
-  priorityOrderAsc: acts(
-    flag(),
-    true,
-    "Of a topic with priorities (message.type=PRIORITY) the queue with the highest number is popped first; otherwise the one with the lowest.",
-    { live: true },
-  ),
-  popResponseReturnActualRetryTopic: acts(
-    flag(),
-    false,
-    "Messages that come again show the retry topic's name instead of the one they were sent to.",
-    { live: true },
-  ),
-  popInflightMessageThreshold: acts(
-    long("count"),
-    10000,
-    "With enablePopMessageThreshold, messages of one queue that a group may have popped and not acknowledged.",
-    { live: true },
-  ),
-  enablePopMessageThreshold: acts(
-    flag(),
-    false,
-    "A group that has come to popInflightMessageThreshold is given nothing more of the queue.",
-    { live: true },
-  ),
-  popConsumerFSServiceInit: fixed(flag(), true, "Keep what was taken in topics of the store.", NO_ROCKSDB),
-  popConsumerKVServiceInit: fixed(flag(), false, "Start the RocksDB that keeps what was taken.", NO_ROCKSDB),
-  popConsumerKVServiceEnable: fixed(flag(), false, "Use that RocksDB.", NO_ROCKSDB),
-  popConsumerKVServiceLog: notYet(flag(), false, "Log what is done there."),
-} satisfies KeyTable;
-
-export const popArea: Area = {
-  title: "POP consumption",
-  about:
-    "Messages of any queue for any member of a group, each for one of them until it is acknowledged or its " +
-    "invisible time has passed. Check points are timed messages, so POP needs `timerWheelEnable`.",
-  keys: popKeys,
-};
+export const popArea = area("POP consumption", {
+  popPollingSize: key(count(), 1024, { live: true }).as("maxHeldPopsPerQueue")
+    .doc("Maximum held POP requests per group and queue."),
+  popPollingMapSize: key(count(), 100000, { live: true }).as("maxHeldPopQueues")
+    .doc("Maximum group and queue pairs with held POP requests."),
+  ...ignored(`popPollingMapExpireTimeSeconds:s=600`),
+  maxPopPollingSize: key(long("count"), 100000, { live: true }).as("maxHeldPops")
+    .doc("Maximum held POP requests in total."),
+  popLongPollingForceNotifyInterval: key(long("count"), 800, { live: true }).as("popForcedWakeOffsets")
+    .doc("A message whose offset is a multiple of this wakes a held request regardless of its filter."),
+  reviveQueueNum: key(count(1, 998), 8).as("reviveQueueCount")
+    .doc("Number of queues in the revive topic, which holds checkpoints."),
+  reviveInterval: key(long("ms", 1), 1000).as("reviveIntervalMs").doc("How often checkpoints are scanned."),
+  ...ignored(`reviveMaxSlow:count64=3`),
+  reviveScanTime: key(long("ms"), 10000, { live: true }).as("reviveScanMs")
+    .doc("Time limit for one checkpoint scan."),
+  ...ignored(`
+    reviveAckWaitMs:ms64=180000  enableSkipLongAwaitingAck=false  popReviveMaxReturnSizePerRead:bytes=16384
+    popReviveMaxAttemptTimes=16  popReviveConcurrency=32  enablePopLog=false
+  `),
+  enablePopBufferMerge: key(flag(), false, { live: true })
+    .doc("Match checkpoints and acks in memory. Writes less, but a crash redelivers recent pops."),
+  popCkStayBufferTime: key(ms(), 10000, { live: true }).doc("How long a checkpoint stays in memory."),
+  popCkStayBufferTimeOut: key(ms(), 3000, { live: true })
+    .doc("Write a buffered checkpoint if its messages become visible again within this time."),
+  popCkMaxBufferSize: key(count(), 200000, { live: true }).doc("Maximum checkpoints in memory."),
+  popCkOffsetMaxQueueSize: key(count(), 20000, { live: true })
+    .doc("Maximum uncommitted offsets per group and queue; further checkpoints are written immediately."),
+  ...ignored(`enablePopBatchAck=false  appendAckAsync=false  appendCkAsync=false`),
+  skipWhenCKRePutReachMaxTimes: key(flag(), false, { live: true }).as("popSkipsAfterReputs")
+    .doc("Drop a message after 17 failures to schedule its redelivery; otherwise retry every two hours."),
+  ...ignored(`enableNotifyBeforePopCalculateLag=true`),
+  enableNotifyAfterPopOrderLockRelease: key(flag(), true, { live: true }).as("popWakesWhenOrderFree")
+    .doc("Wake ordered requests when the invisible time of a queue's last batch ends."),
+  initPopOffsetByCheckMsgInMem: key(flag(), true, { live: true }).as("popStartsInMemory")
+    .doc("A new group that asks for the latest offset starts at the first if that is still in memory."),
+  retrieveMessageFromPopRetryTopicV1: key(flag(), true, { live: true }).as("popReadsRetryTopicV1")
+    .doc("With enableRetryTopicV2, also read retry topics with V1 names."),
+  enableRetryTopicV2: key(flag(), false, { live: true }).as("popRetryTopicV2")
+    .doc("Name new retry topics %RETRY%group+topic instead of %RETRY%group_topic."),
+  ...ignored(`useSeparateRetryQueue=false`),
+  popFromRetryProbability: key(int("percent"), 20, { live: true }).as("popFromRetryPercent")
+    .doc("Share of POP requests that read the retry topic first."),
+  popFromRetryProbabilityForPriority: key(int("percent"), 0, { live: true })
+    .as("popFromRetryPercentByPriority")
+    .doc("Like popFromRetryProbability, for requests served by priority."),
+  priorityOrderAsc: key(flag(), true, { live: true }).as("popsLastQueueFirst")
+    .doc("Pop the highest queue id of a PRIORITY topic first; otherwise the lowest."),
+  popResponseReturnActualRetryTopic: key(flag(), false, { live: true }).as("popShowsRetryTopic")
+    .doc("Redelivered messages carry the retry topic's name instead of the original one."),
+  popInflightMessageThreshold: key(long("count"), 10000, { live: true })
+    .doc("With enablePopMessageThreshold, maximum unacknowledged messages per group and queue."),
+  enablePopMessageThreshold: key(flag(), false, { live: true }).doc("Enforce popInflightMessageThreshold."),
+  popConsumerFSServiceInit: fixed(flag(), true, NO_ROCKSDB).doc("Keep POP state in topics."),
+  popConsumerKVServiceInit: fixed(flag(), false, NO_ROCKSDB).doc("Open a RocksDB for POP state."),
+  popConsumerKVServiceEnable: fixed(flag(), false, NO_ROCKSDB).doc("Keep POP state in RocksDB."),
+  ...ignored(`popConsumerKVServiceLog=false`),
+}, "[POP](pop.md) needs `timerWheelEnable`: checkpoints are timed messages.");

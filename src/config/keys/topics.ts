@@ -1,64 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-import { acts, type Area, type KeyTable, notYet } from "../key.ts";
+import { area, ignored, key } from "../key.ts";
 import { count, flag, int, name } from "../kinds.ts";
 
-export const topicKeys = {
-  autoCreateTopicEnable: acts(
-    flag(),
-    true,
-    "A send to an unknown topic creates it. Many turn this off in production. If off at a start, turning it on takes another.",
-    {
-      important: true,
-      live: true,
-    },
-  ),
-  defaultTopicQueueNums: acts(
-    count(1),
-    8,
-    "Queues of a topic created by a send, at most; the client asks for fewer.",
-  ),
-  autoCreateSubscriptionGroup: acts(flag(), true, "A consumer of an unknown group creates it.", {
-    important: true,
-    live: true,
-  }),
-  clusterTopicEnable: acts(
-    flag(),
-    true,
-    "New topics may take the topic named like the cluster as their template.",
-  ),
-  brokerTopicEnable: acts(
-    flag(),
-    true,
-    "New topics may take the topic named like the broker as their template.",
-  ),
-  brokerPermission: acts(
-    int("bits", 0, 7),
-    6,
-    "What clients may do here: 4 read, 2 write, 6 both. Taking away 2 drains the broker.",
-    { live: true },
-  ),
-  traceTopicEnable: acts(flag(), false, "Create the topic that clients write message traces to.", {
-    important: true,
-  }),
-  msgTraceTopicName: acts(name(), "RMQ_SYS_TRACE_TOPIC", "Name of that topic.", { important: true }),
-  validateSystemTopicWhenUpdateTopic: acts(flag(), true, "Refuse to change topics of the system.", {
-    live: true,
-  }),
-  enableCreateSysGroup: acts(flag(), true, "Create the groups that tools and tests of the system use.", {
-    live: true,
-  }),
-  enableMixedMessageType: acts(
-    flag(),
-    false,
-    "Let topics of the type MIXED hold normal, ordered, delayed and transactional messages together.",
-    { live: true },
-  ),
-  clearRetryTopicWhenDeleteTopic: notYet(flag(), true, "Deleting a topic deletes its POP retry topics."),
-  useStaticSubscription: notYet(flag(), false, "Take subscriptions from the group's configuration only."),
-} satisfies KeyTable;
-
-export const topicArea: Area = {
-  title: "Topics and groups",
-  about: "What comes into being by itself, and what may be changed.",
-  keys: topicKeys,
-};
+export const topicArea = area("Topics and groups", {
+  autoCreateTopicEnable: key(flag(), true, { important: true, live: true }).as("autoCreateTopic")
+    .doc("A send to an unknown topic creates it. If false at startup, enabling it needs a restart."),
+  defaultTopicQueueNums: key(count(1), 8).as("autoCreatedTopicQueueCount")
+    .doc("Maximum queues of an auto-created topic; the client may ask for fewer."),
+  autoCreateSubscriptionGroup: key(flag(), true, { important: true, live: true }).as("autoCreateGroup")
+    .doc("A consumer of an unknown group creates it."),
+  clusterTopicEnable: key(flag(), true).as("clusterTopic")
+    .doc("The topic named after the cluster may serve as a template for new topics."),
+  brokerTopicEnable: key(flag(), true).as("brokerTopic")
+    .doc("The topic named after the broker may serve as a template for new topics."),
+  brokerPermission: key(int("bits", 0, 7), 6, { live: true }).as("brokerPermission")
+    .doc("Client permissions: 4 read, 2 write, 6 both. Set 4 to drain the broker."),
+  traceTopicEnable: key(flag(), false, { important: true }).as("traceTopic")
+    .doc("Create the topic that clients write message traces to."),
+  msgTraceTopicName: key(name(), "RMQ_SYS_TRACE_TOPIC", { important: true }).as("traceTopicName")
+    .doc("Name of the trace topic."),
+  validateSystemTopicWhenUpdateTopic: key(flag(), true, { live: true }).as("protectSystemTopics")
+    .doc("Reject changes to system topics."),
+  enableCreateSysGroup: key(flag(), true, { live: true }).as("createSystemGroups")
+    .doc("Create the system groups that tools and self-tests use."),
+  enableMixedMessageType: key(flag(), false, { live: true }).as("mixedMessageType")
+    .doc("Let topics of the type MIXED hold normal, ordered, delayed and transactional messages together."),
+  ...ignored(`clearRetryTopicWhenDeleteTopic=true  useStaticSubscription=false`),
+});
