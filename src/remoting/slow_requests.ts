@@ -1,26 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Notices requests that take long, at no cost for those that don't: nobody looks at the clock for a request. A tick is
- * counted ten times a second; a request remembers the tick at which it came, and only one that has seen another one
- * until its answer is looked at. So a time is true to a tenth of a second, and never too long. While no requests come
- * ticks are a second apart, so that an idle process sleeps.
+ * Logs slow requests without reading the clock for fast ones. A counter ticks ten times a second; a request
+ * records the tick at which it arrived and is timed only if the counter has moved by its response. Durations
+ * are therefore rounded down by up to one tick. An idle process ticks once a second so that it can sleep.
  *
- * What the process itself was held up by (a write that the disk does not take, a machine without memory) stops the
- * ticks, too. That is told for itself, as it concerns every request at once.
+ * A stalled event loop also stops the ticks. Stalls are logged separately because they affect every request.
  */
+import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../base/clock.ts";
 import type { Fields } from "../protocol/header.ts";
-import type { HostAddress } from "./connection.ts";
+import { REQUEST_NAMES, RequestCode } from "../protocol/request_code.ts";
+import { RESPONSE_NAMES } from "../protocol/response_code.ts";
+import { formatAddress, type HostAddress } from "./connection.ts";
+
+// Only brokers watch for slow requests, and operators look for them in the broker's log.
+const logger = getLogger(["rmq", "broker"]);
 
 const TICK_MS = 100;
 const IDLE_TICK_MS = 1000;
-/** After so many ticks without a request they are idle ones. */
 const TICKS_UNTIL_IDLE = 10;
-/** Of so many ticks the times are kept; what takes longer is told as if it had taken so long. */
+/** Size of the tick history; caps the reported duration. */
 const KEPT_TICKS = 4096;
+/** Minimum interval between log lines for one request code. */
+const LOG_INTERVAL_MS = 10_000;
+const NAME_MAX_LENGTH = 255;
 
-/** A request that was slow. */
-export interface SlowRequest {
+/** Requests with one-letter field names. [RMQ SendMessageRequestHeaderV2] */
+const SHORT_FIELDS: ReadonlySet<number> = new Set([
+  RequestCode.SEND_MESSAGE_V2,
+  RequestCode.SEND_BATCH_MESSAGE,
+  RequestCode.SEND_REPLY_MESSAGE_V2,
+]);
+
+interface SlowRequest {
   requestCode: number;
   fields: Fields | null;
   peer: HostAddress;
@@ -28,35 +40,30 @@ export interface SlowRequest {
   ms: number;
 }
 
-export interface SlowRequestsOptions {
+interface SlowRequestsOptions {
   clock: Clock;
-  /** From when on a request is slow; 0: never. Looked at with every tick. */
-  thresholdMs: () => number;
-  /** A request was answered after so long. */
-  onSlow: (request: SlowRequest) => void;
-  /** The process did nothing at all for so long. */
-  onStall: (ms: number) => void;
+  /** Read at every tick. A threshold of 0 disables logging. */
+  settings: () => { slowRequestMs: number };
 }
 
+/** Logs slow requests and stalls until `stop` is called. */
+export const logSlowRequests = (options: SlowRequestsOptions): SlowRequests => new SlowRequests(options);
+
 export class SlowRequests {
-  /** Grows; requests compare it. */
   tick = 0;
-  /** What takes so long is slow. For those who know how long they took. */
+  /** The threshold, for callers that measure their own time. */
   slowMs = Infinity;
   readonly #options: SlowRequestsOptions;
-  /** When the last ticks were. */
+  /** Ring buffer of tick times. */
   readonly #times = new Float64Array(KEPT_TICKS);
+  readonly #lastLines = new Map<number | "stall", { atMs: number; suppressed: number }>();
   #timer: Timer | undefined;
   #isIdle = false;
   #ticksWithoutRequest = 0;
 
   constructor(options: SlowRequestsOptions) {
     this.#options = options;
-  }
-
-  start(): void {
-    const { clock } = this.#options;
-    this.#times.fill(clock.monotonicMs());
+    this.#times.fill(options.clock.monotonicMs());
     this.#followThreshold();
     this.#setIdle(false);
   }
@@ -67,7 +74,7 @@ export class SlowRequests {
     this.slowMs = Infinity;
   }
 
-  /** To be called for each request that comes, before it looks at `tick`; also for those that don't. */
+  /** Call for every incoming request, before reading `tick`. */
   onRequest(): void {
     this.#ticksWithoutRequest = 0;
     if (!this.#isIdle) return;
@@ -75,13 +82,50 @@ export class SlowRequests {
     this.#setIdle(false);
   }
 
-  /** How long ago, at the least, a tick was the last one. */
+  /** A lower bound on the time since `tick` was current, in ms. */
   sinceTick(tick: number): number {
     return this.#options.clock.monotonicMs() - this.#timeOf(tick + 1);
   }
 
-  tell(request: SlowRequest): void {
-    this.#options.onSlow(request);
+  /** Logs a slow request. Of its contents, only the topic and group names reach the log. */
+  tell({ requestCode, fields, peer, responseCode, ms }: SlowRequest): void {
+    const more = this.#throttle(requestCode);
+    if (more === undefined) return;
+    const isShort = SHORT_FIELDS.has(requestCode);
+    logger.warn(
+      "slow request: {kind} from {peer} took {ms} ms, response {answer}; topic {topic}, group {group}{more}",
+      {
+        kind: nameOf(REQUEST_NAMES, requestCode),
+        peer: formatAddress(peer),
+        ms: Math.round(ms),
+        answer: nameOf(RESPONSE_NAMES, responseCode),
+        topic: nameIn(fields, isShort ? ["b"] : ["topic", "originTopic"]),
+        group: nameIn(fields, isShort ? ["a"] : ["consumerGroup", "producerGroup", "group"]),
+        more,
+      },
+    );
+  }
+
+  #logStall(ms: number): void {
+    const more = this.#throttle("stall");
+    if (more === undefined) return;
+    logger.warn(
+      "nothing was served for {ms} ms{more}: likely a slow disk, a shortage of memory or CPU, or a very " +
+        "large request (check iostat, vmstat and putMessageDistributeTime)",
+      { ms: Math.round(ms), more },
+    );
+  }
+
+  /** Returns undefined to suppress a line, or else a suffix that counts the suppressed ones. */
+  #throttle(kind: number | "stall"): string | undefined {
+    const atMs = this.#options.clock.monotonicMs();
+    const last = this.#lastLines.get(kind);
+    if (last !== undefined && atMs - last.atMs < LOG_INTERVAL_MS) {
+      last.suppressed++;
+      return undefined;
+    }
+    this.#lastLines.set(kind, { atMs, suppressed: 0 });
+    return last?.suppressed ? ` (and ${last.suppressed} more since the last such line)` : "";
   }
 
   #timeOf(tick: number): number {
@@ -99,7 +143,7 @@ export class SlowRequests {
   }
 
   #followThreshold(): void {
-    this.slowMs = this.#options.thresholdMs() || Infinity;
+    this.slowMs = this.#options.settings().slowRequestMs || Infinity;
   }
 
   readonly #onTick = (): void => {
@@ -108,7 +152,23 @@ export class SlowRequests {
     this.#countTick(nowMs);
     this.#followThreshold();
     if (this.#isIdle) return;
-    if (lateMs >= this.slowMs) this.#options.onStall(lateMs);
+    if (lateMs >= this.slowMs) this.#logStall(lateMs);
     if (++this.#ticksWithoutRequest >= TICKS_UNTIL_IDLE) this.#setIdle(true);
   };
+}
+
+function nameIn(fields: Fields | null, keys: readonly string[]): string {
+  for (const key of keys) {
+    const value = fields?.[key];
+    // The peer controls this text: keep line breaks and escape sequences out of the log.
+    if (typeof value === "string" && value !== "") {
+      return value.slice(0, NAME_MAX_LENGTH).replace(/[^\x21-\x7e]/g, "?");
+    }
+  }
+  return "-";
+}
+
+function nameOf(names: ReadonlyMap<number, string>, code: number): string {
+  const name = names.get(code);
+  return name === undefined ? String(code) : `${name} (${code})`;
 }
