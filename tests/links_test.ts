@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Links between the pages of this repository lead somewhere. */
+/** Links between the pages of this repository resolve, and the two READMEs stay in step. */
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,9 +8,10 @@ import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 const docs = readdirSync(join(root, "docs")).map((name) => `docs/${name}`);
-const pages = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "examples/README.md", ...docs];
+const readmes = ["README.md", "README.zh-CN.md"];
+const pages = [...readmes, "ARCHITECTURE.md", "CONTRIBUTING.md", "examples/README.md", ...docs];
 
-/** Anchors as GitHub makes them of headings. */
+/** The anchors that GitHub generates from a page's headings. */
 function anchorsOf(page: string): Set<string> {
   const headings = readFileSync(page, "utf8").matchAll(/^#+ (.*)$/gm);
   return new Set([...headings].map(([, text]) => {
@@ -18,7 +19,7 @@ function anchorsOf(page: string): Set<string> {
   }));
 }
 
-test("every link leads to a file that is there, and to a heading of it", () => {
+test("every link points to an existing file and heading", () => {
   const dead: string[] = [];
   for (const page of pages) {
     for (const [, link] of readFileSync(join(root, page), "utf8").matchAll(/\]\(([^)\s]+)\)/g)) {
@@ -32,7 +33,21 @@ test("every link leads to a file that is there, and to a heading of it", () => {
   assert.deepEqual(dead, []);
 });
 
-test("the README leads to every page under docs/", () => {
-  const readme = readFileSync(join(root, "README.md"), "utf8");
-  assert.deepEqual(docs.filter((page) => !readme.includes(`](${page})`)), []);
+for (const name of readmes) {
+  test(`${name} links to every page under docs/`, () => {
+    const readme = readFileSync(join(root, name), "utf8");
+    assert.deepEqual(docs.filter((page) => !readme.includes(`](${page})`)), []);
+  });
+}
+
+test("both READMEs show the same commands and figures", () => {
+  const [english, chinese] = readmes.map((name) => {
+    const readme = readFileSync(join(root, name), "utf8");
+    return {
+      commands: readme.match(/^(npx|dist\/rmq) [^#\n]*/gm),
+      figures: readme.match(/(\| \d[^|\n]*)+\|$/gm),
+    };
+  });
+  assert.ok(english.commands !== null && english.figures !== null);
+  assert.deepEqual(chinese, english);
 });
