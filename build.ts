@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Makes the single executable from src/main.ts. Runs on Deno (`deno task build`) and on Bun (`bun build.ts`).
+// Builds the executable from src/main.ts. Runs on Deno (`deno task build`) and on Bun (`bun build.ts`).
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
@@ -7,18 +7,18 @@ import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
-const HELP = `Makes the single executable dist/rmq from src/main.ts.
+const HELP = `Builds the executable dist/rmq from src/main.ts.
 
   deno task build [options]     or     bun build.ts [options]
 
-By default Bun compiles: it copies itself and the bundled program into one file, and needs no network.
-\`bun\` is taken from the PATH; without it, npx fetches bun@BUN_VERSION from the npm registry.
+The default compiler is Bun, which needs no network. If \`bun\` is not on the PATH, npx fetches
+bun@BUN_VERSION from the npm registry.
 
-  --deno            Let Deno compile instead. It downloads its runtime (denort) from dl.deno.land first,
-                    so a machine without that access can't. Slower at run time than the Bun executable.
-  --target TARGET   For another platform, as the compiler names it (bun-linux-arm64, aarch64-unknown-linux-gnu).
-                    Both compilers download the other platform's runtime.
-  --out FILE        Instead of dist/rmq
+  --deno            Compile with Deno, which downloads its runtime (denort) from dl.deno.land.
+                    The resulting executable is slower.
+  --target TARGET   Cross-compile, using the compiler's target name (bun-linux-arm64,
+                    aarch64-unknown-linux-gnu). Downloads the runtime for that platform.
+  --out FILE        Output file (default dist/rmq)
 `;
 
 /** The versions that the project is tested with. */
@@ -28,10 +28,11 @@ const DENO_VERSION = "2.9.6";
 const root = dirname(fileURLToPath(import.meta.url));
 
 /**
- * Bun: byte code halves the time to start, source maps keep file names and lines in logged stack traces,
- * splitting keeps what is imported lazily out of the way (without it, Bun wraps every module that a lazy one
- * shares with the servers), and a server must not take settings from a stray .env or bunfig.toml in the directory it is started in.
- * Not minified: that gains no time and loses the function names.
+ * - Bytecode halves the startup time.
+ * - Source maps keep file names and lines in logged stack traces.
+ * - Without splitting, Bun wraps every module that the servers share with a lazily imported one.
+ * - A server must not load a stray .env or bunfig.toml from its working directory.
+ * - Minifying would save no time and lose the function names.
  */
 const BUN_COMPILE = [
   "build",
@@ -61,11 +62,11 @@ function main(): number {
   mkdirSync(dirname(out), { recursive: true });
   installDependencies();
 
-  // Beside its place, because a running executable can't be written to, but its name can be given to another
-  // file; in a directory, because Bun puts a copy of the source map beside the executable.
-  const workshop = mkdtempSync(`${out}-`);
+  // Build next to the target and rename, because a running executable can't be overwritten in place.
+  // Use a directory, because Bun also writes a source map next to its output.
+  const staging = mkdtempSync(`${out}-`);
   try {
-    const made = join(workshop, basename(out));
+    const made = join(staging, basename(out));
     const compiler = values.deno ? findDeno() : findBun();
     const args = values.deno
       ? ["compile", "--allow-all", ...option("--target", values.target), "--output", made]
@@ -77,14 +78,14 @@ function main(): number {
     }
     renameSync(made, out);
   } finally {
-    rmSync(workshop, { recursive: true, force: true });
+    rmSync(staging, { recursive: true, force: true });
   }
   const megabytes = (statSync(out).size / 1e6).toFixed(1);
   console.log(`${relative(process.cwd(), out) || out}: ${megabytes} MB`);
   return 0;
 }
 
-/** Bun finds packages in node_modules only, which `deno install` makes from the imports in deno.json. */
+/** Bun finds packages only in node_modules, which `deno install` creates from the imports in deno.json. */
 function installDependencies(): void {
   const { imports } = JSON.parse(readFileSync(join(root, "deno.json"), "utf8"));
   if (Object.keys(imports).every((name) => existsSync(join(root, "node_modules", name)))) return;

@@ -3,10 +3,10 @@
 FROM gcr.io/distroless/base-debian12:nonroot
 COPY --chown=root:root dist/rmq /usr/local/bin/rmq
 COPY conf/ /etc/rmq/
-# Logs go to standard error, where containers' logs are looked for.
+# Log to standard error, which the container runtime collects.
 ENV RMQ_LOG_DIR=none
-# HOME of the user nonroot: stores are in /home/nonroot/store unless storePathRootDir says otherwise. The volume is all
-# of it, because Docker gives volumes to root whose directory is not in the image.
+# The store defaults to /home/nonroot/store. The volume covers the whole home directory, because Docker
+# makes root the owner of a volume whose directory is not in the image.
 VOLUME ["/home/nonroot"]
 EXPOSE 9876 10909 10911 10912 5557
 STOPSIGNAL SIGTERM

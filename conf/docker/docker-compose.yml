@@ -1,6 +1,6 @@
-# Two masters and two slaves, crosswise, and two name servers: what conf/2m-2s-sync does on machines of its own.
+# The conf/2m-2s-sync cluster in containers: two masters, two slaves and two name servers.
 #   docker compose -f conf/docker/docker-compose.yml up
-# Clients outside of this network need addresses that they can reach: set brokerIP1 for each broker.
+# For clients outside this network, set each broker's brokerIP1 to an address that they can reach.
 name: rmq
 x-rmq: &rmq
   image: rmq

@@ -1,5 +1,5 @@
-# Two name servers and one master with one slave, which survives the loss of either. For more masters repeat the
-# StatefulSet with another brokerName. Load the image first: conf/docker/Dockerfile.
+# Two name servers, a master and its slave. Messages survive the loss of either broker. For more masters,
+# repeat the StatefulSet with another brokerName. Build and load the image first: conf/docker/Dockerfile.
 apiVersion: v1
 kind: Service
 metadata:
@@ -84,7 +84,7 @@ spec:
       labels: { app: rmq-broker-a }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "5557" }
     spec:
-      # A clean stop writes what is in memory.
+      # Allow time to flush during a clean stop.
       terminationGracePeriodSeconds: 60
       securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532 }
       affinity:
@@ -117,8 +117,8 @@ spec:
             - { name: ha, containerPort: 10912 }
             - { name: metrics, containerPort: 5557 }
           readinessProbe: { httpGet: { path: /readyz, port: metrics }, periodSeconds: 5 }
-          # Recovery after a crash comes first. It reads hundreds of megabytes, but all of the log where queues are damaged or
-          # the disk is a new one, and would begin anew if it were ended: a day.
+          # Allow a day for startup. Damaged queues or a new disk require reading the whole log,
+          # and an interrupted recovery starts over.
           startupProbe: { httpGet: { path: /healthz, port: metrics }, periodSeconds: 2, failureThreshold: 43200 }
           livenessProbe: { httpGet: { path: /healthz, port: metrics }, periodSeconds: 10, failureThreshold: 6 }
           resources: { requests: { cpu: 500m, memory: 512Mi }, limits: { memory: 1Gi } }

@@ -12,7 +12,7 @@ import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
-/** Many messages in one request: they are stored in one queue, one behind the other, or not at all. */
+/** A batch sends many messages in one request. They are stored consecutively in one queue, or not at all. */
 public final class Batch {
     private static final String TOPIC = "BatchExample";
     private static final int COUNT = 100;
@@ -41,7 +41,7 @@ public final class Batch {
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (received, context) -> {
             for (var message : received) {
-                if (message.getBornTimestamp() < start) continue; // of an earlier run
+                if (message.getBornTimestamp() < start) continue; // left over from an earlier run
                 bodies.add(new String(message.getBody(), StandardCharsets.UTF_8));
                 all.countDown();
             }
@@ -51,7 +51,7 @@ public final class Batch {
         all.await();
         boolean isInOrder = true;
         for (int i = 0; i < COUNT; i++) isInOrder &= bodies.get(i).equals("message " + i);
-        System.out.println("received " + bodies.size() + ", " + (isInOrder ? "in their order" : "out of order"));
+        System.out.println("received " + bodies.size() + ", " + (isInOrder ? "in order" : "out of order"));
         consumer.shutdown();
         producer.shutdown();
     }

@@ -39,7 +39,7 @@ public final class Broadcast {
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (MessageExt message : messages) {
-                if (message.getBornTimestamp() < start) continue; // of an earlier run
+                if (message.getBornTimestamp() < start) continue; // left over from an earlier run
                 System.out.println(name + ": " + new String(message.getBody(), StandardCharsets.UTF_8));
                 all.countDown();
             }

@@ -11,8 +11,8 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
 /**
- * Messages for later: by a delay level, after any time, at a moment; and one that is taken back before it comes. Taking
- * back needs {@code recallMessageEnable=true} at the broker; without it, the message comes.
+ * Delayed and timed messages, and a recall. Recall needs {@code recallMessageEnable=true} on the broker;
+ * without it, the message is delivered.
  */
 public final class Delayed {
     private static final String TOPIC = "DelayedExample";
@@ -32,7 +32,7 @@ public final class Delayed {
         Message after = message("after two seconds");
         after.setDelayTimeMs(2000);
         producer.send(after);
-        Message at = message("at a moment");
+        Message at = message("at a fixed time");
         at.setDeliverTimeMs(start + 4000);
         producer.send(at);
         Message regretted = message("regretted");
@@ -41,10 +41,10 @@ public final class Delayed {
         int expected = 5;
         try {
             producer.recallMessage(TOPIC, sent.getRecallHandle());
-            System.out.println("taken back: regretted");
+            System.out.println("recalled: regretted");
             expected--;
         } catch (MQBrokerException e) {
-            System.out.println("not taken back: " + e.getErrorMessage());
+            System.out.println("not recalled: " + e.getErrorMessage());
         }
 
         CountDownLatch all = new CountDownLatch(expected);
@@ -54,7 +54,7 @@ public final class Delayed {
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (var message : messages) {
-                if (message.getBornTimestamp() < start) continue; // of an earlier run
+                if (message.getBornTimestamp() < start) continue; // left over from an earlier run
                 double seconds = (System.currentTimeMillis() - start) / 1000.0;
                 System.out.printf("%.1f s: %s%n", seconds, new String(message.getBody(), StandardCharsets.UTF_8));
                 all.countDown();

@@ -11,8 +11,7 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
 /**
- * Consumers that want some messages of a topic only: by tags, and by a condition over properties (SQL92), which needs
- * {@code enablePropertyFilter=true} at the broker.
+ * Filtering by tag and by an SQL92 expression. SQL92 needs {@code enablePropertyFilter=true} on the broker.
  */
 public final class Filters {
     private static final String TOPIC = "FiltersExample";
@@ -47,7 +46,7 @@ public final class Filters {
         consumer.subscribe(TOPIC, wanted);
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (var message : messages) {
-                if (message.getBornTimestamp() < START) continue; // of an earlier run
+                if (message.getBornTimestamp() < START) continue; // left over from an earlier run
                 System.out.println(name + ": " + new String(message.getBody(), StandardCharsets.UTF_8));
                 all.countDown();
             }

@@ -12,8 +12,8 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
- * A message stored once, in several queues: its own, and the light ones that it names. A light queue needs no topic;
- * there may be one for each device, user or room. The broker needs {@code enableLmq} and {@code enableMultiDispatch}.
+ * A message is stored once and appears in every light queue that it names. Light queues need no topic, so
+ * each device or user can have one. The broker needs {@code enableLmq} and {@code enableMultiDispatch}.
  */
 @SuppressWarnings("deprecation")
 public final class LightQueues {
@@ -34,7 +34,7 @@ public final class LightQueues {
         DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("light-example-java-" + run);
         consumer.setNamesrvAddr(nameServers);
         consumer.start();
-        consumer.maxOffset(new MessageQueue(TOPIC, broker, 0)); // the client learns where the broker is by its topics
+        consumer.maxOffset(new MessageQueue(TOPIC, broker, 0)); // loads the route, and with it the broker's address
         read(consumer, new MessageQueue(kitchen, broker, 0), "kitchen");
         read(consumer, new MessageQueue(cellar, broker, 0), "cellar");
         consumer.shutdown();
@@ -44,7 +44,7 @@ public final class LightQueues {
     private static String send(DefaultMQProducer producer, String body, String queues) throws Exception {
         Message message = new Message(TOPIC, body.getBytes(StandardCharsets.UTF_8));
         MessageAccessor.putProperty(message, MessageConst.PROPERTY_INNER_MULTI_DISPATCH, queues);
-        // all in one queue of the topic, so that they are in one broker
+        // Use one queue of the topic, so that all messages reach the same broker.
         SendResult sent = producer.send(message, (found, ignored, number) -> found.get(0), null);
         return sent.getMessageQueue().getBrokerName();
     }

@@ -10,8 +10,8 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Messages in order: what belongs together goes to one queue, and an orderly consumer gets the messages of a queue one
- * after the other, in their order, even if one of them has to be tried again.
+ * Ordered messages: related messages go to the same queue. An orderly consumer processes each queue in
+ * order, even when a message is retried.
  */
 public final class Ordered {
     private static final String TOPIC = "OrderedExample";
@@ -37,7 +37,7 @@ public final class Ordered {
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
             for (MessageExt message : messages) {
-                if (message.getBornTimestamp() < start) continue; // of an earlier run
+                if (message.getBornTimestamp() < start) continue; // left over from an earlier run
                 String text = new String(message.getBody(), StandardCharsets.UTF_8);
                 if (text.equals("order 2: paid") && message.getReconsumeTimes() == 0) {
                     System.out.println("once more: " + text);
@@ -53,6 +53,6 @@ public final class Ordered {
         all.await();
         consumer.shutdown();
         producer.shutdown();
-        System.exit(0); // a thread of the consumer would unlock its queues in 20 seconds
+        System.exit(0); // the consumer's unlock thread would run for another 20 seconds
     }
 }

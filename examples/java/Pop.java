@@ -13,9 +13,9 @@ import org.apache.rocketmq.remoting.protocol.route.BrokerData;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
 /**
- * POP: two push consumers of a group share messages one by one, whichever queue they are in. A message that one of them
- * wants later comes again after ten seconds, for either of them. Besides the client this needs {@code rocketmq-tools},
- * which lets the group pop; {@code mqadmin setConsumeMode} does the same.
+ * POP: two push consumers share all queues, message by message. A failed message is redelivered to either
+ * consumer after ten seconds. The example uses {@code rocketmq-tools} to switch the group to POP;
+ * {@code rmq group mode} does the same.
  */
 public final class Pop {
     private static final String TOPIC = "PopExampleJava";
@@ -43,7 +43,7 @@ public final class Pop {
         ann.shutdown();
         bob.shutdown();
         producer.shutdown();
-        System.exit(0); // threads of the client that consume pops are left
+        System.exit(0); // the client leaves its POP threads running
     }
 
     private static void letPop(String nameServers, String group) throws Exception {
@@ -62,14 +62,14 @@ public final class Pop {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         consumer.setNamesrvAddr(nameServers);
         consumer.setInstanceName(name + group);
-        consumer.setClientRebalance(false); // the broker says what to consume, and so whether to pop
-        consumer.setPopInvisibleTime(10_000); // how long a job may take: then it is given to someone else
+        consumer.setClientRebalance(false); // the broker assigns the queues and the mode
+        consumer.setPopInvisibleTime(10_000); // a job that takes longer is redelivered
         consumer.setPopBatchNums(1);
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (var message : messages) {
                 String job = new String(message.getBody(), StandardCharsets.UTF_8);
-                if (!open.contains(job)) continue; // of an earlier run
+                if (!open.contains(job)) continue; // left over from an earlier run
                 if (job.startsWith("job 3 ") && message.getReconsumeTimes() == 0) {
                     System.out.println(name + ": failed at job 3");
                     return ConsumeConcurrentlyStatus.RECONSUME_LATER;

@@ -14,8 +14,8 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Messages with priorities: a priority is the number of a queue (the last one for all beyond), so what is urgent waits
- * behind nothing else. Which queue is read first is the consumers' business.
+ * Priorities: the priority selects the queue (capped at the last one), so urgent messages don't wait behind
+ * others. Consumers decide which queue to read first.
  */
 public final class Priority {
     private static final String TOPIC = "PriorityExample";
@@ -44,7 +44,7 @@ public final class Priority {
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (MessageExt message : messages) {
-                if (message.getBornTimestamp() < start) continue; // of an earlier run
+                if (message.getBornTimestamp() < start) continue; // left over from an earlier run
                 received.add(message);
                 all.countDown();
             }

@@ -8,7 +8,7 @@ import org.apache.rocketmq.client.utils.MessageUtil;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** Request and reply: a producer sends a message and waits for what a consumer answers. */
+/** Request and reply: a producer sends a message and waits for a consumer's reply. */
 public final class RequestReply {
     private static final String TOPIC = "RequestExample";
 
@@ -27,12 +27,12 @@ public final class RequestReply {
                     String answer = '"' + text(message) + "\" is a good question";
                     replier.send(MessageUtil.createReplyMessage(message, answer.getBytes(StandardCharsets.UTF_8)));
                 } catch (Exception e) {
-                    System.out.println("not replied: " + e.getMessage()); // who asked has gone
+                    System.out.println("not replied: " + e.getMessage()); // the requester has disconnected
                 }
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        replier.send(new Message(TOPIC, "hello".getBytes(StandardCharsets.UTF_8))); // makes the topic
+        replier.send(new Message(TOPIC, "hello".getBytes(StandardCharsets.UTF_8))); // creates the topic
         consumer.start();
 
         for (String question : new String[] {"who is there?", "what time is it?"}) {
@@ -44,7 +44,7 @@ public final class RequestReply {
         replier.shutdown();
     }
 
-    /** With an instance, and so a connection, of its own. */
+    /** A separate instance name gives the producer its own connection. */
     private static DefaultMQProducer producer(String group, String instance, String nameServers) throws Exception {
         DefaultMQProducer producer = new DefaultMQProducer(group);
         producer.setNamesrvAddr(nameServers);

@@ -10,8 +10,8 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Retry and dead letters: a message on which its consumer fails comes again after a while, with the tries counted, and
- * goes to the group's dead letters after the last one. There another consumer reads it.
+ * Retries and dead letters: a failed message is redelivered after a delay. After the last attempt it moves
+ * to the group's dead-letter topic, where another consumer reads it.
  */
 public final class Retry {
     private static final String TOPIC = "RetryExample";
@@ -30,7 +30,7 @@ public final class Retry {
         consumer.setMaxReconsumeTimes(2);
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (MessageExt message : messages) {
-                if (!poison.getProperty("UNIQ_KEY").equals(message.getMsgId())) continue; // of an earlier run
+                if (!poison.getProperty("UNIQ_KEY").equals(message.getMsgId())) continue; // left over from an earlier run
                 System.out.println("try " + (message.getReconsumeTimes() + 1) + " of: " + text(message));
                 isDead.countDown();
                 return ConsumeConcurrentlyStatus.RECONSUME_LATER;
@@ -39,7 +39,7 @@ public final class Retry {
         });
         consumer.start();
         isDead.await();
-        consumer.shutdown(); // which waits for what is under way
+        consumer.shutdown(); // waits for messages in flight
 
         CountDownLatch isFound = new CountDownLatch(1);
         DefaultMQPushConsumer undertaker = consumer(group + "-dead", "%DLQ%" + group, nameServers);
@@ -59,7 +59,7 @@ public final class Retry {
     private static DefaultMQPushConsumer consumer(String group, String topic, String nameServers) throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         consumer.setNamesrvAddr(nameServers);
-        consumer.setPollNameServerInterval(1000); // the topic of retries is made while the consumer runs
+        consumer.setPollNameServerInterval(1000); // the retry topic is created while the consumer runs
         consumer.setAwaitTerminationMillisWhenShutdown(5000);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");

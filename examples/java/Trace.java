@@ -12,8 +12,8 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Message trace: a producer that writes down what it has sent, in {@code RMQ_SYS_TRACE_TOPIC}. The broker needs
- * {@code traceTopicEnable=true}, or {@code autoCreateTopicEnable}; {@code traceOn=false} there switches it off.
+ * Message trace: the producer records its sends in {@code RMQ_SYS_TRACE_TOPIC}. The broker needs
+ * {@code traceTopicEnable=true} or {@code autoCreateTopicEnable=true}; {@code traceOn=false} disables tracing.
  */
 public final class Trace {
     public static void main(String[] args) throws Exception {
@@ -32,7 +32,7 @@ public final class Trace {
         reader.subscribe("RMQ_SYS_TRACE_TOPIC", "*");
         reader.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (MessageExt message : messages) {
-                if (!message.getKeys().contains(sent.getMsgId())) continue; // of others
+                if (!message.getKeys().contains(sent.getMsgId())) continue; // the trace of another message
                 String[] fields = new String(message.getBody(), StandardCharsets.UTF_8).split("\u0001");
                 System.out.println(String.join(" ", Arrays.asList(fields[0], "of", fields[3], "to", fields[4])));
                 found.countDown();

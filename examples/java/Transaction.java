@@ -12,8 +12,8 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Transactions: a message that consumers get only if the work that it tells of was done. Of three orders one is paid, one
- * is not, and of one the producer does not know yet: the broker asks later.
+ * Transactions: consumers get a message only if the local transaction commits. One order commits, one rolls
+ * back, and one is resolved later by a transaction check.
  */
 public final class Transaction {
     private static final String TOPIC = "TransactionExample";
@@ -28,7 +28,7 @@ public final class Transaction {
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (MessageExt message : messages) {
-                if (message.getBornTimestamp() < start) continue; // of an earlier run
+                if (message.getBornTimestamp() < start) continue; // left over from an earlier run
                 System.out.println("delivered: " + text(message));
                 all.countDown();
             }

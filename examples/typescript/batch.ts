@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Many messages in one request: they are stored in one queue, one behind the other, or not at all.
+ * A batch sends many messages in one request. They are stored consecutively in one queue, or not at all.
  *
  *     deno run -A examples/typescript/batch.ts [nameServer]
  */
@@ -34,6 +34,6 @@ const consumer = new Consumer({
 await consumer.start();
 await all;
 const isInOrder = bodies.every((body, i) => body === `message ${i}`);
-console.log(`received ${bodies.length}, ${isInOrder ? "in their order" : "out of order"}`);
+console.log(`received ${bodies.length}, ${isInOrder ? "in order" : "out of order"}`);
 await consumer.stop();
 producer.stop();

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages for later: by a delay level, after any time, at a moment; and one that is taken back before it comes.
- * Taking back needs `recallMessageEnable=true` at the broker; without it, the message comes.
+ * Delayed and timed messages, and a recall. Recall needs `recallMessageEnable=true` on the broker;
+ * without it, the message is delivered.
  *
  *     deno run -A examples/typescript/delayed.ts [nameServer]
  */
@@ -18,16 +18,16 @@ await producer.send({ topic, body: "at once" });
 
 const level = await producer.send({ topic, body: "level 1: after a second", delayLevel: 1 });
 await producer.send({ topic, body: "after two seconds", delayMs: 2000 });
-await producer.send({ topic, body: "at a moment", deliverAtMs: startMs + 4000 });
+await producer.send({ topic, body: "at a fixed time", deliverAtMs: startMs + 4000 });
 const regretted = await producer.send({ topic, body: "regretted", delayMs: 3000 });
 let expected = 5;
 try {
   await producer.recall(topic, regretted);
-  console.log("taken back: regretted");
+  console.log("recalled: regretted");
   expected--;
 } catch (error) {
   if (!(error instanceof ResponseError)) throw error;
-  console.log(`not taken back: ${error.message}`);
+  console.log(`not recalled: ${error.message}`);
 }
 console.log(`stored: ${level.status}, and four more`);
 
@@ -39,7 +39,7 @@ const consumer = new Consumer({
   from: "first",
   onMessages(messages) {
     for (const { body, bornTimestampMs } of messages) {
-      if (bornTimestampMs < startMs) continue; // of an earlier run
+      if (bornTimestampMs < startMs) continue; // left over from an earlier run
       console.log(`${sinceStart()}: ${new TextDecoder().decode(body)}`);
       if (--expected === 0) resolve();
     }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Consumers that want some messages of a topic only: by tags, and by a condition over properties (SQL92), which needs
- * `enablePropertyFilter=true` at the broker.
+ * Filtering by tag and by an SQL92 expression. SQL92 needs `enablePropertyFilter=true` on the broker.
  *
  *     deno run -A examples/typescript/filters.ts [nameServer]
  */
@@ -21,7 +20,7 @@ const orders = [
 ];
 for (const order of orders) await producer.send({ topic, ...order });
 
-/** What one consumer is given, until so many have come. */
+/** Prints a consumer's messages until the expected number has arrived. */
 async function consume(name: string, wanted: string | { sql: string }, count: number): Promise<void> {
   const { promise: all, resolve } = Promise.withResolvers<void>();
   const consumer = new Consumer({
@@ -31,7 +30,7 @@ async function consume(name: string, wanted: string | { sql: string }, count: nu
     from: "first",
     onMessages(messages) {
       for (const { body, bornTimestampMs } of messages) {
-        if (bornTimestampMs < startMs) continue; // of an earlier run
+        if (bornTimestampMs < startMs) continue; // left over from an earlier run
         console.log(`${name}: ${new TextDecoder().decode(body)}`);
         if (--count === 0) resolve();
       }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages in order: what belongs together goes to one queue, and a consumer gets the messages of a queue one after
- * the other, in their order.
+ * Ordered messages: related messages go to the same queue, and the consumer processes each queue in order.
  *
  *     deno run -A examples/typescript/ordered.ts [nameServer]
  */
@@ -29,7 +28,7 @@ const consumer = new Consumer({
   from: "first",
   onMessages(messages) {
     for (const { body, bornTimestampMs } of messages) {
-      if (bornTimestampMs < startMs) continue; // of an earlier run
+      if (bornTimestampMs < startMs) continue; // left over from an earlier run
       console.log(new TextDecoder().decode(body));
       if (--expected === 0) resolve();
     }

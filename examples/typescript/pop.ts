@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * POP: two members of a group share messages one by one, whichever queue they are in. A message that one of them can't
- * handle comes again, for either of them.
+ * POP: two consumers share all queues, message by message. A failed message is redelivered to either one.
  *
  *     deno run -A examples/typescript/pop.ts [nameServer]
  */
@@ -26,17 +25,17 @@ function member(name: string): PopConsumer {
     topic,
     from: "first",
     batchCount: 1,
-    // How long a job may take: then it is given to someone else.
+    // A job that takes longer is redelivered.
     invisibleMs: 10_000,
-    // The first time that a job fails it waits so long.
+    // The delay before the first retry.
     retryDelaysMs: [1000],
     async onMessages([message]) {
       const job = new TextDecoder().decode(message.body);
-      if (!open.has(job)) return; // of an earlier run
+      if (!open.has(job)) return; // left over from an earlier run
       await new Promise((done) => setTimeout(done, 50));
       if (job === jobs[2] && message.reconsumeTimes === 0) {
         console.log(`${name}: failed at job 3`);
-        throw new Error("this one comes again");
+        throw new Error("simulated failure");
       }
       console.log(`${name}: did ${job.split(" of ")[0]}${message.reconsumeTimes > 0 ? ", at last" : ""}`);
       open.delete(job);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages with priorities: a priority is the number of a queue (the last one for all beyond), so what is urgent
- * waits behind nothing else. Which queue is read first is the consumers' business: this one takes the highest first.
+ * Priorities: the priority selects the queue (capped at the last one), so urgent messages don't wait behind
+ * others. Consumers decide the order; this one handles the highest priority first.
  *
  *     deno run -A examples/typescript/priority.ts [nameServer]
  */
@@ -33,7 +33,7 @@ const consumer = new Consumer({
   from: "first",
   onMessages(messages) {
     for (const { body, queueId, bornTimestampMs } of messages) {
-      if (bornTimestampMs < startMs) continue; // of an earlier run
+      if (bornTimestampMs < startMs) continue; // left over from an earlier run
       urgentFirst.push({ queueId, text: new TextDecoder().decode(body) });
     }
     if (urgentFirst.length === 4) resolve();

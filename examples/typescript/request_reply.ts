@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Request and reply: a producer sends a message and waits for what a consumer answers.
+ * Request and reply: a producer sends a message and waits for a consumer's reply.
  *
  *     deno run -A examples/typescript/request_reply.ts [nameServer]
  */
@@ -11,7 +11,7 @@ const nameServers = process.argv[2] ?? "127.0.0.1:9876";
 const topic = "RequestExample";
 
 const producer = new Producer({ nameServers, group: "request-example" });
-await producer.send({ topic, body: "hello" }); // makes the topic
+await producer.send({ topic, body: "hello" }); // creates the topic
 
 const replier = new Producer({ nameServers, group: "reply-example" });
 const consumer = new Consumer({

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Retry and dead letters: a message on which its consumer fails comes again after a while, with the tries counted,
- * and goes to the group's dead letters after the last one. There another consumer reads it.
+ * Retries and dead letters: a failed message is redelivered after a delay. After the last attempt it moves
+ * to the group's dead-letter topic, where another consumer reads it.
  *
  *     deno run -A examples/typescript/retry.ts [nameServer]
  */
@@ -14,7 +14,7 @@ const group = `retry-example-${Date.now()}`;
 const textOf = (message: ReceivedMessage) => new TextDecoder().decode(message.body);
 
 const producer = new Producer({ nameServers, group: "retry-example" });
-await producer.send({ topic, body: "hello" }); // makes the topic
+await producer.send({ topic, body: "hello" }); // creates the topic
 
 const { promise: isDead, resolve } = Promise.withResolvers<void>();
 const consumer = new Consumer({
@@ -28,7 +28,7 @@ const consumer = new Consumer({
       if (textOf(message) !== "poison") continue;
       console.log(`try ${message.reconsumeTimes + 1} of: poison`);
       if (message.reconsumeTimes === 2) resolve();
-      throw new Error("nobody can eat that");
+      throw new Error("cannot process this message");
     }
   },
 });

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Transactions: a message that consumers get only if the work that it tells of was done. Of three orders one is paid,
- * one is not, and of one the producer does not know yet: the broker asks later (`transactionTimeOut`,
- * `transactionCheckInterval`).
+ * Transactions: consumers get a message only if the local transaction commits. One order commits, one rolls
+ * back, and one is resolved later by a transaction check (`transactionTimeOut`, `transactionCheckInterval`).
  *
  *     deno run -A examples/typescript/transaction.ts [nameServer]
  */
@@ -12,7 +11,7 @@ import { Consumer, type Decision, Producer } from "../../src/client/mod.ts";
 const nameServers = process.argv[2] ?? "127.0.0.1:9876";
 const topic = "TransactionExample";
 const startMs = Date.now();
-/** What the application has in its database. */
+/** Represents the application's database. */
 const payments = new Map<string, Decision>();
 
 const producer = new Producer({
@@ -34,7 +33,7 @@ const consumer = new Consumer({
   from: "first",
   onMessages(messages) {
     for (const { body, bornTimestampMs } of messages) {
-      if (bornTimestampMs < startMs) continue; // of an earlier run
+      if (bornTimestampMs < startMs) continue; // left over from an earlier run
       console.log(`delivered: ${new TextDecoder().decode(body)}`);
       if (--expected === 0) resolve();
     }

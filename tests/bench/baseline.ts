@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Ratios to Apache as they were once, on this machine, and whether today's are worse. */
+/** Compares the current ratios to Apache with a baseline recorded on this machine. */
 
 /** How much better rmq was than Apache: 2 is twice the messages, or half the processor time of each. */
 export interface Ratios {
@@ -8,17 +8,17 @@ export interface Ratios {
 }
 
 export interface Baseline {
-  /** What the ratios belong to; other machines have others. */
+  /** Ratios are valid only on the machine that recorded them. */
   readonly machine: string;
-  /** When, and which rmq. */
+  /** The date and the rmq version. */
   readonly recorded: string;
   readonly workloads: Readonly<Record<string, Ratios>>;
 }
 
-/** What today's ratios must reach, as a share of the recorded ones. */
+/** The lowest acceptable ratio, as a fraction of the baseline. */
 export const LEAST_SHARE = 0.85;
 
-/** Nothing where both have no figure, or Apache's is 0. */
+/** A ratio is undefined if a figure is missing or 0. */
 export function ratiosOf(own: Measured | undefined, reference: Measured | undefined): Ratios {
   const over = (more?: number, less?: number) => more && less ? more / less : undefined;
   return {
@@ -66,7 +66,7 @@ function text(ratio: number | undefined): string {
   return ratio === undefined ? "none" : `${ratio.toFixed(2)}×`;
 }
 
-/** @throws where `text` is no baseline */
+/** @throws if `text` is not a baseline */
 export function parseBaseline(text: string): Baseline {
   const value = JSON.parse(text);
   const isBaseline = typeof value?.machine === "string" && typeof value.recorded === "string" &&

@@ -3,19 +3,19 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { compare, parseBaseline, ratiosOf } from "./baseline.ts";
 
-test("ratiosOf() says how much better the own figures are", () => {
+test("ratiosOf() gives rmq's advantage over Apache", () => {
   const own = { messagesPerSecond: 300, cpuMicrosPerMessage: 5 };
   const reference = { messagesPerSecond: 100, cpuMicrosPerMessage: 20 };
   assert.deepEqual(ratiosOf(own, reference), { messagesPerSecond: 3, cpuPerMessage: 4 });
 });
 
-test("ratiosOf() knows no ratio where a figure is missing or 0", () => {
+test("ratiosOf() gives no ratio if a figure is missing or 0", () => {
   const none = { messagesPerSecond: undefined, cpuPerMessage: undefined };
   assert.deepEqual(ratiosOf(undefined, { messagesPerSecond: 1, cpuMicrosPerMessage: 1 }), none);
   assert.deepEqual(ratiosOf({ messagesPerSecond: 1 }, { messagesPerSecond: 0 }), none);
 });
 
-test("compare() takes ratios down to 0.85 of the recorded ones", () => {
+test("compare() accepts ratios down to 0.85 of the recorded ones", () => {
   const verdict = compare({ "8x64": { messagesPerSecond: 2, cpuPerMessage: 4 } }, {
     "8x64": { messagesPerSecond: 1.7, cpuPerMessage: 3.4 },
   });
@@ -26,7 +26,7 @@ test("compare() takes ratios down to 0.85 of the recorded ones", () => {
   ]);
 });
 
-test("compare() calls it worse where one ratio of one workload is below 0.85 of the recorded one", () => {
+test("compare() reports a regression if any ratio is below 0.85 of the recorded one", () => {
   const recorded = { "1x1": { messagesPerSecond: 2 }, "8x64": { messagesPerSecond: 2, cpuPerMessage: 4 } };
   const verdict = compare(recorded, {
     "1x1": { messagesPerSecond: 3 },
@@ -37,7 +37,7 @@ test("compare() calls it worse where one ratio of one workload is below 0.85 of 
   assert.match(verdict.lines[2], /^8x64, Apache's CPU.*WORSE$/);
 });
 
-test("compare() calls a ratio worse that was recorded and can't be had now", () => {
+test("compare() reports a regression if a recorded ratio is missing", () => {
   assert.equal(compare({ "1x1": { cpuPerMessage: 4 } }, { "1x1": {} }).isWorse, true);
 });
 
@@ -47,7 +47,7 @@ test("compare() doesn't judge workloads that were not recorded, or not measured 
   assert.deepEqual(verdict.lines, ["1x1, msgs/s to Apache's: 0.10×, recorded none"]);
 });
 
-test("parseBaseline() reads what was written, and refuses what is no baseline", () => {
+test("parseBaseline() reads what was written, and rejects other JSON", () => {
   const baseline = { machine: "2 × CPU", recorded: "today", workloads: { "1x1": { messagesPerSecond: 2 } } };
   assert.deepEqual(parseBaseline(JSON.stringify(baseline)), baseline);
   assert.throws(() => parseBaseline("{}"), /not a baseline/);

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * rmq and Apache RocketMQ under the same load, one after the other, on the same disk; and rmq beside NATS JetStream.
+ * Runs rmq, Apache RocketMQ and NATS JetStream in turn, under the same load and on the same disk.
  *
- * All run as operators run them: the compiled executable, and a warmed-up JVM. The generator shares the machine
- * with the broker it measures, so processor time per message is the fairer comparison when cores are few.
+ * Servers run as in production: the compiled executable, and a warmed-up JVM. The generator shares the
+ * machine, so with few cores CPU time per message is the fairer comparison.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -30,21 +30,21 @@ const HELP = `deno task bench [options]
 
   --only NAME,…     Only these workloads: ${WORKLOADS.map((workload) => workload.name).join(" ")}
                     and scenarios: ${SCENARIOS.map((scenario) => scenario.name).join(" ")}
-  --peers NAME,…    Only these: rmq apache nats (default: all; NATS needs Go)
-  --nats            rmq beside NATS JetStream only, at ${NATS_WORKLOADS.join(" ")}
-  --no-nats         Without NATS
+  --peers NAME,…    Servers to measure: rmq apache nats (default: all; NATS needs Go)
+  --nats            Compare only rmq and NATS JetStream, at ${NATS_WORKLOADS.join(" ")}
+  --no-nats         Skip NATS
   --seconds N       Measured time of each workload (6)
-  --warm-up N       Load on a fresh server before anything is measured, in seconds (15)
-  --rounds N        Workloads N times, the peers in turns; the medians are shown (1)
-  --connections N   Idle connections, and groups (10000); more than \`ulimit -n\` allows can't be
-  --piled N         Messages that are piled up in one queue (1000000)
-  --topics N        Of the scenarios with many topics (10000)
-  --gigabytes N     In the store of the start after a clean stop (1)
+  --warm-up N       Seconds of load on a fresh server before measuring (15)
+  --rounds N        Repeat N times, alternating servers, and report medians (1)
+  --connections N   Idle connections and groups (10000); must be below \`ulimit -n\`
+  --piled N         Backlog of the piled-up scenario, in messages (1000000)
+  --topics N        Number of topics in the scenarios with many topics (10000)
+  --gigabytes N     Store size in the start scenario (1)
   --executable FILE Measure this rmq instead of building dist/rmq
-  --directory DIR   Where the stores go, by default dist/; must be on the disk that is to be measured
-  --markdown FILE   Also put the result into FILE, between its lines ${"`"}measured: begin${"`"} and ${"`"}measured: end${"`"}
+  --directory DIR   Directory for stores, on the disk to measure (dist/)
+  --markdown FILE   Also write the results to FILE, between \`measured: begin\` and \`measured: end\`
 
-RMQ_LOAD names a generator that is built already.
+Set RMQ_LOAD to use a prebuilt load generator.
 `;
 
 const root = resolve(fileURLToPath(new URL("../..", import.meta.url)));
@@ -117,7 +117,7 @@ async function main(): Promise<void> {
   });
 }
 
-/** Workloads and scenarios of a list of names; all without one. */
+/** Selects workloads and scenarios by name, or all if no names are given. */
 function choose(only: string | undefined) {
   const names = only?.split(",");
   const isScenario = (name: string) => SCENARIOS.some((scenario) => scenario.name === name);
@@ -127,7 +127,7 @@ function choose(only: string | undefined) {
   };
 }
 
-/** NATS, or a note that tells why it is missing; that ends a run which is about nothing else. */
+/** Finds NATS, or notes why it is missing. A run that compares only with NATS fails instead. */
 async function natsOrWhy(isRequired: boolean, notes: string[]): Promise<Nats | undefined> {
   try {
     return await findNats();
@@ -138,7 +138,7 @@ async function natsOrWhy(isRequired: boolean, notes: string[]): Promise<Nats | u
   }
 }
 
-/** Each scenario on a server and a store of its own. */
+/** Runs each scenario on a fresh server and store. */
 async function runScenarios(
   session: Session,
   peers: readonly Peer[],
@@ -155,7 +155,7 @@ async function runScenarios(
         const { generator, seconds } = session;
         const context = {
           ...{ peer, directory, generator, seconds, sizes },
-          // less than for workloads: what scenarios do before they measure warms, too
+          // Shorter than for workloads, because a scenario's setup also warms the server up.
           warmUp: (server: RunningPeer) =>
             warmUp({ ...session, warmUpSeconds: session.warmUpSeconds / 3 }, server),
           note: (text: string) => note(session, `${what}: ${text}`),
@@ -171,7 +171,7 @@ async function runScenarios(
 
 const LIMIT_SECONDS = 2;
 
-/** What the generator reaches with a server that only says yes, at each workload that was measured. */
+/** The generator's maximum rate for each measured workload, against a server that stores nothing. */
 async function findLimits(
   session: Session,
   results: PeerResults,
@@ -194,7 +194,7 @@ async function findLimits(
 
 function positive(name: string, text: string): number {
   const value = Number(text);
-  if (!(value > 0)) throw new Error(`${name} ${text} is no positive number`);
+  if (!(value > 0)) throw new Error(`${name} ${text} is not a positive number`);
   return value;
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Has rmq become slower? A short run of rmq and Apache; the ratios are compared with recorded ones of this machine,
- * for a machine's figures change with its neighbours, and ratios of one run much less.
+ * Detects performance regressions with a short run of rmq and Apache. It compares ratios with a baseline,
+ * because ratios within one run vary much less than absolute figures.
  */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism, cpus, homedir, totalmem } from "node:os";
@@ -21,16 +21,16 @@ const HELP = `deno task bench:check [options]
 
 Compares rmq's ratios to Apache with those recorded on this machine; fails below ${LEAST_SHARE} of them.
 
-  --record          Record today's ratios instead
-  --baseline FILE   Where they are (~/.cache/rmq-bench/baseline.json)
+  --record          Save the current ratios as the baseline
+  --baseline FILE   Baseline file (~/.cache/rmq-bench/baseline.json)
   --only NAME,…     Only these workloads of the benchmark (1x1,8x64,backlog)
   --seconds N       Measured time of each workload (4)
-  --warm-up N       Load on a fresh server before, in seconds (12)
-  --rounds N        Everything N times; medians are compared (2)
+  --warm-up N       Seconds of load on a fresh server before measuring (12)
+  --rounds N        Repeat N times and compare medians (2)
   --executable FILE Measure this rmq instead of building dist/rmq
   --directory DIR   Where the stores go, by default dist/
 
-Exit status: 0 not slower, or recorded; 1 slower, or nothing to compare with.
+Exit status: 0 if not slower or after --record; 1 if slower or without a baseline.
 `;
 
 const root = resolve(fileURLToPath(new URL("../..", import.meta.url)));
@@ -81,12 +81,12 @@ async function main(): Promise<number> {
   return 0;
 }
 
-/** @throws where there is none of this machine */
+/** @throws if this machine has no baseline */
 function readBaseline(file: string, machine: string): Baseline {
   if (!existsSync(file)) throw new Error(`no ${file}: record one with --record, on a quiet machine`);
   const baseline = parseBaseline(readFileSync(file, "utf8"));
   if (baseline.machine !== machine) {
-    throw new Error(`${file} is of another machine (${baseline.machine}); this one: ${machine}`);
+    throw new Error(`${file} was recorded on another machine (${baseline.machine}); this one: ${machine}`);
   }
   return baseline;
 }
@@ -96,5 +96,5 @@ function figures(peer: PeerResults, workload: string): Figures | undefined {
   return runs && median(runs);
 }
 
-// At once: Deno may wait for the pipes of processes that have ended.
+// Exit explicitly: Deno may wait for the pipes of processes that have ended.
 process.exit(await main());

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What the generator can't do, by requests of our own client code straight to the broker: transactions, filters, pops.
- * The client is slower than the broker, so only the broker's processor time per message says something.
+ * Workloads that the generator lacks (transactions, filters, pops), driven by the TypeScript client.
+ * The client is slower than the broker, so only the broker's CPU time per message is meaningful.
  */
 import { messagesOf } from "../../src/client/received_message.ts";
 import { endRequest } from "../../src/client/transactions.ts";
@@ -28,15 +28,15 @@ export interface ActReport {
 
 const QUEUES = 8;
 const PULL_COUNT = 32;
-/** Read per measured second at most; more than our client can. */
+/** Backlog per measured second: more than the client can read. */
 const BACKLOG_PER_SECOND = 50_000;
 const TIMEOUT_MS = 10_000;
 const GROUP = "bench-client";
-/** True for all messages of the backlog; the same properties for the reads without it. */
+/** Matches every message in the backlog. Unfiltered reads use the same properties. */
 const SQL = "region = 'north' AND amount BETWEEN 10 AND 90";
 const PROPERTIES = ["--property", "region=north", "--property", "amount=42"];
 
-/** Does one thing again and again for `seconds`; `topic` must be new. */
+/** Repeats one operation for `seconds`. `topic` must be new. */
 export async function runAct(
   generator: string,
   { act, bodyBytes }: Workload,
@@ -79,7 +79,7 @@ interface World {
   readonly body: Uint8Array;
 }
 
-/** Does the thing once, or with one answer's messages; resolves to their number, 0 where there are no more. */
+/** Runs the operation once. Resolves to the number of messages handled, or 0 if none are left. */
 type Step = () => Promise<number>;
 
 function stepOf(act: NonNullable<Workload["act"]>, world: World, queueId: number): Step {

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What was measured, and the tables that show it. */
+/** Benchmark results and their Markdown tables. */
 import { markdownTable } from "markdown-table";
 import { describe, type Workload } from "./workloads.ts";
 
-/** One run of a workload. Units are in the names; what a peer or workload doesn't tell is undefined. */
+/** One run of a workload. A figure is undefined if the peer or workload does not report it. */
 export interface Figures {
   readonly messagesPerSecond: number;
   readonly cpuMicrosPerMessage?: number;
-  /** Acknowledgement, or end to end. */
+  /** Time to the acknowledgement, or to receipt in end-to-end workloads. */
   readonly p50Micros?: number;
   readonly p99Micros?: number;
   readonly residentBytes: number;
@@ -17,25 +17,25 @@ export interface Figures {
   readonly loopDelayMaxMicros?: number;
 }
 
-/** About the process as a whole. */
+/** Figures for the whole server process. */
 export interface Life {
   readonly startMs: number;
-  /** Share of one core, after the workloads, while nobody is connected. */
+  /** Share of one core after the workloads, with no client connected. */
   readonly idleCpu: number;
   readonly residentBytesFresh: number;
   readonly peakResidentBytes: number;
-  /** Share of all cores that other processes took, at most, during a workload: noise. */
+  /** Noise: the highest share of all cores that other processes used during a workload. */
   readonly othersShare: number;
 }
 
-/** Everything measured of one peer: workload name to runs, one run per round. */
+/** One peer's results by workload name, with one run per round. */
 export interface PeerResults {
   readonly name: string;
   readonly runs: Map<string, Figures[]>;
   readonly lives: Life[];
 }
 
-/** The figure of all rounds: the median of each. */
+/** The median of each figure over all rounds. */
 export function median<T extends object>(runs: readonly T[]): T {
   const keys = [...new Set(runs.flatMap((run) => Object.keys(run)))] as (keyof T)[];
   return Object.fromEntries(keys.map((key) => {
@@ -74,7 +74,7 @@ export function workloadTable(
     const [ours, theirs] = all;
     const row = [describe(workload), ...all.map((f) => count(f?.messagesPerSecond))];
     if (reference) {
-      // With a given rate both handle the same number; there only cost and latency can be compared.
+      // At a fixed rate, only cost and latency can differ.
       row.push(workload.rate === undefined ? ratio(ours?.messagesPerSecond, theirs?.messagesPerSecond) : "");
     }
     row.push(...all.map((f) => f?.cpuMicrosPerMessage?.toFixed(1) ?? ""));
@@ -93,7 +93,7 @@ export function workloadTable(
   return table(head, rows);
 }
 
-/** `own` against another server, at the workloads that both were measured with; undefined where there are none. */
+/** Compares `own` with another server on their common workloads. Undefined if there are none. */
 export function comparisonTable(
   workloads: readonly Workload[],
   own: PeerResults,
@@ -115,13 +115,13 @@ export function comparisonTable(
   return table(["workload", ...columns, `MB ${own.name}`, `MB ${other.name}`], rows);
 }
 
-/** A fact about peers that is no workload, such as what 10,000 connections cost. */
+/** A scenario result, such as the memory cost of 10,000 connections. */
 export interface ScenarioRow {
   readonly what: string;
   readonly value: string;
 }
 
-/** What scenarios found, one column per peer; empty where it was not asked. */
+/** Scenario results, one column per peer. A cell is empty if the peer skipped the scenario. */
 export function scenarioTable(peers: readonly { name: string; rows: readonly ScenarioRow[] }[]): string {
   const whats = [...new Set(peers.flatMap(({ rows }) => rows.map(({ what }) => what)))];
   return table(
@@ -150,9 +150,9 @@ export function lifeTable(peers: readonly PeerResults[]): string {
   const rows = [
     ["start to first answer", ...lives.map((life) => time(life.startMs * 1000))],
     ["CPU when idle", ...lives.map((life) => percent(life.idleCpu))],
-    ["resident after the start", ...lives.map((life) => `${megabytes(life.residentBytesFresh)} MB`)],
-    ["resident at most", ...lives.map((life) => `${megabytes(life.peakResidentBytes)} MB`)],
-    ["disturbed by others at most", ...lives.map((life) => percent(life.othersShare))],
+    ["resident memory after start", ...lives.map((life) => `${megabytes(life.residentBytesFresh)} MB`)],
+    ["peak resident memory", ...lives.map((life) => `${megabytes(life.peakResidentBytes)} MB`)],
+    ["peak CPU use by other processes", ...lives.map((life) => percent(life.othersShare))],
   ];
   const head = ["", ...peers.map((peer) => peer.name)];
   return table(head, rows);
@@ -193,5 +193,5 @@ export function time(micros: number): string {
 
 export const megabytes = (bytes: number) => (bytes / 1e6).toFixed(0);
 const percent = (share: number) => `${(share * 100).toFixed(1)} %`;
-/** Characters, of which each takes one column here. */
+/** Assumes that every character is one column wide. */
 const length = (text: string) => [...text].length;

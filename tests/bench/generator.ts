@@ -54,8 +54,7 @@ export interface Latency {
 const source = fileURLToPath(new URL("load", import.meta.url));
 
 /**
- * The generator's executable: `RMQ_LOAD` if it is set, or else built with cargo, which does nothing when it is
- * up to date.
+ * The generator's executable: `RMQ_LOAD` if set, otherwise the result of an incremental cargo build.
  */
 export async function generator(): Promise<string> {
   if (process.env.RMQ_LOAD) return process.env.RMQ_LOAD;
@@ -67,7 +66,7 @@ export async function generator(): Promise<string> {
   return join(target, "release", "rmq-load");
 }
 
-/** Runs the generator to its end. It ends with status 3 when a check of its own failed: that is in the report. */
+/** Runs the generator. Exit status 3 means a failed check, which the report describes. */
 export async function runLoad(program: string, args: readonly string[]): Promise<LoadReport> {
   const child = spawn(program, [...args, "--json"], { stdio: ["ignore", "pipe", "inherit"] });
   const [output] = await Promise.all([text(child.stdout), once(child, "close")]);
@@ -80,13 +79,13 @@ export interface Target {
   readonly pid: number;
 }
 
-/** Sent before a measurement begins, on the same connections: both runtimes compile what a workload needs meanwhile. */
+/** Warm-up on the measured connections, so that both runtimes can compile the workload's code. */
 const WARM_UP_S = 4;
-/** A backlog of so many messages per measured second. */
+/** Backlog size in messages per measured second. */
 const BACKLOG_PER_SECOND = 150_000;
 const QUEUES = 8;
 
-/** Runs one workload; `topic` must be new. The last report is the measurement, one before it its preparation. */
+/** Runs one workload on a new `topic`. The last report is the measurement; an earlier one is the setup. */
 export async function runWorkload(
   program: string,
   workload: Workload,
@@ -108,7 +107,7 @@ export async function runWorkload(
       return [filled, await readBacklog(program, workload, target, topic)];
     }
     case "client":
-      throw new Error("the generator can't do what our own client does");
+      throw new Error("this workload needs the TypeScript client, not the generator");
   }
 }
 
@@ -135,7 +134,7 @@ export function readBacklog(
   return runLoad(program, ["consume", ...aim(target, topic), ...read]);
 }
 
-/** How fast the generator itself can be at a workload: messages per second with a server that only says yes. */
+/** The generator's maximum rate for a workload, in messages per second, if the server stores nothing. */
 export async function generatorLimit(program: string, workload: Workload, seconds: number): Promise<number> {
   const address = `127.0.0.1:${await freePort()}`;
   const sink = new Child(program, ["sink", "--listen", address], { name: "rmq-load sink" });
@@ -152,7 +151,7 @@ export async function generatorLimit(program: string, workload: Workload, second
   }
 }
 
-/** Resolves when something takes connections. */
+/** Resolves when the address accepts connections. */
 async function listening(address: string): Promise<void> {
   const [host, port] = address.split(":");
   for (let tries = 0; tries < 500; tries++) {

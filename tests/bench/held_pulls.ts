@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Many connections, each with one pull that waits: as little of a consumer as a broker can see. */
+/** Minimal consumers: many connections with one held pull each. */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { pullRequest } from "../../src/protocol/headers/pull.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { PullSysFlag } from "../../src/protocol/message/sys_flag.ts";
 
-/** Connections that come about at a time: fewer than fit into a listener's queue. */
+/** Concurrent connection attempts, kept below the listen backlog. */
 const TOGETHER = 100;
 const SUSPEND_MS = 600_000;
 const ANSWER_TIMEOUT_MS = 60_000;
@@ -19,7 +19,7 @@ export class HeldPulls {
   #answered = 0;
   #whenAll = Promise.withResolvers<void>();
 
-  /** @param queueOffset where nothing is yet, in queue 0 of `topic` */
+  /** @param queueOffset the end of queue 0 of `topic` */
   constructor(address: string, topic: string, queueOffset: number) {
     this.#address = address;
     this.#topic = topic;
@@ -35,7 +35,7 @@ export class HeldPulls {
     }
   }
 
-  /** Waits until each pull has its answer, or a time that is long for that. @returns how many have */
+  /** Waits for all responses or a timeout. @returns the number of answered pulls */
   async allAnswered(): Promise<number> {
     const timer = setTimeout(() => this.#whenAll.resolve(), ANSWER_TIMEOUT_MS);
     await this.#whenAll.promise;

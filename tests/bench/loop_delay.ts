@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How late the timers of a server's event loop are while it works. The executable that is measured is the one that
- * operators run: the recorder comes in from outside, by a file that Bun is told to load first (`BUN_OPTIONS`), and
- * records only between two signals, so that it costs nothing otherwise.
+ * Measures event loop delay in the unmodified executable. Bun preloads the recorder through `BUN_OPTIONS`.
+ * It records only between two signals and costs nothing otherwise.
  */
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-/** Lateness of a timer; what holds the loop for long shows in `maxMicros`. */
+/** Timer delay. Long stalls show in `maxMicros`. */
 export interface LoopDelay {
   readonly p50Micros: number;
   readonly p99Micros: number;
@@ -29,15 +28,15 @@ const POLL_MS = 5;
 export class LoopDelayMeter {
   #file: string;
   #signals = 0;
-  /** Of the server, once it runs. */
+  /** The server's process id, once it runs. */
   pid = 0;
 
-  /** @param file that doesn't exist yet, for the recorder */
+  /** @param file the recorder's output file, which must not exist yet */
   constructor(file: string) {
     this.#file = file;
   }
 
-  /** What the server is to be started with. */
+  /** Environment variables for the server. */
   get environment(): Record<string, string> {
     return { BUN_OPTIONS: `--preload=${recorder}`, RMQ_BENCH_LOOP_DELAY: this.#file };
   }
@@ -46,13 +45,13 @@ export class LoopDelayMeter {
     await this.#signal();
   }
 
-  /** @returns of the time since `begin`; undefined where the executable has loaded no recorder */
+  /** @returns the delay since `begin`, or undefined if the executable did not load the recorder */
   async end(): Promise<LoopDelay | undefined> {
     return (await this.#signal())?.delay;
   }
 
   async #signal(): Promise<Note | undefined> {
-    if (this.#read() === undefined) return undefined; // the signal would end it
+    if (this.#read() === undefined) return undefined; // without a recorder, the signal would kill the server
     this.#signals++;
     process.kill(this.pid, "SIGUSR2");
     for (let waitedMs = 0; waitedMs < SIGNAL_TIMEOUT_MS; waitedMs += POLL_MS) {

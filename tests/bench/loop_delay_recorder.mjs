@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Loaded into the server that is measured, before its own program; see loop_delay.ts.
+// Preloaded into the measured server; see loop_delay.ts.
 import { renameSync, writeFileSync } from "node:fs";
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import process from "node:process";
@@ -10,14 +10,14 @@ const RESOLUTION_MS = 5;
 let signals = 0;
 let histogram;
 
-/** Whole or not at all, for it is read by another process. */
+/** Writes atomically, because another process reads the file. */
 function note(delay) {
   writeFileSync(`${file}.new`, JSON.stringify({ signals, delay }));
   renameSync(`${file}.new`, file);
 }
 
 if (file) {
-  note(); // there is somebody to take signals
+  note(); // announces that the signal handler is installed
   process.on("SIGUSR2", () => {
     signals++;
     if (histogram === undefined) {

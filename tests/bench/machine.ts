@@ -9,9 +9,9 @@ import process from "node:process";
 export interface ProcessMemory {
   /** Everything resident, mapped files included. */
   readonly residentBytes: number;
-  /** The part that belongs to no file: heaps and buffers. */
+  /** Anonymous memory: heaps and buffers. */
   readonly anonymousBytes: number;
-  /** The most that was ever resident. */
+  /** Peak resident memory. */
   readonly peakResidentBytes: number;
 }
 
@@ -41,8 +41,8 @@ function processTimes(pid: number): number[] {
 }
 
 /**
- * Processor time that was spent by anyone but the process `pid`, this one and its children (the generator), since
- * `since` was returned; as a share of all cores. It tells how far figures can be trusted.
+ * Measures noise: CPU time used since `since` by processes other than `pid`, this process and its children
+ * (the generator), as a share of all cores.
  */
 export function timeOfOthers(pid: number, since?: MachineTimes): { share: number; now: MachineTimes } {
   // user nice system idle iowait irq softirq steal; guests' time is in user already.
@@ -64,7 +64,7 @@ export interface MachineTimes {
 /** USER_HZ, which is 100 on every Linux platform that Deno and Bun run on. */
 const TICKS_PER_SECOND = 100;
 
-/** Lines that say where figures come from; `directory` is where the stores are. */
+/** Describes the machine and the disk that holds `directory`. */
 export function machineFacts(directory: string): string[] {
   const memory = (totalmem() / 2 ** 30).toFixed(0);
   return [
@@ -94,13 +94,13 @@ function rotational(device: string): string | undefined {
   }
 }
 
-/** A line of what a program prints: the first, or the one at `index` (negative: from the end). */
+/** One line of a program's output. A negative `index` counts from the end. */
 export function lineOf(program: string, args: readonly string[], index = 0): string {
   const output = execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "inherit"] });
   return output.trim().split("\n").at(index) ?? "";
 }
 
-/** Processes that wanted a core in the last minute, on average: figures of a busy machine mean little. */
+/** The one-minute load average. Results from a busy machine are unreliable. */
 export function loadAverage(): number {
   return Number(readFileSync("/proc/loadavg", "utf8").split(" ")[0]);
 }

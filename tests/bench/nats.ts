@@ -20,12 +20,12 @@ export interface Nats {
 
 const driverSource = fileURLToPath(new URL("nats", import.meta.url));
 
-/** Later ones may need a newer Go than there is. */
+/** Pinned, because later versions may need a newer Go toolchain. */
 const SERVER_VERSION = "2.15.3";
 
 /**
- * Builds the server and the driver with Go, which fetches them by its proxy.
- * @throws where that is impossible here; the message says why
+ * Builds the server and the driver with Go.
+ * @throws if Go is missing or the build fails
  */
 export async function findNats(): Promise<Nats> {
   if (spawnSync("go", ["version"]).status !== 0) {
@@ -40,7 +40,7 @@ export async function findNats(): Promise<Nats> {
     if (!existsSync(server)) await runToEnd("go", install, { name: "go", env: { GOBIN: directory } });
     await runToEnd("go", ["build", "-o", driver, "."], { name: "go", cwd: driverSource });
   } catch (error) {
-    // What Go has downloaded comes first, the reason last.
+    // Go prints its downloads first and the error last.
     const why = (error as Error).message.trimEnd().split("\n").at(-1);
     throw new Error(`NATS is not measured: Go could not build it: ${why}`, { cause: error });
   }
@@ -51,7 +51,7 @@ export async function findNats(): Promise<Nats> {
   };
 }
 
-/** The driver sends single messages and knows no flush modes; everything else is left out. */
+/** The driver supports only single sends, without flush modes. */
 export function suitsNats(workload: Workload): boolean {
   return NATS_WORKLOADS.includes(workload.name);
 }

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Files out of the page cache, and how much of them is in it: without root's tools, for files that nobody maps. */
+/** Evicts files from the page cache and measures how much stays cached, without root. */
 import { execFileSync } from "node:child_process";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 
 /**
- * Asks the kernel (posix_fadvise, by coreutils' dd) to forget the pages of all files below `directory`; what is not
- * on the disk yet is written first. Pages that a process has mapped and touched stay.
- * @returns whether it could be asked
+ * Flushes and evicts all files under `directory` (posix_fadvise, through dd). Pages that a process has
+ * mapped and touched stay cached.
+ * @returns whether the request succeeded
  */
 export function dropFromPageCache(directory: string): boolean {
   execFileSync("sync");
@@ -39,14 +39,14 @@ export function shareInPageCache(files: readonly StoredFile[]): number | undefin
   }
 }
 
-/** What a reader of figures must know about a log that was to be read from the disk; undefined where it was. */
+/** A warning if a log that should be read from disk may be cached; otherwise undefined. */
 export function warmth(dropped: boolean, share: number | undefined): string | undefined {
   if (!dropped) return "warm: nothing here can drop files from the page cache";
   if (share === undefined) return "how much was in the page cache is unknown";
   return share > COLD_SHARE ? `warm: ${(share * 100).toFixed(0)} % in the page cache` : undefined;
 }
 
-/** Also what a server reads of its log when it starts. */
+/** Allows for the part of the log that a server reads at startup. */
 const COLD_SHARE = 0.05;
 
 export interface StoredFile {

@@ -14,13 +14,13 @@ import type { FlushMode } from "./workloads.ts";
 
 export interface Peer {
   readonly name: string;
-  /** What exactly is measured. */
+  /** The exact version, for the report. */
   readonly version: string;
-  /** So much of its log's end is in the page cache, and stays there, once it has started. */
+  /** Bytes at the end of the log that stay in the page cache after startup. */
   readonly warmBytes: number;
-  /** Starts it in a directory, which is empty or was used before, and returns once it answers requests. */
+  /** Starts the broker in a new or used directory. Resolves once it answers requests. */
   start(directory: string, flush: FlushMode): Promise<RunningPeer>;
-  /** Starts several brokers in one process, where it can; the first is the process's own address. */
+  /** Starts several brokers in one process, if supported. The first address identifies the process. */
   startSeveral?(directory: string, count: number): Promise<RunningPeer & { readonly addresses: string[] }>;
 }
 
@@ -29,14 +29,14 @@ export interface RunningPeer {
   readonly pid: number;
   /** From starting the process to its first answer. */
   readonly startMs: number;
-  /** Of its event loop, where it has one. */
+  /** Measures event loop delay, if the server has an event loop. */
   readonly loopDelay?: LoopDelayMeter;
   stop(): Promise<void>;
 }
 
 export const APACHE_VERSION = "5.4.0";
 
-/** The single executable, built anew: nothing else may be measured. */
+/** Rebuilds the executable, so that a stale build is never measured. */
 export async function rmqPeer(root: string, executable: string | undefined): Promise<Peer> {
   if (executable === undefined) {
     const run = "Deno" in globalThis ? ["run", "-A"] : [];
@@ -93,7 +93,7 @@ export async function apachePeer(): Promise<Peer> {
   };
 }
 
-/** The settings without which two brokers can't live on one machine; all others are the peers' defaults. */
+/** Sets only the keys needed to run side by side on one machine; the rest keep their defaults. */
 async function writeBrokerFile(
   directory: string,
   brokerName: string,
@@ -118,7 +118,7 @@ async function writeBrokerFile(
   return { file, port };
 }
 
-/** Starts a process and waits for its first answer; stopping it fails unless it ends as `orderly` says. */
+/** Starts a process and waits for its first response. Stopping fails unless its exit matches `orderly`. */
 async function started(
   spawn: () => Child | Promise<Child>,
   ports: number | readonly number[],
@@ -155,7 +155,7 @@ async function started(
 
 const START_TIMEOUT_MS = 120_000;
 const STOP_TIMEOUT_MS = 120_000;
-/** Also the precision of the time to start. */
+/** The polling interval also limits the precision of the measured startup time. */
 const READY_POLL_MS = 2;
 
 /** Whether a broker answers a request (for its statistics) on this port. */

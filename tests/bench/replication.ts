@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a slave costs, with rmq and with Apache: senders to an ASYNC_MASTER and to a SYNC_MASTER in the same run, each
- * with one slave. And how fast a slave of rmq with an empty disk catches up, alone and while senders go on, beside
- * what the disk takes from a program that only writes. All of it on this machine.
+ * Measures replication on one machine: sends to an ASYNC_MASTER and a SYNC_MASTER with one slave each, for
+ * rmq and Apache. Also measures how fast an empty rmq slave catches up, with and without producers, compared
+ * with plain file writes.
  */
 import {
   closeSync,
@@ -30,27 +30,27 @@ import { APACHE_VERSION } from "./peers.ts";
 
 const HELP = `deno task bench:replication [options]
 
-  --peers NAME,…    Only these: rmq apache (default: both)
+  --peers NAME,…    Servers to measure: rmq apache (default: both)
   --seconds N       Measured time of each load (5)
-  --megabytes N     What a slave has to catch up with (2000)
+  --megabytes N     Backlog for the catch-up measurement (2000)
   --executable FILE Measure this rmq instead of building dist/rmq
   --directory DIR   Where the stores go, by default dist/
 
-RMQ_LOAD names a generator that is built already.
+Set RMQ_LOAD to use a prebuilt load generator.
 `;
 
 const root = resolve(fileURLToPath(new URL("../..", import.meta.url)));
 const LOADS = [{ name: "1 × 1", conns: 1, window: 1 }, { name: "8 × 64", conns: 8, window: 64 }];
 const TIMEOUT_MS = 120_000;
-/** Load before anything is measured: a JVM takes so long until its code is compiled. */
+/** The JVM needs this warm-up to compile its code. */
 const WARM_UP_S = 10;
 
 type Role = "ASYNC_MASTER" | "SYNC_MASTER" | "SLAVE";
 
-/** Makes processes of one kind of broker, in one directory. */
+/** Starts the processes of one broker implementation. */
 interface Peer {
   readonly name: string;
-  /** Settings beside those of every broker; `inSyncReplicas` where a SYNC_MASTER would not wait without it. */
+  /** Extra settings, such as the `inSyncReplicas` that Apache's SYNC_MASTER needs in order to wait. */
   settings(role: Role): Record<string, string | number>;
   spawn(command: "namesrv" | "broker", file: string, directory: string): Child | Promise<Child>;
 }
@@ -63,7 +63,7 @@ function rmqPeer(executable: string): Peer {
   };
 }
 
-/** With a heap of 2 GB for each of its brokers. */
+/** Each Apache broker gets a 2 GB heap. */
 function apachePeer(): Peer {
   const mains = {
     namesrv: "org.apache.rocketmq.namesrv.NamesrvStartup",
@@ -159,7 +159,7 @@ function micros(value: number | undefined): string {
   return value < 1000 ? `${Math.round(value)} µs` : `${(value / 1000).toFixed(1)} ms`;
 }
 
-/** Resolves when the slave has as much of a log as the master had. @returns that end */
+/** Resolves when the slave reaches the master's current log end. @returns that offset */
 async function caughtUp(master: Broker, slave: Broker): Promise<number> {
   const { maxOffset } = await master.api.log();
   while ((await slave.api.log()).maxOffset < maxOffset) await delay(25);
@@ -171,7 +171,7 @@ function send(program: string, broker: Broker, topic: string, more: readonly str
   return runLoad(program, ["send", ...peer, ...more]);
 }
 
-/** What was measured of one role under one load. */
+/** The results for one role under one load. */
 interface Row {
   readonly peer: string;
   readonly role: Role;
@@ -184,7 +184,7 @@ interface Row {
   readonly errors: number;
 }
 
-/** Senders to one master with a slave: a row for each load. */
+/** Measures sends to a master with one slave, one row per load. */
 async function measureRole(
   world: World,
   peer: string,
@@ -195,7 +195,7 @@ async function measureRole(
   const name = role.toLowerCase();
   const master = await world.startBroker(name, role, `${name}-master`);
   const slave = await world.startBroker(name, "SLAVE", `${name}-slave`);
-  // A SYNC_MASTER refuses until its slave has come.
+  // A SYNC_MASTER does not answer SEND_OK until its slave connects.
   const warm = ["--conns", "8", "--window", "64", "--size", "256"];
   for (let seconds = WARM_UP_S; seconds > 0; seconds -= 5) {
     await send(program, master, "Warm", [...warm, "--duration", "5"]);
@@ -236,7 +236,7 @@ function lineOfRow({ peer, role, load, rate, p50Us, p99Us, masterUs, slaveUs, er
   return `| ${cells.join(" | ")} |`;
 }
 
-/** What the rows say of each load: SYNC_MASTER against ASYNC_MASTER, and rmq against Apache. */
+/** Ratios for each load: SYNC_MASTER to ASYNC_MASTER, and rmq to Apache. */
 function comparisons(rows: readonly Row[]): string[] {
   const lines: string[] = [];
   const find = (peer: string, role: Role, load: string) =>
@@ -264,7 +264,7 @@ function comparisons(rows: readonly Row[]): string[] {
   return lines;
 }
 
-/** Megabytes a second that the disk takes from a program that only writes, as a slave does: in blocks of 64 KiB. */
+/** The disk's write rate in MB/s, using 64 KiB blocks as a slave does. */
 function plainWriteRate(directory: string, megabytes: number): number {
   const file = join(directory, "plain-write");
   const block = new Uint8Array(1 << 16).fill(1);
@@ -279,7 +279,7 @@ function plainWriteRate(directory: string, megabytes: number): number {
   return rate;
 }
 
-/** A slave that has nothing, with a master that has much, first alone and then while senders go on. */
+/** Measures an empty slave's catch-up, first without producers and then with them. */
 async function measureCatchUp(world: World, program: string, megabytes: number): Promise<string[]> {
   const master = await world.startBroker("catch-up", "ASYNC_MASTER", "catch-up-master");
   const lines: string[] = [];
@@ -347,7 +347,7 @@ async function main(): Promise<void> {
       const missing = await apacheMissing(APACHE_VERSION);
       if (missing !== undefined) throw new Error(`no Apache RocketMQ to compare with: ${missing}`);
       peers.push(apachePeer());
-    } else throw new Error(`there is no peer ${name}`);
+    } else throw new Error(`unknown peer ${name}; use rmq or apache`);
   }
   const worlds: World[] = [];
   try {

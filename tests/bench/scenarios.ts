@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What is no plain workload: many topics, a piled-up queue, idle connections, several brokers, starts. */
+/** Scenarios beyond plain workloads: many topics, a backlog, idle connections, several brokers, startup. */
 import { readdirSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ import { syncDisk } from "./session.ts";
 
 export interface ScenarioContext {
   readonly peer: Peer;
-  /** Empty. */
+  /** An empty directory for the store. */
   readonly directory: string;
   /** The load generator's executable. */
   readonly generator: string;
@@ -27,7 +27,7 @@ export interface ScenarioContext {
     readonly gigabytes: number;
   };
   warmUp(server: RunningPeer): Promise<void>;
-  /** Tells readers of the table what they must know. */
+  /** Adds a note below the table. */
   note(text: string): void;
 }
 
@@ -41,7 +41,7 @@ const isOurs = (peer: Peer) => peer.startSeveral !== undefined;
 const everyone = () => true;
 
 export const SCENARIOS: readonly Scenario[] = [
-  // Apache maps a file for each queue, more than a process may, and writes all groups for each new one
+  // Apache maps a file per queue, exceeding the process limit, and rewrites all groups for each new one.
   { name: "many-topics", suits: isOurs, run: manyTopics },
   { name: "piled-up", suits: everyone, run: piledUp },
   { name: "idle-connections", suits: everyone, run: (context) => idleConnections(context, false) },
@@ -50,7 +50,7 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: "start", suits: isOurs, run: startUp },
 ];
 
-/** Scenarios of these names; all without names. */
+/** Selects scenarios by name, or all if no names are given. */
 export function chooseScenarios(names: readonly string[] | undefined): readonly Scenario[] {
   return SCENARIOS.filter(({ name }) => names === undefined || names.includes(name));
 }
@@ -95,8 +95,8 @@ function noteErrors(report: LoadReport, note: (text: string) => void): void {
 }
 
 /**
- * Puts many topics into a store that no broker has opened yet: asking for each would measure how fast topics are made,
- * for a broker answers when all of them are on the disk again.
+ * Writes topics directly into a new store. Creating them by request would be slow, because the broker
+ * persists each change before it responds.
  * @returns the generators' arguments for them
  */
 async function writeTopics({ directory, sizes }: ScenarioContext): Promise<string[][]> {
@@ -118,7 +118,7 @@ async function writeTopics({ directory, sizes }: ScenarioContext): Promise<strin
   return prefixes.map((prefix) => ["--topic", prefix, "--topics", `${half}`, "--no-create"]);
 }
 
-/** One message to each queue, and until each has its file: what it costs to make those is no matter of sending. */
+/** Sends one message to each queue and waits for the files, to keep file creation out of the measurement. */
 async function touchQueues(
   { generator, sizes, note, directory }: ScenarioContext,
   { address }: RunningPeer,
@@ -126,7 +126,7 @@ async function touchQueues(
 ): Promise<void> {
   for (const topic of topics) {
     const once = ["--count", `${Math.ceil(sizes.topics / 2) * QUEUES}`];
-    // one connection: each takes the queues in turn from a place of its own, and several would leave some out
+    // Use one connection. Several would start their rounds at different queues and miss some.
     const load = ["send", "--addr", address, ...SHAPE, "--conns", "1", ...topic, ...once];
     noteErrors(await runLoad(generator, load), note);
   }
@@ -152,7 +152,7 @@ async function manyTopics(context: ScenarioContext): Promise<ScenarioRow[]> {
     return [
       { what: "8 × 64, 256 B, two topics, by two generators", value: `${count(few)} msgs/s` },
       { what, value: `${count(spread)} msgs/s (${(spread / few * 100).toFixed(0)} %)` },
-      { what: "… resident then", value: `${megabytes(residentBytes)} MB` },
+      { what: "… resident memory", value: `${megabytes(residentBytes)} MB` },
     ];
   });
 }
@@ -175,7 +175,7 @@ function piledUp(context: ScenarioContext): Promise<ScenarioRow[]> {
       noteErrors(report, note);
       return report.send;
     };
-    syncDisk(); // what the fill left for the kernel to write is no matter of the reader
+    syncDisk(); // keep the backlog's writeback out of the measurement
     const before = await produce();
     const log = join(directory, "store", "commitlog");
     const warning = warmth(dropFromPageCache(log), shareInPageCache(filesBelow(log)));
@@ -189,17 +189,17 @@ function piledUp(context: ScenarioContext): Promise<ScenarioRow[]> {
       : "";
     return [
       {
-        what: `send p99 at ${PILED_RATE} msgs/s beside a queue of ${piled} messages`,
+        what: `send p99 at ${PILED_RATE} msgs/s with a backlog of ${piled} messages`,
         value: p99(before?.latency),
       },
       { what: "… while it is read from the disk", value: `${p99(during?.latency)}${times}` },
-      { what: "… by how much the generator itself was late then", value: p99(during?.lag) },
-      { what: "… read of it", value: `${count(read?.throughput.msgs_per_s)} msgs/s` },
+      { what: "… of which the generator's own delay", value: p99(during?.lag) },
+      { what: "… read rate", value: `${count(read?.throughput.msgs_per_s)} msgs/s` },
     ];
   });
 }
 
-/** Until a garbage collector had its chance. */
+/** Time for garbage collection to run. */
 const SETTLE_MS = 3000;
 
 function idleConnections(context: ScenarioContext, ownGroups: boolean): Promise<ScenarioRow[]> {
@@ -224,7 +224,7 @@ function idleConnections(context: ScenarioContext, ownGroups: boolean): Promise<
       }`;
       return [
         { what: `${what}: memory of each`, value: `${perConnection.toFixed(1)} KB` },
-        { what: `${what}: answered when a message comes`, value: `${served} in ${time(millis * 1000)}` },
+        { what: `${what}: answered when a message arrives`, value: `${served} in ${time(millis * 1000)}` },
       ];
     } finally {
       pulls.close();

@@ -19,15 +19,15 @@ export interface Session {
   /** The load generator's executable. */
   readonly generator: string;
   readonly workloads: readonly Workload[];
-  /** Where stores go; gone at the end. */
+  /** Temporary directory for the stores. */
   readonly directory: string;
   readonly seconds: number;
   readonly warmUpSeconds: number;
-  /** What readers of the tables must know: errors, failed checks. */
+  /** Errors and failed checks, printed below the tables. */
   readonly notes: string[];
 }
 
-/** Calls `use` with a directory of its own below `parent`, which is gone afterwards, signals included. */
+/** Calls `use` with a temporary directory under `parent`, and removes it afterwards, even on a signal. */
 export async function inWorkshop<T>(parent: string, use: (directory: string) => Promise<T>): Promise<T> {
   mkdirSync(parent, { recursive: true });
   const directory = mkdtempSync(join(parent, "bench-"));
@@ -158,8 +158,8 @@ async function measureServer(
 }
 
 /**
- * Fills, starts the server again and empties the page cache of its log. What the server will have mapped by then is
- * filled with other messages, so that the backlog lies before it.
+ * Writes a backlog, restarts the server and evicts its log from the page cache. Filler messages after the
+ * backlog cover the part of the log that the server maps at startup.
  */
 async function prepareColdBacklog(
   session: Session,
@@ -269,7 +269,7 @@ function noteTroubles(session: Notes, peer: string, workload: Workload, report: 
   note(session, `${peer}, ${workload.name}, ${report.command}: ${troubles.join("; ")}`);
 }
 
-/** One failure must not take the figures of a long run along; it is told, and ends the process with status 1. */
+/** Reports a failure and sets exit status 1, without discarding the other results of a long run. */
 export async function orNote<T>(
   session: Notes,
   what: string,
@@ -291,14 +291,14 @@ export function note(session: Notes, text: string): void {
   console.log(text);
 }
 
-/** What the kernel does for us (writing back, softirqs) is counted as of others, too. */
+/** Kernel work for the benchmark (writeback, softirqs) also counts as noise. */
 const QUIET_SHARE = 0.15;
 
-/** Until what the last workload left to do is done; runtimes collect all garbage up to ten seconds after it. */
+/** Time for background work to finish. A full garbage collection can follow a workload by ten seconds. */
 const SETTLE_MS = 15_000;
 const IDLE_MS = 10_000;
 
-/** The share of one core that a process uses while nobody is connected. */
+/** The share of one core that a process uses with no client connected. */
 async function idleCpu(pid: number): Promise<number> {
   await delay(SETTLE_MS);
   const [cpu, begin] = [processCpuSeconds(pid), performance.now()];
@@ -306,7 +306,7 @@ async function idleCpu(pid: number): Promise<number> {
   return (processCpuSeconds(pid) - cpu) / ((performance.now() - begin) / 1000);
 }
 
-/** Calls `use` with an empty directory, which is gone afterwards, bytes on their way to the disk included. */
+/** Calls `use` with an empty directory, then removes it and waits for pending writes. */
 export async function inDirectory(
   session: Session,
   name: string,
@@ -321,7 +321,7 @@ export async function inDirectory(
   }
 }
 
-/** What one workload left for the kernel to write must not slow the next one. */
+/** Keeps one workload's writeback from slowing the next. */
 export function syncDisk(): void {
   execFileSync("sync");
 }

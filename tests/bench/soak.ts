@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A broker under a steady load for a long time, its messages consumed as they come: whether its memory or its latency
- * grows. One line for each step, in each of which producers and consumers connect anew.
+ * Checks whether memory or latency grows under a long, steady load. Producers and consumers reconnect at
+ * each step, and each step prints one line.
  */
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -17,16 +17,16 @@ import { drift, type Step } from "./soak_drift.ts";
 
 const HELP = `deno task bench:soak [options]
 
-  --minutes N       How long (60)
-  --rate N          Messages a second (20000)
-  --step N          Seconds of one line (60)
-  --bytes N         Of a body (256)
+  --minutes N       Duration (60)
+  --rate N          Messages per second (20000)
+  --step N          Seconds per output line (60)
+  --bytes N         Body size (256)
   --executable FILE Measure this rmq instead of building dist/rmq
   --directory DIR   Where the store goes, by default dist/; an hour of the defaults takes 36 GB
   --markdown FILE   Also write the table into FILE
 
-Fails when memory or latency of the second half is above that of the first by more than a fifth, when one message is
-lost, comes twice or is not what was sent. RMQ_LOAD names a generator that is built already.
+Fails if memory or latency grows by more than 20 % from the first half to the second, or if a message is
+lost, duplicated or corrupt. Set RMQ_LOAD to use a prebuilt load generator.
 `;
 
 const root = resolve(fileURLToPath(new URL("../..", import.meta.url)));

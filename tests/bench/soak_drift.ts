@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Whether figures grow in the course of a long load. */
+/** Detects figures that grow during a soak test. */
 
 export interface Step {
   readonly messagesPerSecond: number;
@@ -9,13 +9,13 @@ export interface Step {
   /** From the intended send to the reception. */
   readonly p50Micros: number;
   readonly p99Micros: number;
-  /** Processes that wanted to run, on average of the last minute: noise above that of the load itself. */
+  /** The one-minute load average, which shows noise from other processes. */
   readonly otherLoad: number;
 }
 
-/** So much may the second half be above the first. */
+/** Allowed growth from the first half to the second. */
 const TOLERANCE = 1.2;
-/** Of the steps, at the beginning: heap and compiled code find their size. */
+/** The share of initial steps to ignore while the heap and the compiled code settle. */
 const WARM_UP_SHARE = 0.1;
 
 const JUDGED = {
@@ -25,7 +25,7 @@ const JUDGED = {
   p50Micros: "the median latency",
 } as const;
 
-/** A sentence for each figure whose median in the second half is above that of the first by more than a fifth. */
+/** Describes each figure whose median grew by more than 20 % from the first half to the second. */
 export function drift(steps: readonly Step[]): string[] {
   const judged = steps.slice(Math.ceil(steps.length * WARM_UP_SHARE));
   const half = judged.length >> 1;

@@ -13,7 +13,7 @@ const flat: Step = {
   otherLoad: 1,
 };
 
-test("figures that stay are no drift, nor is what falls, a single peak or the beginning", () => {
+test("steady or falling figures, a single peak and the warm-up are not drift", () => {
   assert.deepEqual(drift([]), []);
   assert.deepEqual(drift([flat]), []);
   const steps = Array.from({ length: 20 }, () => flat);
@@ -23,7 +23,7 @@ test("figures that stay are no drift, nor is what falls, a single peak or the be
   assert.deepEqual(drift(steps.map((step, index) => ({ ...step, p50Micros: 100 - index }))), []);
 });
 
-test("what grows from half to half is named", () => {
+test("a figure that grows between the halves is reported", () => {
   const steps = Array.from(
     { length: 20 },
     (_, index) => ({ ...flat, residentBytes: (100 + 4 * index) << 20 }),

@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What the peers are measured with: each workload is one run of the generator, on topics of its own. */
+/** The benchmark workloads. Each is one run of the generator on its own topics. */
 
 export type FlushMode = "ASYNC_FLUSH" | "SYNC_FLUSH";
 
-/** What a client does, for the processor time that it costs the broker per message. */
+/** A client operation whose CPU cost on the broker is measured. */
 export type ClientAct = "send" | "transaction" | "read" | "read-sql" | "pop";
 
 export interface Workload {
-  /** As in the table and for `--only`. */
+  /** The name for `--only` and the report. */
   readonly name: string;
   readonly flush: FlushMode;
   /** How messages are sent, or read, while measuring. */
   readonly kind: "send" | "consume" | "e2e" | "client";
-  /** Of `client`: what our own client does; the generator can't. */
+  /** For the kind `client`: the operation that the TypeScript client runs. */
   readonly act?: ClientAct;
-  /** Of `consume`: after a restart, with the log out of the page cache. */
+  /** For the kind `consume`: read after a restart, with the log evicted from the page cache. */
   readonly cold?: boolean;
   readonly connections: number;
   /** Requests in flight per connection. */
@@ -22,13 +22,13 @@ export interface Workload {
   readonly bodyBytes: number;
   /** Messages per request. */
   readonly batch: number;
-  /** What every message asks for beside being stored, such as a delay. */
+  /** An extra property on every message, such as a delay. */
   readonly properties?: Readonly<Record<string, string>>;
-  /** Messages per second; undefined: as fast as answers come. */
+  /** Messages per second; unlimited if undefined. */
   readonly rate?: number;
 }
 
-/** Bodies unless a workload says otherwise. */
+/** The default body size. */
 const BODY_BYTES = 256;
 
 /** Requests that our own client keeps in flight, or queues that it reads at once. */
@@ -43,7 +43,7 @@ export const WORKLOADS: readonly Workload[] = [
   { ...send("8x64-1KiB", 8, 64), bodyBytes: 1024 },
   { ...send("8x8-64KiB", 8, 8), bodyBytes: 64 * 1024 },
   { ...send("batch-32", 8, 4), batch: 32 },
-  // at a rate that both can deliver, so that the processor time is that of storing and of delivering
+  // Both brokers can deliver at this rate, so the CPU time covers storing and delivering.
   { ...send("plain-5000", 1, 1024), rate: 5000 },
   { ...send("delay-level-5000", 1, 1024), rate: 5000, properties: { DELAY: "1" } },
   { ...send("timer-5000", 1, 1024), rate: 5000, properties: { TIMER_DELAY_MS: "1000" } },
@@ -54,7 +54,7 @@ export const WORKLOADS: readonly Workload[] = [
   client("client-read", "read"),
   client("client-read-sql", "read-sql"),
   client("client-pop", "pop"),
-  // the last of them, for the server is started again
+  // Must be last in its flush mode, because it restarts the server.
   { ...send("backlog-disk", 8, 1), kind: "consume", cold: true },
   { ...send("sync-1x1", 1, 1), flush: "SYNC_FLUSH" },
   { ...send("sync-64x1", 64, 1), flush: "SYNC_FLUSH" },
@@ -69,10 +69,10 @@ function client(name: string, act: ClientAct): Workload {
   return { ...send(name, 1, CLIENT_WINDOW), kind: "client", act };
 }
 
-/** The shapes that NATS is compared at. */
+/** The workloads used in the NATS comparison. */
 export const NATS_WORKLOADS: readonly string[] = ["1x1", "1x64", "8x64", "64x1"];
 
-/** The workloads of these names, in the table's order; all without names. @throws where there is none of a name */
+/** Selects workloads by name, in table order, or all if none are given. @throws on an unknown name */
 export function chooseWorkloads(names: readonly string[] | undefined): readonly Workload[] {
   for (const name of names ?? []) {
     if (WORKLOADS.some((workload) => workload.name === name)) continue;
@@ -81,20 +81,20 @@ export function chooseWorkloads(names: readonly string[] | undefined): readonly 
   return WORKLOADS.filter(({ name }) => names === undefined || names.includes(name));
 }
 
-/** Whether the generator's own limit can be found with a server that does nothing, which takes few connections. */
+/** Whether the generator's limit can be measured. The sink server accepts only a few connections. */
 export function hasLimit({ kind, rate, flush, connections }: Workload): boolean {
   return kind === "send" && rate === undefined && flush === "ASYNC_FLUSH" && connections <= 100;
 }
 
 const ACTS: Readonly<Record<ClientAct, string>> = {
-  send: "one sends",
-  transaction: "one sends half messages and commits them",
-  read: "one reads by pulls",
-  "read-sql": "one reads by pulls with an SQL92 expression",
-  pop: "one pops and acknowledges each",
+  send: "send",
+  transaction: "send and commit half messages",
+  read: "pull",
+  "read-sql": "pull with an SQL92 expression",
+  pop: "pop and acknowledge",
 };
 
-/** What the table says about a workload. */
+/** A workload's label in the table. */
 export function describe(workload: Workload): string {
   const { kind, connections, window, bodyBytes, batch, rate, flush, properties = {} } = workload;
   const size = bodyBytes % 1024 === 0 ? `${bodyBytes / 1024} KiB` : `${bodyBytes} B`;

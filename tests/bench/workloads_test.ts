@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { chooseWorkloads, describe, hasLimit, NATS_WORKLOADS, WORKLOADS } from "./workloads.ts";
 
-test("names and descriptions of workloads are their own", () => {
+test("names and descriptions of workloads are unique", () => {
   assert.equal(new Set(WORKLOADS.map(({ name }) => name)).size, WORKLOADS.length);
   assert.equal(new Set(WORKLOADS.map(describe)).size, WORKLOADS.length);
 });
@@ -15,7 +15,7 @@ test("a workload that starts the server again is the last of its flush mode", ()
   }
 });
 
-test("chooseWorkloads() keeps the table's order and refuses names that there are not", () => {
+test("chooseWorkloads() keeps the table's order and rejects unknown names", () => {
   assert.deepEqual(chooseWorkloads(["8x64", "1x1"]).map(({ name }) => name), ["1x1", "8x64"]);
   assert.deepEqual(chooseWorkloads([]), []);
   assert.deepEqual(chooseWorkloads(undefined), WORKLOADS);

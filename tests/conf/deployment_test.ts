@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What is in conf/ for machines and clusters is well-formed, and speaks of keys, metrics and paths that there are. */
+/** The deployment files in conf/ are well-formed and refer to existing keys, metrics and paths. */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -21,7 +21,7 @@ function yaml(path: string): any[] {
   });
 }
 
-/** Options of a `rmq broker` command line: the file, and the pairs. */
+/** Extracts the configuration file and the `--set` pairs from an `rmq broker` command line. */
 function brokerOptions(args: readonly string[]): { file: string; pairs: string[] } {
   assert.equal(args[0], "broker");
   const file = args[args.indexOf("-c") + 1];
@@ -33,7 +33,7 @@ function brokerOptions(args: readonly string[]): { file: string; pairs: string[]
 /** Names of metrics in an expression. */
 const metricsIn = (expression: string) => expression.match(/\b(rocketmq|rmq)_[a-z_]+/g) ?? [];
 
-test("dashboards and alerts ask for metrics that brokers show", async () => {
+test("dashboards and alerts use only metrics that brokers export", async () => {
   const cluster = await startTestCluster("metricsExporterType=PROM", "metricsPromExporterPort=0");
   let text: string;
   try {
@@ -59,7 +59,7 @@ test("dashboards and alerts ask for metrics that brokers show", async () => {
   assert.deepEqual([...asked].filter((name) => !names.has(name)), []);
 });
 
-test("the alert for brokers that are down looks for the job that the manual has Prometheus make", () => {
+test("the broker-down alert uses the job name from docs/metrics.md", () => {
   const [{ groups }] = yaml("prometheus/rmq-alerts.yml");
   const { expr } = groups[0].rules.find(({ alert }: { alert: string }) => alert === "RmqBrokerDown");
   const [, job] = /job="(.+)"/.exec(expr)!;
@@ -67,7 +67,7 @@ test("the alert for brokers that are down looks for the job that the manual has 
   assert.deepEqual(new Set(jobs), new Set([job]));
 });
 
-test("every alert says how bad it is, what has happened and what to do", () => {
+test("every alert has a severity, a summary and a description", () => {
   const [{ groups }] = yaml("prometheus/rmq-alerts.yml");
   for (const { alert, expr, labels, annotations } of groups[0].rules) {
     assert.ok(expr && ["warning", "critical"].includes(labels.severity), alert);
@@ -75,12 +75,12 @@ test("every alert says how bad it is, what has happened and what to do", () => {
   }
 });
 
-test("docker compose starts brokers with files and keys that there are", () => {
+test("docker compose starts brokers with existing files and keys", () => {
   const [{ services, volumes }] = yaml("docker/docker-compose.yml");
   const brokers = Object.entries<{ command: string[]; volumes?: string[]; image: string }>(services)
     .filter(([, { command }]) => command[0] === "broker");
   assert.equal(brokers.length, 4);
-  // Docker gives a volume to root, unless the image has the directory: then to whom it belongs there.
+  // A volume belongs to root unless its directory exists in the image with another owner.
   const home = "/home/nonroot";
   assert.deepEqual(/^VOLUME (.+)$/m.exec(read("docker/Dockerfile"))?.[1], JSON.stringify([home]));
   for (const [name, { command, image, volumes: mounts }] of brokers) {
@@ -98,7 +98,7 @@ test("docker compose starts brokers with files and keys that there are", () => {
   }
 });
 
-test("the Kubernetes objects belong together", () => {
+test("the Kubernetes objects are consistent with each other", () => {
   const objects = yaml("kubernetes/rmq.yaml");
   const named = (kind: string, name: string) => {
     return objects.find((object) => object.kind === kind && object.metadata.name === name) ??
@@ -130,7 +130,7 @@ test("the Kubernetes objects belong together", () => {
   }
 });
 
-test("systemd units run commands that there are, and are told when they are ready", () => {
+test("systemd units run existing commands and use readiness notification", () => {
   for (const name of readdirSync(join(CONF, "systemd"))) {
     const unit = read(`systemd/${name}`);
     const keys = new Map([...unit.matchAll(/^(\w+)=(.*)$/gm)].map(([, key, value]) => [key, value]));
@@ -140,7 +140,7 @@ test("systemd units run commands that there are, and are told when they are read
     );
     assert.equal(keys.get("Type"), "notify");
     assert.equal(keys.get("NotifyAccess"), "all", "systemd-notify is a process of its own");
-    // systemd leaves this directory to root; a backup of root's in it could not be replaced.
+    // systemd leaves this directory owned by root, and the server could not replace a root-owned backup.
     assert.match(unit, /^# {3}chown -R rmq: \/etc\/rmq /m, "changes over the network are kept in its files");
     // The runtime compiles code while it runs.
     assert.equal(keys.get("MemoryDenyWriteExecute"), undefined);

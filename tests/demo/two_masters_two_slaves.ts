@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * `deno task demo:2m-2s`: the cluster of docs/cluster.md on this machine, with the files of conf/2m-2s-sync, on free
- * ports and in a temporary directory. Messages are sent and consumed while one master is killed and comes back; at
- * the end every acknowledged message is looked for.
+ * `deno task demo:2m-2s` runs the conf/2m-2s-sync cluster of docs/cluster.md on free ports in a temporary
+ * directory. It kills and restarts a master under load, then checks that every acknowledged message was
+ * consumed.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -22,10 +22,10 @@ import { startRmq } from "../interop/rmq.ts";
 
 const CONF = fileURLToPath(new URL("../../conf/2m-2s-sync", import.meta.url));
 const TOPIC = "Demo";
-/** Sent until it is on a slave; not counted. */
+/** A probe message, sent until a slave confirms it. It is not counted. */
 const WARM_UP = "warm-up";
 const SENDERS = 8;
-/** Under load before the kill, while the master is away, and after it is back. */
+/** Duration of each load phase: before the kill, during the outage and after the restart. */
 const PHASE_MS = 4000;
 
 const startedMs = performance.now();
@@ -67,7 +67,7 @@ class Server {
   }
 }
 
-/** Counts what was promised and what came. */
+/** Counts acknowledged and received messages. */
 class Ledger {
   readonly acknowledged = new Set<string>();
   readonly received = new Map<string, number>();
@@ -82,7 +82,7 @@ class Ledger {
   line(): string {
     const repeated = [...this.received.values()].filter((times) => times > 1).length;
     return `${this.acknowledged.size} acknowledged by master and slave, ${this.lessSafe} by the master alone, ` +
-      `${this.failed} refused; ${this.received.size} consumed, ${repeated} of them more than once`;
+      `${this.failed} failed; ${this.received.size} consumed, ${repeated} of them more than once`;
   }
 }
 
@@ -185,13 +185,13 @@ async function demonstrate(servers: Server[], nameServers: string): Promise<bool
   }, 30_000);
   await inSync(client, masterA, slaveA);
   await consumer.start();
-  say(`${SENDERS} senders and a consumer are at work on the topic ${TOPIC}, 4 queues at each master`);
+  say(`${SENDERS} producers and one consumer are using topic ${TOPIC}, with 4 queues on each master`);
   const stopSending = startSending(producer, ledger);
   await setTimeout(PHASE_MS);
   say(ledger.line());
 
   await masterA.kill();
-  say("kill -9 broker-a: producers go on at broker-b, consumers read the rest from broker-a-s");
+  say("kill -9 broker-a: producers switch to broker-b, consumers read the rest from broker-a-s");
   await setTimeout(PHASE_MS);
   say(ledger.line());
 
@@ -200,7 +200,7 @@ async function demonstrate(servers: Server[], nameServers: string): Promise<bool
   say("broker-a is back, and its slave follows it");
   await setTimeout(PHASE_MS);
   await stopSending();
-  say("no more is sent");
+  say("producers stopped");
   await eventually(() => Promise.resolve(ledger.missing.length === 0)).catch(() => {});
   await consumer.stop();
   producer.stop();
@@ -224,5 +224,5 @@ try {
   for (const server of servers.reverse()) await server.stop();
   await rm(directory, { recursive: true, force: true });
 }
-// The sockets that keep ports for us hold up Deno, although they are told not to.
+// The sockets that reserve ports keep Deno alive even though they are unref'd.
 process.exit();
