@@ -28,7 +28,7 @@ export interface ActReport {
 
 const QUEUES = 8;
 const PULL_COUNT = 32;
-/** Backlog per measured second: more than the client can read. */
+/** Backlog size in messages per measured second. */
 const BACKLOG_PER_SECOND = 50_000;
 const TIMEOUT_MS = 10_000;
 const GROUP = "bench-client";

@@ -22,7 +22,7 @@ export interface Workload {
   readonly bodyBytes: number;
   /** Messages per request. */
   readonly batch: number;
-  /** An extra property on every message, such as a delay. */
+  /** Extra properties on every message, such as a delay. */
   readonly properties?: Readonly<Record<string, string>>;
   /** Messages per second; unlimited if undefined. */
   readonly rate?: number;

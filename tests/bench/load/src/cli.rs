@@ -67,7 +67,7 @@ pub struct BrokerArgs {
 /// Topics and queues.
 #[derive(Args)]
 pub struct TopicArgs {
-    /// Topic, or the common beginning of the names of several
+    /// Topic name, or name prefix with --topics
     #[arg(long)]
     pub topic: String,
     /// Use topics <TOPIC>0 .. <TOPIC>(N-1) instead of <TOPIC>
@@ -156,7 +156,7 @@ pub struct LoadArgs {
 pub enum OnDisconnect {
     /// End the run with a report
     Stop,
-    /// Reconnect and go on
+    /// Reconnect and continue
     Reconnect,
 }
 
@@ -166,7 +166,7 @@ pub struct PullArgs {
     /// Consumer group
     #[arg(long, default_value = "rmq-load-consumer")]
     pub group: String,
-    /// Most messages per pull
+    /// Maximum messages per pull
     #[arg(long, value_name = "N", default_value = "32", value_parser = value_parser!(u32).range(1..))]
     pub batch_size: u32,
 }
@@ -205,7 +205,7 @@ pub struct ConsumeCommand {
     /// Stop after this many seconds
     #[arg(long, value_name = "S", value_parser = seconds)]
     pub duration: Option<f64>,
-    /// Stop when nothing came for this many seconds [default: 3, if no other limit is given]
+    /// Stop after this many idle seconds [default: 3, if no other limit is given]
     #[arg(long, value_name = "S", value_parser = seconds)]
     pub until_idle: Option<f64>,
     #[command(flatten)]
@@ -310,7 +310,7 @@ fn property(text: &str) -> Result<(String, String), String> {
 const OVERHEAD: usize = 256;
 
 impl Cli {
-    /// Parses the arguments; ends the process with status 2 if they make no sense.
+    /// Parses the arguments; ends the process with status 2 if they are invalid.
     pub fn parse_checked() -> Self {
         let cli = Self::parse();
         if let Err(why) = cli.check() {

@@ -108,7 +108,7 @@ impl Outbox {
     }
 }
 
-/// A connection: socket and buffers, apart so that they can be borrowed apart.
+/// A connection: socket and buffers, as separate fields so that they can be borrowed separately.
 pub struct Conn {
     pub socket: TcpStream,
     pub inbox: Inbox,

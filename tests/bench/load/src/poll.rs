@@ -13,7 +13,7 @@ use rustix::time::Timespec;
 
 use crate::clock::SECOND;
 
-/// Most events taken at once.
+/// Maximum events per wait.
 const MAX_EVENTS: usize = 256;
 
 /// A set of sockets to wait on.

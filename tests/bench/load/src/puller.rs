@@ -16,9 +16,9 @@ use crate::wire::{self, Frame, Header, Request, Serialize};
 const TICK: u64 = SECOND / 20;
 const INBOX: usize = 1 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after an error answer, as the Java client makes it.
+/// Backoff after an error response, as in the Java client.
 const RETRY: u64 = SECOND;
-/// When reading up to the end, a queue is given up after so many errors in a row.
+/// When reading up to the end, a queue is abandoned after this many consecutive errors.
 const MAX_FAILURES: u32 = 5;
 /// sysFlag: hold the request until there is something / the subscription is in the request.
 const SUSPEND: u32 = 2;
@@ -30,7 +30,7 @@ pub struct PullPlan {
     pub addr: SocketAddr,
     pub conns: usize,
     pub group: String,
-    /// Most messages per pull.
+    /// Maximum messages per pull.
     pub batch: u32,
     pub serialize: Serialize,
     pub broker_name: String,
@@ -38,7 +38,7 @@ pub struct PullPlan {
     pub tail: bool,
 }
 
-/// A queue and where to read on.
+/// A queue and its next offset.
 #[derive(Clone)]
 pub struct Queue {
     pub topic: String,
@@ -64,7 +64,7 @@ pub struct Progress {
 /// What a thread counted.
 pub struct Pulled {
     pub messages: u64,
-    /// Pulls that brought messages, and such that did not.
+    /// Pulls that returned messages, and empty pulls.
     pub found: u64,
     pub empty: u64,
     /// Queue offsets that are missing between two messages, or came again.
@@ -111,7 +111,7 @@ struct Cursor {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// To be asked, at this time.
+    /// The next pull is due at this time.
     Due(u64),
     Asked,
     Done,

@@ -25,15 +25,15 @@ const TICK: u64 = SECOND / 20;
 const OUTBOX_LIMIT: usize = 1 << 20;
 const INBOX: usize = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Messages whose fate is not success are remembered one by one up to this number per thread.
+/// Maximum number of unacknowledged messages that each thread tracks individually.
 const FAILED_LIMIT: usize = 1 << 20;
 
 /// When a run is over.
 #[derive(Clone, Copy)]
 pub enum Limit {
-    /// After so many nanoseconds of measured time.
+    /// After this many nanoseconds of measured time.
     Time(u64),
-    /// After so many messages.
+    /// After this many messages.
     Messages(u64),
 }
 
@@ -50,7 +50,7 @@ pub struct Plan {
     pub limit: Limit,
     pub warmup: u64,
     pub reconnect: bool,
-    /// How long an answer may take before its message counts as lost to sight.
+    /// How long an answer may take before its message counts as unknown.
     pub timeout: u64,
     /// Pause after each round of a closed loop, so that work comes in larger portions.
     pub coalesce: u64,
@@ -68,7 +68,7 @@ pub struct Control {
 /// A time in which no message could be delivered.
 #[derive(Clone, Copy, serde::Serialize)]
 pub struct Outage {
-    /// Seconds from the begin of the measured time to the first failure.
+    /// Seconds from the start of the measured time to the first failure.
     pub at_s: f64,
     /// Seconds from the first failure to the first success of a message sent afterwards; none if
     /// there was no success any more.
@@ -94,9 +94,9 @@ pub struct Failed {
 
 /// The account of a run. Counts are messages, not requests.
 pub struct Outcome {
-    /// Sent at all, warm-up included.
+    /// Total sent, warm-up included.
     pub sent: u64,
-    /// Acknowledged with success at all, warm-up included.
+    /// Total acknowledged, warm-up included.
     pub acked: u64,
     /// Acknowledged (one-way: sent) in the measured time.
     pub measured: u64,
@@ -180,7 +180,7 @@ pub fn run(
     Ok(total)
 }
 
-/// One request on its way.
+/// One request in flight.
 #[derive(Clone, Default)]
 struct Slot {
     generation: u32,
@@ -279,7 +279,7 @@ struct Worker<'a> {
     plan: &'a Plan,
     control: &'a Control,
     meter: &'a Meter,
-    /// Whether this loop marks the begin of the measured time for all.
+    /// Whether this loop marks the start of the measured time for all.
     leader: bool,
     ledger: Option<ledger::Writer>,
     poller: Poller,
@@ -294,7 +294,7 @@ struct Worker<'a> {
     /// A closed-loop lane could take more at once, without waiting for an event.
     hungry: bool,
     next_tick: u64,
-    /// Since when nothing succeeds.
+    /// Start of the current outage.
     down_since: Option<u64>,
     out: Outcome,
 }
@@ -370,7 +370,7 @@ impl<'a> Worker<'a> {
 
     fn run(mut self) -> io::Result<Outcome> {
         if self.plan.rate.is_some() || self.plan.coalesce > 0 {
-            // Short waits shall be as short as asked.
+            // Keep the kernel from rounding up short waits.
             rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1))?;
         }
         self.started = now();
@@ -406,7 +406,7 @@ impl<'a> Worker<'a> {
         self.finish()
     }
 
-    /// When to look up even if nothing arrives.
+    /// When to wake up even if nothing arrives.
     fn next_event(&self) -> u64 {
         let boundary = match (&self.phase, self.plan.limit) {
             (Phase::Warmup, _) => self.started + self.plan.warmup,
@@ -681,7 +681,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Settles the account.
+    /// Computes the final counts.
     fn finish(mut self) -> io::Result<Outcome> {
         if let Some(since) = self.down_since.take() {
             self.out.outages.push(Outage::new(self.measure_from, since, None));

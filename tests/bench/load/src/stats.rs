@@ -83,7 +83,7 @@ pub struct Errors {
     pub other: BTreeMap<&'static str, CodeCount>,
 }
 
-/// How often an error occurred, and what was said the first time.
+/// How often an error occurred, and its first remark.
 #[derive(Clone, Serialize)]
 pub struct CodeCount {
     pub count: u64,
@@ -105,7 +105,7 @@ impl Errors {
             .bump(count);
     }
 
-    /// Counts any other mishap.
+    /// Counts any other error.
     pub fn other(&mut self, kind: &'static str, count: u64, detail: impl FnOnce() -> String) {
         self.other
             .entry(kind)

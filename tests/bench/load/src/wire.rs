@@ -57,7 +57,7 @@ pub struct Request<'a> {
 }
 
 const LANGUAGE_JAVA: u8 = 0;
-/// V5_3_3, the newest version number that the fact sheets name.
+/// The protocol version sent in requests: V5_3_3.
 const VERSION: i16 = 479;
 
 impl Request<'_> {

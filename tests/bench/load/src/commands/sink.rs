@@ -58,7 +58,7 @@ fn serve(conn: &mut Conn, event: Ready) -> io::Result<()> {
     }
 }
 
-/// As long as the answer of a real broker.
+/// The response has the same size as a real broker's.
 fn answer(request: &Frame, out: &mut Vec<u8>) {
     let header = &request.header;
     if header.flag & FLAG_ONEWAY != 0 {
