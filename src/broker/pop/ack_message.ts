@@ -90,7 +90,7 @@ function ackBatch(options: PopAckOptions, ack: BatchAck, brokerName: string): nu
   const { group, queueId, startOffset, popTimeMs, invisibleMs, reviveQueueId } = ack;
   const topic = topicOfFlag(ack.topic, group, ack.retry);
   if (topic === undefined) {
-    throw new ResponseError(ResponseCode.SYSTEM_ERROR, `${ack.retry.slice(0, 32)} is no kind of topic`);
+    throw new ResponseError(ResponseCode.SYSTEM_ERROR, `${ack.retry.slice(0, 32)} is not a valid retry flag`);
   }
   const minOffset = options.store.minOffset(topic, queueId);
   const maxOffset = options.store.maxOffset(topic, queueId);

@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Pops that found nothing and wait: for a message that may match, for their deadline, or for the end of their
- * connection. Unlike a pull, a pop that is woken and finds nothing waits again. A message wakes one request of
- * each group: the others' turn comes when that one leaves something. [RMQ PopLongPollingService]
+ * Long polling for pops. A pop that found nothing waits for a message that may match, its deadline, or the end
+ * of its connection. Unlike a pull, a woken pop that finds nothing waits again. A message wakes one pop of each
+ * group, which wakes the next if it leaves messages behind. [RMQ PopLongPollingService]
  */
-import type { Clock, Timer } from "../../base/clock.ts";
-import type { Connection } from "../../remoting/connection.ts";
 import { setImmediate } from "node:timers";
+import type { Clock, Timer } from "../../base/clock.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
+import type { Connection } from "../../remoting/connection.ts";
+import type { MessageStore } from "../../store/message_store.ts";
 import type { MessageFilter } from "../../store/types.ts";
 import { isWanted } from "../filter/message_filter.ts";
 
@@ -24,9 +25,9 @@ export interface HeldPop {
   wake(): void;
 }
 
-/** The answer is under way so long before the client's time ends. */
+/** How long before the client's timeout the response is sent. */
 const EARLY_MS = 50;
-/** No request waits longer, whatever a client asks for. */
+/** Caps the poll time that a client asks for. */
 const MAX_HOLD_MS = 300_000;
 
 /**
@@ -43,39 +44,26 @@ export function holdTimes(
 }
 
 export interface PopHoldSettings {
-  /** Requests that may wait in all. */
   readonly maxHeldPops: number;
-  /** Requests of one group that may wait at one queue (or at all of a topic). */
+  /** Per group and queue; `ALL_QUEUES` counts as one queue. */
   readonly maxHeldPopsPerQueue: number;
-  /** Groups and queues at which requests may wait. */
+  /** The limit of (group, queue) pairs with held pops. */
   readonly maxHeldPopQueues: number;
-  /** Messages whose offset is a multiple of this wake whatever the filter; 0: none does. */
+  /** A message whose offset is a multiple of this wakes a pop regardless of its filter; 0 turns that off. */
   readonly popForcedWakeOffsets: number;
 }
 
 export interface PopHoldOptions {
-  store: {
-    onArrival(
-      listener: (
-        topic: string,
-        queueId: number,
-        queueOffset: number,
-        tagsCode: number,
-        storeTimestampMs: number,
-        properties: ReadonlyMap<string, string>,
-      ) => void,
-    ): void;
-    onWatermark(listener: () => void): void;
-  };
+  store: Pick<MessageStore, "onArrival" | "onWatermark">;
   clock: Clock;
   settings: () => PopHoldSettings;
-  /** Whose turn it is: that of the request whose time ends first, or last. */
+  /** Whether a message wakes the request with the first or the last deadline. */
   wakes: "first" | "last";
 }
 
 export type HoldOutcome = "HELD" | "FULL" | "TIMEOUT";
 
-/** Deadlines are looked at so often. */
+/** How often deadlines are checked. */
 const TICK_MS = 20;
 
 /** The requests of one group at one queue, by deadline. */
@@ -93,12 +81,12 @@ export class PopHold {
   #lineCount = 0;
   #count = 0;
   #woken: HeldPop[] = [];
-  /** Number of the tick to the requests whose deadline it is. */
+  /** Requests by the tick in which they expire. */
   #deadlines = new Map<number, Set<HeldPop>>();
   #lastTick = 0;
   #timer: Timer | undefined;
   #isStopped = false;
-  /** Woken requests are going to be served. */
+  /** Whether a run of `#serveWoken` is scheduled. */
   #isServing = false;
   #arrivalCount = 0;
 
@@ -111,12 +99,11 @@ export class PopHold {
     options.store.onWatermark(() => this.#serveWoken());
   }
 
-  /** Requests that wait now. */
   get count(): number {
     return this.#count;
   }
 
-  /** Moves with each message that arrives. */
+  /** Counts all arrivals, so that a pop can tell whether a message arrived during its read. */
   get arrivalCount(): number {
     return this.#arrivalCount;
   }
@@ -143,7 +130,7 @@ export class PopHold {
     return "HELD";
   }
 
-  /** Wakes one request of a group, in another turn: there may be something for it. */
+  /** Wakes one request of a group, in a later turn. */
   wakeOne(topic: string, group: string, queueId: number): void {
     const line = this.#lineOf(topic, group, queueId);
     const pop = line && this.#next(line, () => true);
@@ -157,7 +144,7 @@ export class PopHold {
     });
   }
 
-  /** Wakes one of those of a group that wait at a queue or at all queues. */
+  /** Wakes one of the group's requests for this queue, and one for all queues. */
   wakeOneAtAny(topic: string, group: string, queueId: number): void {
     this.wakeOne(topic, group, ALL_QUEUES);
     this.wakeOne(topic, group, queueId);
@@ -170,7 +157,7 @@ export class PopHold {
     }
   }
 
-  /** Wakes all requests of a topic that is about to go. */
+  /** Wakes all requests of a topic, after a deletion or an offset reset. */
   wakeTopic(topic: string): void {
     for (const groups of [...this.#lines.get(topic)?.values() ?? []]) {
       for (const line of [...groups.values()]) this.#wakeLine(line);
@@ -178,7 +165,7 @@ export class PopHold {
     this.#serveWoken();
   }
 
-  /** Wakes all, none of which is held again. */
+  /** Wakes all requests and holds no more. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -205,7 +192,7 @@ export class PopHold {
     }
   }
 
-  /** Takes the request whose turn it is, if the message is for it. */
+  /** Takes the next request in line if it matches, dropping those of closed connections. */
   #next(line: Line, isMatched: (pop: HeldPop) => boolean): HeldPop | undefined {
     const { pops } = line;
     const isLast = this.#options.wakes === "last";
@@ -308,37 +295,36 @@ function insertByDeadline(pops: HeldPop[], pop: HeldPop): void {
   pops.splice(at, 0, pop);
 }
 
-/** A clock that was set shows in its client's requests for so long, twice at most. */
+/** After a client's clock is set back, its requests look old for one or two of these windows. */
 const WINDOW_MS = 30_000;
 
-/** The least by which requests of a connection looked old. */
-interface Least {
+/** The smallest apparent age of a connection's requests, in this window and in the previous one. */
+interface ClockSkew {
   ms: number;
   beforeMs: number;
   untilMs: number;
 }
 
-const leastOf = new WeakMap<Connection, Least>();
+const skews = new WeakMap<Connection, ClockSkew>();
 
 /**
- * How long ago a request was sent. Clients give the time by their own clocks: one that is behind ours would make all its
- * requests look old (on Apache, who is behind by as long as it waits is never given anything). So what the youngest of
- * the last ones had is taken for the difference of the clocks.
- * @param bornMs by the client's clock; 0 where it does not tell
+ * How long ago a request was sent. A client whose clock is behind makes all its requests look old (Apache never
+ * serves a client that is behind by its poll time), so the smallest recent age is taken as the clock skew.
+ * @param bornMs by the client's clock; 0 if not given
  */
 export function requestAgeMs(clock: Clock, connection: Connection, bornMs: number): number {
   if (bornMs === 0) return 0;
-  if (bornMs < 0) return Infinity; // which no clock says
-  // one that is ahead tells nothing, and does not make requests look old when it is set right
+  if (bornMs < 0) return Infinity; // not a real time
+  // Ignore a clock that is ahead, so that requests do not look old once it is corrected.
   const ms = Math.max(0, clock.nowMs() - bornMs);
   const nowMs = clock.monotonicMs();
-  let least = leastOf.get(connection);
-  if (least === undefined) leastOf.set(connection, least = { ms, beforeMs: ms, untilMs: nowMs + WINDOW_MS });
-  if (nowMs >= least.untilMs) {
-    least.beforeMs = least.ms;
-    least.ms = ms;
-    least.untilMs = nowMs + WINDOW_MS;
+  let skew = skews.get(connection);
+  if (skew === undefined) skews.set(connection, skew = { ms, beforeMs: ms, untilMs: nowMs + WINDOW_MS });
+  if (nowMs >= skew.untilMs) {
+    skew.beforeMs = skew.ms;
+    skew.ms = ms;
+    skew.untilMs = nowMs + WINDOW_MS;
   }
-  least.ms = Math.min(least.ms, ms);
-  return ms - Math.min(least.ms, least.beforeMs);
+  skew.ms = Math.min(skew.ms, ms);
+  return ms - Math.min(skew.ms, skew.beforeMs);
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What looks at messages for POP without taking them: NOTIFICATION (200054), which waits until there is one,
- * POLLING_INFO (200055), how many pops wait, and PEEK_MESSAGE (200052).
+ * POP requests that consume nothing: NOTIFICATION (200054) waits for a message, POLLING_INFO (200055) counts
+ * held pops, and PEEK_MESSAGE (200052) reads ahead.
  * [RMQ NotificationProcessor, PollingInfoProcessor, PeekMessageProcessor]
  */
 import type { Clock } from "../../base/clock.ts";
@@ -14,8 +14,8 @@ import {
   peekRequest,
   pollingInfoRequest,
   pollingInfoResponse,
-  popResponse,
 } from "../../protocol/headers/pop.ts";
+import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
@@ -24,7 +24,7 @@ import { type Handler, LATER, type Request } from "../../remoting/request.ts";
 import type { GetResult, ReadableQueues } from "../../store/types.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { type HeldPop, type HoldOutcome, holdTimes } from "./hold.ts";
-import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
+import { encodePopResult } from "./pop_message.ts";
 import { type PopTargetOptions, requirePopTarget, requireReadableBroker } from "./pop_target.ts";
 
 export interface PopLookOptions extends PopTargetOptions {
@@ -33,9 +33,7 @@ export interface PopLookOptions extends PopTargetOptions {
   order: {
     isBlocked(topic: string, group: string, queueId: number, attemptId: string | undefined): boolean;
   };
-  /** Pops that wait. */
   pops: { countAt(topic: string, group: string, queueId: number): number };
-  /** Notifications that wait. */
   notifications: { hold(pop: HeldPop): HoldOutcome };
   clock: Clock;
   settings: () => {
@@ -50,7 +48,7 @@ const MAX_PEEKED = 32;
 export function popLookHandlers(options: PopLookOptions): [number, Handler][] {
   return [
     [RequestCode.NOTIFICATION, (request) => {
-      new Notification(options, request, notificationRequest.decode(request.fields)).serve();
+      new Notification(options, request, notificationRequest.decode(request.fields)).wake();
       return LATER;
     }],
     [RequestCode.POLLING_INFO, (request) => handlePollingInfo(options, request)],
@@ -90,15 +88,10 @@ class Notification implements HeldPop {
   }
 
   wake(): void {
-    this.serve();
-  }
-
-  serve(): void {
     try {
       requireReadableBroker(this.#options);
       const config = requirePopTarget(this.#options, this.#header);
-      const hasMessage = this.#hasMessage(config);
-      if (hasMessage) return this.#answer(true, false);
+      if (this.#hasMessage(config)) return this.#answer(true, false);
       const outcome = this.#options.notifications.hold(this);
       if (outcome === "HELD") this.request.release();
       else this.#answer(false, outcome === "FULL");
@@ -135,7 +128,7 @@ function handlePollingInfo(options: PopLookOptions, request: Request): Response 
   return { code: ResponseCode.SUCCESS, fields: pollingInfoResponse.encode({ pollingNum }) };
 }
 
-/** Messages as they are stored, from where the group would go on. */
+/** Returns stored messages from the group's next pop offset on. */
 async function handlePeek(options: PopLookOptions, request: Request): Promise<Response> {
   const peek = peekRequest.decode(request.fields);
   requireReadableBroker(options);
@@ -143,7 +136,7 @@ async function handlePeek(options: PopLookOptions, request: Request): Promise<Re
   const { topic, consumerGroup: group } = peek;
   const maxCount = Math.min(Math.max(1, peek.maxMsgNums), MAX_PEEKED);
   const queueIds = peek.queueId < 0 ? idsOf(config) : [peek.queueId];
-  const places = [
+  const queues = [
     ...queueIds.map((queueId) => ({ topic, queueId })),
     ...retryConfigsOf(options, topic, group).flatMap((retry) =>
       idsOf(retry).map((queueId) => ({ topic: retry.topicName, queueId }))
@@ -152,19 +145,18 @@ async function handlePeek(options: PopLookOptions, request: Request): Promise<Re
   const records: Uint8Array[] = [];
   let count = 0;
   let restNum = 0;
-  for (const { topic, queueId } of places) {
+  for (const { topic, queueId } of queues) {
     restNum += unread(options, topic, group, queueId);
     if (count >= maxCount) continue;
     const result = await read(options, topic, group, queueId, maxCount - count);
     records.push(...result.records);
     count += result.messageCount;
   }
-  const fields = popResponse.encode({
-    ...{ popTime: 0, invisibleTime: 0, reviveQid: 0, restNum },
+  return encodePopResult({
+    code: count === 0 ? ResponseCode.PULL_NOT_FOUND : ResponseCode.SUCCESS,
+    ...{ records, popTime: 0, invisibleTime: 0, reviveQid: 0, restNum },
     ...{ startOffsetInfo: undefined, msgOffsetInfo: undefined, orderCountInfo: undefined },
   });
-  if (count === 0) return { code: ResponseCode.PULL_NOT_FOUND, remark: "NO_MESSAGE_IN_QUEUE", fields };
-  return { code: ResponseCode.SUCCESS, remark: "FOUND", fields, body: records };
 }
 
 async function read(
@@ -183,14 +175,14 @@ async function read(
     : result;
 }
 
-/** Messages behind where a group would go on; a new group would go on with the oldest. */
+/** The group's backlog in a queue; for a new group, the whole queue. */
 function unread({ store, positions }: PopLookOptions, topic: string, group: string, queueId: number): number {
   const next = positions.next(topic, group, queueId);
   const offset = next === NO_OFFSET ? store.minOffset(topic, queueId) : next;
   return Math.max(0, store.maxOffset(topic, queueId) - offset);
 }
 
-/** The group's retry topics that are there and read. */
+/** The group's existing retry topics that pops read. */
 function retryConfigsOf({ topics, settings }: PopLookOptions, topic: string, group: string): TopicConfig[] {
   const { popRetryTopicV2: isV2, popReadsRetryTopicV1 } = settings();
   const names = [popRetryTopicV2(topic, group)];

@@ -70,7 +70,7 @@ const LATE_MS = 500;
 const NOTHING = { popTime: "0", invisibleTime: "0", reviveQid: "0", restNum: "0" };
 
 /** A queue to read. */
-interface Place {
+interface SourceQueue {
   readonly topic: string;
   readonly queueId: number;
   /** Skip the queue once the batch is full. */
@@ -158,7 +158,7 @@ class Pop implements HeldPop {
       const query = this.#query();
       if (this.connection.unsentBytes > MANY_UNSENT_BYTES) return this.#answerUnread(query, popped);
       const arrivals = this.#options.hold.arrivalCount;
-      const reading = this.#read(query, this.#places(config), popped, 0);
+      const reading = this.#read(query, this.#queues(config), popped, 0);
       if (reading === undefined) return this.#answer(query, popped);
       reading.then(() => {
         // Messages that arrived and queues that were freed during the read woke no pop.
@@ -219,7 +219,7 @@ class Pop implements HeldPop {
   }
 
   /** Never a queue twice, nor both retry topics: the client could not tell their messages apart. */
-  #places(config: TopicConfig): Place[] {
+  #queues(config: TopicConfig): SourceQueue[] {
     const { topic, consumerGroup, order } = this.#header;
     const { groups, settings } = this.#options;
     const { popFromRetryPercent, popFromRetryPercentByPriority, popsLastQueueFirst } = settings();
@@ -254,9 +254,14 @@ class Pop implements HeldPop {
   }
 
   /** Reads the queues from index `from` on. Returns a promise only if a read waits for the disk. */
-  #read(query: PopQuery, places: readonly Place[], popped: Popped, from: number): Promise<void> | undefined {
-    for (let index = from; index < places.length; index++) {
-      const { topic, queueId, ifRoom } = places[index];
+  #read(
+    query: PopQuery,
+    queues: readonly SourceQueue[],
+    popped: Popped,
+    from: number,
+  ): Promise<void> | undefined {
+    for (let index = from; index < queues.length; index++) {
+      const { topic, queueId, ifRoom } = queues[index];
       if (ifRoom && popped.messageCount >= query.maxCount) continue;
       let reading: void | Promise<void>;
       try {
@@ -266,7 +271,7 @@ class Pop implements HeldPop {
       }
       if (reading === undefined) continue;
       return reading.then(
-        () => this.#read(query, places, popped, index + 1),
+        () => this.#read(query, queues, popped, index + 1),
         (error) => endWith(popped, error),
       );
     }
@@ -324,7 +329,7 @@ function endWith(popped: Popped, error: unknown): undefined {
 }
 
 /** All queues of a topic from a random start, so that none is always last. */
-function queuesOf({ topicName, readQueueNums }: TopicConfig, ifRoom: boolean): Place[] {
+function queuesOf({ topicName, readQueueNums }: TopicConfig, ifRoom: boolean): SourceQueue[] {
   const first = Math.floor(Math.random() * readQueueNums);
   return Array.from({ length: readQueueNums }, (_, index) => ({
     topic: topicName,

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isReadable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
-import { ResponseCode } from "../../protocol/response_code.ts";
-import { requirePoppable } from "../topics/queue_kinds.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
 import { isRetryTopic, popRetryTopicV1 } from "../../protocol/message/retry_topic.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import { topicNameProblem } from "../../protocol/topic_name.ts";
+import { requirePoppable } from "../topics/queue_kinds.ts";
 
-/** Retry topics of names that are so short together need no check. */
+/** If topic and group together are shorter than this, the retry topic's name needs no check. */
 const SURELY_SHORT = 200;
 
 export interface PopTargetOptions {
@@ -23,14 +23,14 @@ export interface PopTarget {
   readonly queueId: number;
 }
 
-/** @throws ResponseError NO_PERMISSION when nobody may read from this broker */
+/** @throws ResponseError NO_PERMISSION if the broker is not readable */
 export function requireReadableBroker({ settings }: PopTargetOptions): void {
   if (!isReadable(settings().brokerPermission)) {
-    throw new ResponseError(ResponseCode.NO_PERMISSION, "the broker may not be read from (brokerPermission)");
+    throw new ResponseError(ResponseCode.NO_PERMISSION, "the broker is not readable (brokerPermission)");
   }
 }
 
-/** What is read by whom. @throws ResponseError when there is no such topic, queue or group, or it may not */
+/** @throws ResponseError if the topic, queue or group does not exist, or reading is forbidden */
 export function requirePopTarget(options: PopTargetOptions, target: PopTarget): TopicConfig {
   const { topic, consumerGroup, queueId } = target;
   const config = requireTopic(options, topic);
@@ -55,14 +55,14 @@ export function requirePopTarget(options: PopTargetOptions, target: PopTarget): 
   return config;
 }
 
-/** @throws ResponseError INVALID_PARAMETER where what is not acknowledged could go nowhere */
+/** @throws ResponseError INVALID_PARAMETER if unacknowledged messages could have no retry topic */
 function requireRetryTopic(topic: string, group: string): void {
   if (topic.length + group.length < SURELY_SHORT || isRetryTopic(topic)) return;
   const problem = topicNameProblem(popRetryTopicV1(topic, group));
   if (problem === undefined) return;
   throw new ResponseError(
     ResponseCode.INVALID_PARAMETER,
-    `${topic} can't be popped by this group, because the name of its retry topic would not do: ${problem}`,
+    `${topic} can't be popped by this group, because the name of its retry topic would be invalid: ${problem}`,
   );
 }
 
@@ -77,7 +77,7 @@ function requireTopic({ topics }: Pick<PopTargetOptions, "topics">, topic: strin
 }
 
 /**
- * A queue of which a message is acknowledged. The topic may have had more queues when it was popped.
+ * Checks the queue that an ack names. The topic may have had more queues at the time of the pop.
  * @throws ResponseError TOPIC_NOT_EXIST, MESSAGE_ILLEGAL
  */
 export function requireAckTarget(

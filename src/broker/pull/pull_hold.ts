@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Pulls that found nothing and wait: for a message that may match, for their deadline, or for the end of
- * their connection. A pull that is woken is served again from the start and never held twice.
- * [RMQ PullRequestHoldService]
+ * Long polling for pulls. A pull that found nothing waits for a message that may match, its deadline, or the end
+ * of its connection. A woken pull is served from the start and never held twice. [RMQ PullRequestHoldService]
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import { eachSliced } from "../../base/each_sliced.ts";
@@ -15,7 +14,7 @@ import { isWanted } from "../filter/message_filter.ts";
 export interface HeldPull {
   readonly topic: string;
   readonly queueId: number;
-  /** Where the pull goes on; it waits for the queue to grow beyond. */
+  /** The pull waits for the queue to grow beyond this offset. */
   readonly queueOffset: number;
   readonly connection: Connection;
   readonly filter: MessageFilter | undefined;
@@ -24,7 +23,6 @@ export interface HeldPull {
   wake(): void;
 }
 
-/** What is watched of the store. */
 export interface HoldStore {
   maxOffset(topic: string, queueId: number): number;
   onArrival(listener: ArrivalListener): void;
@@ -32,7 +30,7 @@ export interface HoldStore {
 }
 
 const TICK_MS = 500;
-/** So often a pull whose filter let nothing pass is served anyway, so that its offset moves on. */
+/** How often a pull whose filter matched nothing is served anyway, so that its offset advances. */
 const SWEEP_TICKS = 10;
 
 export class PullHold {
@@ -43,8 +41,8 @@ export class PullHold {
   #woken: HeldPull[] = [];
   #timer: Timer;
   #tick = 0;
-  /** What a look finds that has not come to its end. */
-  #looking: Generator<HeldPull | undefined, void> | undefined;
+  /** The rest of a scan in progress. */
+  #scanning: Generator<HeldPull | undefined, void> | undefined;
 
   constructor(store: HoldStore, clock: Clock) {
     this.#store = store;
@@ -56,7 +54,6 @@ export class PullHold {
     this.#timer = clock.every(TICK_MS, () => this.#onTick());
   }
 
-  /** Pulls that wait now. */
   get count(): number {
     return this.#count;
   }
@@ -75,16 +72,16 @@ export class PullHold {
     this.#count++;
   }
 
-  /** Serves all pulls of a topic that is about to go. */
+  /** Serves all pulls of a topic, after a deletion or an offset reset. */
   wakeTopic(topic: string): void {
     this.#takeOf(topic, () => true);
     this.#serveWoken();
   }
 
-  /** Serves all that wait, and stops. */
+  /** Serves all held pulls, and stops. */
   stop(): void {
     this.#timer.cancel();
-    for (const pull of this.#looking ?? []) pull?.wake();
+    for (const pull of this.#scanning ?? []) pull?.wake();
     for (const topic of this.#held.keys()) this.#takeOf(topic, () => true);
     this.#serveWoken();
   }
@@ -107,36 +104,36 @@ export class PullHold {
     if (queues!.size === 0) this.#held.delete(topic);
   }
 
-  /** Serves what arrivals of this turn have woken: one answer with all of them instead of the first one only. */
+  /** Runs after a turn's arrivals, so that one response carries all of them and not only the first. */
   #serveWoken(): void {
     if (this.#woken.length === 0) return;
     for (const pull of this.#woken.splice(0)) pull.wake();
   }
 
   #onTick(): void {
-    if (this.#count === 0 || this.#looking !== undefined) return;
+    if (this.#count === 0 || this.#scanning !== undefined) return;
     const nowMs = this.#clock.monotonicMs();
     const isSweep = ++this.#tick % SWEEP_TICKS === 0;
     const isWoken = (pull: HeldPull) =>
       pull.deadlineMs <= nowMs ||
       (isSweep && this.#store.maxOffset(pull.topic, pull.queueId) > pull.queueOffset);
-    this.#looking = this.#look(isWoken);
-    // the time of thousands is over at once where all clients have come at once
-    void eachSliced(this.#clock, this.#looking, (pull) => pull?.wake());
+    this.#scanning = this.#scan(isWoken);
+    // Sliced, because thousands of pulls expire together if their clients connected together.
+    void eachSliced(this.#clock, this.#scanning, (pull) => pull?.wake());
   }
 
   /**
-   * Takes the pulls that are woken of each topic that is there now: with those that come meanwhile it would find no end.
-   * @returns them, and undefined in between, for there may be none in many topics
+   * Yields the woken pulls. Scans a snapshot of the topics, or new pulls could keep it going forever.
+   * Also yields undefined after each topic, so that the caller can pause even if no pull is woken.
    */
-  *#look(isWoken: (pull: HeldPull) => boolean): Generator<HeldPull | undefined, void> {
+  *#scan(isWoken: (pull: HeldPull) => boolean): Generator<HeldPull | undefined, void> {
     for (const topic of [...this.#held.keys()]) {
       const woken: HeldPull[] = [];
       this.#takeOf(topic, isWoken, woken);
       yield undefined;
       for (const pull of woken) if (!pull.connection.closed) yield pull;
     }
-    this.#looking = undefined;
+    this.#scanning = undefined;
   }
 
   #takeOf(topic: string, isWoken: (pull: HeldPull) => boolean, woken = this.#woken): void {
@@ -146,7 +143,7 @@ export class PullHold {
     if (queues.size === 0) this.#held.delete(topic);
   }
 
-  /** Moves the pulls of one queue that are woken; those whose connection has gone are forgotten. */
+  /** Moves a queue's woken pulls to `woken`, and drops the pulls of closed connections. */
   #take(
     queues: Map<number, HeldPull[]>,
     queueId: number,

@@ -213,7 +213,7 @@ class Pull implements HeldPull {
     const { consumerGroup, topic, queueId } = this.#header;
     const settings = this.#options.settings();
     if (!isReadable(settings.brokerPermission)) {
-      throw this.#forbidden(Forbidden.BROKER, "the broker may not be read from (brokerPermission)");
+      throw this.#forbidden(Forbidden.BROKER, "the broker is not readable (brokerPermission)");
     }
     if (this.#isLite && !settings.litePull) {
       throw this.#forbidden(Forbidden.BROKER, "the broker for lite pull consumers is forbidden");
@@ -259,7 +259,7 @@ class Pull implements HeldPull {
       if ((group === undefined || group.isActive) && !group?.hasConnection(this.connection.id)) {
         throw new ResponseError(
           ResponseCode.SUBSCRIPTION_NOT_EXIST,
-          `the consumer's group ${consumerGroup} pulls by itself, which this broker does not allow`,
+          `the group ${consumerGroup} uses pull consumers, which this broker rejects`,
         );
       }
     }

@@ -7,9 +7,9 @@ import {
 } from "../../protocol/headers/query.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import type { Response } from "../../remoting/command.ts";
 import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 
 type Query = [topic: string, key: string, maxCount: number, beginMs: number, endMs: number];
@@ -26,13 +26,13 @@ export interface QueryMessageOptions {
     queryByKey(...query: Query): Found;
     queryByTags(...query: Query): Promise<Found>;
   };
-  /** For queries by unique key. */
+  /** The result limit of queries by unique key. */
   queryMaxCount: number;
-  /** For all queries. */
+  /** The result limit of all queries. */
   indexQueryMaxCount: number;
 }
 
-/** Messages of one answer, which has to fit into a frame together with its header. */
+/** The messages of a response must fit into one frame together with its header. */
 const MAX_ANSWER_BYTES = MAX_FRAME_BYTES - 4096;
 
 export function queryMessageHandlers(options: QueryMessageOptions): [number, Handler][] {
@@ -70,7 +70,7 @@ function answer(found: Found): Response {
   };
 }
 
-/** The first records, as many as one answer can hold. */
+/** The leading records that fit into one response. */
 function fitting(records: readonly Uint8Array[]): readonly Uint8Array[] {
   let bytes = 0;
   for (const [index, record] of records.entries()) {
@@ -82,7 +82,7 @@ function fitting(records: readonly Uint8Array[]): readonly Uint8Array[] {
 
 function handleView(options: QueryMessageOptions, request: Request): Response {
   const { offset } = viewMessageRequest.decode(request.fields);
-  // A slave compares its log with its master's by this request: what is not flushed yet must be in the answer.
+  // A slave compares its log with its master's by this request, so unflushed records must be found too.
   const record = options.store.readWrittenRecord(offset);
   if (record !== undefined) return { code: ResponseCode.SUCCESS, body: record };
   throw new ResponseError(ResponseCode.SYSTEM_ERROR, `can not find message by the offset, ${offset}`);

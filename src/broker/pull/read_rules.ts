@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Who may be read when, and whom a consumer should ask next. [RMQ PullMessageProcessor.rejectRequest,
+ * When a slave serves pulls, and which broker a consumer should read next. [RMQ PullMessageProcessor.rejectRequest,
  * DefaultPullMessageResultHandler, DefaultMessageStore.nextOffsetCorrection]
  */
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
@@ -10,7 +10,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { GetStatus } from "../../store/types.ts";
 
 export interface ReadSettings {
-  /** Consumers far behind the log's end are sent to a slave, and slaves serve them while their master lives. */
+  /** Whether lagging consumers are redirected to a slave, which then serves them while its master is up. */
   readonly slaveReads: boolean;
   /** A slave corrects offsets outside its queues as a master does. */
   readonly slaveChecksOffsets: boolean;
@@ -18,11 +18,11 @@ export interface ReadSettings {
 
 export interface ReadRulesOptions {
   isSlave: boolean;
-  /** Of a slave: whether its master serves consumers, as far as it can tell. */
+  /** Whether this slave's master serves consumers, as far as the slave knows. */
   masterServes: () => boolean;
-  /** Of a slave: whether the master has moved a group that it has not told yet. */
+  /** Whether this slave's master has an offset reset that the group has not received yet. */
   isResetAtMaster: (group: string, topic: string, queueId: number) => boolean;
-  /** Whether a message is so near the log's end that it is taken to be in memory. */
+  /** Whether a message is recent enough to be assumed in memory. */
   isHot: (topic: string, queueId: number, queueOffset: number) => boolean;
   settings: () => ReadSettings;
 }
@@ -35,22 +35,22 @@ export class ReadRules {
   }
 
   /**
-   * A slave is read from when its master is gone; before, only where the configuration says so: then consumers
-   * that the master has sent here are served, others have not yet heard that it is back.
-   * @throws ResponseError SYSTEM_BUSY, after which clients ask again a second later
+   * A slave serves pulls while its master is unavailable, or if `slaveReadEnable` is set. Any other pull comes
+   * from a consumer that has not yet learned that the master is back.
+   * @throws ResponseError SYSTEM_BUSY, which clients retry after a second
    */
   requireReadable(): void {
     const { isSlave, masterServes, settings } = this.#options;
     if (!isSlave || settings().slaveReads || !masterServes()) return;
     throw new ResponseError(
       ResponseCode.SYSTEM_BUSY,
-      "[REJECTREQUEST]this slave is not read from while its master is there (slaveReadEnable=false)",
+      "[REJECTREQUEST]this slave serves no reads while its master is available (slaveReadEnable=false)",
     );
   }
 
   /**
    * The id of the broker to ask next.
-   * @param queueOffset of the last message that was looked at; negative where the pull was outside the queue
+   * @param queueOffset the last offset scanned; negative if the pull was outside the queue
    */
   suggestedBroker(
     group: GroupConfig | undefined,
@@ -66,8 +66,8 @@ export class ReadRules {
   }
 
   /**
-   * Whether a pull outside the queue is to be repeated as it was: what a slave has not got, or not any more, its
-   * master may have, and a consumer that went past it would never see it.
+   * Whether a pull outside the queue keeps its offset. The master may have messages that this slave lacks, and
+   * a consumer that skipped them would never see them.
    */
   leavesOffset(status: GetStatus): boolean {
     if (!this.#options.isSlave || this.#options.settings().slaveChecksOffsets) return false;

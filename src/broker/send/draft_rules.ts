@@ -1,22 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a message may ask for, checked before anything is stored. Kinds of messages that are not built are
- * refused here: a half message must never be delivered as a plain one.
+ * Checks a message's flags and properties before anything is stored. An unsupported or inconsistent kind is
+ * rejected: a half message must never be delivered as a plain one.
  */
 import { Property } from "../../protocol/message/properties.ts";
-import { ResponseCode } from "../../protocol/response_code.ts";
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { delayLevelOf, TIMER_REQUESTS } from "../schedule/delay_levels.ts";
 import { isHalf } from "../transactions/half.ts";
 
 /**
- * A consumer that sends back a message of a transaction keeps its TRAN_MSG: with a delay and a count of tries
- * it is a retry, not a half message. [RMQ SendMessageProcessor.sendMessage]
- * @param multiDispatch whether messages may name further queues
+ * A transactional message that a consumer sends back keeps its TRAN_MSG. With a delay and a retry count it is
+ * a retry, not a half message. [RMQ SendMessageProcessor.sendMessage]
+ * @param multiDispatch whether messages may name light queues
  * @throws ResponseError MESSAGE_ILLEGAL
  */
-export function requireBuiltKind(
+export function requireSupportedKind(
   sysFlag: number,
   reconsumeTimes: number,
   properties: ReadonlyMap<string, string>,
@@ -25,20 +25,22 @@ export function requireBuiltKind(
   const delayLevel = delayLevelOf(properties);
   const isRetry = reconsumeTimes > 0 && delayLevel > 0;
   if ((sysFlag & TRANSACTION_MASK) !== 0 && !isRetry && !isHalf(reconsumeTimes, properties)) {
-    throw illegal("its sysFlag tells of a transaction, but it has no property TRAN_MSG");
+    throw illegal("its sysFlag marks a transaction, but it lacks the property TRAN_MSG");
   }
   if (!multiDispatch && properties.has(Property.INNER_MULTI_DISPATCH)) {
     throw illegal(
-      "INNER_MULTI_DISPATCH: the broker puts no message into several queues (enableMultiDispatch, enableLmq)",
+      "INNER_MULTI_DISPATCH: dispatch to several queues is disabled (enableMultiDispatch, enableLmq)",
     );
   }
   if (properties.has(Property.INNER_NUM) || (sysFlag & (SysFlag.INNER_BATCH | SysFlag.NEED_UNWRAP)) !== 0) {
-    throw illegal("inner batches are made by the broker, of batches to a topic with queue.type=BatchCQ");
+    throw illegal(
+      "inner batches are created only by the broker, from batches sent to a topic with queue.type=BatchCQ",
+    );
   }
-  if (Number.isNaN(delayLevel)) throw illegal("its property DELAY is no delay level");
+  if (Number.isNaN(delayLevel)) throw illegal("its property DELAY is not a delay level");
 }
 
-/** @throws ResponseError MESSAGE_ILLEGAL: the parts of a batch share one queue and are stored as they are */
+/** @throws ResponseError MESSAGE_ILLEGAL: the messages of a batch share one queue and are stored unchanged */
 export function requirePlain(properties: ReadonlyMap<string, string>): void {
   if (delayLevelOf(properties) > 0) throw illegal("a batch can't be delayed");
   const timer = TIMER_REQUESTS.find((name) => properties.has(name));

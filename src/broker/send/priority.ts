@@ -3,7 +3,7 @@ import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { Property } from "../../protocol/message/properties.ts";
 
-/** A message of another kind has no priority, whatever it says. [RMQ TopicMessageType.parseFromMessageProperty] */
+/** These properties override a priority. [RMQ TopicMessageType.parseFromMessageProperty] */
 const OTHER_KINDS: readonly string[] = [
   Property.DELAY,
   Property.TIMER_DELIVER_MS,
@@ -12,24 +12,20 @@ const OTHER_KINDS: readonly string[] = [
   Property.SHARDING_KEY,
 ];
 
-/**
- * The queue that a message asks for by its priority, counted from the lowest; undefined where it has none.
- * [RMQ 5.4 SendMessageProcessor]
- */
+/** A message's priority, which selects its queue; undefined if it has none. [RMQ 5.4 SendMessageProcessor] */
 export function priorityOf(properties: ReadonlyMap<string, string>): number | undefined {
   const priority = numberOf(properties.get(Property.PRIORITY));
   return priority === undefined || isOtherKind(properties) ? undefined : priority;
 }
 
-/** Whether a message names a priority that it can't have; it is taken away then. */
+/** Whether a message has a priority that its kind does not allow. The broker removes such a priority. */
 export function hasInapplicablePriority(properties: ReadonlyMap<string, string>): boolean {
   return numberOf(properties.get(Property.PRIORITY)) !== undefined && isOtherKind(properties);
 }
 
 /**
- * Whether a pop is given messages of a topic by their priority. The attribute `priority.factor` of a group says of how
- * many pops of a hundred that is so: the others see to it that what is less urgent comes, too. (Who pulls chooses the
- * queues.) [RMQ 5.4 PopMessageProcessor]
+ * Whether this pop reads the queues in order of priority. The group attribute `priority.factor` is the
+ * percentage of pops that do; the rest keep low priorities from starving. [RMQ 5.4 PopMessageProcessor]
  */
 export function popsByPriority(
   topic: Pick<TopicConfig, "attributes">,

@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * SEND_REPLY_MESSAGE (324) and SEND_REPLY_MESSAGE_V2 (325): the answer to a request that another client sent as a
- * message. It is pushed to that client (326), on the connection that its producer's heartbeat came from, and kept
- * as a message where `storeReplyMessageEnable` says so. The sender is told how the push ended.
- * [RMQ ReplyMessageProcessor]
+ * SEND_REPLY_MESSAGE (324) and SEND_REPLY_MESSAGE_V2 (325): the reply in request-reply messaging. The broker
+ * pushes it (326) over the requester's producer connection, and stores it if `storeReplyMessageEnable` is set.
+ * The response reports the result of the push. [RMQ ReplyMessageProcessor]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
-import type { Fields } from "../../protocol/header.ts";
 import { pushReplyRequest } from "../../protocol/headers/reply.ts";
 import { decodeSendV1, decodeSendV2, type SendRequest } from "../../protocol/headers/send.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import { encodeProperties, parseProperties, Property } from "../../protocol/message/properties.ts";
+import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import type { Response } from "../../remoting/command.ts";
 import { type Connection, formatAddress, type HostAddress } from "../../remoting/connection.ts";
 import { errorResponse } from "../../remoting/dispatch.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 import {
   type Appended,
@@ -27,6 +25,7 @@ import {
   StoreRefusedError,
 } from "../../store/types.ts";
 import type { Outcome } from "../durability/durability.ts";
+import { stampFields, type StampSettings } from "./send_stamp.ts";
 import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -40,14 +39,10 @@ export interface ReplyOptions {
   connectionOf: (clientId: string) => Connection | undefined;
   clock: Clock;
   storeHost: HostAddress;
-  settings: () => TargetSettings & {
-    readonly regionId: string;
-    readonly traceOn: boolean;
-    readonly storeReplies: boolean;
-  };
+  settings: () => TargetSettings & StampSettings & { readonly storeReplies: boolean };
 }
 
-/** How long the client may take to say that it has the reply. [RMQ Broker2Client.callClient] */
+/** How long the requester may take to acknowledge the reply. [RMQ Broker2Client.callClient] */
 const PUSH_TIMEOUT_MS = 10_000;
 const NO_BODY = new Uint8Array(0);
 
@@ -69,11 +64,11 @@ class Replies {
   }
 
   async handle(request: Request, send: SendRequest): Promise<Response> {
-    const { regionId, traceOn, storeReplies } = this.#options.settings();
-    const fields: Fields = { MSG_REGION: regionId, TRACE_ON: String(traceOn) };
+    const { storeReplies } = this.#options.settings();
+    const fields = stampFields(this.#options.settings());
     try {
       const { queueId } = this.#target.of(send);
-      // both at once: a client that is slow to read does not hold up the one that replies any longer
+      // Push and store concurrently, so that their latencies do not add up.
       const pushed = this.#push(request, send);
       const stored = storeReplies ? this.#store(request, send, queueId) : undefined;
       const [problem, place] = await Promise.all([pushed, stored]);
@@ -90,7 +85,7 @@ class Replies {
     }
   }
 
-  /** Resolves with what went wrong. */
+  /** Resolves with an error remark, or undefined on success. */
   async #push(request: Request, send: SendRequest): Promise<string | undefined> {
     const properties = parseProperties(send.properties);
     const clientId = properties.get(Property.REPLY_TO_CLIENT);
@@ -115,7 +110,7 @@ class Replies {
     }
   }
 
-  /** Where the reply lies; undefined where the store did not take it, which the reply does not depend on. */
+  /** Resolves with undefined if the store rejects the reply, which does not fail the request. */
   async #store(
     request: Request,
     send: SendRequest,
@@ -150,7 +145,7 @@ class Replies {
       const isRefused = error instanceof StoreRefusedError || error instanceof MessageIllegalError ||
         error instanceof ResponseError;
       if (!isRefused) throw error;
-      logger.warn("a reply could not be kept as a message: {error}", { error });
+      logger.warn("cannot store a reply message: {error}", { error });
       return undefined;
     }
   }

@@ -30,7 +30,7 @@ export interface SendBackOptions {
     readMessage(physicalOffset: number): MessageRecord | undefined;
   };
   durability: { when(endOffset: number, mayWait: boolean, settle: (outcome: Outcome) => void): void };
-  topics: { createForSendBack(topic: string, wish: NewTopic): TopicConfig | undefined };
+  topics: { createForSendBack(topic: string, wanted: NewTopic): TopicConfig | undefined };
   groups: { find(group: string): GroupConfig | undefined };
   statistics: {
     onStored(topic: string, messageCount: number, byteCount: number): void;
@@ -69,7 +69,7 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
   if (!isWritable(options.settings().brokerPermission)) {
     throw new ResponseError(
       ResponseCode.NO_PERMISSION,
-      "the broker may not be written to (brokerPermission)",
+      "the broker is not writable (brokerPermission)",
     );
   }
   if (group.retryQueueNums <= 0) return call.answer();
@@ -81,7 +81,7 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
     // On this error the client resends the one failed message itself.
     throw new ResponseError(
       ResponseCode.SYSTEM_ERROR,
-      `the message is one of a batch that is kept as one record, ${back.offset}`,
+      `the message is part of a batch that is stored as one record, ${back.offset}`,
     );
   }
   const max = back.maxReconsumeTimes ?? group.retryMaxTimes;
@@ -114,7 +114,7 @@ function retry(
   group: GroupConfig,
 ): MessageDraft {
   const topic = retryTopicOf(back.group);
-  const config = makeTopic(options, topic, group.retryQueueNums, back.unitMode);
+  const config = ensureTopic(options, topic, group.retryQueueNums, back.unitMode);
   const level = back.delayLevel === 0 ? FIRST_RETRY_LEVEL + message.reconsumeTimes : back.delayLevel;
   const propertyMap = propertiesOf(options, message);
   propertyMap.set(Property.DELAY, String(level));
@@ -126,13 +126,13 @@ function retry(
 
 function deadLetter(options: SendBackOptions, back: SendBackRequest, message: MessageRecord): MessageDraft {
   const topic = dlqTopicOf(back.group);
-  makeTopic(options, topic, 1, false);
+  ensureTopic(options, topic, 1, false);
   const propertyMap = propertiesOf(options, message);
   propertyMap.delete(Property.DELAY);
   return copyOf(options, message, topic, 0, propertyMap);
 }
 
-function makeTopic(
+function ensureTopic(
   options: SendBackOptions,
   topic: string,
   queueCount: number,

@@ -33,7 +33,7 @@ import { recallHandleOf } from "../schedule/recall_handle.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import type { MessageKind } from "../stats/statistics.ts";
 import { isHalf, toHalf } from "../transactions/half.ts";
-import { illegal, requireBuiltKind, requirePlain } from "./draft_rules.ts";
+import { illegal, requirePlain, requireSupportedKind } from "./draft_rules.ts";
 import { hasInapplicablePriority } from "./priority.ts";
 import { SendStamp, stampFields, type StampSettings } from "./send_stamp.ts";
 import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
@@ -167,7 +167,7 @@ class Sender {
     const propertyMap = parseProperties(send.properties);
     const { queueId, isNewTopic } = this.#target.of(send, propertyMap);
     const { multiDispatch } = this.#options.settings();
-    requireBuiltKind(send.sysFlag, send.reconsumeTimes, propertyMap, multiDispatch);
+    requireSupportedKind(send.sysFlag, send.reconsumeTimes, propertyMap, multiDispatch);
     const lightQueues = propertyMap.get(Property.INNER_MULTI_DISPATCH);
     if (lightQueues !== undefined) this.#requireLightQueues(lightQueues, send.properties.length);
     const bornHost = call.connection.remote;
@@ -206,11 +206,11 @@ class Sender {
     if (this.#options.settings().rejectTransactions) {
       throw new ResponseError(
         ResponseCode.NO_PERMISSION,
-        "the broker does not take transactional messages (rejectTransactionMessage)",
+        "the broker does not accept transactional messages (rejectTransactionMessage)",
       );
     }
     if (!draft.propertyMap.has(Property.PRODUCER_GROUP)) {
-      throw illegal("a transactional message needs the property PGROUP: whom to ask about it");
+      throw illegal("a transactional message needs the property PGROUP, the producer group to check");
     }
     // The delay starts at the commit, but an invalid delivery time is rejected now.
     this.#options.timed(withDelay(draft, this.#options.delayLevelCount));
@@ -232,11 +232,11 @@ class Sender {
     if (isRetryTopic(topic)) throw illegal("a batch can't be sent to a retry topic");
     const { queueId, isNewTopic, holdsBatches } = this.#target.of(send);
     const outer = parseProperties(send.properties);
-    requireBuiltKind(send.sysFlag, send.reconsumeTimes, outer);
+    requireSupportedKind(send.sysFlag, send.reconsumeTimes, outer);
     requirePlain(outer);
     const drafts = decodeBatch(body).map((part) => {
       const propertyMap = parseProperties(part.properties);
-      requireBuiltKind(send.sysFlag, send.reconsumeTimes, propertyMap);
+      requireSupportedKind(send.sysFlag, send.reconsumeTimes, propertyMap);
       requirePlain(propertyMap);
       const draft = this.#plainDraft(bornHost, send, queueId, part.body, part.properties, propertyMap);
       draft.flag = part.flag;

@@ -1,45 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock } from "../../base/clock.ts";
-import { isWritable, type TopicConfig, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
+import { isWritable, Perm, type TopicConfig, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
 import type { SendRequest } from "../../protocol/headers/send.ts";
+import { Property } from "../../protocol/message/properties.ts";
+import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import { Property } from "../../protocol/message/properties.ts";
-import { requireServedAttributes } from "../topics/attributes.ts";
-import { priorityOf } from "./priority.ts";
-import { keepsInnerBatches } from "../topics/queue_kinds.ts";
+import { isForbiddenToSend, requireTopicName } from "../../protocol/topic_name.ts";
 import { realPlaceOf } from "../../store/record_draft.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
+import { requireServedAttributes } from "../topics/attributes.ts";
+import { keepsInnerBatches } from "../topics/queue_kinds.ts";
+import type { Topics } from "../topics/topics.ts";
 import { isHalf } from "../transactions/half.ts";
-import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
-import { isForbiddenToSend, requireTopicName } from "../../protocol/topic_name.ts";
-import type { NewTopic } from "../topics/topics.ts";
+import { priorityOf } from "./priority.ts";
 
-export interface TargetTopics {
-  get(topic: string): TopicConfig | undefined;
-  createForSend(
-    topic: string,
-    defaultTopic: string,
-    queueCount: number,
-    topicSysFlag: number,
-  ): TopicConfig | undefined;
-  createForSendBack(topic: string, wish: NewTopic): TopicConfig | undefined;
-}
+export type TargetTopics = Pick<Topics, "get" | "createForSend" | "createForSendBack">;
 
 export interface TargetSettings {
   readonly brokerPermission: number;
   readonly acceptSendsFromMs: number;
 }
 
-/** Where a send goes. */
 export interface TargetQueue {
   readonly queueId: number;
   readonly isNewTopic: boolean;
-  /** Whether a batch is kept there as one record. */
+  /** Whether the queue stores a batch as one record. */
   readonly holdsBatches: boolean;
 }
 
-/** Who may send what where. [RMQ AbstractSendMessageProcessor.msgCheck] */
+/** Checks the permissions, topic and queue of a send. [RMQ AbstractSendMessageProcessor.msgCheck] */
 export class SendTarget {
   #topics: TargetTopics;
   #clock: Clock;
@@ -52,26 +42,23 @@ export class SendTarget {
   }
 
   /**
-   * The queue that a send goes to; makes the topic if that is allowed.
-   * @param properties of a single message
+   * Selects the queue of a send, creating the topic if that is allowed.
+   * @param properties omitted for a batch
    * @throws ResponseError
    */
-  of(
-    send: SendRequest,
-    properties?: ReadonlyMap<string, string>,
-  ): TargetQueue {
+  of(send: SendRequest, properties?: ReadonlyMap<string, string>): TargetQueue {
     const { topic } = send;
     const { brokerPermission, acceptSendsFromMs } = this.#settings();
     if (acceptSendsFromMs > this.#clock.nowMs()) {
       throw new ResponseError(
         ResponseCode.SYSTEM_ERROR,
-        `the broker does not take messages before ${new Date(acceptSendsFromMs).toISOString()}`,
+        `the broker does not accept messages before ${new Date(acceptSendsFromMs).toISOString()}`,
       );
     }
     if (!isWritable(brokerPermission)) {
       throw new ResponseError(
         ResponseCode.NO_PERMISSION,
-        "the broker may not be written to (brokerPermission)",
+        "the broker is not writable (brokerPermission)",
       );
     }
     let config = this.#topics.get(topic);
@@ -94,8 +81,8 @@ export class SendTarget {
     }
     const priority = properties && priorityOf(properties);
     if ((send.queueId < 0 || priority !== undefined) && config.writeQueueNums <= 0) {
-      // Apache divides by zero, and says so with the same code. [RMQ SendMessageProcessor.randomQueueId]
-      throw new ResponseError(ResponseCode.SYSTEM_ERROR, `the topic ${topic} has no queue to be written to`);
+      // Apache divides by zero here, which gives the same code. [RMQ SendMessageProcessor.randomQueueId]
+      throw new ResponseError(ResponseCode.SYSTEM_ERROR, `the topic ${topic} has no write queues`);
     }
     const holdsBatches = keepsInnerBatches(config);
     if (priority !== undefined) {
@@ -105,7 +92,7 @@ export class SendTarget {
     return { queueId, isNewTopic, holdsBatches };
   }
 
-  /** Whether a message that asks for nothing more may go to this queue of a topic that clients write to. */
+  /** For the fast path: whether a plain message may go to this queue of a user topic. */
   isOpen(topic: string, queueId: number): boolean {
     const { brokerPermission, acceptSendsFromMs } = this.#settings();
     if (!isWritable(brokerPermission)) return false;
@@ -116,8 +103,8 @@ export class SendTarget {
   }
 
   /**
-   * A slave of Apache's that stands in for its master passes on what has to wait longer than its wheel goes round. What
-   * else is sent to the topic of timed messages would be delivered past all rules of topics, or be lost there.
+   * An Apache acting master forwards rolled messages (due beyond its timer wheel) to the timer topic. Any other
+   * send to that topic would bypass the rules of its real topic, or be lost.
    * @throws ResponseError NO_PERMISSION
    */
   #requireRolled(properties: ReadonlyMap<string, string> | undefined): void {
@@ -130,7 +117,7 @@ export class SendTarget {
     if (isRolled) return;
     throw new ResponseError(
       ResponseCode.NO_PERMISSION,
-      `sending to the topic [${TIMER_TOPIC}] is forbidden: a timed message is sent to its own topic`,
+      `sending to the topic [${TIMER_TOPIC}] is forbidden: send a timed message to its own topic`,
     );
   }
 
@@ -138,9 +125,10 @@ export class SendTarget {
     const { topic, defaultTopic, defaultTopicQueueNums, unitMode } = send;
     const isRetry = isRetryTopic(topic);
     const topicSysFlag = !unitMode ? 0 : isRetry ? TopicSysFlag.UNIT_SUB : TopicSysFlag.UNIT;
-    const made = this.#topics.createForSend(topic, defaultTopic, defaultTopicQueueNums, topicSysFlag) ??
-      (isRetry ? this.#topics.createForSendBack(topic, { queueCount: 1, perm: 6, topicSysFlag }) : undefined);
-    if (made !== undefined) return made;
+    const perm = Perm.READ | Perm.WRITE;
+    const config = this.#topics.createForSend(topic, defaultTopic, defaultTopicQueueNums, topicSysFlag) ??
+      (isRetry ? this.#topics.createForSendBack(topic, { queueCount: 1, perm, topicSysFlag }) : undefined);
+    if (config !== undefined) return config;
     throw new ResponseError(
       ResponseCode.TOPIC_NOT_EXIST,
       `topic[${topic}] not exist, apply first please! See https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details.`,

@@ -28,7 +28,7 @@ const ANSWERS: readonly FixedAnswer[] = [
       RequestCode.POP_ROLLBACK,
     ],
     code: ResponseCode.SERVICE_NOT_AVAILABLE,
-    remark: "this broker is a slave: it takes no messages, its master does",
+    remark: "this broker is a slave: only its master accepts messages",
   },
   {
     codes: [RequestCode.END_TRANSACTION, RequestCode.RECALL_MESSAGE, RequestCode.RESUME_CHECK_HALF_MESSAGE],
@@ -57,7 +57,7 @@ const ANSWERS: readonly FixedAnswer[] = [
     // Tools send these to every member of a replica set, and stop at the first error.
     codes: [RequestCode.DELETE_TOPIC_IN_BROKER, RequestCode.DELETE_SUBSCRIPTIONGROUP],
     code: ResponseCode.SUCCESS,
-    remark: "nothing to do: a slave forgets what its master has forgotten",
+    remark: "nothing to do: a slave copies deletions from its master",
   },
 ];
 

@@ -147,7 +147,7 @@ export function resumeCheck(options: EndTransactionOptions, request: Request): t
   const record = place && options.store.readMessage(place.physicalOffset);
   const isGivenUp = record !== undefined && (record.topic === GIVEN_UP_TOPIC || record.topic === HALF_TOPIC);
   const half = isGivenUp ? halfOf(record) : undefined;
-  if (half === undefined) throw refused(`${msgId.slice(0, 64)} is no half message of a transaction`);
+  if (half === undefined) throw refused(`${msgId.slice(0, 64)} is not the id of a half message`);
   const appended = mapStoreErrors(() => options.store.append(toRenewed(half, 0)));
   options.durability.when(appended.endOffset, true, (outcome) => {
     if (!(outcome instanceof Error)) options.metrics.onBegun(half.realTopic);

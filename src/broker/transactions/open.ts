@@ -73,8 +73,8 @@ export function openTransactions(parts: TransactionParts): TransactionService {
       parts.topics.createForSendBack(GIVEN_UP_TOPIC, { queueCount: 1, perm: Perm.READ | Perm.WRITE }),
   });
   const options = { ...parts, transactions, metrics };
-  let keeping: Timer | undefined;
-  const keep = async () => {
+  let saveTimer: Timer | undefined;
+  const saveMetrics = async () => {
     try {
       metrics.keepOnly((topic) => parts.topics.get(topic) !== undefined);
       await metrics.persist();
@@ -90,14 +90,14 @@ export function openTransactions(parts: TransactionParts): TransactionService {
     start() {
       transactions.start();
       check.start();
-      keeping = clock.every(settings().transactionMetricsFlushIntervalMs, () => void keep());
+      saveTimer = clock.every(settings().transactionMetricsFlushIntervalMs, () => void saveMetrics());
       transactions.recovered().then(() => metrics.correct(transactions.openCount), () => {});
     },
     async stop() {
-      keeping?.cancel();
+      saveTimer?.cancel();
       await check.stop();
       await transactions.stop();
-      await keep();
+      await saveMetrics();
     },
   };
 }

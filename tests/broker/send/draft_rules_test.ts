@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { requireBuiltKind, requirePlain } from "../../../src/broker/send/draft_rules.ts";
+import { requirePlain, requireSupportedKind } from "../../../src/broker/send/draft_rules.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 
 interface Kind {
@@ -13,7 +13,7 @@ interface Kind {
 /** 0 where the message is taken. */
 function codeFor({ properties = {}, sysFlag = 0, reconsumeTimes = 0 }: Kind): number {
   try {
-    requireBuiltKind(sysFlag, reconsumeTimes, new Map(Object.entries(properties)));
+    requireSupportedKind(sysFlag, reconsumeTimes, new Map(Object.entries(properties)));
     return 0;
   } catch (error) {
     assert.ok(error instanceof ResponseError);
@@ -21,7 +21,7 @@ function codeFor({ properties = {}, sysFlag = 0, reconsumeTimes = 0 }: Kind): nu
   }
 }
 
-describe("requireBuiltKind()", () => {
+describe("requireSupportedKind()", () => {
   test("takes plain and delayed messages, compressed or with hosts of any kind", () => {
     for (const sysFlag of [0, 0x1, 0x2, 0x10, 0x20, 0x100, 0x701]) assert.equal(codeFor({ sysFlag }), 0);
     assert.equal(codeFor({ properties: { DELAY: "3", TAGS: "a", TRAN_MSG: "false" } }), 0);

@@ -9,7 +9,7 @@ import { type Command, SerializeType } from "../../../remoting/command.ts";
 import { FRAME_PREFIX_BYTES } from "../../../remoting/frame.ts";
 import type { Appended, StoredHost } from "../../../store/types.ts";
 
-/** What stands in the answers from which templates are made, where values belong. */
+/** Placeholders for the variable values in the sample responses that templates are cut from. */
 const GAP = "\u203b";
 const OPAQUE_GAP = 0x7fffff39;
 /** Digits of a physical offset in a message id. */
@@ -19,8 +19,8 @@ const NUMBER_DIGITS = 10 + 20 + 10;
 const COMMA = 0x2c;
 
 /**
- * The answers to stored messages, of which only a few values differ from one to the next. Made from answers as they
- * are always written, so that nobody can tell which way a message went.
+ * Pre-encoded responses to successful sends, with gaps for the few values that vary. The ordinary encoder
+ * produces the templates, so both paths respond with the same bytes.
  */
 export class AnswerTemplate {
   readonly #host: StoredHost;
@@ -28,10 +28,7 @@ export class AnswerTemplate {
   readonly #single: Template;
   readonly #batch: Template;
 
-  /**
-   * @param host whose messages they are
-   * @param commonFields what stands in every answer; see `canHave`
-   */
+  /** @param commonFields the fields of every response; they must pass `canHave` */
   constructor(host: StoredHost, readonly commonFields: Readonly<Fields>) {
     this.#host = host;
     this.#idPrefix = Buffer.from(hostPrefix(host));
@@ -40,14 +37,14 @@ export class AnswerTemplate {
     this.#batch = new Template(fields, 4);
   }
 
-  /** Whether templates can be made: no value looks like a gap between them. */
+  /** False if a value contains a placeholder. */
   static canHave(commonFields: Readonly<Fields>): boolean {
     return !Object.values(commonFields).some((value) =>
       value.includes(GAP) || value.includes(String(OPAQUE_GAP))
     );
   }
 
-  /** The fields of an answer. @param uniqueKey of a single message */
+  /** The response's fields, for the ordinary encoder. @param uniqueKey omitted for a batch */
   fields(offsets: readonly number[], queueId: number, queueOffset: number, uniqueKey?: string): Fields {
     const fields: Fields = {
       ...this.commonFields,
@@ -59,7 +56,7 @@ export class AnswerTemplate {
     return fields;
   }
 
-  /** @param keySource where the unique key of the message stands as in JSON, from `keyStart` to `keyEnd` */
+  /** @param keySource holds the message's JSON-safe unique key from `keyStart` to `keyEnd` */
   write(
     writer: ByteWriter,
     opaque: number,
@@ -87,7 +84,6 @@ export class AnswerTemplate {
     finishFrame(writer);
   }
 
-  /** The same for a batch. */
   writeBatch(writer: ByteWriter, opaque: number, appended: readonly Appended[], queueId: number): void {
     const [start, afterIds, afterQueueId, afterOffset, end] = this.#batch.pieces;
     this.#batch.begin(writer, appended.length * (this.#idPrefix.length + OFFSET_DIGITS + 1));
@@ -108,7 +104,7 @@ export class AnswerTemplate {
   }
 }
 
-/** What stands between the values of an answer. */
+/** The constant bytes between the values of a response. */
 class Template {
   readonly pieces: readonly Uint8Array[];
   readonly #bytes: number;
@@ -116,11 +112,11 @@ class Template {
   constructor(fields: Fields, gapCount: number) {
     const text = answerHeader(fields).replace(String(OPAQUE_GAP), GAP);
     this.pieces = text.split(GAP).map((piece) => Buffer.from(piece));
-    if (this.pieces.length !== gapCount + 1) throw new Error("an answer to a send has other fields now");
+    if (this.pieces.length !== gapCount + 1) throw new Error("the send response does not fit its template");
     this.#bytes = this.pieces.reduce((sum, piece) => sum + piece.length, FRAME_PREFIX_BYTES + NUMBER_DIGITS);
   }
 
-  /** Begins a frame. @param valueBytes of the values that are no numbers */
+  /** Begins a frame. @param valueBytes the size of the non-numeric values */
   begin(writer: ByteWriter, valueBytes: number): void {
     writer.beginFrame();
     writer.reserve(this.#bytes + valueBytes);
@@ -135,7 +131,7 @@ function finishFrame(writer: ByteWriter): void {
   writer.bytes.writeInt32BE(SerializeType.JSON << 24 | bytes - FRAME_PREFIX_BYTES, start + 4);
 }
 
-/** The header of an answer to a request whose opaque is `OPAQUE_GAP`. */
+/** The response header for a request whose opaque is `OPAQUE_GAP`. */
 function answerHeader(fields: Fields): string {
   const request: Command = {
     code: 0,

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The fast path of SEND_BATCH_MESSAGE (320): of batches whose messages ask for nothing but to be stored. All of a
- * batch is looked at before the first of it is appended; see `plain_send.ts` for what else holds.
+ * The fast path of SEND_BATCH_MESSAGE (320), for batches of plain messages. The whole batch is validated before
+ * anything is appended. See also `fast_send.ts`.
  */
-import type { Fields } from "../../../protocol/header.ts";
 import { BatchScan } from "../../../protocol/batch_scan.ts";
+import type { Fields } from "../../../protocol/header.ts";
 import { PropertyScan } from "../../../protocol/message/property_scan.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import type { ByteWriter } from "../../../remoting/byte_writer.ts";

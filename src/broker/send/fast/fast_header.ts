@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import { type KnownName, KnownNames } from "../../../protocol/known_names.ts";
+import { SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS } from "../../../protocol/topic_name.ts";
 import type { JsonHeaderScan } from "../../../remoting/json_header_scan.ts";
 import type { EncodedMessage } from "../../../store/types.ts";
 import type { SendTarget } from "../send_target.ts";
-import { SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS } from "../../../protocol/topic_name.ts";
 
-/** Fields of the header, by the place of their letter. [RMQ SendMessageRequestHeaderV2] */
+/** The header's one-letter fields, by alphabet index. [RMQ SendMessageRequestHeaderV2] */
 export const SendField = {
   GROUP: 0,
   TOPIC: 1,
@@ -25,11 +25,11 @@ export const SendField = {
 
 const FALSE = Buffer.from("false");
 const INT_MAX = 0x7fffffff;
-/** Compressed or not, and how. */
+/** The compression flag and the compression type. */
 const PLAIN_SYS_FLAGS = 0x1 | 0x700;
 const MAX_NAMES = 20_000;
 
-/** Reads the header of a send that names a queue of a topic that there is. */
+/** Reads the header of a send to an explicit queue of an existing topic. */
 export class FastHeader {
   readonly #target: SendTarget;
   readonly #names = new KnownNames(MAX_NAMES);
@@ -38,7 +38,7 @@ export class FastHeader {
     this.#target = target;
   }
 
-  /** Fills in what the header says. False where a field is not as stock clients write it for a plain message. */
+  /** Fills in `message`. False if a field differs from what stock clients write for a plain message. */
   read(header: JsonHeaderScan, message: EncodedMessage): boolean {
     const queueId = header.natural(SendField.QUEUE_ID);
     const sysFlag = header.natural(SendField.SYS_FLAG);
@@ -68,7 +68,7 @@ export class FastHeader {
     return true;
   }
 
-  /** Whether a message whose like was read before may still go where it wants. */
+  /** Whether the queue of a cached header still accepts messages. */
   isOpen({ knownTopic, queueId }: EncodedMessage): boolean {
     return this.#target.isOpen(knownTopic.text, queueId);
   }
@@ -78,7 +78,7 @@ export class FastHeader {
     return !header.has(SendField.BATCH) || header.is(SendField.BATCH, FALSE);
   }
 
-  /** Undefined for topics in which messages have a meaning of their own. */
+  /** Undefined for system, retry and dead-letter topics, which need the ordinary path. */
   #topic(header: JsonHeaderScan): KnownName | undefined {
     if (!header.has(SendField.TOPIC)) return undefined;
     const name = this.#names.of(header.bytes, header.start(SendField.TOPIC), header.end(SendField.TOPIC));

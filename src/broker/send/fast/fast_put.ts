@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What the fast paths of single messages and of batches have in common. */
+/** Shared by the fast paths of single messages and of batches. */
 import { Buffer } from "node:buffer";
 import { TurnValue } from "../../../base/turn_value.ts";
 import type { Fields } from "../../../protocol/header.ts";
@@ -7,18 +7,18 @@ import { nothingDescribed } from "../../../protocol/message/properties.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import type { ByteWriter } from "../../../remoting/byte_writer.ts";
 import { type Command, SerializeType } from "../../../remoting/command.ts";
-import type { RequestObserver } from "../../../remoting/request.ts";
 import { type FastPeer, type FastRequest, fieldsAt, type ReadBytes } from "../../../remoting/fast_path.ts";
+import type { RequestObserver } from "../../../remoting/request.ts";
 import type { SlowRequests } from "../../../remoting/slow_requests.ts";
 import type { Appended, EncodedMessage, EncodedParts } from "../../../store/types.ts";
 import type { Outcome, Waiter } from "../../durability/durability.ts";
 import { sendAnswer } from "../../durability/put_outcome.ts";
-import { AnswerTemplate } from "./answer_template.ts";
+import type { Statistics } from "../../stats/statistics.ts";
+import type { SendOptions, SendSettings } from "../send_message.ts";
 import { SendStamp } from "../send_stamp.ts";
 import { SendTarget } from "../send_target.ts";
-import type { Statistics } from "../../stats/statistics.ts";
+import { AnswerTemplate } from "./answer_template.ts";
 import { FastHeader } from "./fast_header.ts";
-import type { SendOptions, SendSettings } from "../send_message.ts";
 
 export interface PlainPutOptions
   extends Pick<SendOptions, "topics" | "clock" | "storeHost" | "clusterName" | "settings"> {
@@ -28,19 +28,17 @@ export interface PlainPutOptions
     appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): Appended[];
   };
   durability: { add(waiter: Waiter<Outcome>, mayWait: boolean): void };
-  /** Told how long each message took to be stored. */
   putTimes: { record(ms: number): void };
-  /** Told of those that took long. */
   slow?: SlowRequests;
 }
 
-/** Room for what the broker says of itself in every message. */
+/** Space reserved for the properties that the broker adds to every message. */
 export const STAMP_BYTES = 1024;
 
 export class FastPuts {
   readonly options: PlainPutOptions;
   readonly header: FastHeader;
-  /** One for all, filled in anew each time. */
+  /** Reused for every send. */
   readonly message: EncodedMessage;
   readonly #nowMs: TurnValue<number>;
   #settings: SendSettings | undefined;
@@ -54,7 +52,7 @@ export class FastPuts {
     this.#nowMs = new TurnValue(() => options.clock.monotonicMs());
   }
 
-  /** How messages are answered under the settings of now; undefined where these leave no fast path. */
+  /** The response template for the current settings; undefined if they rule out the fast path. */
   answer(): AnswerTemplate | undefined {
     const settings = this.options.settings();
     if (this.#settings === settings) return this.#answer;
@@ -66,19 +64,19 @@ export class FastPuts {
     return this.#answer;
   }
 
-  /** What the broker adds to the properties of messages; as of the last `answer`. */
+  /** The properties that the broker adds to messages, as of the last call of `answer`. */
   get stamp(): Uint8Array {
     return this.#stamp;
   }
 
-  /** Has one who asked wait until its messages may be acknowledged. */
+  /** Holds a put until its messages may be acknowledged. */
   wait(put: PendingPut, mayWait: boolean): void {
     put.startMs = this.#nowMs.value;
     put.received = put.peer.beginFast(put.bodyBytes);
     this.options.durability.add(put, mayWait);
   }
 
-  /** @returns how long that took */
+  /** @returns how long the put took */
   onSettled(startMs: number): number {
     const ms = this.#nowMs.value - startMs;
     this.options.putTimes.record(ms);
@@ -86,7 +84,7 @@ export class FastPuts {
   }
 }
 
-/** One who has sent, and waits for the answer. */
+/** An appended send that awaits its response. */
 export abstract class PendingPut implements Waiter<Outcome> {
   dueMs = 0;
   startMs = 0;
@@ -98,9 +96,8 @@ export abstract class PendingPut implements Waiter<Outcome> {
   protected readonly answer: AnswerTemplate;
   protected readonly opaque: number;
   protected readonly queueId: number;
-  /** Where the request came in; a part of `received`. */
+  /** The buffer that holds the request; valid until `received` is released. */
   protected readonly source: Buffer;
-  /** Where its header begins there. */
   readonly #headerStart: number;
   readonly #requestCode: number;
   readonly #observer: RequestObserver | undefined;
@@ -147,13 +144,13 @@ export abstract class PendingPut implements Waiter<Outcome> {
     slow.tell({ requestCode: this.#requestCode, fields, peer: this.peer.remote, responseCode, ms });
   }
 
-  /** Writes the answer of success. */
+  /** Writes the success response. */
   protected abstract write(writer: ByteWriter): void;
 
-  /** The fields of that answer. */
+  /** The fields of the success response. */
   protected abstract fields(): Fields;
 
-  /** Anything but success. @returns the code */
+  /** Responds to any outcome but success. @returns the response code */
   #tell(outcome: Outcome): number {
     let response = sendAnswer(outcome, { code: ResponseCode.SUCCESS, fields: this.fields() });
     if (outcome instanceof Error) {
@@ -166,7 +163,7 @@ export abstract class PendingPut implements Waiter<Outcome> {
   }
 }
 
-/** The request, as far as the writer of its answer looks at it. */
+/** A stand-in for the request, with only the values that the response encoder reads. */
 function commandOf(code: number, opaque: number): Command {
   return {
     code,

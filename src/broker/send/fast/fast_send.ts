@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The fast path of SEND_MESSAGE_V2 (310): of a message that asks for nothing but to be stored, in a queue of a topic
- * that there is. It is served from the bytes that came in, with a handful of small objects made for it. Everything
- * else, and every refusal, is the business of `send.ts`; `plain_send_test.ts` holds that both store and answer alike.
+ * The fast path of SEND_MESSAGE_V2 (310), for a plain message to an existing topic. It works on the received
+ * bytes and allocates only a few small objects. `send_message.ts` handles all other sends and every rejection;
+ * `fast_send_test.ts` checks that both paths store and respond alike.
  */
 import type { Fields } from "../../../protocol/header.ts";
 import { PropertyScan } from "../../../protocol/message/property_scan.ts";
@@ -20,7 +20,7 @@ export class FastSends implements FastPath {
   readonly #puts: FastPuts;
   readonly #properties = new PropertyScan(STAMP_BYTES);
   readonly #recent = new RecentSends();
-  /** One for all, as `puts.message`. */
+  /** Reused for every send. */
   readonly #details: SendDetails = { opaque: 0, keyStart: 0, mayWait: true, kind: "normal" };
   #answer: AnswerTemplate | undefined;
 
@@ -51,7 +51,7 @@ export class FastSends implements FastPath {
     try {
       appended = puts.options.store.appendEncoded(message);
     } catch {
-      return false; // and is told why on the way that knows how to say it
+      return false; // The ordinary path reports the error.
     }
     const { endOffset, physicalOffset } = appended;
     puts.options.statistics.onStoredIn(message.knownTopic, 1, endOffset - physicalOffset, details.kind);
@@ -61,7 +61,7 @@ export class FastSends implements FastPath {
     return true;
   }
 
-  /** Reads all that a request says. */
+  /** Parses a header that is not in the cache. */
   #read(request: FastRequest): boolean {
     const puts = this.#puts;
     const { message } = puts;
@@ -72,7 +72,7 @@ export class FastSends implements FastPath {
     const properties = this.#properties;
     const { PROPERTIES } = SendField;
     if (!properties.readJson(header.bytes, header.start(PROPERTIES), header.end(PROPERTIES))) return false;
-    // Who sends without a key is told one.
+    // The ordinary path generates a missing unique key.
     if (properties.uniqueKeySource < 0) return false;
     properties.append(puts.stamp);
     properties.describe(message);

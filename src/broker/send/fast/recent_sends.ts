@@ -1,29 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What one message of a sender says is what the one before it said, but for its queue, its time, its keys and tags, and
- * the request's number. Sends are remembered by that, so that the next of them is read by comparing it with the last.
- * `plain_send_test.ts` and `tests/fuzz/sends_test.ts` hold that nothing else comes of it than of reading it anew.
+ * A cache of send headers. A producer's consecutive headers differ only in queue, time, keys, tags and opaque,
+ * so a comparison with the previous header replaces parsing.
+ * `fast_send_test.ts` and `tests/fuzz/sends_test.ts` check that both give the same result.
  */
 import { Buffer } from "node:buffer";
-import { isWorthATry } from "../../../base/retries.ts";
 import { naturalIn } from "../../../base/ascii.ts";
+import { isWorthATry } from "../../../base/retries.ts";
 import type { PropertyScan } from "../../../protocol/message/property_scan.ts";
+import type { FastRequest } from "../../../remoting/fast_path.ts";
 import { HeaderPattern, type ValuePlace } from "../../../remoting/header_pattern.ts";
 import type { JsonHeaderScan } from "../../../remoting/json_header_scan.ts";
-import type { FastRequest } from "../../../remoting/fast_path.ts";
 import type { EncodedMessage } from "../../../store/types.ts";
 import type { MessageKind } from "../../stats/statistics.ts";
 import { SendField } from "./fast_header.ts";
 
-/** How many senders are remembered; there may be more, who then take each other's places. */
+/** Producers that hash to the same slot evict each other. */
 const SLOTS = 256;
-/** Where group and topic stand in headers of stock clients. */
+/** The byte range of group and topic in the headers of stock clients. */
 const NAMES_START = 28;
 const NAMES_END = 76;
 const MAX_HEADER_BYTES = 2048;
 const INT_MAX = 0x7fffffff;
 
-/** What is to be known of a send beside the message. */
+/** The values of a send that are not part of the stored message. */
 export interface SendDetails {
   opaque: number;
   /** Where the unique key begins in the request's bytes; none of it is escaped. */
@@ -34,16 +34,16 @@ export interface SendDetails {
 
 export class RecentSends {
   readonly #sends: (RecentSend | undefined)[] = new Array(SLOTS).fill(undefined);
-  /** How many sends were not known since the last one that was. */
+  /** Misses since the last hit, per slot. */
   readonly #unknown = new Uint32Array(SLOTS);
 
-  /** Forgets all: what the broker adds to messages has changed. */
+  /** Needed when the properties that the broker adds to messages change. */
   clear(): void {
     this.#sends.fill(undefined);
     this.#unknown.fill(0);
   }
 
-  /** Fills in what a request says if it is like one that is remembered. False: it is to be read. */
+  /** Fills in `message` and `details` from the cache. False on a miss. */
   read(request: FastRequest, message: EncodedMessage, details: SendDetails): boolean {
     const slot = slotOf(request);
     const send = this.#sends[slot];
@@ -52,7 +52,7 @@ export class RecentSends {
     return true;
   }
 
-  /** Remembers a send that was read: `message` and `details` say what came of `header` and `properties`. */
+  /** Caches a send; `message` and `details` are the result of parsing `header` and `properties`. */
   remember(
     request: FastRequest,
     header: JsonHeaderScan,
@@ -67,7 +67,7 @@ export class RecentSends {
   }
 }
 
-/** The same for requests of one sender, and seldom for others. */
+/** A hash that is stable for one producer and rarely collides. */
 function slotOf({ view, headerStart, headerEnd }: FastRequest): number {
   let hash = headerEnd - headerStart;
   if (hash < NAMES_END) return 0;
@@ -78,7 +78,7 @@ function slotOf({ view, headerStart, headerEnd }: FastRequest): number {
 }
 
 interface CopiedValue extends ValuePlace {
-  /** Where it goes in the properties. */
+  /** The value's offset in the properties. */
   readonly to: number;
 }
 
@@ -88,13 +88,13 @@ class RecentSend {
   readonly #born: ValuePlace;
   readonly #opaque: ValuePlace;
   readonly #key: ValuePlace;
-  /** Of keys and tags. */
+  /** The keys and the tags. */
   readonly #others: CopiedValue[] = [];
   readonly #knownTopic: EncodedMessage["knownTopic"];
   readonly #topic: Uint8Array;
   readonly #sysFlag: number;
   readonly #flag: number;
-  /** Of the last message, with its key; and where that and the tags stand. */
+  /** The last message's properties. Unique key, keys and tags are overwritten in place. */
   readonly #properties: Buffer;
   readonly #keyStart: number;
   readonly #tagsStart: number;
@@ -148,7 +148,7 @@ class RecentSend {
     const born = valueAt(bytes, headerStart, this.#born);
     const opaque = valueAt(bytes, headerStart, this.#opaque);
     if (queueId < 0 || queueId > INT_MAX || born < 0 || opaque < 0 || opaque > INT_MAX) return false;
-    // JSON has no numbers that begin with zeros.
+    // JSON forbids leading zeros.
     const { start, end } = this.#opaque;
     if (end - start > 1 && bytes[headerStart + start] === 0x30) return false;
     const keyStart = headerStart + this.#key.start;
@@ -185,7 +185,7 @@ function valueAt(bytes: Buffer, headerStart: number, { start, end }: ValuePlace)
   return naturalIn(bytes, headerStart + start, headerStart + end);
 }
 
-/** Copies characters that stand for themselves in JSON; false where there is another one. */
+/** Copies ASCII characters that need no escape in JSON; false at any other. */
 function copyPlain(source: Buffer, start: number, end: number, target: Buffer, at: number): boolean {
   for (let from = start; from < end; from++) {
     const byte = source[from];
