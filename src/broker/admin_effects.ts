@@ -2,6 +2,7 @@
 /** The effects of administrative requests that span several parts of the broker. */
 import { normalTopicOf } from "../protocol/message/retry_topic.ts";
 import { RequestCode } from "../protocol/request_code.ts";
+import type { Response } from "../remoting/command.ts";
 import { type Handler, LATER } from "../remoting/request.ts";
 import { NO_OFFSET } from "./offsets/offset_table.ts";
 import type { BrokerParts } from "./parts.ts";
@@ -85,7 +86,9 @@ export function answeredWhenKept(
     if (keep === undefined) return [code, handler];
     return [code, (request) => {
       const outcome = handler(request);
-      return outcome === LATER ? LATER : keep().then(() => outcome);
+      if (outcome === LATER) return LATER;
+      const respond = (response: Response) => keep().then(() => response);
+      return outcome instanceof Promise ? outcome.then(respond) : respond(outcome);
     }];
   });
 }
