@@ -37,6 +37,7 @@ import { openTransactions, type TransactionService } from "../../src/broker/tran
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import type { BrokerSettings } from "../../src/config/broker_settings.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { encodeProperties, parseProperties } from "../../src/protocol/message/properties.ts";
 import { decodeRecord, type MessageRecord } from "../../src/protocol/message/record.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
@@ -52,7 +53,7 @@ import { bodiesOf } from "./store.ts";
 import { until } from "./until.ts";
 
 const STORE = "/store";
-/** Of the timer wheel: about two hours and a half. */
+/** The size of the timer wheel: about two and a half hours. */
 export const TIMER_SLOTS = 10_000;
 const STORE_HOST = hostAddress("10.1.2.3", 10911);
 
@@ -61,13 +62,13 @@ export interface BrokerPartsOptions {
   pairs?: readonly string[];
   files?: MemoryFiles;
   clock?: ManualClock;
-  /** It copies another one's log: reads go by the rules of a slave. */
+  /** Applies a slave's read rules. */
   isSlave?: boolean;
-  /** So much of the log's end counts as being in memory. */
+  /** How much of the log's end counts as in memory. */
   inMemoryBytes?: number;
 }
 
-/** What a test says of a message that it sends; the rest is as a Java client of today would send it. */
+/** The parameters of a send; the defaults are those of a current Java client. */
 export interface Sending {
   topic: string;
   body?: string | Uint8Array | null;
@@ -79,7 +80,7 @@ export interface Sending {
   version?: number;
 }
 
-/** What a test says of a pull. */
+/** The parameters of a pull. */
 export interface Pulling {
   group: string;
   topic: string;
@@ -124,9 +125,9 @@ export class BrokerParts {
   readonly statistics: Statistics;
   readonly dispatch: Dispatch;
   readonly connection = new MemoryConnection();
-  /** What handlers are told now; a test may replace it. */
+  /** The current settings; a test may replace them. */
   settings: BrokerSettings;
-  /** Of a slave: whether its master is there; a test may replace it. */
+  /** Whether a slave's master is available; a test may replace it. */
   masterServes = () => false;
   /** Resolves when name servers know the topics; a test may replace it. */
   published: () => Promise<void> = () => Promise.resolve();
@@ -278,7 +279,7 @@ export class BrokerParts {
     return connection.ask(this.dispatch, pullCommand(pulling));
   }
 
-  /** The same, for a pull that may be held: its answer, once there is one. */
+  /** Starts a pull that may be held; `response` is set when it ends. */
   pullLater(pulling: Pulling, connection = this.connection): { response: Response | undefined } {
     const later: { response: Response | undefined } = { response: undefined };
     void this.pull(pulling, connection).then((response) => later.response = response);
@@ -311,8 +312,8 @@ export class BrokerParts {
     });
   }
 
-  /** A topic with so many queues, made by an administrator. */
-  createTopic(topic: string, queueCount = 1, perm = 6): void {
+  /** Creates a topic. */
+  createTopic(topic: string, queueCount = 1, perm = Perm.READ | Perm.WRITE): void {
     this.topics.createForSendBack(topic, { queueCount, perm });
   }
 
@@ -395,7 +396,7 @@ function pullCommand({ group, topic, header, code }: Pulling) {
   return { code: code ?? RequestCode.PULL_MESSAGE, fields };
 }
 
-/** The messages in the body of an answer. */
+/** The messages in the body of a response. */
 export function recordsIn(response: Response): MessageRecord[] {
   const bytes = bodyBytes(response);
   const records: MessageRecord[] = [];

@@ -81,7 +81,7 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
     // On this error the client resends the one failed message itself.
     throw new ResponseError(
       ResponseCode.SYSTEM_ERROR,
-      `the message is part of a batch that is stored as one record, ${back.offset}`,
+      `the message is one of a batch that is stored as one record, ${back.offset}`,
     );
   }
   const max = back.maxReconsumeTimes ?? group.retryMaxTimes;

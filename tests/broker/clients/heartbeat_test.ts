@@ -4,13 +4,14 @@ import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Clients } from "../../../src/broker/clients/clients.ts";
+import { heartbeatHandlers } from "../../../src/broker/clients/heartbeat.ts";
 import { ConsumerFilters } from "../../../src/broker/filter/consumer_filters.ts";
 import { Groups } from "../../../src/broker/groups/groups.ts";
-import { heartbeatHandlers } from "../../../src/broker/clients/heartbeat.ts";
 import { Topics } from "../../../src/broker/topics/topics.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
@@ -75,12 +76,12 @@ const heartbeat = (consumers: unknown[], more: Record<string, unknown> = {}) => 
 });
 
 describe("HEART_BEAT", () => {
-  test("of a Java client registers its groups, and makes what they need", async () => {
+  test("of a Java client registers its groups and creates their retry topics", async () => {
     const { connection, table, clients, groups, topics } = setUp();
     const body = readFileSync(new URL("../../golden/heartbeat/5.4.0.json", import.meta.url));
     const response = await connection.ask(table, { code: RequestCode.HEART_BEAT, body });
     assert.deepEqual(response, {
-      code: 0,
+      code: ResponseCode.SUCCESS,
       fields: { IS_SUPPORT_HEART_BEAT_V2: "true", IS_SUB_CHANGE: "true" },
     });
     const [member] = clients.consumerGroup("GroupA")!.members;
@@ -108,7 +109,7 @@ describe("HEART_BEAT", () => {
     assert.equal(clients.consumerGroup("h")!.members[0].language, "OTHER");
   });
 
-  test("makes the retry topic as the group and its topics want it", async () => {
+  test("creates the retry topic with the settings of the group and its topics", async () => {
     const { beat, groups, topics } = setUp();
     groups.update(groupConfig("g", { retryQueueNums: 3 }));
     topics.update(topicConfig("Ordered", { order: true }));
@@ -134,18 +135,21 @@ describe("HEART_BEAT", () => {
     assert.equal(topics.isOrderTopic("%RETRY%g"), true);
   });
 
-  test("passes over groups that may not be made, and registers the others", async () => {
+  test("skips groups that may not be created, and registers the rest", async () => {
     const { beat, clients, settings, topics } = setUp();
-    assert.equal((await beat(heartbeat([consumer("bad name"), consumer("good")]))).code, 0);
+    assert.equal(
+      (await beat(heartbeat([consumer("bad name"), consumer("good")]))).code,
+      ResponseCode.SUCCESS,
+    );
     assert.equal(clients.consumerGroup("bad name"), undefined);
     assert.notEqual(clients.consumerGroup("good"), undefined);
     settings.autoCreateGroup = false;
-    assert.equal((await beat(heartbeat([consumer("late")]))).code, 0);
+    assert.equal((await beat(heartbeat([consumer("late")]))).code, ResponseCode.SUCCESS);
     assert.equal(clients.consumerGroup("late"), undefined);
     assert.equal(topics.has("%RETRY%late"), false);
   });
 
-  test("passes over consumers that pull by themselves where that is not wanted", async () => {
+  test("skips pull consumers if the broker rejects them", async () => {
     const { beat, clients, settings } = setUp();
     settings.rejectPullConsumers = true;
     await beat(heartbeat([consumer("pulls", { consumeType: "CONSUME_ACTIVELY" }), consumer("pushed")]));
@@ -153,7 +157,7 @@ describe("HEART_BEAT", () => {
     assert.notEqual(clients.consumerGroup("pushed"), undefined);
   });
 
-  test("registers subscriptions that are no tags, which pulls will then refuse", async () => {
+  test("registers non-tag subscriptions, which pulls then reject", async () => {
     const { beat, clients } = setUp();
     const subscriptionDataSet = [{
       topic: "TopicA",
@@ -161,7 +165,10 @@ describe("HEART_BEAT", () => {
       expressionType: "SQL92",
       subVersion: 1,
     }];
-    assert.equal((await beat(heartbeat([consumer("g", { subscriptionDataSet })]))).code, 0);
+    assert.equal(
+      (await beat(heartbeat([consumer("g", { subscriptionDataSet })]))).code,
+      ResponseCode.SUCCESS,
+    );
     assert.equal(clients.subscription("g", "TopicA")!.expressionType, "SQL92");
   });
 
@@ -174,7 +181,7 @@ describe("HEART_BEAT", () => {
   });
 
   // In the order in which a 5.4.0 broker answered them; but for the first, see Clients.
-  test("of version 2 is answered by whether the subscriptions are wanted", async () => {
+  test("of version 2 reports whether the subscriptions must be sent again", async () => {
     const { beat, clients } = setUp();
     const two = async (fingerprint: number, topics?: string[]) => {
       const subscriptionDataSet = topics?.map((topic) => ({ topic, subVersion: 1 })) ?? [];
@@ -201,7 +208,7 @@ describe("HEART_BEAT", () => {
     assert.equal(clients.subscription("g", "TopicA"), undefined);
   });
 
-  test("is refused where it is none, and registers nothing then", async () => {
+  test("is rejected if malformed, and registers nothing", async () => {
     const { beat, clients } = setUp();
     for (
       const body of [undefined, "[]", "{{{", heartbeat([consumer("g"), {}]), {
@@ -209,13 +216,13 @@ describe("HEART_BEAT", () => {
       }]
     ) {
       const response = await beat(body);
-      assert.equal(response.code, 1);
+      assert.equal(response.code, ResponseCode.SYSTEM_ERROR);
     }
     assert.equal(clients.consumerGroup("g"), undefined);
-    assert.equal((await beat("{}")).code, 0);
+    assert.equal((await beat("{}")).code, ResponseCode.SUCCESS);
   });
 
-  test("is refused where it would have us remember too much", async () => {
+  test("is rejected if it exceeds a size limit", async () => {
     const { beat, clients } = setUp();
     const subscriptions = (topic: string, more = {}) => ({
       subscriptionDataSet: [{ topic, subVersion: 1, ...more }],
@@ -241,7 +248,7 @@ describe("HEART_BEAT", () => {
     ];
     for (const [what, body] of tooMuch) {
       const { code, remark } = await beat(body);
-      assert.equal(code, 29, what);
+      assert.equal(code, ResponseCode.INVALID_PARAMETER, what);
       assert.match(remark!, new RegExp(what));
     }
     assert.equal(clients.consumerGroup("g"), undefined);
@@ -257,7 +264,9 @@ describe("UNREGISTER_CLIENT", () => {
       }),
     );
     const fields = { clientID: "c1", producerGroup: "p", consumerGroup: "g" };
-    assert.deepEqual(await ask(RequestCode.UNREGISTER_CLIENT, undefined, { fields }), { code: 0 });
+    assert.deepEqual(await ask(RequestCode.UNREGISTER_CLIENT, undefined, { fields }), {
+      code: ResponseCode.SUCCESS,
+    });
     assert.equal(clients.consumerGroup("g"), undefined);
     assert.notEqual(clients.consumerGroup("h"), undefined);
     assert.equal(clients.producers("p"), undefined);
@@ -273,7 +282,9 @@ describe("UNREGISTER_CLIENT", () => {
       { clientID: "c1", producerGroup: "nothing", consumerGroup: "nothing" },
     ];
     for (const fields of some) {
-      assert.deepEqual(await ask(RequestCode.UNREGISTER_CLIENT, undefined, { fields }), { code: 0 });
+      assert.deepEqual(await ask(RequestCode.UNREGISTER_CLIENT, undefined, { fields }), {
+        code: ResponseCode.SUCCESS,
+      });
     }
     assert.equal(groups.has("nothing"), false);
   });
@@ -303,24 +314,24 @@ describe("CHECK_CLIENT_CONFIG", () => {
     subscriptionData: { topic: "t", subString: "a", expressionType },
   });
 
-  test("takes tags, and requests without subscription", async () => {
+  test("accepts tags, and requests without a subscription", async () => {
     const { ask } = setUp();
     for (const body of [check("TAG"), check(), check(null), check(""), { clientId: "c1" }, undefined]) {
-      assert.deepEqual(await ask(RequestCode.CHECK_CLIENT_CONFIG, body), { code: 0 });
+      assert.deepEqual(await ask(RequestCode.CHECK_CLIENT_CONFIG, body), { code: ResponseCode.SUCCESS });
     }
   });
 
-  test("refuses other expressions in Apache's words", async () => {
+  test("rejects other expressions in Apache's words", async () => {
     const { ask } = setUp();
     for (const type of ["SQL92", "XX"]) {
       assert.deepEqual(await ask(RequestCode.CHECK_CLIENT_CONFIG, check(type)), {
-        code: 1,
+        code: ResponseCode.SYSTEM_ERROR,
         remark: `The broker does not support consumer to filter message by ${type}`,
       });
     }
   });
 
-  test("takes SQL92 where it is on, and tells where an expression goes wrong", async () => {
+  test("accepts SQL92 if enabled, and reports syntax errors", async () => {
     const { ask, settings } = setUp();
     settings.propertyFilter = true;
     const sql = (subString: string) => ({
@@ -328,10 +339,12 @@ describe("CHECK_CLIENT_CONFIG", () => {
       group: "g",
       subscriptionData: { topic: "t", subString, expressionType: "SQL92" },
     });
-    assert.deepEqual(await ask(RequestCode.CHECK_CLIENT_CONFIG, sql("a > 5 AND b = 'x'")), { code: 0 });
+    assert.deepEqual(await ask(RequestCode.CHECK_CLIENT_CONFIG, sql("a > 5 AND b = 'x'")), {
+      code: ResponseCode.SUCCESS,
+    });
     const refused = await ask(RequestCode.CHECK_CLIENT_CONFIG, sql("a > 'five'"));
-    assert.equal(refused.code, 23);
+    assert.equal(refused.code, ResponseCode.SUBSCRIPTION_PARSE_FAILED);
     assert.match(refused.remark!, /at character 5: strings have no order/);
-    assert.equal((await ask(RequestCode.CHECK_CLIENT_CONFIG, check("XX"))).code, 1);
+    assert.equal((await ask(RequestCode.CHECK_CLIENT_CONFIG, check("XX"))).code, ResponseCode.SYSTEM_ERROR);
   });
 });

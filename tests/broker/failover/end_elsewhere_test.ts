@@ -53,7 +53,7 @@ function asking(answer: number | Error, isHandedOver = true) {
   return { ask, sent };
 }
 
-test("a decision goes to the broker that has the half, with its place there", async () => {
+test("a decision is forwarded with the half message's offsets on the other broker", async () => {
   const { ask, sent } = asking(ResponseCode.SUCCESS);
   assert.equal(await ask(), ResponseCode.SUCCESS);
   const [[address, { tranStateTableOffset, commitLogOffset, commitOrRollback, producerGroup, msgId }]] = sent;
@@ -62,7 +62,7 @@ test("a decision goes to the broker that has the half, with its place there", as
   assert.deepEqual([producerGroup, msgId], ["p", "KEY"]);
 });
 
-test("what names no half, another group's, or one that is still here, is refused: the producer will be asked", async () => {
+test("a decision is rejected if its half message is unknown, another group's, or not forwarded yet", async () => {
   const refused = ResponseCode.SLAVE_NOT_AVAILABLE;
   const { ask, sent } = asking(ResponseCode.SUCCESS);
   for (
@@ -74,7 +74,7 @@ test("what names no half, another group's, or one that is still here, is refused
   assert.equal(await asking(ResponseCode.SUCCESS, false).ask(), refused);
 });
 
-test("what the other broker says is the answer, also that it says nothing", async () => {
+test("an error of the other broker or of the connection is passed on", async () => {
   assert.equal(await asking(ResponseCode.ILLEGAL_OPERATION).ask(), ResponseCode.ILLEGAL_OPERATION);
   assert.equal(await asking(new RemotingIoError("gone")).ask(), ResponseCode.SYSTEM_ERROR);
 });

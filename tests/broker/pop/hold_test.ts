@@ -52,7 +52,7 @@ test("a message wakes one request of each group", () => {
   assert.equal(hold.count, 0);
 });
 
-test("messages of other topics and queues wake nobody", () => {
+test("messages of other topics and queues wake no request", () => {
   const { hold, pop, arrive, woken } = setUp();
   hold.hold(pop("a", { queueId: 2 }));
   arrive("U", 2);
@@ -62,7 +62,7 @@ test("messages of other topics and queues wake nobody", () => {
   assert.deepEqual(woken, ["a"]);
 });
 
-test("the request whose time ends first is woken first, or last where it is asked so", () => {
+test("the earliest deadline is woken first, or last if so configured", () => {
   for (const wakes of ["first", "last"] as const) {
     const { clock, hold, pop, arrive, woken } = setUp({}, wakes);
     hold.hold(pop("late", { deadlineMs: clock.monotonicMs() + 900 }));
@@ -72,7 +72,7 @@ test("the request whose time ends first is woken first, or last where it is aske
   }
 });
 
-test("a message that the filter does not let pass wakes nobody, unless its offset is one that always does", () => {
+test("a message that does not match wakes no request, except at a forced offset", () => {
   const { hold, pop, arrive, woken } = setUp({ popForcedWakeOffsets: 800 });
   hold.hold(pop("a", { filter: new TagFilter([7]) }));
   arrive("T", 0, 1, 8);
@@ -95,7 +95,7 @@ test("at its deadline a request is woken, and held no longer", () => {
   assert.equal(hold.hold(late), "TIMEOUT");
 });
 
-test("nothing ticks while nobody waits", () => {
+test("no timer runs while no request is held", () => {
   const { clock, hold, pop } = setUp();
   hold.hold(pop("a"));
   assert.equal(clock.timerCount, 1);
@@ -103,7 +103,7 @@ test("nothing ticks while nobody waits", () => {
   assert.equal(clock.timerCount, 0);
 });
 
-test("requests beyond the limits are told that all is full", () => {
+test("requests beyond the limits get FULL", () => {
   const perQueue = setUp({ maxHeldPopsPerQueue: 1 });
   assert.deepEqual(["a", "b", "c"].map((name) => perQueue.hold.hold(perQueue.pop(name))), [
     "HELD",
@@ -118,7 +118,7 @@ test("requests beyond the limits are told that all is full", () => {
   assert.equal(queues.hold.hold(queues.pop("c", { queueId: 0 })), "HELD");
 });
 
-test("a request whose connection has gone is passed over", () => {
+test("a request whose connection has gone is skipped", () => {
   const { hold, pop, arrive, woken } = setUp();
   const gone = pop("gone");
   hold.hold(gone);
@@ -129,7 +129,7 @@ test("a request whose connection has gone is passed over", () => {
   assert.equal(hold.count, 0);
 });
 
-test("one request can be woken for what was left to it", async () => {
+test("a single request can be woken for remaining messages", async () => {
   const { hold, pop, woken } = setUp();
   hold.hold(pop("a"));
   hold.hold(pop("b"));
@@ -150,7 +150,7 @@ test("a group is woken at each queue where it waits", async () => {
   assert.deepEqual(woken.sort(), ["q-1", "q0", "q1"]);
 });
 
-test("a topic that goes wakes all who wait for it, and the end of the broker wakes everybody", () => {
+test("wakeTopic() wakes a topic's requests, and stop() wakes all", () => {
   const { hold, pop, woken } = setUp();
   hold.hold(pop("a"));
   hold.hold(pop("b", { topic: "U" }));

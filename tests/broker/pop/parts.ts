@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A broker's parts with POP consumption, on memory files and a clock moved by hand. */
 import { setImmediate } from "node:timers/promises";
-import type { RemoteMessages } from "../../../src/broker/pop/remote_messages.ts";
 import { PopConsumption } from "../../../src/broker/pop/consumption.ts";
+import type { RemoteMessages } from "../../../src/broker/pop/remote_messages.ts";
 import { popConsumptionHandlers } from "../../../src/broker/pop/requests.ts";
 import { highestOffsetOf } from "../../../src/broker/pop/revive_log.ts";
 import { type BatchAck, encodeBatchAckRequest } from "../../../src/protocol/bodies/batch_ack.ts";
@@ -22,7 +22,7 @@ import { until } from "../../harness/until.ts";
 
 const STEP_MS = 250;
 
-/** What a test says of a pop. */
+/** The parameters of a pop. */
 export interface Popping {
   topic?: string;
   group?: string;
@@ -45,10 +45,10 @@ export class PopParts {
   readonly pop: PopConsumption;
   readonly dispatch: Dispatch;
 
-  /** @param storesRemotely as at a slave that stands in for its master; here check points go to the own store all the same */
+  /** @param storesRemotely behave like an acting master, although checkpoints still go to the local store */
   static async open(options: BrokerPartsOptions = {}, storesRemotely = false): Promise<PopParts> {
     const parts = await BrokerParts.open(options);
-    // as a broker does before it serves anybody
+    // A broker does this before it serves requests.
     const { offsets, store } = parts;
     if (offsets.cutAbove((...queue) => highestOffsetOf(store, ...queue)) > 0) await offsets.flush();
     return new PopParts(parts, storesRemotely);
@@ -121,7 +121,7 @@ export class PopParts {
     return await connection.ask(this.dispatch, { code, fields, body });
   }
 
-  /** The answer to a pop. */
+  /** The response to a pop. */
   async popRaw(popping: Popping = {}, connection = this.parts.connection): Promise<Response> {
     return await this.ask(RequestCode.POP_MESSAGE, this.popping(popping), null, connection);
   }
@@ -131,7 +131,7 @@ export class PopParts {
     return messagesOf(await this.popRaw(popping));
   }
 
-  /** A pop that may be held: its answer, once there is one. */
+  /** A pop that may be held: its response, once there is one. */
   popLater(popping: Popping = {}, connection = new MemoryConnection()) {
     const later: { response: Response | undefined; connection: MemoryConnection } = {
       response: undefined,
@@ -165,7 +165,7 @@ export class PopParts {
     return await this.ask(RequestCode.BATCH_ACK_MESSAGE, {}, body);
   }
 
-  /** Moves the clock on in small steps, and lets what is due come to its place. */
+  /** Advances the clock in small steps, and lets due messages be delivered. */
   async pass(ms: number): Promise<void> {
     for (let passed = 0; passed < ms; passed += STEP_MS) {
       this.parts.clock.advance(Math.min(STEP_MS, ms - passed));
@@ -173,7 +173,7 @@ export class PopParts {
     }
   }
 
-  /** Everything appended so far is visible, and who is to be told of it has been. */
+  /** Waits until all appended messages are visible and listeners have run. */
   async settled(): Promise<void> {
     const { store } = this.parts;
     for (let turn = 0; turn < 3; turn++) {

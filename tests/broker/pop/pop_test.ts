@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What is popped, acknowledged, and comes again: from requests to the store and back. */
+/** Pop, ack and redelivery, from the request to the store and back. */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
-import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
-import { RequestCode } from "../../../src/protocol/request_code.ts";
-import { Popped } from "../../../src/broker/pop/reader.ts";
 import { Subscription } from "../../../src/broker/filter/subscription.ts";
+import { Popped } from "../../../src/broker/pop/reader.ts";
+import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
+import { Perm, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
+import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { StoreRefusedError } from "../../../src/store/types.ts";
 import { badRecord } from "../../harness/bad_sector.ts";
@@ -34,7 +34,7 @@ test("a message is given to one member, and to nobody else while it is invisible
   await parts.close();
 });
 
-test("the answer has what a client makes receipts of", async () => {
+test("the response has the fields that a client builds receipts from", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   const answer = await parts.popRaw({ header: { maxMsgNums: "2" } });
@@ -56,7 +56,7 @@ test("the answer has what a client makes receipts of", async () => {
   await parts.close();
 });
 
-test("an acknowledged message does not come again, others do and say how often", async () => {
+test("only unacknowledged messages are redelivered, with their retry count", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   const popped = await parts.popNow({ header: { invisibleTime: "10000" } });
@@ -76,7 +76,7 @@ test("an acknowledged message does not come again, others do and say how often",
   await parts.close();
 });
 
-test("a message that comes again and is not acknowledged comes a third time", async () => {
+test("a message that is redelivered and is not acknowledged comes a third time", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   const [first] = await parts.popNow({ header: { invisibleTime: "10000" } });
@@ -89,7 +89,7 @@ test("a message that comes again and is not acknowledged comes a third time", as
   await parts.close();
 });
 
-test("messages of one answer are acknowledged together", async () => {
+test("messages of one response are acknowledged together", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   const answer = await parts.popRaw({ header: { invisibleTime: "10000" } });
@@ -129,7 +129,7 @@ test("an invisible time can be made longer, and the old receipt no longer counts
   await parts.close();
 });
 
-test("an invisible time that is changed at the moment of the pop is a check point of its own", async () => {
+test("an invisible time that is changed at the moment of the pop is a checkpoint of its own", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   const [message] = await parts.popNow({ header: { invisibleTime: "10000" } });
@@ -166,7 +166,7 @@ test("of a topic with priorities the most urgent message is given first, unless 
   const parts = await PopParts.open();
   const { topics, groups } = parts.parts;
   const attributes = new Map([["message.type", "PRIORITY"]]);
-  topics.createForSendBack("T", { queueCount: 8, perm: 6, attributes });
+  topics.createForSendBack("T", { queueCount: 8, perm: Perm.READ | Perm.WRITE, attributes });
   const queueIds = async (group: string) => {
     const popped = [];
     for (let n = 0; n < 8; n++) popped.push(...await parts.popNow({ group, header: { maxMsgNums: "1" } }));
@@ -191,10 +191,10 @@ test("of a topic with priorities the most urgent message is given first, unless 
   await parts.close();
 });
 
-test("what comes again does not come before what is urgent", async () => {
+test("retries do not overtake messages of high priority", async () => {
   const parts = await PopParts.open({ pairs: ["popFromRetryProbability=100"] });
   const attributes = new Map([["message.type", "PRIORITY"]]);
-  parts.parts.topics.createForSendBack("T", { queueCount: 1, perm: 6, attributes });
+  parts.parts.topics.createForSendBack("T", { queueCount: 1, perm: Perm.READ | Perm.WRITE, attributes });
   await parts.send("T", ["again", "new"]);
   const header = { maxMsgNums: "1", invisibleTime: "5000" };
   assert.deepEqual(bodiesOf(await parts.popNow({ header })), ["again"]);
@@ -236,7 +236,7 @@ test("messages are chosen by their properties", async () => {
   await parts.close();
 });
 
-test("messages are chosen by the bit maps of extended entries, where those were made for the group", async () => {
+test("messages are chosen by the bitmaps of extended entries, where those were made for the group", async () => {
   const parts = await broker({ pairs: ["enableConsumeQueueExt=true", "enableCalcFilterBitMap=true"] });
   const subscription = Subscription.parse("T", "amount > 10", "SQL92", 1);
   parts.parts.filters.register("G", [subscription]);
@@ -253,7 +253,7 @@ test("messages are chosen by the bit maps of extended entries, where those were 
   await parts.close();
 });
 
-test("a filtered message that was not acknowledged comes again, others are no matter", async () => {
+test("with a filter, only matching unacknowledged messages are redelivered", async () => {
   const parts = await broker();
   await parts.send("T", ["a"], { TAGS: "x" });
   await parts.send("T", ["b"], { TAGS: "y" });
@@ -266,7 +266,7 @@ test("a filtered message that was not acknowledged comes again, others are no ma
   await parts.close();
 });
 
-test("a long run of unwanted messages is passed over while the request waits", async () => {
+test("a long run of unwanted messages is skipped while the request waits", async () => {
   const parts = await broker();
   for (let n = 0; n < 900; n++) {
     void parts.parts.send({ topic: "T", body: `${n}`, properties: { TAGS: "y" } });
@@ -290,7 +290,7 @@ test("a pop that finds nothing waits for a message", async () => {
   await parts.close();
 });
 
-test("a pop that waits in vain is told so when its time ends", async () => {
+test("a held pop times out at its deadline", async () => {
   const parts = await broker();
   const later = parts.popLater();
   await parts.pass(15 * SECOND);
@@ -300,7 +300,7 @@ test("a pop that waits in vain is told so when its time ends", async () => {
   await parts.close();
 });
 
-test("a group that does not acknowledge is given nothing more, where that is limited", async () => {
+test("a group at its limit of messages in flight gets no more", async () => {
   const parts = await broker({ pairs: ["enablePopMessageThreshold=true", "popInflightMessageThreshold=2"] });
   await parts.send("T", ["a", "b", "c", "d"]);
   const header = { maxMsgNums: "3", invisibleTime: "20000" };
@@ -319,7 +319,7 @@ test("a group that does not acknowledge is given nothing more, where that is lim
   await parts.close();
 });
 
-test("a slave in its master's place knows no limit: what is given out is settled elsewhere", async () => {
+test("an acting master has no in-flight limit, because acks go to another broker", async () => {
   const pairs = ["enablePopMessageThreshold=true", "popInflightMessageThreshold=2"];
   const parts = await PopParts.open({ pairs }, true);
   parts.parts.createTopic("T", 1);
@@ -329,7 +329,7 @@ test("a slave in its master's place knows no limit: what is given out is settled
   await parts.close();
 });
 
-test("what is acknowledged counts no more, though the clock was set back since the start", async () => {
+test("acks reduce the in-flight count even after the clock is set back", async () => {
   const parts = await broker({ pairs: ["enablePopMessageThreshold=true"] });
   parts.parts.clock.setBack(3600 * SECOND);
   await parts.send("T", ["a", "b", "c"]);
@@ -338,7 +338,7 @@ test("what is acknowledged counts no more, though the clock was set back since t
   await parts.close();
 });
 
-test("two pops that wait share what comes", async () => {
+test("two held pops share new messages", async () => {
   const parts = await broker();
   const laters = [1, 2].map(() => parts.popLater({ header: { maxMsgNums: "1" } }));
   await parts.send("T", ["a", "b"]);
@@ -347,7 +347,7 @@ test("two pops that wait share what comes", async () => {
   await parts.close();
 });
 
-test("a pop that waits is given a message that comes again", async () => {
+test("a held pop receives a redelivered message", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -367,7 +367,7 @@ test("nothing is read for a client that has gone", async () => {
   await parts.close();
 });
 
-test("what wakes the pop of a client that has much to read already is given to another one", async () => {
+test("a pop on a congested connection leaves the message to another pop", async () => {
   const parts = await broker();
   const [slow, other] = [parts.popLater(), parts.popLater()];
   await parts.settled();
@@ -419,7 +419,7 @@ for (const order of ["false", "true"]) {
   });
 }
 
-test("a group that pops in order is reset, though others had no room for the queue and it acknowledges late", async () => {
+test("an ordered group is reset despite full batches and late acks", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   const before = await parts.popNow({ header: { order: "true" } });
@@ -450,7 +450,7 @@ test("a message can be acknowledged when its queue has been taken away from the 
   await parts.close();
 });
 
-test("what was popped is committed when its check point is flushed", async () => {
+test("what was popped is committed when its checkpoint is flushed", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   await parts.popNow();
@@ -470,7 +470,7 @@ test("an offset outside the queue is corrected", async () => {
   await parts.close();
 });
 
-test("retry topics have names of the new form where that is wanted, and old ones are still read", async () => {
+test("retry topics get V2 names if enabled, and V1 topics are still read", async () => {
   const parts = await broker({ pairs: ["popFromRetryProbability=0"] });
   await parts.send("T", ["a", "b"]);
   const header = { invisibleTime: "5000", maxMsgNums: "1" };
@@ -492,7 +492,7 @@ test("retry topics have names of the new form where that is wanted, and old ones
   await parts.close();
 });
 
-test("what comes again in a retry topic of the new form is still read when that is no longer wanted", async () => {
+test("a V2 retry topic is still read after V2 names are turned off", async () => {
   const parts = await broker({ pairs: ["enableRetryTopicV2=true"] });
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -504,7 +504,7 @@ test("what comes again in a retry topic of the new form is still read when that 
   await parts.close();
 });
 
-test("with the new form of names a pop that waits is given what comes again at once, too", async () => {
+test("a held pop receives a retry from a V2 topic at once", async () => {
   const parts = await broker({ pairs: ["enableRetryTopicV2=true"] });
   await parts.send("T", ["a"]);
   const groups = Array.from({ length: 12 }, (_, index) => `G${index}`);
@@ -528,7 +528,7 @@ test("messages that come again can show the retry topic", async () => {
   await parts.close();
 });
 
-test("what is not acknowledged of a topic or group that is gone is forgotten", async () => {
+test("unacknowledged messages of a deleted topic or group are dropped", async () => {
   const parts = await broker();
   parts.parts.createTopic("U");
   await parts.send("T", ["a"]);
@@ -543,9 +543,9 @@ test("what is not acknowledged of a topic or group that is gone is forgotten", a
   await parts.close();
 });
 
-test("requests that can't be served are refused with Apache's codes", async () => {
+test("requests that can't be served are rejected with Apache's codes", async () => {
   const parts = await broker();
-  parts.parts.createTopic("closed", 1, 2);
+  parts.parts.createTopic("closed", 1, Perm.WRITE);
   const codeOf = async (header: Record<string, string | undefined>, topic = "T") =>
     (await parts.popRaw({ topic, header })).code;
   assert.equal(await codeOf({ maxMsgNums: "33" }), ResponseCode.INVALID_PARAMETER);
@@ -558,12 +558,12 @@ test("requests that can't be served are refused with Apache's codes", async () =
   assert.equal(await codeOf({ bornTime: late, pollTime: "9000" }), ResponseCode.POLLING_TIMEOUT);
   parts.parts.settings = { ...parts.parts.settings, timersEnabled: false };
   assert.equal(await codeOf({}), ResponseCode.SYSTEM_ERROR);
-  parts.parts.settings = { ...parts.parts.settings, brokerPermission: 2 };
+  parts.parts.settings = { ...parts.parts.settings, brokerPermission: Perm.WRITE };
   assert.equal(await codeOf({}), ResponseCode.NO_PERMISSION);
   await parts.close();
 });
 
-test("a client whose clock is behind is given messages, and what comes late is known all the same", async () => {
+test("a client whose clock is behind is served, and its late requests are still detected", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   const pop = async (passedMs: number) => {
@@ -584,7 +584,7 @@ test("a client whose clock is behind is given messages, and what comes late is k
   await parts.close();
 });
 
-test("a client whose clock was ahead, and is set right, goes on to be given messages", async () => {
+test("a client is still served after its fast clock is corrected", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   const pop = async (aheadMs: number) => {
@@ -598,7 +598,7 @@ test("a client whose clock was ahead, and is set right, goes on to be given mess
   await parts.close();
 });
 
-test("acknowledgements that name nothing are refused with Apache's codes", async () => {
+test("invalid acks are rejected with Apache's codes", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   const ack = async (given: Record<string, string>) =>
@@ -618,7 +618,7 @@ test("acknowledgements that name nothing are refused with Apache's codes", async
   await parts.close();
 });
 
-test("who asks is told how many wait, whether there is a message, and which", async () => {
+test("polling info, notification and peek report held pops and available messages", async () => {
   const parts = await broker();
   const later = parts.popLater();
   await parts.settled();
@@ -652,9 +652,9 @@ async function withForgottenBatch() {
   return { parts: await PopParts.open({ files, clock: parts.parts.clock }), popped };
 }
 
-test("after a crash an acknowledgement in order does not pass over messages before its own", async () => {
+test("after a crash an acknowledgement in order does not skip messages before its own", async () => {
   const { parts, popped } = await withForgottenBatch();
-  assert.equal((await parts.ack(popped[2])).code, 0);
+  assert.equal((await parts.ack(popped[2])).code, ResponseCode.SUCCESS);
   assert.equal(parts.parts.offsets.query("G", "T", 0), 0);
   assert.deepEqual(bodiesOf(await parts.popNow({ header: { order: "true", maxMsgNums: "1" } })), ["a"]);
   await parts.close();
@@ -668,25 +668,25 @@ test("after a crash acknowledgements that come in their order go on", async () =
   await parts.close();
 });
 
-test("an acknowledgement in order of a message that is lost does not pass over the one that has its place now", async () => {
+test("an ordered ack of a lost message does not skip the new message at its offset", async () => {
   const { parts, popped: [lost] } = await withForgottenBatch();
   parts.parts.store.deleteTopic("T");
   parts.parts.clock.advance(1);
   await parts.send("T", ["new"]);
-  assert.equal((await parts.ack(lost)).code, 0);
+  assert.equal((await parts.ack(lost)).code, ResponseCode.SUCCESS);
   assert.deepEqual(bodiesOf(await parts.popNow({ header: { order: "true" } })), ["new"]);
   await parts.close();
 });
 
-test("a group and a topic whose retry topic would have too long a name are refused, and lose nothing", async () => {
+test("a group and a topic whose retry topic would have too long a name are rejected, and lose nothing", async () => {
   const parts = await PopParts.open();
   const [group, topic] = ["g".repeat(121), "t".repeat(127)];
   parts.parts.createTopic(topic);
-  // of a time when groups might be longer
+  // A group from a version that allowed longer names.
   parts.parts.groups.update(groupConfig(group));
   await parts.send(topic, ["a"]);
   const refused = await parts.popRaw({ topic, group });
-  assert.equal(refused.code, 29);
+  assert.equal(refused.code, ResponseCode.INVALID_PARAMETER);
   assert.match(refused.remark!, /retry topic .* longer than topic max length/);
   assert.equal(parts.parts.offsets.query(group, topic, 0), -1);
   const shorter = { topic, group: "g".repeat(120) };
@@ -697,14 +697,14 @@ test("a group and a topic whose retry topic would have too long a name are refus
   await parts.close();
 });
 
-test("light queues are popped by the numbers that messages have there, and what is not acknowledged comes again", async () => {
+test("light queues are popped by their own offsets, and unacknowledged messages are redelivered", async () => {
   const parts = await broker({ pairs: ["enableLmq=true", "enableMultiDispatch=true"] });
   await parts.send("T", ["before", "between"]);
   await parts.send("T", ["a"], { INNER_MULTI_DISPATCH: "%LMQ%one,%LMQ%two" });
   await parts.send("T", ["b", "c"], { INNER_MULTI_DISPATCH: "%LMQ%two" });
   const popping = { topic: "%LMQ%two", header: { invisibleTime: "5000" } };
   const answer = await parts.popRaw(popping);
-  assert.equal(answer.code, 0, answer.remark);
+  assert.equal(answer.code, ResponseCode.SUCCESS, answer.remark);
   assert.equal(answer.fields!.startOffsetInfo, "0 0 0");
   assert.equal(answer.fields!.msgOffsetInfo, "0 0 0,1,2");
   const { popTime, invisibleTime, reviveQid } = answer.fields!;
@@ -712,13 +712,13 @@ test("light queues are popped by the numbers that messages have there, and what 
   const ack = await parts.ask(RequestCode.ACK_MESSAGE, {
     ...{ consumerGroup: "G", topic: "%LMQ%two", queueId: "0", extraInfo: receipt(1), offset: "1" },
   });
-  assert.equal(ack.code, 0, ack.remark);
+  assert.equal(ack.code, ResponseCode.SUCCESS, ack.remark);
   assert.deepEqual((await parts.popNow(popping)).length, 0);
   await parts.pass(10 * SECOND);
   const again = await parts.popNow(popping);
   assert.deepEqual(bodiesOf(again), ["a", "c"]);
   assert.deepEqual(again.map(({ reconsumeTimes }) => reconsumeTimes), [1, 1]);
-  for (const message of again) assert.equal((await parts.ack(message)).code, 0);
+  for (const message of again) assert.equal((await parts.ack(message)).code, ResponseCode.SUCCESS);
   await parts.pass(10 * SECOND);
   assert.deepEqual(await parts.popNow(popping), []);
   assert.equal(parts.parts.store.maxOffset("%LMQ%two", 0), 3, "in the light queue once");
@@ -760,7 +760,7 @@ test("a sector that can't be read keeps a group from its queue, and is told once
   await parts.close();
 });
 
-test("what was read before a queue that can't be opened is given out", async () => {
+test("messages read before a queue fails to open are delivered", async () => {
   const parts = await broker({ queueCount: 2 });
   for (const queueId of ["0", "1"]) {
     await parts.parts.send({ topic: "T", body: `q${queueId}`, header: { queueId } });
@@ -782,7 +782,7 @@ test("what was read before a queue that can't be opened is given out", async () 
   await parts.close();
 });
 
-describe("a pop that waits while others have the disk read is given what is left", () => {
+describe("a pop held during another pop's disk read gets the remaining messages", () => {
   let parts: PopParts;
   /** Turns that reading a topic takes. */
   const slow = new Map<string, number>();
@@ -806,14 +806,14 @@ describe("a pop that waits while others have the disk read is given what is left
     await parts.close();
   });
 
-  test("of what comes again, whichever queue it waits at", async () => {
+  test("of the retry topic, whichever queue it waits at", async () => {
     slow.set("%RETRY%G_T", 3);
     const laters = ["-1", "0"].map((queueId) => parts.popLater({ header: { queueId, maxMsgNums: "1" } }));
     await until(() => laters.every(({ response }) => response !== undefined));
     assert.deepEqual(laters.flatMap(({ response }) => bodiesOf(messagesOf(response!))).sort(), ["a", "b"]);
   });
 
-  test("where the group was set back meanwhile", async () => {
+  test("if the group was rewound meanwhile", async () => {
     await parts.popNow();
     await parts.send("T", ["c"]);
     slow.set("T", 3);
@@ -824,7 +824,7 @@ describe("a pop that waits while others have the disk read is given what is left
     assert.deepEqual(bodiesOf(messagesOf(later.response!)), ["b", "c"]);
   });
 
-  test("where the queue was free again before it waited", async () => {
+  test("if the queue was freed before the pop was held", async () => {
     const popBuffer = { stayMs: 10_000, leadMs: 3000, maxCheckPoints: 100, maxSteps: 100 };
     parts.parts.settings = { ...parts.parts.settings, popBuffer };
     await parts.popNow();
@@ -837,7 +837,7 @@ describe("a pop that waits while others have the disk read is given what is left
 });
 
 for (const reason of ["the disk can't read it", "its check point can't be stored"]) {
-  test(`pops that wait don't wake each other for an old message that nobody can be given: ${reason}`, async () => {
+  test(`held pops don't wake each other for an undeliverable message: ${reason}`, async () => {
     const parts = await broker({ queueCount: 4 });
     parts.parts.createTopic("Other");
     for (const queueId of ["0", "1", "2", "3"]) await parts.parts.send({ topic: "T", header: { queueId } });
@@ -865,7 +865,7 @@ for (const reason of ["the disk can't read it", "its check point can't be stored
   });
 }
 
-test("a pop that waits is given nothing when a slave stands in for its master no longer", async () => {
+test("a held pop gets nothing once the slave stops acting as master", async () => {
   for (const order of ["true", "false"]) {
     const parts = await broker();
     const later = parts.popLater({ header: { order } });

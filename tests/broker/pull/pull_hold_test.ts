@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { type HeldPull, PullHold } from "../../../src/broker/pull/pull_hold.ts";
 import { ExpressionFilter, TagFilter } from "../../../src/broker/filter/message_filter.ts";
+import { type HeldPull, PullHold } from "../../../src/broker/pull/pull_hold.ts";
 import { SqlFilter } from "../../../src/filter/sql/sql_filter.ts";
 import { PropertyText } from "../../../src/protocol/message/properties.ts";
 import type { ArrivalListener } from "../../../src/store/dispatch/dispatcher.ts";
@@ -78,7 +78,7 @@ describe("held pulls", () => {
   });
 
   for (const [where, topics] of [["topics", ["T", "U", "V"]], ["a topic", ["T", "T", "T"]]] as const) {
-    test(`many of ${where} whose time is over at once are served in slices, with others in between`, async () => {
+    test(`many pulls of ${where} that expire together are served in slices`, async () => {
       const { clock, hold, woken, pull } = setUp();
       for (const [index, topic] of topics.entries()) {
         hold.hold(pull("", {
@@ -96,7 +96,7 @@ describe("held pulls", () => {
     });
   }
 
-  test("a look comes to its end, though those whom it serves are there again with more to pass over", () => {
+  test("a scan ends even if the pulls that it serves keep coming back", () => {
     const { queues, clock, hold, woken, pull } = setUp();
     const filter = new TagFilter([]);
     const holdAgain = () =>
@@ -115,7 +115,7 @@ describe("held pulls", () => {
     assert.deepEqual(woken, ["a"]);
   });
 
-  test("stop() serves those, too, whose turn in a look has not come", () => {
+  test("stop() also serves the pulls that a scan has not reached", () => {
     const { clock, hold, woken, pull } = setUp();
     for (const name of ["a", "b", "c"]) {
       hold.hold(pull(name, {
@@ -137,7 +137,7 @@ describe("held pulls", () => {
     assert.deepEqual(woken, ["a"]);
   });
 
-  test("a message whose properties can't be read now wakes all that have to look at them", () => {
+  test("a message with unreadable properties wakes every pull that filters by properties", () => {
     const { queues, hold, woken, pull } = setUp();
     class Unreadable extends PropertyText {
       protected override read(): string {
@@ -153,7 +153,7 @@ describe("held pulls", () => {
     assert.equal(hold.count, 1);
   });
 
-  test("a message that the filter refuses does not wake", () => {
+  test("a message that the filter rejects does not wake", () => {
     const { queues, hold, woken, pull } = setUp();
     hold.hold(pull("a", { filter: new TagFilter([7]) }));
     queues.arrive("T", 0, 6);
@@ -179,7 +179,7 @@ describe("held pulls", () => {
     assert.deepEqual(woken, ["a"]);
   });
 
-  test("a pull behind messages that its filter refuses is served now and then, so that its offset moves", () => {
+  test("a pull behind messages that its filter rejects is served now and then, so that its offset moves", () => {
     const { queues, clock, hold, woken, pull } = setUp();
     hold.hold(pull("a", { filter: new TagFilter([]), deadlineMs: clock.monotonicMs() + 60_000 }));
     queues.arrive("T", 0, 1);

@@ -4,8 +4,10 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { Subscription } from "../../../src/broker/filter/subscription.ts";
 import { pullHandlers, pullOperation } from "../../../src/broker/pull/pull_message.ts";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { javaHashCode } from "../../../src/protocol/message/java_string.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";
 import { bodyOf, BrokerParts, type Pulling, recordsIn } from "../../harness/broker_parts.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
@@ -21,6 +23,9 @@ async function start(...pairs: string[]): Promise<void> {
 
 beforeEach(() => start());
 afterEach(() => broker.close());
+
+/** Apache's ForbiddenType. */
+const Forbidden = { BROKER: 1, GROUP: 2, TOPIC: 3, BROADCAST: 4, SUBSCRIPTION: 5 };
 
 /** Bits of a pull's sysFlag. */
 const COMMIT = 1, SUSPEND = 2, SUBSCRIPTION = 4;
@@ -39,7 +44,7 @@ async function send(...bodies: string[]): Promise<void> {
   for (const body of bodies) {
     const [text, TAGS] = body.split("#");
     const sent = await broker.send({ topic: "T", body: text, properties: TAGS ? { TAGS } : {} });
-    assert.equal(sent.code, 0, sent.remark);
+    assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
   }
   await broker.bodies("T");
 }
@@ -64,10 +69,10 @@ async function refused(
 }
 
 describe("a pull", () => {
-  test("gets the messages from its offset on, and where it goes on", async () => {
+  test("returns the messages from its offset on, and the next offset", async () => {
     await send("a", "b", "c");
     const response = await pull({ queueOffset: "1" });
-    assert.equal(response.code, 0);
+    assert.equal(response.code, ResponseCode.SUCCESS);
     assert.equal(response.remark, "FOUND");
     assert.deepEqual(response.fields, {
       suggestWhichBrokerId: "0",
@@ -87,7 +92,7 @@ describe("a pull", () => {
     assert.deepEqual(told(await pull({}, { code: RequestCode.LITE_PULL_MESSAGE })), [0, 1, "a"]);
   });
 
-  test("gets as many as it wants, at most what the broker gives, and always one", async () => {
+  test("returns the requested count, capped by the broker's limit, and at least one", async () => {
     await start("maxTransferCountOnMessageInMemory=3", "maxTransferBytesOnMessageInMemory=1000");
     await send("a", "b", "c", "d", "x".repeat(2000), "e");
     assert.deepEqual(told(await pull({ maxMsgNums: "2" })), [0, 2, "a", "b"]);
@@ -101,7 +106,7 @@ describe("a pull", () => {
     assert.deepEqual(told(await pull({ queueOffset: "4" })).slice(0, 2), [0, 5]);
   });
 
-  test("gets nothing, and is to be repeated, where its client has much to read already", async () => {
+  test("returns nothing and must be repeated on a congested connection", async () => {
     await send("a", "b");
     const slow = new MemoryConnection();
     const pulling = { group: "g", topic: "T", header: { queueOffset: "1" } };
@@ -147,7 +152,7 @@ describe("a pull", () => {
       }
     };
 
-    test("gets what the expression that comes with it wants, and goes on behind what it does not", async () => {
+    test("applies the request's expression, and advances past other messages", async () => {
       await start("enablePropertyFilter=true");
       await sendColored(7);
       assert.deepEqual(told(await pull(sql("color = 'blue' AND i > 1"))), [0, 7, "m2", "m4", "m6"]);
@@ -156,7 +161,7 @@ describe("a pull", () => {
       assert.deepEqual(told(await pull({ ...sql("color = 'red'"), maxMsgNums: "2" })), [0, 5, "m1", "m3"]);
     });
 
-    test("gets what its group's heartbeat asked for", async () => {
+    test("applies the expression of the group's heartbeat", async () => {
       await start("enablePropertyFilter=true");
       await broker.heartbeat("g", "T", {
         subString: "color = 'red'",
@@ -167,15 +172,15 @@ describe("a pull", () => {
       assert.deepEqual(told(await pull({ sysFlag: "0", subVersion: "7" })), [0, 4, "m1", "m3"]);
     });
 
-    test("is told where an expression goes wrong, by request or by heartbeat", async () => {
+    test("reports a syntax error in the expression of a request or heartbeat", async () => {
       await start("enablePropertyFilter=true");
       await sendColored(1);
       const refused = await pull(sql("color = 'blue' OR"));
-      assert.equal(refused.code, 23);
+      assert.equal(refused.code, ResponseCode.SUBSCRIPTION_PARSE_FAILED);
       assert.match(refused.remark!, /at character 18: the expression ends where/);
       await broker.heartbeat("g", "T", { subString: "color >", expressionType: "SQL92", subVersion: 7 });
       const registered = await pull({ sysFlag: "0", subVersion: "7" });
-      assert.equal(registered.code, 23);
+      assert.equal(registered.code, ResponseCode.SUBSCRIPTION_PARSE_FAILED);
       assert.match(registered.remark!, /at character 8: /);
     });
 
@@ -189,7 +194,7 @@ describe("a pull", () => {
       assert.deepEqual(told(later.response!), [0, 3, "m2"]);
     });
 
-    test("is decided by the bit maps of extended entries, and by messages where those can't tell", async () => {
+    test("filters by the bitmaps of extended entries, falling back to the messages", async () => {
       await start(
         ...["enablePropertyFilter=true", "enableConsumeQueueExt=true", "enableCalcFilterBitMap=true"],
       );
@@ -217,7 +222,7 @@ describe("a pull", () => {
     });
   });
 
-  test("gets messages of light queues, held or not, and light groups have positions there", async () => {
+  test("reads light queues, held or not, and light groups have offsets there", async () => {
     await start("enableLmq=true", "enableMultiDispatch=true");
     const dispatch = (names: string) => ({ INNER_MULTI_DISPATCH: names });
     await broker.send({ topic: "T", body: "a", properties: dispatch("%LMQ%x,%LMQ%y") });
@@ -238,10 +243,10 @@ describe("a pull", () => {
       broker.files.read(`${broker.settings.storeDirectory}/config/lmqConsumerOffset.json`),
     ));
     assert.deepEqual(stored.lmqOffsetTable, { "%LMQ%x@%LMQ%g": 1 });
-    await refused({}, 17, { group: "g", topic: "NoSuch" });
+    await refused({}, ResponseCode.TOPIC_NOT_EXIST, { group: "g", topic: "NoSuch" });
   });
 
-  test("moves on over messages that its tags leave out", async () => {
+  test("advances past messages with other tags", async () => {
     await send("a#x", "b#y", "c", "d#y");
     assert.deepEqual(told(await pull({ subscription: "y" })), [0, 4, "b", "d"]);
     assert.deepEqual(told(await pull({ subscription: "x || y" })), [0, 4, "a", "b", "d"]);
@@ -266,7 +271,7 @@ describe("a pull", () => {
     assert.equal(broker.statistics.got.messages, 1);
   });
 
-  test("is remembered as how far the group has pulled", async () => {
+  test("records the group's pull offset", async () => {
     await send("a", "b");
     await pull({ maxMsgNums: "1" });
     assert.equal(broker.offsets.pulled("g", "T", 0), 1);
@@ -284,8 +289,8 @@ describe("a pull", () => {
   });
 });
 
-describe("what a pull is refused for", () => {
-  test("a field that is missing or no number", async () => {
+describe("a pull is rejected for", () => {
+  test("a field that is missing or not numeric", async () => {
     const names = [
       "consumerGroup",
       "topic",
@@ -296,59 +301,68 @@ describe("what a pull is refused for", () => {
       "commitOffset",
     ];
     for (const name of [...names, "suspendTimeoutMillis", "subVersion"]) {
-      assert.match((await refused({ [name]: undefined }, 1)).remark!, new RegExp(`<${name}>`));
+      assert.match(
+        (await refused({ [name]: undefined }, ResponseCode.SYSTEM_ERROR)).remark!,
+        new RegExp(`<${name}>`),
+      );
     }
     for (const name of ["queueId", "queueOffset", "maxMsgNums", "sysFlag", "subVersion"]) {
-      for (const value of ["", "x", "1.5"]) await refused({ [name]: value }, 1);
+      for (const value of ["", "x", "1.5"]) await refused({ [name]: value }, ResponseCode.SYSTEM_ERROR);
     }
   });
 
-  test("a broker that may not be read from", async () => {
-    broker.settings = { ...broker.settings, brokerPermission: 2 };
-    await refused({}, 16, {}, 1);
+  test("a broker that is not readable", async () => {
+    broker.settings = { ...broker.settings, brokerPermission: Perm.WRITE };
+    await refused({}, ResponseCode.NO_PERMISSION, {}, Forbidden.BROKER);
   });
 
   test("a broker without lite pull", async () => {
     broker.settings = { ...broker.settings, litePull: false };
-    await refused({}, 16, { code: RequestCode.LITE_PULL_MESSAGE }, 1);
-    assert.equal((await pull()).code, 19);
+    await refused({}, ResponseCode.NO_PERMISSION, { code: RequestCode.LITE_PULL_MESSAGE }, Forbidden.BROKER);
+    assert.equal((await pull()).code, ResponseCode.PULL_NOT_FOUND);
   });
 
-  test("a group that is not made by itself, or can't be", async () => {
-    await refused({}, 26, { group: "a b" });
-    await refused({}, 26, { group: "g".repeat(121) });
-    await refused({}, 26, { group: "" });
+  test("an invalid group name, or a group that is not created automatically", async () => {
+    await refused({}, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, { group: "a b" });
+    await refused({}, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, { group: "g".repeat(121) });
+    await refused({}, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, { group: "" });
     await start("autoCreateSubscriptionGroup=false");
-    await refused({}, 26);
+    await refused({}, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST);
   });
 
   test("a group that may not consume", async () => {
     broker.groups.update({ ...broker.groups.find("g")!, consumeEnable: false });
-    await refused({}, 16, {}, 2);
+    await refused({}, ResponseCode.NO_PERMISSION, {}, Forbidden.GROUP);
   });
 
-  test("a topic that does not exist, or may not be read from", async () => {
-    const response = await refused({}, 17, { topic: "No" });
+  test("a topic that is missing or not readable", async () => {
+    const response = await refused({}, ResponseCode.TOPIC_NOT_EXIST, { topic: "No" });
     assert.match(response.remark!, /^topic\[No\] not exist/);
-    broker.createTopic("WriteOnly", 1, 2);
-    await refused({}, 16, { topic: "WriteOnly" }, 3);
+    broker.createTopic("WriteOnly", 1, Perm.WRITE);
+    await refused({}, ResponseCode.NO_PERMISSION, { topic: "WriteOnly" }, Forbidden.TOPIC);
   });
 
   test("a queue that the topic does not have for reading", async () => {
     broker.topics.update({ ...broker.topics.get("T")!, readQueueNums: 2, writeQueueNums: 4 });
     for (const queueId of ["2", "-1", "2147483647"]) {
-      assert.match((await refused({ queueId }, 29)).remark!, /queueId\[.*\] is illegal/);
+      assert.match(
+        (await refused({ queueId }, ResponseCode.INVALID_PARAMETER)).remark!,
+        /queueId\[.*\] is illegal/,
+      );
     }
-    assert.equal((await pull({ queueId: "1" })).code, 19);
+    assert.equal((await pull({ queueId: "1" })).code, ResponseCode.PULL_NOT_FOUND);
   });
 
   test("expressions other than tags, with the sentence that users search for", async () => {
     const sentence = "The broker does not support consumer to filter message by SQL92";
     await send("a");
-    const inRequest = await refused({ expressionType: "SQL92", subscription: "a > 1" }, 1);
+    const inRequest = await refused(
+      { expressionType: "SQL92", subscription: "a > 1" },
+      ResponseCode.SYSTEM_ERROR,
+    );
     assert.equal(inRequest.remark, sentence);
     await broker.heartbeat("sql", "T", { expressionType: "SQL92", subString: "a > 1" });
-    const registered = await refused({ sysFlag: "0" }, 1, { group: "sql" });
+    const registered = await refused({ sysFlag: "0" }, ResponseCode.SYSTEM_ERROR, { group: "sql" });
     assert.equal(registered.remark, sentence);
     const check = await broker.connection.ask(broker.dispatch, {
       code: RequestCode.CHECK_CLIENT_CONFIG,
@@ -358,24 +372,26 @@ describe("what a pull is refused for", () => {
         subscriptionData: { topic: "T", subString: "a > 1", expressionType: "SQL92" },
       })),
     });
-    assert.deepEqual([check.code, check.remark], [1, sentence]);
+    assert.deepEqual([check.code, check.remark], [ResponseCode.SYSTEM_ERROR, sentence]);
     for (const expressionType of ["TAG", "", undefined]) {
       assert.deepEqual(told(await pull({ expressionType })), [0, 1, "a"]);
     }
   });
 
   test("an expression that names no tag", async () => {
-    for (const subscription of ["||", "||||"]) await refused({ subscription }, 23);
+    for (const subscription of ["||", "||||"]) {
+      await refused({ subscription }, ResponseCode.SUBSCRIPTION_PARSE_FAILED);
+    }
   });
 
-  test("a consumer that pulls by itself, where those are not wanted", async () => {
+  test("a pull consumer, if the broker rejects those", async () => {
     broker.settings = { ...broker.settings, rejectPullConsumers: true };
-    await refused({}, 24);
+    await refused({}, ResponseCode.SUBSCRIPTION_NOT_EXIST);
     for (const group of ["TOOLS_CONSUMER", "SELF_TEST_C_GROUP", "CID_RMQ_SYS_mine", "CID_ONSAPI_PULL"]) {
-      assert.equal((await pull({}, { group })).code, 19, group);
+      assert.equal((await pull({}, { group })).code, ResponseCode.PULL_NOT_FOUND, group);
     }
     await broker.heartbeat("g", "T");
-    assert.equal((await pull()).code, 19);
+    assert.equal((await pull()).code, ResponseCode.PULL_NOT_FOUND);
   });
 });
 
@@ -408,24 +424,28 @@ describe("a pull of a registered consumer", () => {
     assert.deepEqual(told(await pull(registered)), [20, 2]);
   });
 
-  test("is refused without a heartbeat, for another topic, and with a newer subscription", async () => {
-    await refused(registered, 24);
+  test("is rejected without a heartbeat, for another topic, and with a newer subscription", async () => {
+    await refused(registered, ResponseCode.SUBSCRIPTION_NOT_EXIST);
     await broker.heartbeat("g", "Other");
-    await refused(registered, 24);
+    await refused(registered, ResponseCode.SUBSCRIPTION_NOT_EXIST);
     await broker.heartbeat("g", "T", { subVersion: 5 });
-    assert.equal((await pull({ ...registered, subVersion: "5" })).code, 19);
-    await refused({ ...registered, subVersion: "6" }, 25);
+    assert.equal((await pull({ ...registered, subVersion: "5" })).code, ResponseCode.PULL_NOT_FOUND);
+    await refused({ ...registered, subVersion: "6" }, ResponseCode.SUBSCRIPTION_NOT_LATEST);
   });
 
-  test("is refused where the group may not broadcast, or not read this topic", async () => {
+  test("is rejected where the group may not broadcast, or not read this topic", async () => {
     broker.groups.update({ ...broker.groups.find("g")!, consumeBroadcastEnable: false });
     await broker.heartbeat("g", "T", { messageModel: "BROADCASTING" });
-    await refused(registered, 16, {}, 4);
+    await refused(registered, ResponseCode.NO_PERMISSION, {}, Forbidden.BROADCAST);
     await broker.heartbeat("g", "T", { messageModel: "CLUSTERING" });
-    assert.equal((await pull(registered)).code, 19);
+    assert.equal((await pull(registered)).code, ResponseCode.PULL_NOT_FOUND);
     broker.groups.setReadForbidden("g", "T", true);
-    await refused(registered, 16, {}, 5);
-    assert.equal((await pull()).code, 19, "a pull that brings its subscription is not asked, as on Apache");
+    await refused(registered, ResponseCode.NO_PERMISSION, {}, Forbidden.SUBSCRIPTION);
+    assert.equal(
+      (await pull()).code,
+      ResponseCode.PULL_NOT_FOUND,
+      "a pull that brings its subscription is not asked, as on Apache",
+    );
   });
 
   test("goes on when the client that registered it has gone and another is there", async () => {
@@ -434,10 +454,13 @@ describe("a pull of a registered consumer", () => {
     await broker.heartbeat("g", "T", {}, other);
     broker.connection.close();
     const response = await broker.pull({ group: "g", topic: "T", header: registered }, other);
-    assert.equal(response.code, 19);
+    assert.equal(response.code, ResponseCode.PULL_NOT_FOUND);
     other.close();
     const late = new MemoryConnection();
-    assert.equal((await broker.pull({ group: "g", topic: "T", header: registered }, late)).code, 24);
+    assert.equal(
+      (await broker.pull({ group: "g", topic: "T", header: registered }, late)).code,
+      ResponseCode.SUBSCRIPTION_NOT_EXIST,
+    );
   });
 });
 
@@ -469,7 +492,7 @@ describe("a held pull", () => {
     assert.deepEqual(told(held.response), [0, 3, "c"]);
   });
 
-  test("is answered at its deadline that there is nothing", async () => {
+  test("gets an empty response at its deadline", async () => {
     await send("a");
     const held = hold({ queueOffset: "1" });
     broker.clock.advance(14_900);
@@ -481,7 +504,7 @@ describe("a held pull", () => {
     assert.equal(held.response!.remark, "OFFSET_OVERFLOW_ONE");
   });
 
-  test("moves over messages that its tags leave out within seconds, so that the group's lag goes", async () => {
+  test("advances past messages with other tags within seconds, which clears the group's lag", async () => {
     const held = hold({ subscription: "x" });
     await send("a#y", "b#y");
     broker.clock.advance(5500);
@@ -498,7 +521,7 @@ describe("a held pull", () => {
     assert.equal(connection.responses.length, 0);
   });
 
-  test("holds them up where very many pulls wait, so that memory has an end", async () => {
+  test("counts as in flight when very many pulls are held, to bound memory", async () => {
     const held: unknown[] = [];
     const { store, topics, groups, offsets, rules, statistics, clock } = broker;
     const handlers = pullHandlers(pullOperation({
@@ -530,12 +553,12 @@ describe("a held pull", () => {
     assert.equal(connection.responses.length, 0);
   });
 
-  test("is told when its topic goes", async () => {
+  test("fails when its topic is deleted", async () => {
     const held = hold();
     broker.topics.delete("T");
     broker.hold.wakeTopic("T");
     await setImmediate();
-    assert.equal(held.response!.code, 17);
+    assert.equal(held.response!.code, ResponseCode.TOPIC_NOT_EXIST);
   });
 
   test("is told of a reset at once", async () => {
@@ -556,7 +579,7 @@ describe("a held pull", () => {
   });
 
   test("that does not want to wait, or asks to for no time, is not held", async () => {
-    assert.equal((await pull({ sysFlag: String(SUBSCRIPTION) })).code, 19);
+    assert.equal((await pull({ sysFlag: String(SUBSCRIPTION) })).code, ResponseCode.PULL_NOT_FOUND);
     for (const suspendTimeoutMillis of ["0", "-1"]) {
       const held = hold({ suspendTimeoutMillis });
       await setImmediate();
@@ -601,7 +624,7 @@ describe("the offset that a pull commits", () => {
     assert.equal(broker.offsets.query("g", "T", 0), 2);
   });
 
-  test("is not looked at without its flag", async () => {
+  test("is ignored without its flag", async () => {
     await send("a");
     await pull({ commitOffset: "1" });
     assert.equal(broker.offsets.query("g", "T", 0), -1);
@@ -609,9 +632,9 @@ describe("the offset that a pull commits", () => {
     assert.equal(broker.offsets.query("g", "T", 0), 1);
   });
 
-  test("is not stored by a pull that is refused", async () => {
+  test("is not stored by a pull that is rejected", async () => {
     const sysFlag = String(COMMIT);
-    await refused({ sysFlag, commitOffset: "9" }, 24);
+    await refused({ sysFlag, commitOffset: "9" }, ResponseCode.SUBSCRIPTION_NOT_EXIST);
     assert.equal(broker.offsets.query("g", "T", 0), -1);
   });
 
@@ -622,7 +645,7 @@ describe("the offset that a pull commits", () => {
     store.getMessages = async (...given) => (await setImmediate(), getMessages(...given));
     const pulled = pull({ sysFlag: String(COMMIT | SUBSCRIPTION), commitOffset: "2" });
     broker.offsets.reset("g", "T", 0, 0);
-    assert.equal((await pulled).code, 0);
+    assert.equal((await pulled).code, ResponseCode.SUCCESS);
     assert.equal(broker.offsets.query("g", "T", 0), 0);
   });
 

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { offsetMessageId, parseOffsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";
 import { MAX_FRAME_BYTES } from "../../../src/remoting/frame.ts";
 import { bodyOf, BrokerParts, recordsIn } from "../../harness/broker_parts.ts";
@@ -50,7 +51,7 @@ describe("QUERY_MESSAGE", () => {
     await send("a", { KEYS: "k1 k2" });
     await send("b", { KEYS: "k2" });
     const found = await query({ key: "k2" });
-    assert.equal(found.code, 0);
+    assert.equal(found.code, ResponseCode.SUCCESS);
     assert.deepEqual(bodiesIn(found).sort(), ["a", "b"]);
     const last = await broker.last("T");
     assert.deepEqual(found.fields, {
@@ -88,9 +89,9 @@ describe("QUERY_MESSAGE", () => {
     const since = { ...byTags, beginTimestamp: String(storeTimestampMs + 1) };
     assert.deepEqual(bodiesIn(await query(since)), ["paid-1", "paid-1"]);
     for (const none of [{ key: "other" }, { topic: "U" }, { maxNum: "0" }]) {
-      assert.equal((await query({ ...byTags, ...none })).code, 22);
+      assert.equal((await query({ ...byTags, ...none })).code, ResponseCode.QUERY_NOT_FOUND);
     }
-    assert.equal((await query({ key: "open", indexType: "K" })).code, 0);
+    assert.equal((await query({ key: "open", indexType: "K" })).code, ResponseCode.SUCCESS);
   });
 
   test("finds nothing: QUERY_NOT_FOUND, with the index's state", async () => {
@@ -102,7 +103,7 @@ describe("QUERY_MESSAGE", () => {
       }]
     ) {
       const response = await query(given);
-      assert.equal(response.code, 22);
+      assert.equal(response.code, ResponseCode.QUERY_NOT_FOUND);
       assert.equal(response.remark, "can not find message, maybe time range not correct");
       assert.equal(response.body, undefined);
       assert.equal("indexLastUpdateTimestamp" in response.fields!, true);
@@ -116,15 +117,17 @@ describe("QUERY_MESSAGE", () => {
     for (const maxNum of ["32", "2147483647"]) {
       assert.equal(bodiesIn(await query({ key: "k", maxNum })).length, 4);
     }
-    for (const maxNum of ["0", "-1"]) assert.equal((await query({ key: "k", maxNum })).code, 22);
+    for (const maxNum of ["0", "-1"]) {
+      assert.equal((await query({ key: "k", maxNum })).code, ResponseCode.QUERY_NOT_FOUND);
+    }
     assert.equal(bodiesIn(await query({ key: "k", maxNum: "1", _UNIQUE_KEY_QUERY: "true" })).length, 3);
   });
 
-  test("gives no more bytes than a client takes in one answer", async () => {
+  test("gives no more bytes than a client takes in one response", async () => {
     await start("mappedFileSizeCommitLog=16777216", "maxMessageSize=4194304");
     for (let i = 0; i < 6; i++) await send(String(i).repeat(4_000_000), { KEYS: "k" });
     const response = await query({ key: "k" });
-    assert.equal(response.code, 0);
+    assert.equal(response.code, ResponseCode.SUCCESS);
     assert.equal(recordsIn(response).length, 4);
     assert.ok(bodyBytes(response).length < MAX_FRAME_BYTES - 1024);
   });
@@ -132,17 +135,17 @@ describe("QUERY_MESSAGE", () => {
   test("needs its fields", async () => {
     for (const name of ["topic", "key", "maxNum", "beginTimestamp", "endTimestamp"]) {
       const response = await query({ key: "k", [name]: undefined });
-      assert.equal(response.code, 1);
+      assert.equal(response.code, ResponseCode.SYSTEM_ERROR);
       assert.match(response.remark!, new RegExp(`<${name}>`));
     }
-    assert.equal((await query({ key: "k", maxNum: "many" })).code, 1);
-    assert.equal((await query({ key: "", topic: "" })).code, 22);
+    assert.equal((await query({ key: "k", maxNum: "many" })).code, ResponseCode.SYSTEM_ERROR);
+    assert.equal((await query({ key: "", topic: "" })).code, ResponseCode.QUERY_NOT_FOUND);
   });
 
   test("finds nothing without an index", async () => {
     await start("messageIndexEnable=false");
     await send("a", { KEYS: "k" });
-    assert.equal((await query({ key: "k" })).code, 22);
+    assert.equal((await query({ key: "k" })).code, ResponseCode.QUERY_NOT_FOUND);
   });
 });
 
@@ -153,7 +156,7 @@ describe("VIEW_MESSAGE_BY_ID", () => {
     const { ip, port, physicalOffset } = parseOffsetMessageId(msgId)!;
     assert.equal(offsetMessageId({ ip, port }, physicalOffset), msgId);
     const response = await view(String(physicalOffset));
-    assert.equal(response.code, 0);
+    assert.equal(response.code, ResponseCode.SUCCESS);
     assert.deepEqual(bodiesIn(response), ["b"]);
   });
 
@@ -163,12 +166,12 @@ describe("VIEW_MESSAGE_BY_ID", () => {
     const offsets = ["1", "-1", String(end), String(end - 1), "9223372036854775807", "-9223372036854775808"];
     for (const offset of offsets) {
       const response = await view(offset);
-      assert.equal(response.code, 1);
+      assert.equal(response.code, ResponseCode.SYSTEM_ERROR);
       assert.match(response.remark!, /^can not find message by the offset, /);
     }
   });
 
   test("needs an offset", async () => {
-    for (const offset of ["", "x", "1.0"]) assert.equal((await view(offset)).code, 1);
+    for (const offset of ["", "x", "1.0"]) assert.equal((await view(offset)).code, ResponseCode.SYSTEM_ERROR);
   });
 });

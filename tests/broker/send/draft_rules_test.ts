@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { requirePlain, requireSupportedKind } from "../../../src/broker/send/draft_rules.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 
 interface Kind {
@@ -10,7 +11,7 @@ interface Kind {
   reconsumeTimes?: number;
 }
 
-/** 0 where the message is taken. */
+/** The response code for a message of this kind. */
 function codeFor({ properties = {}, sysFlag = 0, reconsumeTimes = 0 }: Kind): number {
   try {
     requireSupportedKind(sysFlag, reconsumeTimes, new Map(Object.entries(properties)));
@@ -22,39 +23,41 @@ function codeFor({ properties = {}, sysFlag = 0, reconsumeTimes = 0 }: Kind): nu
 }
 
 describe("requireSupportedKind()", () => {
-  test("takes plain and delayed messages, compressed or with hosts of any kind", () => {
-    for (const sysFlag of [0, 0x1, 0x2, 0x10, 0x20, 0x100, 0x701]) assert.equal(codeFor({ sysFlag }), 0);
-    assert.equal(codeFor({ properties: { DELAY: "3", TAGS: "a", TRAN_MSG: "false" } }), 0);
+  test("accepts plain and delayed messages, with any compression or host flags", () => {
+    for (const sysFlag of [0, 0x1, 0x2, 0x10, 0x20, 0x100, 0x701]) {
+      assert.equal(codeFor({ sysFlag }), ResponseCode.SUCCESS);
+    }
+    assert.equal(codeFor({ properties: { DELAY: "3", TAGS: "a", TRAN_MSG: "false" } }), ResponseCode.SUCCESS);
   });
 
-  test("takes half messages, by their property", () => {
+  test("accepts half messages that have TRAN_MSG", () => {
     for (const TRAN_MSG of ["true", "True", "TRUE"]) {
-      assert.equal(codeFor({ properties: { TRAN_MSG }, sysFlag: 4 }), 0);
+      assert.equal(codeFor({ properties: { TRAN_MSG }, sysFlag: 4 }), ResponseCode.SUCCESS);
     }
-    for (const sysFlag of [4, 8, 12, 0x14]) assert.equal(codeFor({ sysFlag }), 13);
+    for (const sysFlag of [4, 8, 12, 0x14]) assert.equal(codeFor({ sysFlag }), ResponseCode.MESSAGE_ILLEGAL);
   });
 
-  test("takes a message of a transaction as a retry only with a delay and a count of tries", () => {
+  test("accepts a transactional message as a retry only with a delay and a retry count", () => {
     const retry = { properties: { DELAY: "3" }, sysFlag: 8, reconsumeTimes: 1 };
-    assert.equal(codeFor(retry), 0);
-    assert.equal(codeFor({ ...retry, reconsumeTimes: 0 }), 13);
-    assert.equal(codeFor({ ...retry, properties: {} }), 13);
-    assert.equal(codeFor({ ...retry, properties: { DELAY: "0" } }), 13);
+    assert.equal(codeFor(retry), ResponseCode.SUCCESS);
+    assert.equal(codeFor({ ...retry, reconsumeTimes: 0 }), ResponseCode.MESSAGE_ILLEGAL);
+    assert.equal(codeFor({ ...retry, properties: {} }), ResponseCode.MESSAGE_ILLEGAL);
+    assert.equal(codeFor({ ...retry, properties: { DELAY: "0" } }), ResponseCode.MESSAGE_ILLEGAL);
   });
 
-  test("refuses several queues and inner batches with MESSAGE_ILLEGAL", () => {
+  test("rejects several queues and inner batches with MESSAGE_ILLEGAL", () => {
     for (const name of ["INNER_MULTI_DISPATCH", "INNER_NUM"]) {
-      assert.equal(codeFor({ properties: { [name]: "1" } }), 13, name);
+      assert.equal(codeFor({ properties: { [name]: "1" } }), ResponseCode.MESSAGE_ILLEGAL, name);
     }
-    for (const sysFlag of [0x40, 0x80]) assert.equal(codeFor({ sysFlag }), 13);
+    for (const sysFlag of [0x40, 0x80]) assert.equal(codeFor({ sysFlag }), ResponseCode.MESSAGE_ILLEGAL);
   });
 
-  test("refuses a delay level that is no number with MESSAGE_ILLEGAL", () => {
-    assert.equal(codeFor({ properties: { DELAY: "soon" } }), 13);
+  test("rejects a delay level that is not a number with MESSAGE_ILLEGAL", () => {
+    assert.equal(codeFor({ properties: { DELAY: "soon" } }), ResponseCode.MESSAGE_ILLEGAL);
   });
 });
 
-test("requirePlain() refuses delay levels above 0, times of delivery, and half messages", () => {
+test("requirePlain() rejects delay levels above 0, times of delivery, and half messages", () => {
   const check = (properties: Record<string, string>) => requirePlain(new Map(Object.entries(properties)));
   check({});
   check({ DELAY: "0", TRAN_MSG: "false" });

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { parseProperties } from "../../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
-import type { Response } from "../../../src/remoting/command.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
+import type { Response } from "../../../src/remoting/command.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
 import { bodyOf, BrokerParts, propertiesOf } from "../../harness/broker_parts.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
@@ -38,7 +39,7 @@ function reply(given: Record<string, string> = {}, sending = {}): Promise<Respon
   });
 }
 
-test("a reply is pushed to the client that asked, and kept", async () => {
+test("a reply is pushed to the requester and stored", async () => {
   const answered = reply({}, { header: { queueId: "0", flag: "7", bornTimestamp: "55" } });
   await turns(6);
   const [{ request, timeoutMs, answer }] = requester.calls;
@@ -67,9 +68,9 @@ test("a reply is pushed to the client that asked, and kept", async () => {
   assert.equal(pushed.get("PUSH_REPLY_TIME"), String(broker.clock.nowMs()));
   assert.equal(new TextDecoder().decode(request.body as Uint8Array), "answer");
 
-  answer({ code: 0 });
+  answer({ code: ResponseCode.SUCCESS });
   const { code, fields: place } = await answered;
-  assert.equal(code, 0);
+  assert.equal(code, ResponseCode.SUCCESS);
   const kept = await broker.last(TOPIC);
   assert.equal(place!.queueOffset, "0");
   assert.match(place!.msgId, /^0A010203/);
@@ -85,59 +86,59 @@ test("a reply is pushed to the client that asked, and kept", async () => {
 test("the older form of the request is understood", async () => {
   const answered = reply({}, { code: RequestCode.SEND_REPLY_MESSAGE });
   await turns(6);
-  requester.calls[0].answer({ code: 0 });
-  assert.equal((await answered).code, 0);
+  requester.calls[0].answer({ code: ResponseCode.SUCCESS });
+  assert.equal((await answered).code, ResponseCode.SUCCESS);
 });
 
-test("replies are not kept where the operator does not want it", async () => {
+test("replies are not stored if storeReplyMessageEnable is off", async () => {
   broker.settings = { ...broker.settings, storeReplies: false };
   const answered = reply();
   await turns(6);
-  requester.calls[0].answer({ code: 0 });
+  requester.calls[0].answer({ code: ResponseCode.SUCCESS });
   const { code, fields } = await answered;
-  assert.equal(code, 0);
+  assert.equal(code, ResponseCode.SUCCESS);
   assert.deepEqual([fields!.msgId, fields!.queueOffset], ["0", "0"]);
   assert.equal(broker.store.maxOffset(TOPIC, 0), 0);
 });
 
-test("a reply that can't be kept, as members of the broker's set are missing, is pushed all the same", async () => {
+test("a reply that cannot be stored for lack of replicas is still pushed", async () => {
   broker.store.append = () => {
     throw new ResponseError(ResponseCode.SYSTEM_ERROR, "in-sync replicas not enough");
   };
   const answered = reply();
   await turns(6);
-  requester.calls[0].answer({ code: 0 });
-  assert.equal((await answered).code, 0);
+  requester.calls[0].answer({ code: ResponseCode.SUCCESS });
+  assert.equal((await answered).code, ResponseCode.SUCCESS);
 });
 
-test("a reply to a client that has gone is kept, and its sender is told", async () => {
+test("a reply to a disconnected client is stored, and its sender gets an error", async () => {
   requester.close();
   const answer = await reply();
-  assert.equal(answer.code, 1);
+  assert.equal(answer.code, ResponseCode.SYSTEM_ERROR);
   assert.match(answer.remark!, /channel of <10\.0\.0\.9@1> not found/);
   assert.deepEqual(await broker.bodies(TOPIC), ["answer"]);
 });
 
-test("a reply that the client does not take is an error", async () => {
+test("a reply that the requester rejects is an error", async () => {
   const refused = reply();
   await turns(6);
-  requester.calls[0].answer({ code: 1, remark: "no such request" });
-  assert.equal((await refused).code, 1);
+  requester.calls[0].answer({ code: ResponseCode.SYSTEM_ERROR, remark: "no such request" });
+  assert.equal((await refused).code, ResponseCode.SYSTEM_ERROR);
   const lost = reply();
   await turns(6);
   requester.calls[0].fail(new RemotingIoError("the connection was closed"));
   const answer = await lost;
-  assert.equal(answer.code, 1);
+  assert.equal(answer.code, ResponseCode.SYSTEM_ERROR);
   assert.match(answer.remark!, /10\.0\.0\.9@1/);
 });
 
-test("a reply must say whom it is for", async () => {
+test("a reply must name its recipient", async () => {
   const answer = await broker.send({
     topic: TOPIC,
     properties: {},
     code: RequestCode.SEND_REPLY_MESSAGE_V2,
   });
-  assert.equal(answer.code, 1);
+  assert.equal(answer.code, ResponseCode.SYSTEM_ERROR);
   assert.match(answer.remark!, /REPLY_TO_CLIENT/);
 });
 
@@ -145,36 +146,36 @@ test("an empty reply is pushed as such", async () => {
   const answered = reply({}, { body: "" });
   await turns(6);
   assert.equal((requester.calls[0].request.body as Uint8Array).length, 0);
-  requester.calls[0].answer({ code: 0 });
-  assert.equal((await answered).code, 0);
+  requester.calls[0].answer({ code: ResponseCode.SUCCESS });
+  assert.equal((await answered).code, ResponseCode.SUCCESS);
   assert.deepEqual(await broker.bodies(TOPIC), [""]);
 });
 
-test("a reply to a topic that can't be is refused before anything is pushed", async () => {
-  broker.settings = { ...broker.settings, brokerPermission: 4 };
+test("a reply to a read-only broker is rejected before it is pushed", async () => {
+  broker.settings = { ...broker.settings, brokerPermission: Perm.READ };
   const answer = await reply();
-  assert.equal(answer.code, 16);
+  assert.equal(answer.code, ResponseCode.NO_PERMISSION);
   assert.equal(answer.fields!.TRACE_ON, "true");
   assert.equal(requester.calls.length, 0);
 });
 
-test("a reply that the store stumbles over is an error, and only that", async () => {
+test("an unexpected store error fails only the reply", async () => {
   broker.store.append = () => {
     throw new RangeError("unforeseen");
   };
   const answered = reply();
   await turns(6);
-  requester.calls[0].answer({ code: 0 });
+  requester.calls[0].answer({ code: ResponseCode.SUCCESS });
   const { code, remark } = await answered;
-  assert.equal(code, 1);
+  assert.equal(code, ResponseCode.SYSTEM_ERROR);
   assert.match(remark!, /unforeseen/);
 });
 
-test("a reply that the disk does not take is pushed all the same", async () => {
+test("a reply is still pushed when the disk is full", async () => {
   broker.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/, times: 1 });
   const answered = reply();
   await turns(6);
-  requester.calls[0].answer({ code: 0 });
+  requester.calls[0].answer({ code: ResponseCode.SUCCESS });
   const { code, fields } = await answered;
-  assert.deepEqual([code, fields!.msgId], [0, "0"]);
+  assert.deepEqual([code, fields!.msgId], [ResponseCode.SUCCESS, "0"]);
 });

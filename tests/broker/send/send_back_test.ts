@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { offsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { Version } from "../../../src/protocol/version.ts";
 import type { Response } from "../../../src/remoting/command.ts";
 import { bodyOf, BrokerParts, propertiesOf } from "../../harness/broker_parts.ts";
@@ -18,7 +20,7 @@ async function start(...pairs: string[]): Promise<void> {
 beforeEach(() => start());
 afterEach(() => broker.close());
 
-/** A message of topic T that has been tried so often, and its place in the log. */
+/** Stores a message in topic T with this retry count, and returns its physical offset. */
 function stored(reconsumeTimes = 0, properties: Record<string, string> = {}): number {
   const propertyMap = new Map(Object.entries(properties));
   const message = draft("T", "hello", { reconsumeTimes, flag: 5, bornTimestampMs: 7, propertyMap });
@@ -51,7 +53,7 @@ const SCHEDULE = "SCHEDULE_TOPIC_XXXX";
 describe("a message that is sent back", () => {
   test("waits, one level longer with every try, and then goes to the group's retry topic", async () => {
     for (let tries = 0; tries < 4; tries++) {
-      assert.deepEqual(await back(stored(tries)), { code: 0 });
+      assert.deepEqual(await back(stored(tries)), { code: ResponseCode.SUCCESS });
       const record = await broker.last(SCHEDULE, 2 + tries);
       assert.equal(record.reconsumeTimes, tries + 1);
       assert.equal(propertiesOf(record).DELAY, String(3 + tries));
@@ -64,7 +66,7 @@ describe("a message that is sent back", () => {
     assert.equal(bodyOf(record), "hello");
   });
 
-  test("keeps what it is, and says where it comes from", async () => {
+  test("keeps its content and records its origin", async () => {
     const offset = stored(0, { TAGS: "a", KEYS: "k" });
     const origin = broker.store.readMessage(offset)!;
     await back(offset);
@@ -82,7 +84,7 @@ describe("a message that is sent back", () => {
     );
   });
 
-  test("keeps topic and id of its first time through all retries", async () => {
+  test("keeps its original topic and id through all retries", async () => {
     await back(stored(1, { RETRY_TOPIC: "First", ORIGIN_MESSAGE_ID: "0A" }));
     const properties = propertiesOf(await broker.last(SCHEDULE, 3));
     assert.equal(properties.RETRY_TOPIC, "First");
@@ -91,24 +93,24 @@ describe("a message that is sent back", () => {
 
   test("waits at the level that the consumer names, at most the last one", async () => {
     for (const [named, level] of [["1", 1], ["18", 18], ["19", 18], ["2147483647", 18]] as const) {
-      assert.equal((await back(stored(0), { delayLevel: named })).code, 0);
+      assert.equal((await back(stored(0), { delayLevel: named })).code, ResponseCode.SUCCESS);
       assert.equal(propertiesOf(await broker.last(SCHEDULE, level - 1)).DELAY, String(level), named);
     }
     await back(stored(15));
     assert.equal(propertiesOf(await broker.last(SCHEDULE, 17)).DELAY, "18");
   });
 
-  test("takes no part in a transaction any more", async () => {
+  test("loses its transaction flags", async () => {
     const propertyMap = new Map([["TRAN_MSG", "true"], ["PGROUP", "p"]]);
     const { physicalOffset } = broker.store.append(
       draft("T", "committed", { sysFlag: 0x8 | 0x1, propertyMap }),
     );
-    assert.equal((await back(physicalOffset)).code, 0);
+    assert.equal((await back(physicalOffset)).code, ResponseCode.SUCCESS);
     const record = await broker.last(SCHEDULE, 2);
     assert.equal(record.sysFlag, 0x1);
   });
 
-  test("finds its way over all queues that the group's retry topic has", async () => {
+  test("is spread over all queues of the retry topic", async () => {
     broker.groups.update({ ...broker.groups.find("g")!, retryQueueNums: 3 });
     for (let i = 0; i < 40; i++) await back(stored(0));
     assert.equal(broker.topics.get("%RETRY%g")!.readQueueNums, 3);
@@ -149,17 +151,17 @@ describe("a message that is sent back too often", () => {
   test("goes to the dead letters, without delay", async () => {
     await back(stored(15));
     assert.equal(await isDead(), false);
-    assert.deepEqual(await back(stored(16, { DELAY: "18" })), { code: 0 });
+    assert.deepEqual(await back(stored(16, { DELAY: "18" })), { code: ResponseCode.SUCCESS });
     assert.equal(await isDead(), true);
     const record = await broker.last("%DLQ%g");
     assert.equal(record.reconsumeTimes, 17);
     assert.equal(propertiesOf(record).RETRY_TOPIC, "T");
     assert.ok(Number(propertiesOf(record).DELAY ?? 0) <= 0);
     const { perm, readQueueNums } = broker.topics.get("%DLQ%g")!;
-    assert.deepEqual({ perm, readQueueNums }, { perm: 6, readQueueNums: 1 });
+    assert.deepEqual({ perm, readQueueNums }, { perm: Perm.READ | Perm.WRITE, readQueueNums: 1 });
   });
 
-  test("the group says how often; the client, if it is new enough, knows better", async () => {
+  test("uses the group's retry limit, unless a recent client sends its own", async () => {
     broker.groups.update({ ...broker.groups.find("g")!, retryMaxTimes: 2 });
     await back(stored(1));
     assert.equal(await isDead(), false);
@@ -179,66 +181,74 @@ describe("a message that is sent back too often", () => {
   });
 });
 
-describe("sending back is refused", () => {
+describe("sending back is rejected", () => {
   test("for a group that does not exist", async () => {
     await start("autoCreateSubscriptionGroup=false");
-    await refused(back(stored(0)), 26, /^subscription group not exist, g/);
+    await refused(
+      back(stored(0)),
+      ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
+      /^subscription group not exist, g/,
+    );
   });
 
-  test("for a group whose name can't be", async () => {
-    await refused(back(stored(0), { group: "a b" }), 26, /a b/);
+  test("for an invalid group name", async () => {
+    await refused(back(stored(0), { group: "a b" }), ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, /a b/);
   });
 
-  test("where the broker, or the retry topic, may not be written to", async () => {
-    broker.settings = { ...broker.settings, brokerPermission: 4 };
-    await refused(back(stored(0)), 16, /brokerPermission/);
-    broker.settings = { ...broker.settings, brokerPermission: 6 };
-    broker.createTopic("%RETRY%g", 1, 4);
-    await refused(back(stored(0)), 16, /%RETRY%g/);
+  test("if the broker or the retry topic is not writable", async () => {
+    broker.settings = { ...broker.settings, brokerPermission: Perm.READ };
+    await refused(back(stored(0)), ResponseCode.NO_PERMISSION, /brokerPermission/);
+    broker.settings = { ...broker.settings, brokerPermission: Perm.READ | Perm.WRITE };
+    broker.createTopic("%RETRY%g", 1, Perm.READ);
+    await refused(back(stored(0)), ResponseCode.NO_PERMISSION, /%RETRY%g/);
   });
 
   test("for a message that is not there", async () => {
     const offset = stored(0);
     for (const other of [offset + 1, offset + 1_000_000, -1]) {
-      await refused(back(other), 1, /^look message by offset failed/);
+      await refused(back(other), ResponseCode.SYSTEM_ERROR, /^look message by offset failed/);
     }
   });
 
-  test("for a message that was lost, and another one has its place now", async () => {
+  test("for a lost message whose offset holds another message", async () => {
     const offset = stored(0);
     const record = broker.store.readMessage(offset)!;
-    await refused(back(offset, { originMsgId: "lost" }), 1, /^look message by offset failed/);
+    await refused(
+      back(offset, { originMsgId: "lost" }),
+      ResponseCode.SYSTEM_ERROR,
+      /^look message by offset failed/,
+    );
     for (const originMsgId of [propertiesOf(record).UNIQ_KEY, offsetMessageId(record.storeHost, offset)]) {
-      assert.deepEqual(await back(offset, { originMsgId }), { code: 0 });
+      assert.deepEqual(await back(offset, { originMsgId }), { code: ResponseCode.SUCCESS });
     }
   });
 
-  test("for fields that are missing or no numbers", async () => {
+  test("for fields that are missing or not numeric", async () => {
     const offset = stored(0);
     for (const name of ["offset", "group", "delayLevel"]) {
-      await refused(back(offset, { [name]: undefined }), 1, new RegExp(`<${name}>`));
+      await refused(back(offset, { [name]: undefined }), ResponseCode.SYSTEM_ERROR, new RegExp(`<${name}>`));
     }
     for (const name of ["offset", "delayLevel", "maxReconsumeTimes"]) {
-      await refused(back(offset, { [name]: "many" }), 1, new RegExp(name));
+      await refused(back(offset, { [name]: "many" }), ResponseCode.SYSTEM_ERROR, new RegExp(name));
     }
   });
 
-  test("by a store that takes nothing", async () => {
+  test("by a store that cannot write", async () => {
     const offset = stored(0);
     await broker.bodies("T");
     broker.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/ });
     const answer = await back(offset);
-    assert.equal(answer.code, 1);
+    assert.equal(answer.code, ResponseCode.SYSTEM_ERROR);
     assert.match(answer.remark!, /full/);
-    await refused(back(offset), 14, /full/);
+    await refused(back(offset), ResponseCode.SERVICE_NOT_AVAILABLE, /full/);
   });
 });
 
-test("a group without retry queues gives nothing back, and is told that all is well", async () => {
+test("sending back succeeds and stores nothing for a group without retry queues", async () => {
   broker.groups.update({ ...broker.groups.find("g")!, retryQueueNums: 0 });
   const offset = stored(0);
   const endBefore = broker.store.maxPhysicalOffset;
-  assert.deepEqual(await back(offset), { code: 0 });
+  assert.deepEqual(await back(offset), { code: ResponseCode.SUCCESS });
   assert.equal(broker.store.maxPhysicalOffset, endBefore);
 });
 
@@ -251,9 +261,9 @@ test("under SYNC_FLUSH the consumer is told when the copy is flushed, or that it
   const first = back(offset).then((answer) => answers.push(answer));
   broker.clock.advance(5000);
   await first;
-  assert.deepEqual(answers[0], { code: 1, remark: "FLUSH_DISK_TIMEOUT" });
+  assert.deepEqual(answers[0], { code: ResponseCode.SYSTEM_ERROR, remark: "FLUSH_DISK_TIMEOUT" });
   const second = back(offset).then((answer) => answers.push(answer));
   hold.release();
   await second;
-  assert.deepEqual(answers[1], { code: 0 });
+  assert.deepEqual(answers[1], { code: ResponseCode.SUCCESS });
 });

@@ -2,10 +2,12 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { encodeBatch } from "../../../src/protocol/batch_body.ts";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { parseOffsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { encodeProperties, parseProperties } from "../../../src/protocol/message/properties.ts";
-import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { SysFlag } from "../../../src/protocol/message/sys_flag.ts";
+import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { Version } from "../../../src/protocol/version.ts";
 import type { Response } from "../../../src/remoting/command.ts";
 import { bodyOf, BrokerParts, propertiesOf, sendRequest } from "../../harness/broker_parts.ts";
@@ -18,7 +20,7 @@ async function start(...pairs: string[]): Promise<BrokerParts> {
   return broker = await BrokerParts.open({ pairs });
 }
 
-/** Asks, and sees that the answer has the fields of every send and that the log did not grow. */
+/** Asserts that a send is rejected with the common response fields, and that the log did not grow. */
 async function refused(answer: Promise<Response>, code: number, remark?: RegExp): Promise<Response> {
   const endBefore = broker.store.maxPhysicalOffset;
   const response = await answer;
@@ -43,7 +45,7 @@ beforeEach(async () => void await start());
 afterEach(async () => await broker.close());
 
 describe("SEND_MESSAGE", () => {
-  test("stores the message and says where", async () => {
+  test("stores the message and returns its id, queue and offset", async () => {
     broker.createTopic("T", 4);
     const sent = await broker.send({
       topic: "T",
@@ -51,7 +53,7 @@ describe("SEND_MESSAGE", () => {
       header: { queueId: "2", flag: "7", sysFlag: "1", bornTimestamp: "1600000000001" },
     });
     const record = await broker.last("T", 2);
-    assert.equal(sent.code, 0);
+    assert.equal(sent.code, ResponseCode.SUCCESS);
     assert.equal(sent.remark, undefined);
     const { msgId, ...fields } = sent.fields!;
     assert.deepEqual(fields, {
@@ -86,7 +88,7 @@ describe("SEND_MESSAGE", () => {
     broker.createTopic("T");
     for (const code of [RequestCode.SEND_MESSAGE, RequestCode.SEND_MESSAGE_V2]) {
       const sent = await broker.send({ topic: "T", code, properties: { k: String(code) } });
-      assert.equal(sent.code, 0, sent.remark);
+      assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
       assert.equal(propertiesOf(await broker.last("T")).k, String(code));
     }
     assert.equal(broker.store.maxOffset("T", 0), 2);
@@ -102,7 +104,7 @@ describe("SEND_MESSAGE", () => {
       maxReconsumeTimes: undefined,
     };
     for (const code of [RequestCode.SEND_MESSAGE, RequestCode.SEND_MESSAGE_V2]) {
-      assert.equal((await broker.send({ topic: "T", code, header })).code, 0);
+      assert.equal((await broker.send({ topic: "T", code, header })).code, ResponseCode.SUCCESS);
     }
   });
 
@@ -130,7 +132,7 @@ describe("SEND_MESSAGE", () => {
     assert.equal(broker.store.queryByKey("T", key, 1, 0, Number.MAX_SAFE_INTEGER).records.length, 1);
   });
 
-  test("the check point of POP does not come in from outside", async () => {
+  test("a POP_CK property from the producer is removed", async () => {
     broker.createTopic("T");
     const properties = "POP_CK\x011 2 3\x02k\x01v\x02POP_CK\x014 5 6";
     await broker.send({ topic: "T", header: { properties } });
@@ -157,7 +159,7 @@ describe("SEND_MESSAGE", () => {
     assert.deepEqual(await broker.bodies("T"), Array.from({ length: 50 }, (_, i) => `${i}`));
   });
 
-  test("a one-way message is stored without an answer", async () => {
+  test("a one-way message is stored without a response", async () => {
     broker.createTopic("T");
     const request = broker.connection.tell(broker.dispatch, sendRequest({ topic: "T" }));
     assert.deepEqual(await broker.bodies("T"), ["hello"]);
@@ -176,30 +178,37 @@ describe("SEND_MESSAGE", () => {
     assert.deepEqual([...used].sort(), ["0", "1", "2", "3"]);
   });
 
-  test("without any writable queue a negative queueId is refused, so that the client tries another broker", async () => {
+  test("without any writable queue a negative queueId is rejected, so that the client tries another broker", async () => {
     broker.topics.update({ ...topicOf("T"), readQueueNums: 2, writeQueueNums: 0 });
     await refused(
       broker.send({ topic: "T", header: { queueId: "-1" } }),
-      1,
-      /T has no queue to be written to/,
+      ResponseCode.SYSTEM_ERROR,
+      /T has no write queues/,
     );
   });
 
   test("a queue that is only read, or only written, may be sent to", async () => {
     broker.topics.update({ ...topicOf("T"), readQueueNums: 2, writeQueueNums: 4 });
-    assert.equal((await broker.send({ topic: "T", header: { queueId: "3" } })).code, 0);
+    assert.equal((await broker.send({ topic: "T", header: { queueId: "3" } })).code, ResponseCode.SUCCESS);
     broker.topics.update({ ...topicOf("T"), readQueueNums: 8, writeQueueNums: 4 });
-    assert.equal((await broker.send({ topic: "T", header: { queueId: "7" } })).code, 0);
-    await refused(broker.send({ topic: "T", header: { queueId: "8" } }), 29, /queueId\[8\] is illegal/);
-    await refused(broker.send({ topic: "T", header: { queueId: "2147483647" } }), 29);
+    assert.equal((await broker.send({ topic: "T", header: { queueId: "7" } })).code, ResponseCode.SUCCESS);
+    await refused(
+      broker.send({ topic: "T", header: { queueId: "8" } }),
+      ResponseCode.INVALID_PARAMETER,
+      /queueId\[8\] is illegal/,
+    );
+    await refused(
+      broker.send({ topic: "T", header: { queueId: "2147483647" } }),
+      ResponseCode.INVALID_PARAMETER,
+    );
   });
 
-  test("the topic's own permission is not looked at", async () => {
-    broker.createTopic("ReadOnly", 1, 4);
-    assert.equal((await broker.send({ topic: "ReadOnly" })).code, 0);
+  test("the topic's own permission is ignored", async () => {
+    broker.createTopic("ReadOnly", 1, Perm.READ);
+    assert.equal((await broker.send({ topic: "ReadOnly" })).code, ResponseCode.SUCCESS);
   });
 
-  test("counts what is stored, and no failure for what senders do wrong", async () => {
+  test("counts stored messages, and does not count producer errors as failures", async () => {
     broker.createTopic("T");
     await broker.send({ topic: "T" });
     await broker.send({ topic: "T", header: { queueId: "9" } });
@@ -214,8 +223,8 @@ function topicOf(topic: string) {
   return broker.topics.get(topic)!;
 }
 
-describe("what a send is refused for", () => {
-  test("a field that is missing or no number: SYSTEM_ERROR that names it", async () => {
+describe("a send is rejected for", () => {
+  test("a field that is missing or not numeric: SYSTEM_ERROR that names it", async () => {
     broker.createTopic("T");
     const names = {
       producerGroup: "a",
@@ -230,7 +239,7 @@ describe("what a send is refused for", () => {
     for (const [long, letter] of Object.entries(names)) {
       for (const [code, name] of [[RequestCode.SEND_MESSAGE, long], [RequestCode.SEND_MESSAGE_V2, letter]]) {
         const answer = await broker.send({ topic: "T", code: code as number, header: { [long]: undefined } });
-        assert.equal(answer.code, 1);
+        assert.equal(answer.code, ResponseCode.SYSTEM_ERROR);
         assert.match(answer.remark!, new RegExp(`<${name}>`));
       }
     }
@@ -239,35 +248,46 @@ describe("what a send is refused for", () => {
     ) {
       for (const value of ["", "x", "1.5", "1e3", " 1", "0x10", "99999999999999999999", "１"]) {
         const answer = await broker.send({ topic: "T", header: { [long]: value } });
-        assert.equal(answer.code, 1, `${long}=${value}`);
+        assert.equal(answer.code, ResponseCode.SYSTEM_ERROR, `${long}=${value}`);
       }
     }
     assert.equal(broker.store.maxPhysicalOffset, 0);
   });
 
-  test("no body: SYSTEM_ERROR, before anything else is looked at", async () => {
-    await refused(broker.send({ topic: "no such topic", body: null }), 1, /no body/);
-    await refused(broker.send({ topic: "no such topic", body: null, code: 320 }), 1, /no body/);
+  test("no body: SYSTEM_ERROR, before any other check", async () => {
+    await refused(broker.send({ topic: "no such topic", body: null }), ResponseCode.SYSTEM_ERROR, /no body/);
+    await refused(
+      broker.send({ topic: "no such topic", body: null, code: RequestCode.SEND_BATCH_MESSAGE }),
+      ResponseCode.SYSTEM_ERROR,
+      /no body/,
+    );
   });
 
-  test("a time to come from which messages are taken: SYSTEM_ERROR", async () => {
+  test("a start time in the future: SYSTEM_ERROR", async () => {
     broker.createTopic("T");
     broker.settings = { ...broker.settings, acceptSendsFromMs: broker.clock.nowMs() + 1000 };
-    await refused(broker.send({ topic: "T" }), 1, /does not take messages before 2023-11-14T22:13:21.000Z/);
+    await refused(
+      broker.send({ topic: "T" }),
+      ResponseCode.SYSTEM_ERROR,
+      /does not accept messages before 2023-11-14T22:13:21.000Z/,
+    );
     broker.clock.advance(1000);
-    assert.equal((await broker.send({ topic: "T" })).code, 0);
+    assert.equal((await broker.send({ topic: "T" })).code, ResponseCode.SUCCESS);
   });
 
-  test("a broker that may not be written to: NO_PERMISSION, and no topic is made", async () => {
-    broker.settings = { ...broker.settings, brokerPermission: 4 };
+  test("a read-only broker: NO_PERMISSION, and no topic is created", async () => {
+    broker.settings = { ...broker.settings, brokerPermission: Perm.READ };
     broker.createTopic("T");
-    await refused(broker.send({ topic: "T" }), 16, /may not be written to/);
-    await refused(broker.send({ topic: "New" }), 16);
-    await refused(broker.send({ topic: "T", code: 320, body: batchOf({ body: "a" }) }), 16);
+    await refused(broker.send({ topic: "T" }), ResponseCode.NO_PERMISSION, /is not writable/);
+    await refused(broker.send({ topic: "New" }), ResponseCode.NO_PERMISSION);
+    await refused(
+      broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body: batchOf({ body: "a" }) }),
+      ResponseCode.NO_PERMISSION,
+    );
     assert.equal(broker.topics.get("New"), undefined);
   });
 
-  test("a name that no topic can have: INVALID_PARAMETER", async () => {
+  test("an invalid topic name: INVALID_PARAMETER", async () => {
     const names = [
       "",
       " ",
@@ -279,11 +299,13 @@ describe("what a send is refused for", () => {
       "a".repeat(128),
       `%RETRY%${"g".repeat(249)}`,
     ];
-    for (const topic of names) await refused(broker.send({ topic }), 29, /^The specified topic/);
+    for (const topic of names) {
+      await refused(broker.send({ topic }), ResponseCode.INVALID_PARAMETER, /^The specified topic/);
+    }
     assert.equal(broker.topics.get("a b"), undefined);
   });
 
-  test("a topic of the broker's own: NO_PERMISSION", async () => {
+  test("an internal topic: NO_PERMISSION", async () => {
     const names = [
       "SCHEDULE_TOPIC_XXXX",
       "RMQ_SYS_TRANS_HALF_TOPIC",
@@ -292,18 +314,20 @@ describe("what a send is refused for", () => {
       "SELF_TEST_TOPIC",
       "OFFSET_MOVED_EVENT",
     ];
-    for (const topic of names) await refused(broker.send({ topic }), 16, /is forbidden/);
+    for (const topic of names) {
+      await refused(broker.send({ topic }), ResponseCode.NO_PERMISSION, /is forbidden/);
+    }
     for (const topic of ["TBW102", "BenchmarkTest"]) {
-      assert.equal((await broker.send({ topic })).code, 0, topic);
+      assert.equal((await broker.send({ topic })).code, ResponseCode.SUCCESS, topic);
     }
   });
 
-  test("the topic of timed messages: only what waits there on its way to a topic that anybody may send to", async () => {
+  test("the timer topic, except for a rolled message whose real topic is open to producers", async () => {
     const topic = "rmq_sys_wheel_timer";
     broker.createTopic("T", 2);
     const due = { TIMER_OUT_MS: String(broker.clock.nowMs() + 5000) };
     const waiting = { REAL_TOPIC: "T", REAL_QID: "1", ...due };
-    assert.equal((await broker.send({ topic, properties: waiting })).code, 0);
+    assert.equal((await broker.send({ topic, properties: waiting })).code, ResponseCode.SUCCESS);
     const others: Record<string, string>[] = [
       {},
       { ...waiting, REAL_TOPIC: "RMQ_SYS_TRANS_OP_HALF_TOPIC", REAL_QID: "0" },
@@ -315,50 +339,67 @@ describe("what a send is refused for", () => {
       { ...waiting, DELAY: "1" },
       { ...waiting, TRAN_MSG: "true", PGROUP: "pg" },
     ];
-    for (const properties of others) await refused(broker.send({ topic, properties }), 16, /is forbidden/);
-    await refused(broker.send({ topic, code: 320 }), 16, /is forbidden/);
+    for (const properties of others) {
+      await refused(broker.send({ topic, properties }), ResponseCode.NO_PERMISSION, /is forbidden/);
+    }
+    await refused(
+      broker.send({ topic, code: RequestCode.SEND_BATCH_MESSAGE }),
+      ResponseCode.NO_PERMISSION,
+      /is forbidden/,
+    );
   });
 
-  test("a topic that does not exist and is not made by itself: TOPIC_NOT_EXIST", async () => {
+  test("a missing topic that is not created automatically: TOPIC_NOT_EXIST", async () => {
     await refused(
       broker.send({ topic: "T", header: { defaultTopic: "nothing" } }),
-      17,
+      ResponseCode.TOPIC_NOT_EXIST,
       /^topic\[T\] not exist/,
     );
     await start("autoCreateTopicEnable=false");
-    await refused(broker.send({ topic: "T" }), 17);
+    await refused(broker.send({ topic: "T" }), ResponseCode.TOPIC_NOT_EXIST);
     assert.equal(broker.topics.get("T"), undefined);
   });
 
   test("a body or properties that are too long: MESSAGE_ILLEGAL that names the limit", async () => {
     await start("maxMessageSize=1000");
     broker.createTopic("T");
-    await refused(broker.send({ topic: "T", body: "x".repeat(1001) }), 13, /1000/);
-    await refused(broker.send({ topic: "T", properties: { k: "x".repeat(40_000) } }), 13, /32767/);
-    assert.equal((await broker.send({ topic: "T", body: "x".repeat(1000) })).code, 0);
+    await refused(broker.send({ topic: "T", body: "x".repeat(1001) }), ResponseCode.MESSAGE_ILLEGAL, /1000/);
+    await refused(
+      broker.send({ topic: "T", properties: { k: "x".repeat(40_000) } }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /32767/,
+    );
+    assert.equal((await broker.send({ topic: "T", body: "x".repeat(1000) })).code, ResponseCode.SUCCESS);
   });
 
-  test("a delay that is no number: MESSAGE_ILLEGAL, rather than delivered at once", async () => {
+  test("a delay that is not a number: MESSAGE_ILLEGAL, rather than delivered at once", async () => {
     broker.createTopic("T");
     for (const DELAY of ["x", "1.5", " 1", "2147483648", "99999999999"]) {
-      await refused(broker.send({ topic: "T", properties: { DELAY } }), 13, /DELAY/);
+      await refused(
+        broker.send({ topic: "T", properties: { DELAY } }),
+        ResponseCode.MESSAGE_ILLEGAL,
+        /DELAY/,
+      );
     }
   });
 
-  test("a store that takes nothing: SERVICE_NOT_AVAILABLE with the reason", async () => {
+  test("a closed store: SERVICE_NOT_AVAILABLE with the reason", async () => {
     broker.createTopic("T");
     const { store } = broker;
     await store.close();
-    await refused(broker.send({ topic: "T" }), 14, /shut down/);
-    await refused(broker.send({ topic: "T", code: 320, body: batchOf({ body: "a" }) }), 14);
+    await refused(broker.send({ topic: "T" }), ResponseCode.SERVICE_NOT_AVAILABLE, /shut down/);
+    await refused(
+      broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body: batchOf({ body: "a" }) }),
+      ResponseCode.SERVICE_NOT_AVAILABLE,
+    );
   });
 
-  test("a disk that refuses the write: SERVICE_NOT_AVAILABLE, also to those who were waiting", async () => {
+  test("a disk that rejects the write: SERVICE_NOT_AVAILABLE, also to those who were waiting", async () => {
     broker.createTopic("T");
     broker.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/ });
     const answers = await Promise.all(["a", "b", "c"].map((body) => broker.send({ topic: "T", body })));
     for (const answer of answers) {
-      assert.equal(answer.code, 14);
+      assert.equal(answer.code, ResponseCode.SERVICE_NOT_AVAILABLE);
       assert.match(answer.remark!, /full/);
       assert.deepEqual(answer.fields, { MSG_REGION: "DefaultRegion", TRACE_ON: "true" });
     }
@@ -370,7 +411,7 @@ describe("what a send is refused for", () => {
   });
 });
 
-describe("topics made by a send", () => {
+describe("topics created by a send", () => {
   test("have as many queues as the client wants, at most those of the template, and its permission", async () => {
     await broker.send({ topic: "Few", header: { defaultTopicQueueNums: "3" } });
     await broker.send({ topic: "Many", header: { defaultTopicQueueNums: "100" } });
@@ -381,14 +422,14 @@ describe("topics made by a send", () => {
     assert.deepEqual(shape("Few"), {
       readQueueNums: 3,
       writeQueueNums: 3,
-      perm: 6,
+      perm: Perm.READ | Perm.WRITE,
       topicSysFlag: 0,
       order: false,
     });
     assert.deepEqual(shape("Many"), {
       readQueueNums: 8,
       writeQueueNums: 8,
-      perm: 6,
+      perm: Perm.READ | Perm.WRITE,
       topicSysFlag: 0,
       order: false,
     });
@@ -397,15 +438,21 @@ describe("topics made by a send", () => {
   test("take any topic with the inherit permission as a template", async () => {
     for (const defaultTopic of ["DefaultCluster", "broker-a"]) {
       const sent = await broker.send({ topic: `By-${defaultTopic}`, header: { defaultTopic } });
-      assert.equal(sent.code, 0, sent.remark);
+      assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
     }
     broker.createTopic("Plain");
-    await refused(broker.send({ topic: "ByPlain", header: { defaultTopic: "Plain" } }), 17);
+    await refused(
+      broker.send({ topic: "ByPlain", header: { defaultTopic: "Plain" } }),
+      ResponseCode.TOPIC_NOT_EXIST,
+    );
   });
 
-  test("without a queue are not made", async () => {
+  test("need at least one queue", async () => {
     for (const defaultTopicQueueNums of ["0", "-1"]) {
-      await refused(broker.send({ topic: "None", header: { defaultTopicQueueNums } }), 17);
+      await refused(
+        broker.send({ topic: "None", header: { defaultTopicQueueNums } }),
+        ResponseCode.TOPIC_NOT_EXIST,
+      );
     }
     assert.equal(broker.topics.get("None"), undefined);
   });
@@ -417,7 +464,7 @@ describe("topics made by a send", () => {
     assert.equal(broker.topics.get("%RETRY%unit")!.topicSysFlag, 2);
   });
 
-  test("are answered when name servers know them, or can't be told", async () => {
+  test("delay the response until registration with the name servers succeeds or fails", async () => {
     let tell = () => {};
     broker.published = () => new Promise((resolve) => tell = resolve);
     let isAnswered = false;
@@ -425,16 +472,16 @@ describe("topics made by a send", () => {
     assert.deepEqual(await broker.bodies("New"), ["hello"]);
     assert.equal(isAnswered, false);
     tell();
-    assert.equal((await answer).code, 0);
+    assert.equal((await answer).code, ResponseCode.SUCCESS);
     broker.published = () => Promise.reject(new Error("no name server"));
-    assert.equal((await broker.send({ topic: "New2" })).code, 0);
+    assert.equal((await broker.send({ topic: "New2" })).code, ResponseCode.SUCCESS);
   });
 
   test("are not there when their table can't be written", async () => {
     broker.files.fail({ operation: "create", code: "ENOSPC", path: /topics\.json/ });
-    await refused(broker.send({ topic: "New" }), 1, /topics\.json/);
+    await refused(broker.send({ topic: "New" }), ResponseCode.SYSTEM_ERROR, /topics\.json/);
     assert.equal(broker.topics.get("New"), undefined);
-    assert.equal((await broker.send({ topic: "New" })).code, 0);
+    assert.equal((await broker.send({ topic: "New" })).code, ResponseCode.SUCCESS);
   });
 });
 
@@ -442,7 +489,7 @@ describe("a message with a priority", () => {
   const PRIORITY = "_SYS_MSG_PRIORITY_";
   const queueOf = async (properties: Record<string, string>) => {
     const { code, fields } = await broker.send({ topic: "P", properties, header: { queueId: "1" } });
-    assert.equal(code, 0);
+    assert.equal(code, ResponseCode.SUCCESS);
     return Number(fields!.queueId);
   };
 
@@ -454,7 +501,7 @@ describe("a message with a priority", () => {
     assert.equal(parseProperties((await broker.last("P", 3)).properties).get(PRIORITY), "9");
   });
 
-  test("goes where its sender says if it is of another kind or its priority is no number", async () => {
+  test("goes where its sender says if it is of another kind or its priority is not a number", async () => {
     broker.createTopic("P", 4);
     assert.equal(await queueOf({ [PRIORITY]: "3", __SHARDINGKEY: "order 7" }), 1);
     assert.equal(parseProperties((await broker.last("P", 1)).properties).has(PRIORITY), false);
@@ -464,13 +511,20 @@ describe("a message with a priority", () => {
   });
 });
 
-describe("kinds of messages that are not built", () => {
+describe("unsupported kinds of messages", () => {
   beforeEach(() => broker.createTopic("T"));
 
-  test("half messages that don't say whom to ask, or are none by their property", async () => {
-    await refused(broker.send({ topic: "T", properties: { TRAN_MSG: "true" } }), 13, /PGROUP/);
+  test("half messages without PGROUP or TRAN_MSG", async () => {
+    await refused(
+      broker.send({ topic: "T", properties: { TRAN_MSG: "true" } }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /PGROUP/,
+    );
     for (const sysFlag of [4, 8, 12, 5]) {
-      await refused(broker.send({ topic: "T", header: { sysFlag: String(sysFlag) } }), 13);
+      await refused(
+        broker.send({ topic: "T", header: { sysFlag: String(sysFlag) } }),
+        ResponseCode.MESSAGE_ILLEGAL,
+      );
     }
   });
 
@@ -478,29 +532,57 @@ describe("kinds of messages that are not built", () => {
     const config = broker.topics.get("T")!;
     const table = broker.topics.table as Map<string, typeof config>;
     table.set("T", { ...config, attributes: new Map([["cleanup.policy", "COMPACTION"]]) });
-    await refused(broker.send({ topic: "T", properties: { KEYS: "k" } }), 16, /cleanup.policy=COMPACTION/);
-    await refused(broker.send({ topic: "T", properties: { KEYS: "k", DELAY: "1" } }), 16, /COMPACTION/);
-    await refused(broker.send({ topic: "T", code: 320, body: batchOf({ body: "a" }) }), 16, /COMPACTION/);
+    await refused(
+      broker.send({ topic: "T", properties: { KEYS: "k" } }),
+      ResponseCode.NO_PERMISSION,
+      /cleanup.policy=COMPACTION/,
+    );
+    await refused(
+      broker.send({ topic: "T", properties: { KEYS: "k", DELAY: "1" } }),
+      ResponseCode.NO_PERMISSION,
+      /COMPACTION/,
+    );
+    await refused(
+      broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body: batchOf({ body: "a" }) }),
+      ResponseCode.NO_PERMISSION,
+      /COMPACTION/,
+    );
     for (const attribute of [["cleanup.policy", "DELETE"], ["message.type", "FIFO"]] as const) {
       table.set("T", { ...config, attributes: new Map([attribute]) });
-      assert.equal((await broker.send({ topic: "T" })).code, 0);
+      assert.equal((await broker.send({ topic: "T" })).code, ResponseCode.SUCCESS);
     }
   });
 
   test("dispatch to several queues and inner batches: MESSAGE_ILLEGAL", async () => {
     const properties = { INNER_MULTI_DISPATCH: "%LMQ%a", INNER_MULTI_QUEUE_OFFSET: "0" };
-    await refused(broker.send({ topic: "T", properties }), 13, /INNER_MULTI_DISPATCH/);
+    await refused(
+      broker.send({ topic: "T", properties }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /INNER_MULTI_DISPATCH/,
+    );
     await start("enableLmq=true", "enableMultiDispatch=true");
     broker.createTopic("T");
     const notLight = { INNER_MULTI_DISPATCH: "T2", DELAY: "1" };
-    await refused(broker.send({ topic: "T", properties: notLight }), 13, /"T2", which is no light queue/);
-    await refused(broker.send({ topic: "T", properties: { INNER_NUM: "2" } }), 13, /inner batch/);
+    await refused(
+      broker.send({ topic: "T", properties: notLight }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /"T2", which is no light queue/,
+    );
+    await refused(
+      broker.send({ topic: "T", properties: { INNER_NUM: "2" } }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /inner batch/,
+    );
     for (const sysFlag of [SysFlag.INNER_BATCH, SysFlag.NEED_UNWRAP]) {
-      await refused(broker.send({ topic: "T", header: { sysFlag: String(sysFlag) } }), 13, /inner batch/);
+      await refused(
+        broker.send({ topic: "T", header: { sysFlag: String(sysFlag) } }),
+        ResponseCode.MESSAGE_ILLEGAL,
+        /inner batch/,
+      );
     }
   });
 
-  test("neither do they come in as a part of a batch, nor around one", async () => {
+  test("are also rejected inside a batch and in its header", async () => {
     const cases: [Record<string, string>, number][] = [
       [{ TRAN_MSG: "true" }, 13],
       [{ TIMER_DELAY_SEC: "1" }, 13],
@@ -512,13 +594,26 @@ describe("kinds of messages that are not built", () => {
     ];
     for (const [properties, code] of cases) {
       const inside = batchOf({ body: "a" }, { body: "b", properties }, { body: "c" });
-      await refused(broker.send({ topic: "T", code: 320, body: inside }), code);
-      await refused(broker.send({ topic: "T", code: 320, body: batchOf({ body: "a" }), properties }), code);
+      await refused(broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body: inside }), code);
+      await refused(
+        broker.send({
+          topic: "T",
+          code: RequestCode.SEND_BATCH_MESSAGE,
+          body: batchOf({ body: "a" }),
+          properties,
+        }),
+        code,
+      );
     }
     for (const sysFlag of ["4", "8", "12"]) {
       await refused(
-        broker.send({ topic: "T", code: 320, body: batchOf({ body: "a" }), header: { sysFlag } }),
-        13,
+        broker.send({
+          topic: "T",
+          code: RequestCode.SEND_BATCH_MESSAGE,
+          body: batchOf({ body: "a" }),
+          header: { sysFlag },
+        }),
+        ResponseCode.MESSAGE_ILLEGAL,
       );
     }
   });
@@ -529,7 +624,7 @@ describe("kinds of messages that are not built", () => {
       properties: { TRAN_MSG: "true", DELAY: "3", RETRY_TOPIC: "T" },
       header: { reconsumeTimes: "1", sysFlag: "8" },
     });
-    assert.equal(sent.code, 0, sent.remark);
+    assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
     const record = await broker.last("SCHEDULE_TOPIC_XXXX", 2);
     assert.equal(record.sysFlag & 0xc, 0);
     assert.equal(propertiesOf(record).TRAN_MSG, "true");
@@ -537,7 +632,7 @@ describe("kinds of messages that are not built", () => {
 });
 
 describe("a delayed message", () => {
-  test("waits in the queue of its level; the answer names the queue that was asked for", async () => {
+  test("waits in the queue of its level; the response names the queue that was asked for", async () => {
     broker.createTopic("T", 4);
     await broker.send({ topic: "T", properties: { DELAY: "3" } });
     const sent = await broker.send({
@@ -545,7 +640,7 @@ describe("a delayed message", () => {
       properties: { DELAY: "3", TAGS: "a" },
       header: { queueId: "2" },
     });
-    assert.equal(sent.code, 0);
+    assert.equal(sent.code, ResponseCode.SUCCESS);
     assert.equal(sent.fields!.queueId, "2");
     assert.equal(sent.fields!.queueOffset, "1");
     assert.equal(broker.store.maxOffset("T", 2), 0);
@@ -566,7 +661,7 @@ describe("a delayed message", () => {
   test("beyond the last level waits at the last one", async () => {
     broker.createTopic("T");
     for (const DELAY of ["19", "1000", "2147483647"]) {
-      assert.equal((await broker.send({ topic: "T", properties: { DELAY } })).code, 0);
+      assert.equal((await broker.send({ topic: "T", properties: { DELAY } })).code, ResponseCode.SUCCESS);
       assert.equal(propertiesOf(await broker.last("SCHEDULE_TOPIC_XXXX", 17)).DELAY, "18");
     }
   });
@@ -577,7 +672,7 @@ describe("a delayed message", () => {
     assert.equal((await broker.bodies("T")).length, 2);
   });
 
-  test("can't say itself where it belongs", async () => {
+  test("cannot set its own real topic or queue", async () => {
     broker.createTopic("T");
     const properties = { DELAY: "+1", REAL_TOPIC: "RMQ_SYS_TRANS_HALF_TOPIC", REAL_QID: "7" };
     await broker.send({ topic: "T", properties });
@@ -585,10 +680,10 @@ describe("a delayed message", () => {
     assert.deepEqual([REAL_TOPIC, REAL_QID], ["T", "0"]);
   });
 
-  test("leaves out what it says of a delivery time, for the level goes before", async () => {
+  test("drops its delivery time, because the level takes precedence", async () => {
     broker.createTopic("T");
     const sent = await broker.send({ topic: "T", properties: { DELAY: "1", TIMER_DELIVER_MS: "5" } });
-    assert.equal(sent.code, 0);
+    assert.equal(sent.code, ResponseCode.SUCCESS);
     assert.equal(propertiesOf(await broker.last("SCHEDULE_TOPIC_XXXX", 0)).TIMER_DELIVER_MS, undefined);
   });
 });
@@ -597,8 +692,11 @@ describe("batches", () => {
   test("are stored whole, with consecutive offsets, and answered with all ids", async () => {
     broker.createTopic("T", 2);
     for (
-      const sending of [{ code: 320 }, { code: 310, header: { batch: "true" } }, {
-        code: 10,
+      const sending of [{ code: RequestCode.SEND_BATCH_MESSAGE }, {
+        code: RequestCode.SEND_MESSAGE_V2,
+        header: { batch: "true" },
+      }, {
+        code: RequestCode.SEND_MESSAGE,
         header: { batch: "true" },
       }]
     ) {
@@ -608,7 +706,7 @@ describe("batches", () => {
       const header = { queueId: "1", flag: "9", bornTimestamp: "5", ...sending.header };
       const before = broker.store.maxOffset("T", 1);
       const sent = await broker.send({ topic: "T", body, ...sending, header });
-      assert.equal(sent.code, 0, sent.remark);
+      assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
       assert.equal(sent.fields!.queueId, "1");
       assert.equal(sent.fields!.queueOffset, String(before));
       assert.equal("transactionId" in sent.fields!, false);
@@ -627,34 +725,91 @@ describe("batches", () => {
     }
   });
 
-  test("are refused for delays, retry topics, and bodies that are no batch", async () => {
+  test("are rejected for delays, retry topics and malformed bodies", async () => {
     broker.createTopic("T");
     const body = batchOf({ body: "a" });
-    await refused(broker.send({ topic: "T", code: 320, body, properties: { DELAY: "1" } }), 13, /delayed/);
-    await refused(broker.send({ topic: "%RETRY%g", code: 320, body }), 13, /retry/);
-    await refused(broker.send({ topic: "%RETRY%" + "g".repeat(130), code: 320, body }), 13);
-    await refused(broker.send({ topic: "%DLQ%" + "g".repeat(130), code: 320, body }), 13);
-    await refused(broker.send({ topic: "T", code: 320, body: "no batch at all, but some text" }), 1, /batch/);
-    await refused(broker.send({ topic: "T", code: 320, body: body.subarray(0, body.length - 1) }), 1);
-    await refused(broker.send({ topic: "a b", code: 320, body }), 29);
-    await refused(broker.send({ topic: "a".repeat(128), code: 320, body }), 29);
-    await refused(broker.send({ topic: "T", code: 320, body, header: { queueId: "5" } }), 29);
+    await refused(
+      broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body, properties: { DELAY: "1" } }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /delayed/,
+    );
+    await refused(
+      broker.send({ topic: "%RETRY%g", code: RequestCode.SEND_BATCH_MESSAGE, body }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /retry/,
+    );
+    await refused(
+      broker.send({ topic: "%RETRY%" + "g".repeat(130), code: RequestCode.SEND_BATCH_MESSAGE, body }),
+      ResponseCode.MESSAGE_ILLEGAL,
+    );
+    await refused(
+      broker.send({ topic: "%DLQ%" + "g".repeat(130), code: RequestCode.SEND_BATCH_MESSAGE, body }),
+      ResponseCode.MESSAGE_ILLEGAL,
+    );
+    await refused(
+      broker.send({
+        topic: "T",
+        code: RequestCode.SEND_BATCH_MESSAGE,
+        body: "no batch at all, but some text",
+      }),
+      ResponseCode.SYSTEM_ERROR,
+      /batch/,
+    );
+    await refused(
+      broker.send({
+        topic: "T",
+        code: RequestCode.SEND_BATCH_MESSAGE,
+        body: body.subarray(0, body.length - 1),
+      }),
+      ResponseCode.SYSTEM_ERROR,
+    );
+    await refused(
+      broker.send({ topic: "a b", code: RequestCode.SEND_BATCH_MESSAGE, body }),
+      ResponseCode.INVALID_PARAMETER,
+    );
+    await refused(
+      broker.send({ topic: "a".repeat(128), code: RequestCode.SEND_BATCH_MESSAGE, body }),
+      ResponseCode.INVALID_PARAMETER,
+    );
+    await refused(
+      broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body, header: { queueId: "5" } }),
+      ResponseCode.INVALID_PARAMETER,
+    );
   });
 
   test("are stored as a whole or not at all", async () => {
     await start("mappedFileSizeCommitLog=4096");
     broker.createTopic("T");
     const tooLong = batchOf({ body: "a" }, { body: "b".repeat(5000) });
-    await refused(broker.send({ topic: "T", code: 320, body: tooLong }), 13, /longer than a CommitLog file/);
+    await refused(
+      broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body: tooLong }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /longer than a CommitLog file/,
+    );
     assert.deepEqual(await broker.bodies("T"), []);
   });
 
-  test("longer than the longest message are refused as a whole", async () => {
+  test("longer than the longest message are rejected as a whole", async () => {
     await start("maxMessageSize=1000");
     broker.createTopic("T");
     const part = { body: "x".repeat(300) };
-    await refused(broker.send({ topic: "T", code: 320, body: batchOf(part, part, part, part) }), 13, /1000/);
-    assert.equal((await broker.send({ topic: "T", code: 320, body: batchOf(part, part, part) })).code, 0);
+    await refused(
+      broker.send({
+        topic: "T",
+        code: RequestCode.SEND_BATCH_MESSAGE,
+        body: batchOf(part, part, part, part),
+      }),
+      ResponseCode.MESSAGE_ILLEGAL,
+      /1000/,
+    );
+    assert.equal(
+      (await broker.send({
+        topic: "T",
+        code: RequestCode.SEND_BATCH_MESSAGE,
+        body: batchOf(part, part, part),
+      })).code,
+      ResponseCode.SUCCESS,
+    );
   });
 
   test("over the end of a log file, with no room for the next one, leave nothing behind", async () => {
@@ -664,45 +819,49 @@ describe("batches", () => {
     broker.files.fail({ operation: "create", code: "ENOSPC", path: /commitlog\/00000000000000004096/ });
     const answer = await broker.send({
       topic: "T",
-      code: 320,
+      code: RequestCode.SEND_BATCH_MESSAGE,
       body: batchOf(part, part, part, part, part, part),
     });
-    assert.equal(answer.code, 14);
+    assert.equal(answer.code, ResponseCode.SERVICE_NOT_AVAILABLE);
     assert.deepEqual(await broker.bodies("T"), []);
     broker.clock.advance(2000);
     const again = await broker.send({
       topic: "T",
-      code: 320,
+      code: RequestCode.SEND_BATCH_MESSAGE,
       body: batchOf(part, part, part, part, part, part),
     });
-    assert.equal(again.code, 0, again.remark);
+    assert.equal(again.code, ResponseCode.SUCCESS, again.remark);
     assert.equal(again.fields!.queueOffset, "0");
     assert.equal((await broker.bodies("T")).length, 6);
   });
 });
 
 describe("sends to a retry topic", () => {
-  test("wait for their level, with their count of tries", async () => {
+  test("wait for their level, with their retry count", async () => {
     const sent = await broker.send({
       topic: "%RETRY%g",
       properties: { DELAY: "4", RETRY_TOPIC: "T", ORIGIN_MESSAGE_ID: "1" },
       header: { reconsumeTimes: "2" },
     });
-    assert.equal(sent.code, 0, sent.remark);
+    assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
     const record = await broker.last("SCHEDULE_TOPIC_XXXX", 3);
     assert.equal(record.reconsumeTimes, 2);
     assert.equal(propertiesOf(record).REAL_TOPIC, "%RETRY%g");
   });
 
-  test("make the topic with one queue where topics are not made by themselves", async () => {
+  test("create the topic with one queue even if automatic creation is off", async () => {
     await start("autoCreateTopicEnable=false");
-    assert.equal((await broker.send({ topic: "%RETRY%g" })).code, 0);
+    assert.equal((await broker.send({ topic: "%RETRY%g" })).code, ResponseCode.SUCCESS);
     assert.equal(broker.topics.get("%RETRY%g")!.writeQueueNums, 1);
   });
 
-  test("of a group that does not exist are refused", async () => {
+  test("of a group that does not exist are rejected", async () => {
     await start("autoCreateSubscriptionGroup=false");
-    await refused(broker.send({ topic: "%RETRY%nobody" }), 26, /nobody/);
+    await refused(
+      broker.send({ topic: "%RETRY%nobody" }),
+      ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
+      /nobody/,
+    );
   });
 
   test("go to the dead letters after more tries than the group has, or the client says", async () => {
@@ -718,7 +877,7 @@ describe("sends to a retry topic", () => {
     await send(3);
     assert.equal(await dead(), 0);
     const sent = await send(4);
-    assert.equal(sent.code, 0);
+    assert.equal(sent.code, ResponseCode.SUCCESS);
     assert.equal(sent.fields!.queueId, "0");
     assert.equal(await dead(), 1);
     const record = await broker.last("%DLQ%g");
@@ -726,12 +885,12 @@ describe("sends to a retry topic", () => {
     assert.equal(propertiesOf(record).k, "v");
     assert.ok(Number(propertiesOf(record).DELAY ?? 0) <= 0);
     const { perm, writeQueueNums } = broker.topics.get("%DLQ%g")!;
-    assert.deepEqual({ perm, writeQueueNums }, { perm: 6, writeQueueNums: 1 });
+    assert.deepEqual({ perm, writeQueueNums }, { perm: Perm.READ | Perm.WRITE, writeQueueNums: 1 });
     await send(4, 5);
     assert.equal(await dead(), 1);
     await send(2, 1);
     assert.equal(await dead(), 2);
-    // clients of that age don't mean what they say in this field
+    // This field is meaningless in such old clients.
     await send(4, 5, 100);
     assert.equal(await dead(), 3);
   });
@@ -746,12 +905,12 @@ describe("sends to a retry topic", () => {
     assert.equal((await broker.bodies("%DLQ%g")).length, 1);
   });
 
-  test("come to a group that consumes in order where they tell of no tries: dead letters sent once more", async () => {
+  test("reach an ordered group if they have no retry count: resent dead letters", async () => {
     broker.locks.lock("g", "client", [{ topic: "T", brokerName: "broker-a", queueId: 0 }]);
     await broker.send({ topic: "%RETRY%g" });
     assert.equal((await broker.bodies("%RETRY%g")).length, 1);
     assert.equal(broker.topics.has("%DLQ%g"), false);
-    // one that may not be tried again at all
+    // A message that allows no retries.
     await broker.send({ topic: "%RETRY%g", header: { reconsumeTimes: "0", maxReconsumeTimes: "0" } });
     assert.equal((await broker.bodies("%RETRY%g")).length, 1);
     assert.equal((await broker.bodies("%DLQ%g")).length, 1);
@@ -762,7 +921,7 @@ describe("when a send is answered", () => {
   test("under ASYNC_FLUSH when it is written", async () => {
     const hold = broker.files.holdSyncs();
     broker.createTopic("T");
-    assert.equal((await broker.send({ topic: "T" })).code, 0);
+    assert.equal((await broker.send({ topic: "T" })).code, ResponseCode.SUCCESS);
     hold.release();
   });
 
@@ -774,7 +933,11 @@ describe("when a send is answered", () => {
     const waiting = broker.send({ topic: "T", body: "a" }).then((answer) =>
       answered.push(`a ${answer.code}`)
     );
-    const batch = broker.send({ topic: "T", code: 320, body: batchOf({ body: "b" }) })
+    const batch = broker.send({
+      topic: "T",
+      code: RequestCode.SEND_BATCH_MESSAGE,
+      body: batchOf({ body: "b" }),
+    })
       .then((answer) => answered.push(`b ${answer.code}`));
     await broker.send({ topic: "T", body: "c", properties: { WAIT: "false" } }).then(() =>
       answered.push("c")
@@ -796,7 +959,7 @@ describe("when a send is answered", () => {
     assert.equal(broker.connection.responses.length, 0);
     broker.clock.advance(1);
     const { code, fields } = await answer;
-    assert.equal(code, 10);
+    assert.equal(code, ResponseCode.FLUSH_DISK_TIMEOUT);
     assert.deepEqual(Object.keys(fields!).sort(), [
       "MSG_REGION",
       "TRACE_ON",
@@ -815,14 +978,17 @@ describe("when a send is answered", () => {
     await broker.send({ topic: "T", body: "before" });
     broker.files.fail({ operation: "sync", code: "EIO", path: /commitlog/ });
     const answers = await Promise.all(["a", "b"].map((body) => broker.send({ topic: "T", body })));
-    assert.deepEqual(answers.map((answer) => answer.code), [14, 14]);
+    assert.deepEqual(answers.map((answer) => answer.code), [
+      ResponseCode.SERVICE_NOT_AVAILABLE,
+      ResponseCode.SERVICE_NOT_AVAILABLE,
+    ]);
     for (const answer of answers) {
       assert.match(answer.remark!, /flush/);
       assert.deepEqual(answer.fields, { MSG_REGION: "DefaultRegion", TRACE_ON: "true" });
     }
-    await refused(broker.send({ topic: "T" }), 14);
+    await refused(broker.send({ topic: "T" }), ResponseCode.SERVICE_NOT_AVAILABLE);
     const pulled = await broker.pull({ group: "g", topic: "T" });
-    assert.equal(pulled.code, 0);
+    assert.equal(pulled.code, ResponseCode.SUCCESS);
     assert.equal(pulled.fields!.maxOffset, "1");
   });
 

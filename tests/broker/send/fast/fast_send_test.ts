@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { afterEach, describe, test } from "node:test";
-import fc from "fast-check";
 import { encodeBatch } from "../../../../src/protocol/batch_body.ts";
 import { encodeProperties } from "../../../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import {
   BrokerParts,
   type BrokerPartsOptions,
@@ -13,6 +13,7 @@ import {
 } from "../../../harness/broker_parts.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { turns } from "../../../harness/until.ts";
+import fc from "fast-check";
 
 const brokers: BrokerParts[] = [];
 
@@ -25,7 +26,7 @@ async function open(options: BrokerPartsOptions = {}, isShort = true): Promise<B
   return broker;
 }
 
-/** Two brokers that differ in nothing but that one of them has no fast path. */
+/** Two identical brokers, one of them without the fast path. */
 async function pair(pairs: string[] = []) {
   return { short: await open({ pairs }), long: await open({ pairs }, false) };
 }
@@ -42,7 +43,7 @@ function stock(more: Partial<Sending> = {}): Sending {
   return { topic: "T", ...more, properties };
 }
 
-/** The answer, the bytes in the log and what is found by key. */
+/** The response, the bytes in the log and what is found by key. */
 async function outcome(broker: BrokerParts, sending: Sending, connection: MemoryConnection) {
   const from = broker.store.maxPhysicalOffset;
   const response = await broker.send(sending, connection);
@@ -56,7 +57,7 @@ async function outcome(broker: BrokerParts, sending: Sending, connection: Memory
   return { response, log: log.toString("latin1"), entry, found: records.length };
 }
 
-/** Sends the same to both. @returns whether it went the fast path */
+/** Sends a message to both brokers. @returns whether it took the fast path */
 async function same(
   { short, long }: { short: BrokerParts; long: BrokerParts },
   sending: Sending,
@@ -69,7 +70,7 @@ async function same(
   return shortPeer.shortCount === 1;
 }
 
-describe("goes the fast path, and ends as on the other one:", () => {
+describe("takes the fast path, with the result of the ordinary path:", () => {
   const cases: [string, Sending][] = [
     ["a message with no properties but the client's", stock()],
     [
@@ -115,7 +116,7 @@ describe("goes the fast path, and ends as on the other one:", () => {
     assert.ok(await same(await pair(["enabledAppendPropCRC=true"]), stock()));
   });
 
-  test("where queues are extended, and bit maps worked out", async () => {
+  test("with extended queues and filter bitmaps", async () => {
     const pairs = ["enableConsumeQueueExt=true", "enablePropertyFilter=true", "enableCalcFilterBitMap=true"];
     const both = await pair(pairs);
     for (const broker of [both.short, both.long]) {
@@ -124,7 +125,7 @@ describe("goes the fast path, and ends as on the other one:", () => {
     assert.ok(await same(both, stock({ properties: { colour: "red" } })));
   });
 
-  test("in other words once the settings change", async () => {
+  test("after the settings change", async () => {
     const both = await pair();
     assert.ok(await same(both, stock()));
     for (const broker of [both.short, both.long]) broker.settings = { ...broker.settings, regionId: "there" };
@@ -133,7 +134,7 @@ describe("goes the fast path, and ends as on the other one:", () => {
   });
 });
 
-test("whatever the region is called, sends end alike on both ways", async () => {
+test("both paths agree for any region name", async () => {
   const both = await pair();
   for (const regionId of ["\u203b", "a\u203bb", "2147483449", '\u0416 "quoted"\\', "\u{1f40c}"]) {
     for (const broker of [both.short, both.long]) broker.settings = { ...broker.settings, regionId };
@@ -160,7 +161,7 @@ function batch(...messages: { body: string; properties?: Record<string, string>;
   };
 }
 
-describe("a batch goes the fast path", () => {
+describe("a batch takes the fast path", () => {
   const key = (index: number) => ({ UNIQ_KEY: `${KEY}${index}`, TAGS: "a", KEYS: KEY });
 
   test("with as many messages as it has", async () => {
@@ -175,7 +176,7 @@ describe("a batch goes the fast path", () => {
     assert.ok(await same(await pair(), batch({ body: "one" }, { body: "two" })));
   });
 
-  test("but not if one of its messages asks for more, which is then refused whole", async () => {
+  test("but not if a message is not plain, which rejects the whole batch", async () => {
     const both = await pair();
     const sending = batch({ body: "one" }, { body: "two", properties: { DELAY: "1" } });
     assert.equal(await same(both, sending), false);
@@ -189,17 +190,17 @@ describe("a batch goes the fast path", () => {
     assert.equal(both.short.store.maxOffset("T", 0), 0);
   });
 
-  test("but not with so many messages that a frame may not hold the answer, which names each", async () => {
+  test("but not if its message ids might overflow the response frame", async () => {
     const broker = await open();
     const connection = new MemoryConnection();
     const body = Buffer.alloc(22 * 100_001);
     for (let at = 0; at < body.length; at += 22) body.writeInt32BE(22, at);
     const answer = await broker.send({ ...batch({ body: "one" }), body }, connection);
-    assert.deepEqual([answer.code, connection.shortCount], [0, 0]);
+    assert.deepEqual([answer.code, connection.shortCount], [ResponseCode.SUCCESS, 0]);
     assert.equal(broker.store.maxOffset("T", 0), 100_001);
   });
 
-  test("but not if it is none", async () => {
+  test("but not if it is malformed", async () => {
     const both = await pair();
     for (const body of [new Uint8Array(5), new Uint8Array(22), new Uint8Array(0)]) {
       assert.equal(await same(both, { ...batch({ body: "one" }), body }), false);
@@ -209,7 +210,7 @@ describe("a batch goes the fast path", () => {
   });
 });
 
-test("batches with any byte changed end alike on both ways", async () => {
+test("both paths agree on batches with any byte changed", async () => {
   const both = await pair();
   const whole = batch({ body: "one", properties: { TAGS: "a" } }, { body: "two" }).body as Uint8Array;
   await fc.assert(
@@ -222,7 +223,7 @@ test("batches with any byte changed end alike on both ways", async () => {
   );
 });
 
-describe("leaves to the other way:", () => {
+describe("leaves to the ordinary path:", () => {
   const cases: [string, Sending][] = [
     ["one that asks for a delay", stock({ properties: { DELAY: "3" } })],
     ["one that asks for a moment", stock({ properties: { TIMER_DELAY_SEC: "3" } })],
@@ -247,7 +248,7 @@ describe("leaves to the other way:", () => {
     });
   }
 
-  // Of these no two are alike: the broker chooses.
+  // The broker generates values for these, so the results cannot be compared.
   const chosen: [string, Sending][] = [
     ["a message without a key", { topic: "T" }],
     ["no properties", stock({ header: { properties: undefined } })],
@@ -257,12 +258,12 @@ describe("leaves to the other way:", () => {
     test(what, async () => {
       const broker = await open();
       const connection = new MemoryConnection();
-      assert.equal((await broker.send(sending, connection)).code, 0);
+      assert.equal((await broker.send(sending, connection)).code, ResponseCode.SUCCESS);
       assert.equal(connection.shortCount, 0);
     });
   }
 
-  test("one that wants no answer", async () => {
+  test("a one-way send", async () => {
     const broker = await open();
     const connection = new MemoryConnection();
     const sent = broker.send({ ...stock(), oneway: true }, connection);
@@ -272,12 +273,12 @@ describe("leaves to the other way:", () => {
     void sent;
   });
 
-  test("all while the broker may not be written to", async () => {
+  test("every send to a read-only broker", async () => {
     const both = await pair(["brokerPermission=4"]);
     assert.equal(await same(both, stock()), false);
   });
 
-  test("all to a topic whose messages are of a kind", async () => {
+  test("every send to a topic with a message type", async () => {
     const both = await pair();
     for (const { topics } of [both.short, both.long]) {
       topics.update({ ...topics.get("T")!, attributes: new Map([["+message.type", "FIFO"]]) });
@@ -286,7 +287,7 @@ describe("leaves to the other way:", () => {
   });
 });
 
-test("whatever is sent ends alike on both ways", async () => {
+test("both paths agree on arbitrary sends", async () => {
   const both = await pair();
   const text = fc.oneof(
     fc.constantFrom("true", "false", "1", KEY),
@@ -342,22 +343,22 @@ describe("is acknowledged", () => {
       answers.push(await answer);
       syncs.release();
     }
-    assert.equal(answers[0].code, 10);
+    assert.equal(answers[0].code, ResponseCode.FLUSH_DISK_TIMEOUT);
     assert.deepEqual(answers[0], answers[1]);
   });
 
-  test("not at all where the disk refuses it", async () => {
+  test("not at all where the disk rejects it", async () => {
     const { short, long } = await pair();
     const answers = [];
     for (const broker of [short, long]) {
       broker.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/ });
       answers.push(await broker.send(stock(), new MemoryConnection()));
     }
-    assert.equal(answers[0].code, 14);
+    assert.equal(answers[0].code, ResponseCode.SERVICE_NOT_AVAILABLE);
     assert.deepEqual(answers[0], answers[1]);
   });
 
-  test("not at all where the disk refuses the middle of a batch, of which nothing is left", async () => {
+  test("not at all where the disk rejects the middle of a batch, of which nothing is left", async () => {
     const both = await pair();
     const large = { body: "x".repeat(50_000), properties: { TAGS: "a" } };
     const crossing = batch(...Array.from({ length: 30 }, () => large));
@@ -371,7 +372,7 @@ describe("is acknowledged", () => {
       refused.push(await broker.send(crossing, connection));
       assert.equal(connection.releasedCount, 1);
     }
-    assert.equal(refused[0].code, 14);
+    assert.equal(refused[0].code, ResponseCode.SERVICE_NOT_AVAILABLE);
     assert.deepEqual(refused[0], refused[1]);
     for (const broker of [both.short, both.long]) broker.clock.advance(1000);
     assert.ok(await same(both, crossing));

@@ -6,9 +6,10 @@ import { SendField } from "../../../../src/broker/send/fast/fast_header.ts";
 import { RecentSends, type SendDetails } from "../../../../src/broker/send/fast/recent_sends.ts";
 import { nothingDescribed } from "../../../../src/protocol/message/properties.ts";
 import { PropertyScan } from "../../../../src/protocol/message/property_scan.ts";
+import { RequestCode } from "../../../../src/protocol/request_code.ts";
+import type { FastRequest } from "../../../../src/remoting/fast_path.ts";
 import { hostAddress } from "../../../../src/remoting/host_address.ts";
 import { JsonHeaderScan } from "../../../../src/remoting/json_header_scan.ts";
-import type { FastRequest } from "../../../../src/remoting/fast_path.ts";
 import type { EncodedMessage } from "../../../../src/store/types.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 
@@ -59,7 +60,7 @@ function request(said: Said): FastRequest {
     `"opaque":${opaque},"serializeTypeCurrentRPC":"JSON","version":495}`;
   const bytes = Buffer.from(`before${header}body`);
   return {
-    code: 310,
+    code: RequestCode.SEND_MESSAGE_V2,
     bytes,
     view: new DataView(bytes.buffer, bytes.byteOffset, bytes.length),
     headerStart: 6,
@@ -70,7 +71,7 @@ function request(said: Said): FastRequest {
   };
 }
 
-/** Sends of which one is remembered. */
+/** A cache that holds one send. */
 function remembered(said: Said): RecentSends {
   const first = request(said);
   const header = new JsonHeaderScan();
@@ -93,7 +94,7 @@ function read(sends: RecentSends, next: FastRequest) {
 }
 
 describe("RecentSends", () => {
-  test("knows the next message of a sender", () => {
+  test("recognizes a producer's next message", () => {
     const next = request({
       ...{ queueId: "7", born: "1600000000123", opaque: "18" },
       ...{ key: "00CD", keys: "K2", tags: "b" },
@@ -134,14 +135,14 @@ describe("RecentSends", () => {
     ["tags that end early", { tags: '"' }],
   ];
   for (const [what, said] of others) {
-    test(`leaves to others ${what}`, () => {
+    test(`misses on ${what}`, () => {
       const sends = remembered({});
       assert.equal(read(sends, request(said)), undefined);
       assert.ok(read(sends, request({})));
     });
   }
 
-  test("forgets", () => {
+  test("can be cleared", () => {
     const sends = remembered({});
     sends.clear();
     assert.equal(read(sends, request({})), undefined);
