@@ -20,33 +20,28 @@ const COMMANDS: ReadonlyMap<string, Command> = new Map([
   ["store", storeCommand],
 ]);
 
-/** What else there is, each imported when it is needed. */
-const FAMILY_LINES = FAMILIES.filter(({ name }) => !COMMANDS.has(name)).map(({ name, summary }) =>
-  line(name, summary)
-);
+const ADMIN_SUMMARY = "Run a command of Apache's mqadmin";
 
-const HELP = `rmq: a message broker and name server that Apache RocketMQ's clients and tools work with
+const ADMIN_LINES = [...FAMILIES, { name: "admin", summary: ADMIN_SUMMARY }]
+  .map(({ name, summary }) => line(COMMANDS.has(name) ? `${name} ...` : name, summary));
+
+const HELP = `rmq: a message broker and name server compatible with Apache RocketMQ
 
   rmq COMMAND [options]
 
 Servers:
 ${[...COMMANDS].map(([name, { summary }]) => line(name, summary)).join("")}
-Administration, of clusters of rmq and of Apache RocketMQ:
-${
-  line(
-    "broker ...",
-    "Brokers: list, status, config, drain (`rmq broker` alone runs one)",
-  )
-}${FAMILY_LINES.join("")}${line("admin", "The commands of Apache's mqadmin, under their names")}
-  rmq COMMAND --help    tells the options of a command
-  rmq --version         tells the version
+Administration (of rmq and Apache RocketMQ clusters):
+${ADMIN_LINES.join("")}
+  rmq COMMAND --help    Show the options of a command
+  rmq --version         Show the version
 `;
 
 function line(name: string, summary: string): string {
   return `  ${name.padEnd(12)}${summary}\n`;
 }
 
-/** Does what the command line asks. Never throws. @returns the exit status: 0, or 1 after a complaint */
+/** Runs a command line. Never throws. @returns the exit status */
 export async function run(args: readonly string[], surroundings: Surroundings): Promise<number> {
   const [name, ...rest] = args;
   switch (name) {
@@ -68,20 +63,22 @@ export async function run(args: readonly string[], surroundings: Surroundings): 
   const command = COMMANDS.get(name);
   if (command === undefined) {
     const near = nearestName(name, [...COMMANDS.keys(), ...FAMILIES.map((family) => family.name)]);
-    const hint = near === undefined ? "" : ` Is \`rmq ${near}\` meant?`;
-    surroundings.complain(`rmq: ${name} is no command.${hint} \`rmq --help\` lists them.\n`);
+    const hint = near === undefined ? "." : `; did you mean "${near}"?`;
+    surroundings.complain(`rmq: unknown command "${name}"${hint}\nTry \`rmq --help\`.\n`);
     return 1;
   }
   try {
     return await command.run(rest, surroundings);
   } catch (error) {
     if (error instanceof UsageError) return complainOfUsage(name, error, surroundings);
-    surroundings.complain(complaint(name, error));
+    surroundings.complain(
+      error instanceof ConfigError ? `${error.message}\n` : `rmq ${name}: ${messageOf(error)}\n`,
+    );
     return 1;
   }
 }
 
-/** @returns the exit status; undefined where the name is of no such command */
+/** @returns the exit status, or undefined if `name` is not an admin command */
 async function administer(
   name: string,
   args: readonly string[],
@@ -90,35 +87,22 @@ async function administer(
   if (name === "admin") return await (await import("./admin/mqadmin.ts")).runMqadmin(args, surroundings);
   if (name === "__complete") return await complete(args, surroundings);
   const family = FAMILIES.find((one) => one.name === name);
-  // `rmq broker` and its options run a broker; a word behind it asks brokers that run.
+  // `rmq broker [options]` runs a broker; `rmq broker COMMAND` manages running brokers.
   const isServer = COMMANDS.has(name) && (args.length === 0 || args[0].startsWith("-"));
   if (family === undefined || isServer) return undefined;
   return await (await import("./admin/run.ts")).runFamily(family, args, surroundings);
 }
 
-/** For scripts of shells: a candidate on each line, and behind a tab what it is. */
+/** Prints one `value<TAB>description` line per candidate, for the shell completion scripts. */
 async function complete(words: readonly string[], surroundings: Surroundings): Promise<number> {
   const { candidatesFor } = await import("./admin/complete.ts");
   const { ALIASES } = await import("./admin/mqadmin_aliases.ts");
-  const plain = [...COMMANDS].map(([name, { summary, options, words }]) => ({
-    name,
-    summary,
-    options,
-    words,
-  }));
   const aliases = ALIASES.map(({ name, command }) => ({ value: name, about: `rmq ${command}` }));
-  plain.push({
-    name: "admin",
-    summary: "The commands of Apache's mqadmin",
-    options: undefined,
-    words: aliases,
-  });
+  const plain = [
+    ...[...COMMANDS].map(([name, command]) => ({ name, ...command })),
+    { name: "admin", summary: ADMIN_SUMMARY, words: aliases },
+  ];
   const candidates = await candidatesFor(words, plain, FAMILIES, surroundings);
   surroundings.print(candidates.map(({ value, about }) => `${value}\t${about}\n`).join(""));
   return 0;
-}
-
-function complaint(command: string, error: unknown): string {
-  if (error instanceof ConfigError) return `${error.message}\n`;
-  return `rmq ${command}: ${messageOf(error)}\n`;
 }

@@ -3,13 +3,13 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import type { Command } from "../remoting/command.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 
-/** `answer` itself. @throws ResponseError with its code and remark where it is no success */
+/** Returns the response if it is a success. @throws ResponseError otherwise */
 export function successful(answer: Command): Command {
   if (answer.code !== ResponseCode.SUCCESS) throw refusal(answer);
   return answer;
 }
 
-/** What an answer that is no success says, to be thrown. */
+/** The error for an unsuccessful response. */
 export function refusal({ code, remark }: Command): ResponseError {
   return new ResponseError(code, remark ?? "");
 }

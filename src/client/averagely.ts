@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The part of one member in sorted queues: neighbouring ones, and the first members get one more where the division leaves
- * a rest. All members, and brokers in their place, compute it alike. [RMQ AllocateMessageQueueAveragely]
- * @returns undefined for who is not among the members
+ * Allocates a contiguous range of the sorted queues to one member; the first members share the remainder. All
+ * members and brokers must compute the same result. [RMQ AllocateMessageQueueAveragely]
+ * @returns undefined if `clientId` is not a member
  */
 export function averagely<Q>(
   queues: readonly Q[],

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A consumer of a group (clustering): shares the group's queues with its other members, pulls, hands on, and
- * commits what was handled. A batch whose handler throws goes back to the broker, to come again later.
+ * A push consumer in clustering mode. It shares queues with the other members of its group, pulls messages
+ * for the handler and commits the offsets. If the handler throws, the batch is sent back for a retry.
  */
 import { getLogger } from "@logtape/logtape";
 import { decodeConsumerList } from "../protocol/bodies/consumer_list.ts";
@@ -35,13 +35,13 @@ import { RemotingIoError } from "../remoting/errors.ts";
 import { refusal, successful } from "./answer.ts";
 import { averagely } from "./averagely.ts";
 import { runListener } from "./run_listener.ts";
-import { takenApart } from "./inner_batch.ts";
+import { expandBatches } from "./inner_batch.ts";
 import {
-  consumerGoodbye,
   consumerHeartbeat,
   HEARTBEAT_MS,
   INNER_PRODUCER,
   newClientId,
+  unregisterConsumerRequest,
 } from "./heartbeats.ts";
 import { Producer } from "./producer.ts";
 import { messagesOf, type ReceivedMessage, withPlainBody } from "./received_message.ts";
@@ -53,19 +53,19 @@ export interface ConsumerOptions {
   nameServers: string;
   group: string;
   /**
-   * Topic to tag expression: `*`, or tags with `||` between. Or to a condition over the properties of messages, which
-   * brokers take with `enablePropertyFilter=true`.
+   * Maps each topic to a filter: `*`, tags separated by `||`, or an SQL92 expression (which requires
+   * `enablePropertyFilter=true` on the brokers).
    */
   subscriptions: Record<string, string | { sql: string }>;
-  /** Where a new group begins; `last` if left out. */
+  /** Where a new group starts. Default: `last`. */
   from?: "first" | "last";
-  /** Messages handed on together at most; 32 if left out. */
+  /** Maximum number of messages per `onMessages` call. Default: 32. */
   batchCount?: number;
-  /** After so many tries a message goes to the group's dead letters (`%DLQ%group`); left out: as the group says. */
+  /** Retries before a message goes to the dead-letter topic `%DLQ%group`. Default: the group's setting. */
   maxReconsumeTimes?: number;
   /**
-   * Messages of one queue, in its order; the next ones follow when the promise resolves. What this throws on comes
-   * again later, with one more try counted.
+   * Receives the messages of one queue in order; the next batch follows when the promise resolves. If it
+   * throws, the batch is retried later.
    */
   onMessages: (messages: ReceivedMessage[]) => void | Promise<void>;
   /** For clusters with access control. */
@@ -75,17 +75,17 @@ export interface ConsumerOptions {
 const logger = getLogger(["rmq", "client"]);
 
 const REBALANCE_MS = 20_000;
-/** While a topic has no route yet: its first message, or our first heartbeat, makes it. Each time twice as long. */
-const SOON_MS = 500;
+/** Initial rebalance backoff for a topic without a route, which the first send or heartbeat creates. */
+const BACKOFF_MS = 500;
 const COMMIT_MS = 5000;
 const RETRY_MS = 1000;
 const SUSPEND_MS = 15_000;
 const TIMEOUT_MS = 5000;
 const PULL_TIMEOUT_MS = 30_000;
 
-/** One queue that is ours for now. */
+/** A queue currently assigned to this consumer. */
 interface OwnedQueue extends RoutedQueue {
-  /** Of the master, or of a slave while there is none. */
+  /** The master, or a slave while the master is offline. */
   address: string;
   subscription: SubscriptionData;
   nextOffset: number;
@@ -100,16 +100,16 @@ export class Consumer {
   #subscriptions: SubscriptionData[];
   #owned = new Map<string, OwnedQueue>();
   #loops = new Set<Promise<void>>();
-  /** Batches that are with their handlers. */
+  /** Handler calls in progress. */
   #handling = new Set<Promise<void>>();
-  /** Brokers that were told who we are, in the order of their connections. */
-  #introduced = new Set<string>();
+  /** Brokers that have received a heartbeat, oldest connection first. */
+  #registered = new Set<string>();
   #timers: ReturnType<typeof setInterval>[] = [];
   #rebalancing: Promise<void> = Promise.resolve();
-  #soon: ReturnType<typeof setTimeout> | undefined;
-  #soonMs = SOON_MS;
+  #backoffTimer: ReturnType<typeof setTimeout> | undefined;
+  #backoffMs = BACKOFF_MS;
   #isStopped = false;
-  /** Made when a broker does not take a message back. */
+  /** Created on demand, when a send-back fails. */
   #producer: Producer | undefined;
 
   constructor({ from = "last", batchCount = 32, ...options }: ConsumerOptions) {
@@ -122,10 +122,10 @@ export class Consumer {
     this.#client = new RemotingClient({
       dispatch,
       credentials: options.credentials,
-      // a broker that was restarted has forgotten us, and gives nothing to strangers
+      // A restarted broker rejects pulls until it has received a heartbeat.
       onConnect: (connection, address) => {
-        if (!this.#introduced.delete(address)) return;
-        this.#introduced.add(address);
+        if (!this.#registered.delete(address)) return;
+        this.#registered.add(address);
         connection.request(this.#heartbeat(), TIMEOUT_MS).catch(() => {});
       },
     });
@@ -137,13 +137,13 @@ export class Consumer {
   }
 
   /**
-   * Introduces itself to all brokers of its topics, takes its queues and begins to pull.
-   * @throws ResponseError where a broker does not take an SQL92 expression; its message says where that goes wrong
+   * Registers with the brokers of all subscribed topics, rebalances and starts pulling.
+   * @throws ResponseError if a broker rejects an SQL92 expression
    */
   async start(): Promise<void> {
     try {
       await this.#checkExpressions();
-      await this.#introduce();
+      await this.#register();
     } catch (error) {
       this.#client.close();
       throw error;
@@ -151,30 +151,30 @@ export class Consumer {
     await this.#rebalance();
     if (this.#isStopped) return;
     this.#timers.push(
-      setInterval(() => void this.#introduce().catch(() => {}), HEARTBEAT_MS),
+      setInterval(() => void this.#register().catch(() => {}), HEARTBEAT_MS),
       setInterval(() => void this.#rebalance(), REBALANCE_MS),
       setInterval(() => void this.#commitAll(), COMMIT_MS),
     );
   }
 
-  /** The queues that are this consumer's now, as `topic/brokerName/queueId`. */
+  /** The assigned queues, as `topic/brokerName/queueId`. */
   get queues(): string[] {
     return [...this.#owned.keys()];
   }
 
-  /** Finishes what is being handled, commits, says goodbye. A handler that waited for it would wait for itself. */
+  /** Waits for running handlers, commits and unregisters. Awaiting this inside a handler deadlocks. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     for (const timer of this.#timers) clearInterval(timer);
-    clearTimeout(this.#soon);
+    clearTimeout(this.#backoffTimer);
     for (const queue of this.#owned.values()) queue.isDropped = true;
     await this.#rebalancing;
     await Promise.allSettled([...this.#handling]);
     this.#producer?.stop();
     await this.#commitAll();
     const brokers = await this.#brokers().catch(() => []);
-    const goodbye = consumerGoodbye(this.#clientId, this.#options.group);
-    await Promise.all(brokers.map((address) => this.#call(address, goodbye).catch(() => {})));
+    const leave = unregisterConsumerRequest(this.#clientId, this.#options.group);
+    await Promise.all(brokers.map((address) => this.#call(address, leave).catch(() => {})));
     this.#client.close();
     await Promise.all(this.#loops);
   }
@@ -183,15 +183,15 @@ export class Consumer {
     return consumerHeartbeat(this.#clientId, "CONSUME_PASSIVELY", this.#options, this.#subscriptions);
   }
 
-  async #introduce(): Promise<void> {
+  async #register(): Promise<void> {
     const brokers = await this.#brokers();
-    const told = await Promise.allSettled(brokers.map(async (address) => {
+    const outcomes = await Promise.allSettled(brokers.map(async (address) => {
       await this.#call(address, this.#heartbeat());
-      this.#introduced.add(address);
+      this.#registered.add(address);
     }));
-    const failure = told.find((outcome) => outcome.status === "rejected");
-    const isTold = told.some((outcome) => outcome.status === "fulfilled");
-    if (failure !== undefined && !isTold) throw failure.reason;
+    const failure = outcomes.find((outcome) => outcome.status === "rejected");
+    const isRegistered = outcomes.some((outcome) => outcome.status === "fulfilled");
+    if (failure !== undefined && !isRegistered) throw failure.reason;
   }
 
   async #checkExpressions(): Promise<void> {
@@ -204,7 +204,7 @@ export class Consumer {
       for (const subscription of subscriptions) {
         const body = encodeCheckClientRequest({ clientId, group: this.#options.group, subscription });
         await this.#call(address, { code: RequestCode.CHECK_CLIENT_CONFIG, body }).catch((error) => {
-          // A broker that is gone must not keep us from the others.
+          // An unreachable broker must not block the others.
           if (!(error instanceof RemotingIoError)) throw error;
         });
       }
@@ -219,7 +219,7 @@ export class Consumer {
     return [...addresses];
   }
 
-  /** One rebalance at a time; a failure leaves things as they are until the next one. */
+  /** Rebalances run one at a time. After a failure, the current assignment stays until the next run. */
   #rebalance(): Promise<void> {
     return this.#rebalancing = this.#rebalancing.then(async () => {
       if (this.#isStopped) return;
@@ -227,23 +227,23 @@ export class Consumer {
       for (const subscription of this.#subscriptions) {
         if (!await this.#rebalanceTopic(subscription).catch(() => false)) isComplete = false;
       }
-      clearTimeout(this.#soon);
-      if (isComplete) this.#soonMs = SOON_MS;
+      clearTimeout(this.#backoffTimer);
+      if (isComplete) this.#backoffMs = BACKOFF_MS;
       else if (!this.#isStopped) {
-        this.#soon = setTimeout(() => void this.#rebalanceNew(), this.#soonMs);
-        this.#soonMs = Math.min(this.#soonMs * 2, REBALANCE_MS);
+        this.#backoffTimer = setTimeout(() => void this.#retryRebalance(), this.#backoffMs);
+        this.#backoffMs = Math.min(this.#backoffMs * 2, REBALANCE_MS);
       }
     });
   }
 
-  async #rebalanceNew(): Promise<void> {
-    await this.#introduce().catch(() => {});
+  async #retryRebalance(): Promise<void> {
+    await this.#register().catch(() => {});
     await this.#rebalance();
   }
 
   /**
-   * All members sort queues and members alike, and each takes its share.
-   * @returns whether the topic has a route, and all of our queues can be read
+   * Every member sorts queues and members the same way and takes its own share.
+   * @returns true if the topic has a route and all assigned queues are readable
    */
   async #rebalanceTopic(subscription: SubscriptionData): Promise<boolean> {
     const { topic } = subscription;
@@ -258,7 +258,7 @@ export class Consumer {
       this.#owned.delete(key);
     }
     await Promise.all(others.map(([, queue]) => this.#commit(queue).catch(() => {})));
-    // A broker that is gone must not keep us from the queues of others.
+    // An unreachable broker must not block the queues of the others.
     const taken = await Promise.allSettled([...wanted].map(async ([key, queue]) => {
       const owned = this.#owned.get(key);
       if (owned !== undefined) owned.address = queue.address;
@@ -267,18 +267,18 @@ export class Consumer {
     return taken.every(({ status }) => status === "fulfilled");
   }
 
-  /** The members of the group, of the first broker that tells; only those that know us do. */
+  /** The group's members, from the first broker that has our heartbeat and responds. */
   async #members(queues: readonly RoutedQueue[]): Promise<string[]> {
     const fields = consumerListRequest.encode({ consumerGroup: this.#options.group });
     const request = { code: RequestCode.GET_CONSUMER_LIST_BY_GROUP, fields };
     const addresses = new Set(queues.map(({ address }) => address));
-    // The last connected may be new, or was restarted, and does not know all others yet.
-    for (const address of [...this.#introduced]) {
+    // Oldest connection first: a new or restarted broker may not know every member yet.
+    for (const address of [...this.#registered]) {
       if (!addresses.has(address)) continue;
       const answer = await this.#call(address, request).catch(() => undefined);
       if (answer !== undefined) return decodeConsumerList(answer.body).sort();
     }
-    throw new RemotingIoError(`no broker tells who is in ${this.#options.group}`);
+    throw new RemotingIoError(`cannot get the members of group ${this.#options.group} from any broker`);
   }
 
   async #take(key: string, queue: RoutedQueue, subscription: SubscriptionData): Promise<void> {
@@ -302,7 +302,7 @@ export class Consumer {
     const code = isLast ? RequestCode.GET_MAX_OFFSET : RequestCode.GET_MIN_OFFSET;
     const request = { code, fields: queueRequest.encode({ topic, queueId }) };
     const nextOffset = offsetOf(await this.#call(queue.address, request));
-    // Who has the queue after us, a crash included, is to begin here too: its end is elsewhere by then.
+    // Commit now, so that the queue's next owner starts here and not at a later end, even after a crash.
     await this.#commit({ ...queue, nextOffset }).catch(() => {});
     return nextOffset;
   }
@@ -316,24 +316,24 @@ export class Consumer {
       } catch (error) {
         if (queue.isDropped) return;
         if (!isFailing) {
-          logger.warn("can't consume {queue}, trying on: {error}", { queue: keyOf(queue), error });
+          logger.warn("cannot consume {queue}, retrying: {error}", { queue: keyOf(queue), error });
         }
         isFailing = true;
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-        await this.#findAgain(queue).catch(() => {});
+        await this.#refreshAddress(queue).catch(() => {});
       }
     }
   }
 
-  /** Where a queue is read now: its master may be gone, or back. */
-  async #findAgain(queue: OwnedQueue): Promise<void> {
-    this.#routes.doubt(queue.topic);
+  /** Looks up the queue's broker again: its master may have gone offline or returned. */
+  async #refreshAddress(queue: OwnedQueue): Promise<void> {
+    this.#routes.invalidate(queue.topic);
     const found = (await this.#routes.readableQueues(queue.topic)).find((other) =>
       keyOf(other) === keyOf(queue)
     );
     if (found === undefined || found.address === queue.address) return;
     queue.address = found.address;
-    await this.#introduce();
+    await this.#register();
   }
 
   async #pullOnce(queue: OwnedQueue): Promise<void> {
@@ -341,8 +341,10 @@ export class Consumer {
     if (queue.isDropped) return;
     switch (answer.code) {
       case ResponseCode.SUCCESS: {
-        const messages = takenApart(messagesOf(answer.body!), queue.nextOffset)
-          .filter((message) => isWanted(message, queue.subscription)).map(withPlainBody).map(withFirstTopic);
+        const messages = expandBatches(messagesOf(answer.body!), queue.nextOffset)
+          .filter((message) => isWanted(message, queue.subscription)).map(withPlainBody).map(
+            withOriginalTopic,
+          );
         for (let from = 0; from < messages.length && !queue.isDropped; from += this.#options.batchCount) {
           const batch = messages.slice(from, from + this.#options.batchCount);
           const handled = this.#handle(queue, batch);
@@ -381,20 +383,20 @@ export class Consumer {
     };
   }
 
-  /** Messages that could not be handled go back one by one; where even that fails, the rest is pulled again. */
+  /** Failed messages are sent back one by one. If that fails too, the rest are pulled again. */
   async #handle(queue: OwnedQueue, messages: ReceivedMessage[]): Promise<void> {
     if (!await runListener(messages, this.#options.onMessages)) {
       for (const message of messages) {
-        // Who has the queue by now pulls them.
+        // After a rebalance, the new owner pulls them.
         if (this.#owned.get(keyOf(queue)) !== queue) return;
-        await this.#giveBack(queue, message);
+        await this.#sendBack(queue, message);
         queue.nextOffset = message.queueOffset + 1;
       }
     }
     queue.nextOffset = messages[messages.length - 1].queueOffset + 1;
   }
 
-  async #giveBack({ address }: OwnedQueue, message: ReceivedMessage): Promise<void> {
+  async #sendBack({ address }: OwnedQueue, message: ReceivedMessage): Promise<void> {
     const { nameServers, credentials, group, maxReconsumeTimes } = this.#options;
     const fields = sendBackRequest.encode({
       offset: message.physicalOffset,
@@ -408,8 +410,8 @@ export class Consumer {
     try {
       await this.#call(address, { code: RequestCode.CONSUMER_SEND_MSG_BACK, fields });
     } catch {
-      // it may be one of a batch that is kept as one record, or its broker may be gone
-      // not of the consumers' own group, whose producers may be asked about transactions
+      // The broker is offline, or the message is part of a batch stored as one record. Don't send under the
+      // consumer's group name: producers of that group may receive transaction checks.
       this.#producer ??= new Producer({ nameServers, credentials, group: INNER_PRODUCER });
       await this.#producer.sendAgain(message, group, maxReconsumeTimes);
     }
@@ -419,7 +421,7 @@ export class Consumer {
     await Promise.all([...this.#owned.values()].map((queue) => this.#commit(queue).catch(() => {})));
   }
 
-  /** Also what was committed before: a broker that crashed may have lost it, and a group may have been moved since. */
+  /** Commits even an unchanged offset: the broker may have lost it in a crash, or it may have been reset. */
   async #commit(
     { topic, queueId, nextOffset: commitOffset, address }: RoutedQueue & { nextOffset: number },
   ): Promise<void> {
@@ -437,8 +439,8 @@ export class Consumer {
   }
 }
 
-/** A message that comes again shows the topic that it was sent to. [RMQ resetRetryAndNamespace] */
-function withFirstTopic(message: ReceivedMessage): ReceivedMessage {
+/** Restores the original topic of a retried message. [RMQ resetRetryAndNamespace] */
+function withOriginalTopic(message: ReceivedMessage): ReceivedMessage {
   const topic = message.properties.get(Property.RETRY_TOPIC);
   return topic !== undefined && isRetryTopic(message.topic) ? { ...message, topic } : message;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What clients tell brokers of themselves. */
+/** Requests that register and unregister clients. */
 import { randomBytes } from "node:crypto";
 import {
   type ConsumerData,
@@ -12,10 +12,10 @@ import { unregisterClientRequest } from "../protocol/headers/client.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
 
-/** Brokers forget who says nothing for some minutes. */
+/** Brokers drop a client after a few minutes without a heartbeat. */
 export const HEARTBEAT_MS = 30_000;
 
-/** Of the producer that consumers have for messages that no broker takes back. [RMQ CLIENT_INNER_PRODUCER_GROUP] */
+/** The producer group that consumers use when a send-back fails. [RMQ CLIENT_INNER_PRODUCER_GROUP] */
 export const INNER_PRODUCER = "CLIENT_INNER_PRODUCER";
 
 export function newClientId(): string {
@@ -43,8 +43,8 @@ export function consumerHeartbeat(
   return heartbeat({ clientId, producerGroups: [], consumers: [consumer] });
 }
 
-/** Lets the other members of a group know at once that this one has gone. */
-export function consumerGoodbye(clientId: string, group: string): OutgoingRequest {
+/** Makes the rest of the group rebalance immediately. */
+export function unregisterConsumerRequest(clientId: string, group: string): OutgoingRequest {
   const fields = unregisterClientRequest.encode({
     clientID: clientId,
     producerGroup: undefined,

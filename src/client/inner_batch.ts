@@ -7,12 +7,12 @@ import type { ReceivedMessage } from "./received_message.ts";
 const INNER_BATCH = SysFlag.INNER_BATCH | SysFlag.NEED_UNWRAP;
 
 /**
- * Messages of a pull, with those in batches that a topic keeps as one record each (`queue.type=BatchCQ`) in place of
- * these. [RMQ PullAPIWrapper.processPullResult, MessageDecoder.decodeMessage]
- * @param fromOffset parts before it are left out: a batch is read as a whole
- * @throws MalformedError where a batch can't be read
+ * Expands batches stored as one record (`queue.type=BatchCQ`) into their messages.
+ * [RMQ PullAPIWrapper.processPullResult, MessageDecoder.decodeMessage]
+ * @param fromOffset earlier messages are dropped, since a pull always returns whole batches
+ * @throws MalformedError if a batch is corrupt
  */
-export function takenApart(messages: readonly ReceivedMessage[], fromOffset = 0): ReceivedMessage[] {
+export function expandBatches(messages: readonly ReceivedMessage[], fromOffset = 0): ReceivedMessage[] {
   return messages.flatMap((message) => {
     if ((message.sysFlag & INNER_BATCH) !== INNER_BATCH) return message;
     return decodeBatch(message.body).map(({ body, properties: text }, at) => {

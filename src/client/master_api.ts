@@ -25,47 +25,46 @@ import { ResponseError } from "../protocol/response_error.ts";
 import { successful } from "./answer.ts";
 import type { Peer } from "./name_server_api.ts";
 
-/** A broker's table of topics. */
 export interface TopicTable {
   readonly dataVersion: DataVersion;
   readonly topics: ReadonlyMap<string, TopicConfig>;
-  /** Where the log ended when topics were deleted; undefined where the broker does not tell, as Apache's. */
+  /** The commit log end at which each topic was deleted. Apache brokers do not report it. */
   readonly deleted: ReadonlyMap<string, number> | undefined;
 }
 
-/** How far the log of a broker reaches. */
+/** The offset range of a commit log. */
 export interface LogExtent {
   readonly minOffset: number;
   readonly maxOffset: number;
 }
 
-/** What a master tells its slaves before it comes back. */
+/** Sent by a returning master to its slaves. */
 export interface Announcement extends Required<HaInfo> {
   readonly brokerName: string;
 }
 
-/** In a broker's runtime information: where the master was in whose place it was made the master. Apache's don't tell. */
+/** Runtime info key (rmq only): the address of the master that this broker replaced when promoted. */
 export const REPLACED_MASTER = "replacedMaster";
-/** And when that was, in ms. */
+/** Runtime info key (rmq only): the time of the promotion, in ms. */
 export const REPLACED_MASTER_TIME = "replacedMasterTimestamp";
 
-/** Tables may be long. */
+/** Generous, because tables can be large. */
 const TIMEOUT_MS = 10_000;
-/** Brokers have a limit of their own, which is lower. */
-const MAX_PART_COUNT = 10_000;
-/** While a table is read part by part. */
+/** Entries requested per page. Brokers apply their own, lower limit. */
+const PAGE_ENTRIES = 10_000;
+/** How often a table may change during a paged read. */
 const MAX_CHANGES = 5;
 
-/** How a table is asked for that may come in parts. */
-interface PartialTable<T> {
+/** Describes how to read a table in pages. */
+interface PagedTable<T> {
   decode: (body: Uint8Array | null) => T;
   countOf: (part: T) => number;
   fieldsFrom: (position: number, dataVersion: string) => Fields;
 }
 
 /**
- * What members of one brokerName ask each other, rmq's and Apache's 4.9 and 5.x alike. All calls reject with
- * ResponseError (the other broker's code and remark), MalformedError, or RemotingIoError when no answer came.
+ * Requests between the members of a broker group, whether rmq or Apache 4.9 or 5.x. Calls can reject with
+ * ResponseError, MalformedError, or RemotingIoError if there is no response.
  */
 export class MasterApi {
   readonly #peer: Peer;
@@ -76,7 +75,7 @@ export class MasterApi {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Over a client's connection to `address`, opened when it is needed. */
+  /** Connects to `address` on demand. */
   static at(client: Pick<RemotingClient, "request">, address: string, timeoutMs?: number): MasterApi {
     const peer: Peer = { request: (request, limitMs) => client.request(address, request, limitMs) };
     return new MasterApi(peer, timeoutMs);
@@ -87,18 +86,18 @@ export class MasterApi {
       decode: decodeTopicTable,
       countOf: ({ topics }) => topics.size,
       fieldsFrom: (topicSeq, dataVersion) =>
-        allTopicConfigRequest.encode({ topicSeq, dataVersion, maxTopicNum: MAX_PART_COUNT }),
+        allTopicConfigRequest.encode({ topicSeq, dataVersion, maxTopicNum: PAGE_ENTRIES }),
     });
     return { ...parts[0], topics: new Map(parts.flatMap(({ topics }) => [...topics])) };
   }
 
-  /** The first of its topics, or all where it gives no parts: enough to see whether the table is another one. */
+  /** The first topic (all, if the broker does not page): enough to compare table versions. */
   async someTopics(): Promise<TopicTable> {
     const fields = allTopicConfigRequest.encode({ topicSeq: 0, dataVersion: "", maxTopicNum: 1 });
     return decodeTopicTable((await this.#call(RequestCode.GET_ALL_TOPIC_CONFIG, fields)).body);
   }
 
-  /** The same of its groups. */
+  /** Like `someTopics`, for groups. */
   async someGroups(): Promise<GroupTable> {
     const fields = allGroupConfigRequest.encode({ groupSeq: 0, dataVersion: "", maxGroupNum: 1 });
     return decodeGroupTable((await this.#call(RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, fields)).body);
@@ -109,7 +108,7 @@ export class MasterApi {
       decode: decodeGroupTable,
       countOf: ({ groups }) => groups.size,
       fieldsFrom: (groupSeq, dataVersion) =>
-        allGroupConfigRequest.encode({ groupSeq, dataVersion, maxGroupNum: MAX_PART_COUNT }),
+        allGroupConfigRequest.encode({ groupSeq, dataVersion, maxGroupNum: PAGE_ENTRIES }),
     });
     return {
       ...parts[0],
@@ -118,22 +117,22 @@ export class MasterApi {
     };
   }
 
-  /** As `consumerOffset.json`; 4.9 tells no version. */
+  /** In the format of `consumerOffset.json`; Apache 4.9 omits the version. */
   async consumerOffsets(): Promise<JsonObject> {
     return await this.#object(RequestCode.GET_ALL_CONSUMER_OFFSET);
   }
 
-  /** As `delayOffset.json`; 4.9 tells no version. */
+  /** In the format of `delayOffset.json`; Apache 4.9 omits the version. */
   async delayOffsets(): Promise<JsonObject> {
     return await this.#object(RequestCode.GET_ALL_DELAY_OFFSET);
   }
 
-  /** As `messageRequestMode.json`, within `messageRequestModeMap`. */
+  /** In the format of `messageRequestMode.json`, under the key `messageRequestModeMap`. */
   async messageRequestModes(): Promise<JsonObject> {
     return await this.#object(RequestCode.GET_ALL_MESSAGE_REQUEST_MODE);
   }
 
-  /** As the file `timermetrics`. */
+  /** In the format of the `timermetrics` file. */
   async timerMetrics(): Promise<JsonObject> {
     return await this.#object(RequestCode.GET_TIMER_METRICS);
   }
@@ -148,11 +147,11 @@ export class MasterApi {
     try {
       info = await this.runtimeInfo();
     } catch (error) {
-      if (isOfEmptyLog(error)) return { minOffset: 0, maxOffset: 0 };
+      if (isEmptyLogError(error)) return { minOffset: 0, maxOffset: 0 };
       throw error;
     }
     const maxOffset = numberIn(info, "commitLogMaxOffset");
-    // before its first message Apache's has no file that it could tell the beginning of
+    // Before its first message, an Apache broker has no log file and so no minimum offset.
     if (maxOffset === 0) return { minOffset: 0, maxOffset };
     return { minOffset: numberIn(info, "commitLogMinOffset"), maxOffset };
   }
@@ -161,13 +160,13 @@ export class MasterApi {
     return decodeKvTable((await this.#call(RequestCode.GET_BROKER_RUNTIME_INFO)).body);
   }
 
-  /** When it was made the master in another one's place, and where that was; 0 where it never was, or does not tell. */
+  /** When the broker was promoted and which master it replaced. `atMs` is 0 if never or unknown. */
   async promotion(): Promise<{ readonly atMs: number; readonly replaced: string | undefined }> {
     const info = await this.runtimeInfo();
     return { atMs: asInteger(info.get(REPLACED_MASTER_TIME), 0), replaced: info.get(REPLACED_MASTER) };
   }
 
-  /** The bytes of the message at a place of the log; undefined where the broker finds none. */
+  /** The record at a commit log offset; undefined if there is none. */
   async record(offset: number): Promise<Uint8Array | undefined> {
     const fields = viewMessageRequest.encode({ offset, topic: undefined });
     const request = { code: RequestCode.VIEW_MESSAGE_BY_ID, fields };
@@ -175,14 +174,12 @@ export class MasterApi {
     return answer.code === ResponseCode.SYSTEM_ERROR ? undefined : successful(answer).body ?? undefined;
   }
 
-  /** The number of a queue's next message. */
+  /** The offset of a queue's next message. */
   async maxOffset(topic: string, queueId: number): Promise<number> {
-    const request = { code: RequestCode.GET_MAX_OFFSET, fields: queueRequest.encode({ topic, queueId }) };
-    return offsetResponse.decode(successful(await this.#peer.request(request, this.#timeoutMs)).fields)
-      .offset;
+    const { fields } = await this.#call(RequestCode.GET_MAX_OFFSET, queueRequest.encode({ topic, queueId }));
+    return offsetResponse.decode(fields).offset;
   }
 
-  /** What the broker is configured to, by Apache's keys. */
   async configuration(): Promise<ReadonlyMap<string, string>> {
     const body = (await this.#call(RequestCode.GET_BROKER_CONFIG)).body ?? new Uint8Array();
     const values = new Map<string, string>();
@@ -193,7 +190,7 @@ export class MasterApi {
     return values;
   }
 
-  /** Whether it is a master now: its configuration may be that of its next start. Undefined where it can't tell (4.9). */
+  /** The current role, which can differ from the configured one. Undefined for Apache 4.9. */
   async isMaster(): Promise<boolean | undefined> {
     try {
       const { master } = await this.#object(RequestCode.GET_BROKER_HA_STATUS);
@@ -204,32 +201,31 @@ export class MasterApi {
     }
   }
 
-  /** Where a broker serves slaves (`host:port`), as its configuration tells. */
+  /** The `host:port` on which the broker accepts slaves, derived from its configuration. */
   async haAddress(): Promise<string> {
     const values = await this.configuration();
     const host = values.get("brokerIP2") ?? values.get("brokerIP1");
     const haPort = Number(values.get("haListenPort") ?? 0);
     const port = haPort > 0 ? haPort : Number(values.get("listenPort") ?? NaN) + 1;
     if (!host || !Number.isInteger(port)) {
-      throw new MalformedError("the broker does not tell its haListenPort");
+      throw new MalformedError("the broker did not report its haListenPort");
     }
     return `${host}:${port}`;
   }
 
   /**
-   * Tells a slave that its master is about to come back: when it answers it has done its last work for it, and waits as
-   * long as the connection lasts.
+   * Tells a slave that its master is returning. The slave responds once it has stopped acting as master, and
+   * then waits for as long as the connection stays open.
    */
   async announceMaster(master: Announcement): Promise<void> {
     const fields = { ...haInfo.encode(master), ...haInfoName.encode(master) };
-    const request = { code: RequestCode.EXCHANGE_BROKER_HA_INFO, fields };
-    successful(await this.#peer.request(request, this.#timeoutMs));
+    await this.#call(RequestCode.EXCHANGE_BROKER_HA_INFO, fields);
   }
 
   /**
-   * Commits a group's position, as the group itself would.
-   * @param known the version of the other broker's table when the group committed it elsewhere: a master that has
-   *   moved the group since refuses it with ILLEGAL_OPERATION, Apache's takes it
+   * Commits a consumer offset on behalf of a group.
+   * @param known the version of the peer's offset table when the group committed elsewhere. An rmq master
+   * that has since reset the group rejects the commit with ILLEGAL_OPERATION; Apache accepts it.
    */
   async commitOffset(
     consumerGroup: string,
@@ -242,15 +238,13 @@ export class MasterApi {
       ...updateOffsetRequest.encode({ consumerGroup, topic, queueId, commitOffset }),
       ...handOverOffset.encode({ knownVersion: known && JSON.stringify(known.toJson()) }),
     };
-    successful(
-      await this.#peer.request({ code: RequestCode.UPDATE_CONSUMER_OFFSET, fields }, this.#timeoutMs),
-    );
+    await this.#call(RequestCode.UPDATE_CONSUMER_OFFSET, fields);
   }
 
-  /** The parts of a table, all of one version: a single one, but where that is more than a frame can hold. */
+  /** Reads one version of a table: whole, or in pages if it does not fit in a frame. */
   async #table<T extends { readonly dataVersion: DataVersion }>(
     code: number,
-    { decode, countOf, fieldsFrom }: PartialTable<T>,
+    { decode, countOf, fieldsFrom }: PagedTable<T>,
   ): Promise<T[]> {
     try {
       return [decode((await this.#call(code)).body)];
@@ -262,21 +256,20 @@ export class MasterApi {
     let version = "";
     let changeCount = 0;
     for (;;) {
-      const request = { code, fields: fieldsFrom(count, version) };
-      const answer = successful(await this.#peer.request(request, this.#timeoutMs));
+      const answer = await this.#call(code, fieldsFrom(count, version));
       const part = decode(answer.body);
       const partVersion = JSON.stringify(part.dataVersion.toJson());
       if (partVersion !== version) {
-        // The table has changed, and this is the first part of the new one.
+        // The table changed; this is the first page of the new version.
         if (changeCount++ > MAX_CHANGES) throw new MalformedError("the table changes faster than it is read");
         [parts, count, version] = [[], 0, partVersion];
       }
       parts.push(part);
       count += countOf(part);
-      // Without a total the broker knows no parts.
+      // A broker that sends no total does not page.
       if (count >= Number(answer.fields?.totalTopicNum ?? answer.fields?.totalGroupNum ?? 0)) return parts;
       if (countOf(part) === 0) {
-        throw new MalformedError(`the broker gives only ${count} entries of its table`);
+        throw new MalformedError(`the broker returned only ${count} entries of its table`);
       }
     }
   }
@@ -290,8 +283,8 @@ export class MasterApi {
   }
 }
 
-/** Apache's brokers fail to tell of themselves while their log has no file yet. [RMQ DefaultMessageStore] */
-function isOfEmptyLog(error: unknown): boolean {
+/** Apache's runtime info request fails while the commit log has no file. [RMQ DefaultMessageStore] */
+function isEmptyLogError(error: unknown): boolean {
   return error instanceof ResponseError && error.message.includes("NoSuchElementException");
 }
 
@@ -304,17 +297,17 @@ function decodeTopicTable(body: Uint8Array | null): TopicTable {
   };
 }
 
-/** A member that must be an object; absent, it is an empty one. */
+/** A member that must be an object; empty if absent. */
 function members(object: JsonObject, name: string): JsonObject {
   const value = object[name];
   if (value !== undefined && value !== null && !isObject(value)) {
-    throw new MalformedError(`${name} is no JSON object`);
+    throw new MalformedError(`${name} is not a JSON object`);
   }
   return asObject(value);
 }
 
 function numberIn(info: ReadonlyMap<string, string>, key: string): number {
   const number = asInteger(info.get(key), -1);
-  if (number < 0) throw new MalformedError(`the broker does not tell its ${key}`);
+  if (number < 0) throw new MalformedError(`the broker did not report its ${key}`);
   return number;
 }

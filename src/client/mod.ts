@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A small client for TypeScript: for tests that want a broker of their own, for tools, for this project. */
+/** The public API of the TypeScript client. Its exports stay backward compatible. */
 export { AdminApi } from "./admin/admin_api.ts";
 export { Consumer, type ConsumerOptions } from "./consumer.ts";
 export type { ReceivedMessage } from "./received_message.ts";

@@ -45,17 +45,17 @@ import type { RemotingClient } from "../remoting/client.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
 import { successful } from "./answer.ts";
 
-/** One that can be asked: a `Connection`, or a client bound to an address. */
+/** A request target: a `Connection`, or a client bound to an address. */
 export interface Peer {
   request(request: OutgoingRequest, timeoutMs: number): Promise<Command>;
 }
 
-/** What a broker says of itself; the rest of the header follows from the body. */
+/** The registration header, without the fields derived from the body. */
 export type BrokerIntroduction = Omit<RegisterBrokerRequest, "compressed" | "bodyCrc32">;
 
 /**
- * Requests to one name server. All throw ResponseError with the code and remark of an answer that is no
- * success, and RemotingIoError when none came.
+ * Requests to one name server. Calls can reject with ResponseError, or with RemotingIoError if there is no
+ * response.
  */
 export class NameServerApi {
   readonly #peer: Peer;
@@ -66,7 +66,7 @@ export class NameServerApi {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Over a client's connection to `address`, opened when it is needed. */
+  /** Connects to `address` on demand. */
   static at(client: RemotingClient, address: string, timeoutMs?: number): NameServerApi {
     return new NameServerApi(
       { request: (request, timeoutMs) => client.request(address, request, timeoutMs) },
@@ -74,7 +74,7 @@ export class NameServerApi {
     );
   }
 
-  /** @returns what a slave needs of its master, and the order configuration if the name server has one */
+  /** @returns the master's addresses for a slave, and the order configuration if there is one */
   async registerBroker(
     broker: BrokerIntroduction,
     body: RegisterBrokerBody,
@@ -96,7 +96,7 @@ export class NameServerApi {
     await this.#call(RequestCode.UNREGISTER_BROKER, brokerIdentityRequest.encode(broker));
   }
 
-  /** @returns whether the name server has another version, and which it has, if any */
+  /** @returns whether the name server's version differs, and that version if it has one */
   async queryDataVersion(
     broker: BrokerIdentityRequest,
     version: DataVersion,
@@ -109,7 +109,7 @@ export class NameServerApi {
     };
   }
 
-  /** @returns undefined where the topic is unknown */
+  /** @returns undefined if the topic is unknown */
   async topicRoute(topic: string): Promise<TopicRouteData | undefined> {
     const request = { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, fields: { topic } };
     const answer = await this.#peer.request(request, this.#timeoutMs);
@@ -135,37 +135,33 @@ export class NameServerApi {
     return decodeTopicList((await this.#call(RequestCode.GET_TOPICS_BY_CLUSTER, fields)).body).topicList;
   }
 
-  /** Names of clusters and brokers, and a broker that knows further system topics. */
+  /** Cluster and broker names, and a broker to query for the other system topics. */
   async systemTopics(): Promise<{ topicList: string[]; brokerAddr?: string | undefined }> {
     return decodeTopicList((await this.#call(RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_NS)).body);
   }
 
-  /** Lists a topic at brokers that are registered; refused silently where one is not. */
+  /** Adds a route. Silently ignored if one of its brokers is not registered. */
   async registerTopic(topic: string, queueDatas: readonly QueueData[]): Promise<void> {
     const body = encodeTopicRoute({ queueDatas, brokerDatas: [], filterServerTable: new Map() });
     await this.#call(RequestCode.REGISTER_TOPIC_IN_NAMESRV, registerTopicRequest.encode({ topic }), body);
   }
 
-  /** Without a cluster: everywhere. */
+  /** Deletes the route in one cluster, or by default in all. */
   async deleteTopic(topic: string, clusterName?: string): Promise<void> {
     await this.#call(RequestCode.DELETE_TOPIC_IN_NAMESRV, deleteTopicRequest.encode({ topic, clusterName }));
   }
 
   /** @returns the number of topics that the broker has */
   async wipeWritePerm(brokerName: string): Promise<number> {
-    const answer = await this.#call(
-      RequestCode.WIPE_WRITE_PERM_OF_BROKER,
-      brokerNameRequest.encode({ brokerName }),
-    );
+    const fields = brokerNameRequest.encode({ brokerName });
+    const answer = await this.#call(RequestCode.WIPE_WRITE_PERM_OF_BROKER, fields);
     return wipeWritePermResponse.decode(answer.fields).wipeTopicCount;
   }
 
   /** @returns the number of topics that the broker has */
   async addWritePerm(brokerName: string): Promise<number> {
-    const answer = await this.#call(
-      RequestCode.ADD_WRITE_PERM_OF_BROKER,
-      brokerNameRequest.encode({ brokerName }),
-    );
+    const fields = brokerNameRequest.encode({ brokerName });
+    const answer = await this.#call(RequestCode.ADD_WRITE_PERM_OF_BROKER, fields);
     return addWritePermResponse.decode(answer.fields).addTopicCount;
   }
 
@@ -173,7 +169,7 @@ export class NameServerApi {
     await this.#call(RequestCode.PUT_KV_CONFIG, putKvRequest.encode({ namespace, key, value }));
   }
 
-  /** @returns undefined where there is no such key */
+  /** @returns undefined if there is no such key */
   async getKv(namespace: string, key: string): Promise<string | undefined> {
     const answer = await this.#find(RequestCode.GET_KV_CONFIG, kvKeyRequest.encode({ namespace, key }));
     return answer && getKvResponse.decode(answer.fields).value;
@@ -183,23 +179,20 @@ export class NameServerApi {
     await this.#call(RequestCode.DELETE_KV_CONFIG, kvKeyRequest.encode({ namespace, key }));
   }
 
-  /** @returns undefined where nothing was ever put into the namespace */
+  /** @returns undefined if the namespace does not exist */
   async listKv(namespace: string): Promise<Map<string, string> | undefined> {
     const answer = await this.#find(RequestCode.GET_KVLIST_BY_NAMESPACE, kvListRequest.encode({ namespace }));
     return answer && decodeKvTable(answer.body);
   }
 
-  /** All keys as lines `key=value`. */
+  /** The configuration as `key=value` lines. */
   async config(): Promise<string> {
     return new TextDecoder().decode(
       (await this.#call(RequestCode.GET_NAMESRV_CONFIG)).body ?? new Uint8Array(),
     );
   }
 
-  /**
-   * @param text lines `key=value` in Java's properties format
-   * @returns what the name server says to it, such as that a key waits for the next start
-   */
+  /** Applies Java properties text. @returns the server's remark, such as that a key needs a restart */
   async updateConfig(text: string): Promise<string | undefined> {
     const body = new TextEncoder().encode(text);
     return (await this.#call(RequestCode.UPDATE_NAMESRV_CONFIG, undefined, body)).remark || undefined;
@@ -209,7 +202,7 @@ export class NameServerApi {
     return successful(await this.#peer.request({ code, fields, body }, this.#timeoutMs));
   }
 
-  /** Undefined where the answer is QUERY_NOT_FOUND. */
+  /** Returns undefined for QUERY_NOT_FOUND. */
   async #find(code: number, fields: Fields): Promise<Command | undefined> {
     const answer = await this.#peer.request({ code, fields }, this.#timeoutMs);
     return answer.code === ResponseCode.QUERY_NOT_FOUND ? undefined : successful(answer);

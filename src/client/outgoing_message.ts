@@ -2,25 +2,24 @@
 import { createUniqueKey } from "../protocol/message/message_id.ts";
 import { Property } from "../protocol/message/properties.ts";
 
-/** A message to be sent. */
 export interface OutgoingMessage {
   topic: string;
   body: Uint8Array | string;
   tags?: string | undefined;
-  /** Found by each of them (`queryByKey`). */
+  /** Keys to find the message by, with `AdminApi.queryByKey`. */
   keys?: string | readonly string[] | undefined;
   properties?: Record<string, string>;
-  /** 1 is the shortest delay that the broker has. */
+  /** One of the broker's delay levels; 1 is the shortest. */
   delayLevel?: number;
-  /** Any other delay; brokers of 5.x are exact to a second. */
+  /** An arbitrary delay. Requires a 5.x broker; accurate to a second. */
   delayMs?: number;
-  /** The moment of delivery, ms since 1970. */
+  /** Delivery time, in ms since 1970. */
   deliverAtMs?: number;
-  /** Of the first broker, by name, that has such a queue; left out: all queues in turn. */
+  /** Sends to this queue on the first broker, by name, that has it. Default: round-robin. */
   queueId?: number | undefined;
 }
 
-/** Its properties as brokers and consumers read them, with a unique key. */
+/** The wire properties of a message, including a new unique key. */
 export function propertiesOf(message: OutgoingMessage): Map<string, string> {
   const properties = new Map(Object.entries(message.properties ?? {}));
   properties.set(Property.UNIQ_KEY, newUniqueKey());
@@ -35,14 +34,14 @@ export function propertiesOf(message: OutgoingMessage): Map<string, string> {
   return properties;
 }
 
-/** @throws Error where a program without type checks gives something else: half of a request would be sent */
+/** @throws Error for any other type from an untyped caller, which would leave a frame half written */
 export function bytesOf(body: Uint8Array | string): Uint8Array {
   if (typeof body === "string") return new TextEncoder().encode(body);
-  if (!(body instanceof Uint8Array)) throw new Error("the body of a message is neither text nor bytes");
+  if (!(body instanceof Uint8Array)) throw new Error("the message body must be a string or a Uint8Array");
   return body;
 }
 
-/** Part of unique keys; the rest of a key is what makes it unique. */
+/** A fixed prefix is enough: the rest of the key makes it unique. */
 const LOCAL_IP = Uint8Array.of(127, 0, 0, 1);
 
 export function newUniqueKey(): string {

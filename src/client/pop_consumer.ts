@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A member of a group that pops: it is given messages of any queue, each for a time in which nobody else is, and
- * acknowledges those that were handled. What it can't handle comes again, later each time, and is put among the dead
- * letters in the end. More members than queues help, and none of them holds up another.
+ * A pop consumer. It receives messages from any queue, which stay invisible to other members for a time, and
+ * acknowledges those it has handled. Failed messages are retried with backoff and finally dead-lettered. A
+ * group can have more members than queues, and a slow member blocks no other.
  */
 import { getLogger } from "@logtape/logtape";
 import type { SubscriptionData } from "../protocol/bodies/subscription_data.ts";
@@ -31,7 +31,7 @@ import type { Command, OutgoingRequest } from "../remoting/command.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import { successful } from "./answer.ts";
 import { runListener } from "./run_listener.ts";
-import { consumerGoodbye, consumerHeartbeat, HEARTBEAT_MS, newClientId } from "./heartbeats.ts";
+import { consumerHeartbeat, HEARTBEAT_MS, newClientId, unregisterConsumerRequest } from "./heartbeats.ts";
 import { messagesOf, type ReceivedMessage, withPlainBody } from "./received_message.ts";
 import { Routes } from "./routes.ts";
 import { isWanted, subscriptionOf } from "./subscription.ts";
@@ -41,19 +41,19 @@ export interface PopConsumerOptions {
   nameServers: string;
   group: string;
   topic: string;
-  /** `*` (also if left out), tags with `||` between, or an SQL92 expression. */
+  /** `*` (the default), tags separated by `||`, or an SQL92 expression. */
   expression?: string | { sql: string };
-  /** Where a new group begins; `last` if left out. */
+  /** Where a new group starts. Default: `last`. */
   from?: "first" | "last";
-  /** How long a message is this member's; handling a batch must not take longer. A minute if left out. */
+  /** How long popped messages stay invisible; the handler must finish within it. Default: one minute. */
   invisibleMs?: number;
-  /** Messages handed on together at most; 32 if left out, and never more. */
+  /** Maximum number of messages per `onMessages` call. Default and upper limit: 32. */
   batchCount?: number;
-  /** A message that could not be handled so often is put among the dead letters (`%DLQ%group`); 16 if left out. */
+  /** Failed deliveries before a message goes to the dead-letter topic `%DLQ%group`. Default: 16. */
   maxTries?: number;
-  /** How long a message that could not be handled waits, the n-th time; the last counts for all further ones. */
+  /** The delay before each retry; the last value repeats. */
   retryDelaysMs?: readonly number[];
-  /** What it throws makes all messages of the batch come again. */
+  /** If it throws, the whole batch is retried. */
   onMessages: (messages: ReceivedMessage[]) => void | Promise<void>;
   /** For clusters with access control. */
   credentials?: Credentials;
@@ -61,19 +61,18 @@ export interface PopConsumerOptions {
 
 const logger = getLogger(["rmq", "client"]);
 
-/** Brokers that have come are looked for so often. */
-const LOOK_MS = 1000;
+/** How often to check the route for new brokers. */
+const DISCOVER_MS = 1000;
 const RETRY_MS = 1000;
 const POLL_MS = 15_000;
 const TIMEOUT_MS = 5000;
-/** As long as Java's clients wait. */
+/** The same delays as the Java client. */
 const RETRY_DELAYS_MS = [10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200]
   .map((seconds) => seconds * 1000);
 
-/** A message, and what names it to the broker that gave it. */
 interface Popped {
   readonly message: ReceivedMessage;
-  /** The topic that holds it: a retry topic where it comes again. */
+  /** The topic that stores the message: a retry topic for a redelivery. */
   readonly heldIn: string;
   readonly receipt: string;
 }
@@ -85,7 +84,7 @@ export class PopConsumer {
   #clientId = newClientId();
   #subscription: SubscriptionData;
   #loops = new Map<string, Promise<void>>();
-  /** Batches that are with their handlers. */
+  /** Handler calls in progress. */
   #handling = new Set<Promise<void>>();
   #timers: ReturnType<typeof setInterval>[] = [];
   #isStopped = false;
@@ -105,45 +104,45 @@ export class PopConsumer {
     this.#subscription = subscriptionOf(this.#options.topic, this.#options.expression, Date.now());
   }
 
-  /** Introduces itself to the topic's brokers and begins to pop from each. */
+  /** Registers with the topic's brokers and starts popping from each. */
   async start(): Promise<void> {
-    await this.#look();
-    await this.#introduce();
+    await this.#discover();
+    await this.#register();
     if (this.#isStopped) return;
     this.#timers.push(
-      setInterval(() => void this.#look().catch(() => {}), LOOK_MS),
-      setInterval(() => void this.#introduce().catch(() => {}), HEARTBEAT_MS),
+      setInterval(() => void this.#discover().catch(() => {}), DISCOVER_MS),
+      setInterval(() => void this.#register().catch(() => {}), HEARTBEAT_MS),
     );
   }
 
   /**
-   * Finishes what is being handled and says goodbye. What was popped meanwhile comes again. A handler that waited for it
-   * would wait for itself.
+   * Waits for running handlers and unregisters. Messages popped meanwhile are redelivered. Awaiting this
+   * inside a handler deadlocks.
    */
   async stop(): Promise<void> {
     this.#isStopped = true;
     for (const timer of this.#timers) clearInterval(timer);
     await Promise.all(this.#handling);
-    await this.#tellBrokers(consumerGoodbye(this.#clientId, this.#options.group));
+    await this.#broadcast(unregisterConsumerRequest(this.#clientId, this.#options.group));
     this.#client.close();
     await Promise.all(this.#loops.values());
   }
 
-  /** Begins to pop from brokers that are new. */
-  async #look(): Promise<void> {
+  /** Starts a pop loop for each new broker. */
+  async #discover(): Promise<void> {
     for (const { brokerName, address } of await this.#routes.readableQueues(this.#options.topic)) {
       if (this.#loops.has(address) || this.#isStopped) continue;
       this.#loops.set(address, this.#popFrom(address, brokerName));
     }
   }
 
-  async #introduce(): Promise<void> {
+  async #register(): Promise<void> {
     const subscriptions = [this.#subscription];
-    await this.#tellBrokers(consumerHeartbeat(this.#clientId, "CONSUME_POP", this.#options, subscriptions));
+    await this.#broadcast(consumerHeartbeat(this.#clientId, "CONSUME_POP", this.#options, subscriptions));
   }
 
-  /** All at once: one that is gone must not hold up what the others are told. */
-  async #tellBrokers(request: OutgoingRequest): Promise<void> {
+  /** In parallel, so that an unreachable broker does not delay the others. */
+  async #broadcast(request: OutgoingRequest): Promise<void> {
     await Promise.allSettled([...this.#loops.keys()].map((address) => this.#call(address, request)));
   }
 
@@ -159,7 +158,7 @@ export class PopConsumer {
         await handled.finally(() => this.#handling.delete(handled));
       } catch (error) {
         if (this.#isStopped) return;
-        if (!isFailing) logger.warn("can't pop from {brokerName}, trying on: {error}", { brokerName, error });
+        if (!isFailing) logger.warn("cannot pop from {brokerName}, retrying: {error}", { brokerName, error });
         isFailing = true;
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
         if (await this.#isGone(address)) return void this.#loops.delete(address);
@@ -167,27 +166,29 @@ export class PopConsumer {
     }
   }
 
-  /** Whether no broker is there any more, as name servers say; where it is now, the next look tells. */
+  /** True if the address has left the route. Discovery picks up the broker's new address. */
   async #isGone(address: string): Promise<boolean> {
-    this.#routes.doubt(this.#options.topic);
+    this.#routes.invalidate(this.#options.topic);
     const queues = await this.#routes.readableQueues(this.#options.topic).catch(() => undefined);
     return queues !== undefined && queues.every((queue) => queue.address !== address);
   }
 
-  /** Waits for messages; none where none came. */
+  /** One long poll; empty on timeout. */
   async #pop(address: string, brokerName: string): Promise<Popped[]> {
     const { group, topic, batchCount, invisibleMs, from } = this.#options;
     const fields = popRequest.encode({
-      ...{
-        consumerGroup: group,
-        topic,
-        queueId: ALL_QUEUES,
-        maxMsgNums: batchCount,
-        invisibleTime: invisibleMs,
-      },
-      ...{ pollTime: POLL_MS, bornTime: Date.now(), order: false, attemptId: undefined },
+      consumerGroup: group,
+      topic,
+      queueId: ALL_QUEUES,
+      maxMsgNums: batchCount,
+      invisibleTime: invisibleMs,
+      pollTime: POLL_MS,
+      bornTime: Date.now(),
+      order: false,
+      attemptId: undefined,
       initMode: from === "first" ? PopInitMode.MIN : PopInitMode.MAX,
-      ...{ expType: this.#subscription.expressionType, exp: this.#subscription.subString },
+      expType: this.#subscription.expressionType,
+      exp: this.#subscription.subString,
     });
     const timeoutMs = POLL_MS + TIMEOUT_MS;
     const answer = await this.#client.request(address, { code: RequestCode.POP_MESSAGE, fields }, timeoutMs);
@@ -199,11 +200,11 @@ export class PopConsumer {
     return popped.filter(isMine);
   }
 
-  /** What the broker is not told comes again by itself, when its time is up: one failure is no matter for the others. */
+  /** Failed requests are ignored: the message is redelivered when its invisible time ends. */
   async #handle(address: string, popped: readonly Popped[]): Promise<void> {
     const isHandled = await runListener(popped.map(({ message }) => message), this.#options.onMessages);
     await Promise.allSettled(
-      popped.map((item) => isHandled ? this.#ack(address, item) : this.#comeAgain(address, item)),
+      popped.map((item) => isHandled ? this.#ack(address, item) : this.#retryLater(address, item)),
     );
   }
 
@@ -214,10 +215,10 @@ export class PopConsumer {
     await this.#call(address, { code: RequestCode.ACK_MESSAGE, fields });
   }
 
-  async #comeAgain(address: string, popped: Popped): Promise<void> {
+  async #retryLater(address: string, popped: Popped): Promise<void> {
     const { message, heldIn, receipt } = popped;
     const { group: consumerGroup, maxTries, retryDelaysMs } = this.#options;
-    if (message.reconsumeTimes + 1 >= maxTries) return await this.#giveUp(address, popped);
+    if (message.reconsumeTimes + 1 >= maxTries) return await this.#deadLetter(address, popped);
     const delayMs = retryDelaysMs[Math.min(message.reconsumeTimes, retryDelaysMs.length - 1)];
     const fields = changeInvisibleTimeRequest.encode({
       ...{ consumerGroup, topic: heldIn, queueId: message.queueId, extraInfo: receipt },
@@ -226,8 +227,8 @@ export class PopConsumer {
     await this.#call(address, { code: RequestCode.CHANGE_MESSAGE_INVISIBLETIME, fields });
   }
 
-  /** The dead letter first, for it must not be lost between the two. */
-  async #giveUp(address: string, popped: Popped): Promise<void> {
+  /** Stores the dead letter before the ack, so that a failure in between loses nothing. */
+  async #deadLetter(address: string, popped: Popped): Promise<void> {
     const { physicalOffset, messageId, topic } = popped.message;
     const fields = sendBackRequest.encode({
       ...{ offset: physicalOffset, group: this.#options.group, delayLevel: -1, originMsgId: messageId },
@@ -242,7 +243,7 @@ export class PopConsumer {
   }
 }
 
-/** The messages of an answer; those that come again bring their receipts, the others' are made of its header. */
+/** Redelivered messages carry their receipt; for the others it is built from the response header. */
 function poppedOf(answer: Command, brokerName: string, group: string): Popped[] {
   const { popTime, invisibleTime, reviveQid, startOffsetInfo } = popResponse.decode(answer.fields);
   const starts = decodeOffsetInfo(startOffsetInfo ?? "");
@@ -258,7 +259,7 @@ function poppedOf(answer: Command, brokerName: string, group: string): Popped[] 
   });
 }
 
-/** Messages that come again show the topic that they were sent to, unless their broker is told otherwise. */
+/** By default, brokers show a redelivered message under its original topic. */
 function holdingTopic(topic: string, group: string, receipt: string): string {
   return isRetryTopic(topic) ? topic : topicOfFlag(topic, group, decodeReceipt(receipt).retry) ?? topic;
 }

@@ -30,31 +30,30 @@ export interface ProducerOptions {
   /** `host:port` items separated by `;`. */
   nameServers: string;
   group: string;
-  /** How long a broker may take to answer one try of a send; 3000 if left out. */
+  /** Timeout per send attempt. Default: 3000. */
   timeoutMs?: number;
-  /** Further tries (2 if left out), at other brokers where there are any and the message names no queue. */
+  /** Extra attempts, on another broker if there is one and `queueId` is not set. Default: 2. */
   retries?: number;
-  /** What brokers are told when they ask about a transaction; without it they ask again. */
+  /** Answers transaction checks. Without it, the answer is UNKNOWN and the broker checks again. */
   decide?: Decide;
   /** For clusters with access control. */
   credentials?: Credentials | undefined;
 }
 
-/** Where a message is. A status other than SEND_OK: stored, but less safely than asked. */
+/** A status other than SEND_OK means that the message is stored but its durability is not confirmed. */
 export interface SendResult {
   status: "SEND_OK" | "FLUSH_DISK_TIMEOUT" | "FLUSH_SLAVE_TIMEOUT" | "SLAVE_NOT_AVAILABLE";
-  /** The unique key, as clients show it; of a batch, those of its messages. */
+  /** The unique key; for a batch, the keys of its messages, separated by commas. */
   messageId: string;
-  /** Tells where the message lies in the broker's log. */
+  /** Encodes the broker address and commit log offset. */
   offsetMessageId: string;
   brokerName: string;
   queueId: number;
   queueOffset: number;
-  /** What takes back a message with `delayMs` or `deliverAtMs`, as long as it waits. */
+  /** Lets `recall` cancel a message sent with `delayMs` or `deliverAtMs`. */
   recallHandle?: string | undefined;
 }
 
-/** A message that is stored, and at which broker. */
 interface Sent {
   result: SendResult;
   address: string;
@@ -67,8 +66,8 @@ const STATUS: ReadonlyMap<number, SendResult["status"]> = new Map([
   [ResponseCode.SLAVE_NOT_AVAILABLE, "SLAVE_NOT_AVAILABLE"],
 ]);
 
-/** What another broker, or the same one a moment later, may do better. [RMQ DefaultMQProducer.retryResponseCodes] */
-const WORTH_A_RETRY: ReadonlySet<number> = new Set([
+/** Errors that may not recur later or on another broker. [RMQ DefaultMQProducer.retryResponseCodes] */
+const RETRYABLE_CODES: ReadonlySet<number> = new Set([
   ResponseCode.SYSTEM_ERROR,
   ResponseCode.SYSTEM_BUSY,
   ResponseCode.SERVICE_NOT_AVAILABLE,
@@ -79,9 +78,9 @@ const WORTH_A_RETRY: ReadonlySet<number> = new Set([
 
 const logger = getLogger(["rmq", "client"]);
 
-/** How many queues we ask for where a send makes a topic. */
+/** The queue count requested when a send auto-creates a topic. */
 const DEFAULT_QUEUE_COUNT = 4;
-/** The delay of a message that a group could not deal with once; each further one is a level longer. */
+/** The delay level of the first retry; each further retry adds one. */
 const FIRST_RETRY_LEVEL = 3;
 
 /**
@@ -100,7 +99,7 @@ export class Producer {
   #routes: Routes;
   #clientId = newClientId();
   #next = Math.floor(Math.random() * 1000);
-  /** Brokers that were told who we are. */
+  /** The first heartbeat to each broker, by address. */
   #brokers = new Map<string, Promise<void>>();
   #heartbeat: ReturnType<typeof setInterval>;
 
@@ -110,14 +109,14 @@ export class Producer {
     this.#client = new RemotingClient({
       dispatch: new Dispatch(served),
       credentials: options.credentials,
-      // a broker that is slow to answer is not slow to connect, and one that is gone does neither
+      // Even a slow broker connects quickly, so a long send timeout need not delay failover.
       connectTimeoutMs: Math.min(timeoutMs, CONNECT_TIMEOUT_MS),
-      // a broker that was restarted has forgotten us
-      onConnect: (_connection, address) => this.#brokers.has(address) && this.#introduce(address),
+      // A restarted broker needs a new heartbeat.
+      onConnect: (_connection, address) => this.#brokers.has(address) && this.#register(address),
     });
     this.#routes = new Routes(this.#client, options.nameServers);
     this.#heartbeat = setInterval(
-      () => [...this.#brokers.keys()].forEach((address) => this.#introduce(address)),
+      () => [...this.#brokers.keys()].forEach((address) => this.#register(address)),
       HEARTBEAT_MS,
     );
   }
@@ -128,9 +127,9 @@ export class Producer {
   }
 
   /**
-   * Sends a message that consumers get only if `execute`, run when it is stored, decides to COMMIT. Where that is
-   * UNKNOWN, or does not reach the broker, `decide` is asked later, by any producer of the group.
-   * @throws as `send`, before anything was executed; or what `execute` throws, and the broker will ask
+   * Stores a half message and then runs `execute`. Consumers receive the message only after a COMMIT. If the
+   * decision is UNKNOWN or is lost, the broker later checks with `decide` of any producer in the group.
+   * @throws like `send`, before `execute` runs; or the error of `execute`, after which the broker checks
    */
   async sendInTransaction(
     message: OutgoingMessage,
@@ -142,9 +141,9 @@ export class Producer {
     const { result, address } = await this.#sendOne(message, properties, {
       sysFlag: SysFlag.TRANSACTION_PREPARED,
     });
-    // what is stored less safely than it should be is not relied upon
+    // Don't run the transaction unless the half message is durable.
     const decision = result.status === "SEND_OK" ? await execute(result) : "ROLLBACK";
-    // the broker asks by itself then, and Apache's gives no answer to that
+    // No need to send UNKNOWN: the broker checks anyway, and Apache would not respond.
     if (decision === "UNKNOWN") return { result, decision };
     const request = endRequest(decision, {
       topic: message.topic,
@@ -158,7 +157,7 @@ export class Producer {
     try {
       successful(await this.#client.request(address, request, this.#options.timeoutMs));
     } catch (error) {
-      logger.warn("the broker did not take {decision} for {messageId}, it will ask: {error}", {
+      logger.warn("cannot send {decision} for {messageId}; the broker will check the transaction: {error}", {
         decision,
         messageId: result.messageId,
         error,
@@ -167,7 +166,7 @@ export class Producer {
     return { result, decision };
   }
 
-  /** Sends a message and resolves with what a consumer replies to it. @throws RemotingIoError where nobody does */
+  /** Sends a message and resolves to a consumer's reply. @throws RemotingIoError on timeout */
   async request(message: OutgoingMessage, timeoutMs: number): Promise<Reply> {
     const correlationId = randomUUID();
     const properties = propertiesOf(message);
@@ -175,33 +174,33 @@ export class Producer {
     properties.set(ReplyProperty.REPLY_TO_CLIENT, this.#clientId);
     properties.set(ReplyProperty.TTL, String(timeoutMs));
     const reply = this.#replies.wait(correlationId, timeoutMs);
-    // A broker that is gone must not hold it up for long.
-    const patience = delay(timeoutMs / 4, undefined, { ref: false });
-    Promise.race([this.#introduceToCluster(message.topic), patience])
+    // An unreachable broker must not use up the timeout.
+    const deadline = delay(timeoutMs / 4, undefined, { ref: false });
+    Promise.race([this.#registerWithCluster(message.topic), deadline])
       .then(() => this.#sendOne(message, properties))
       .catch((error) => this.#replies.fail(correlationId, error));
     return await reply;
   }
 
-  /** A consumer hands its reply to any broker of the cluster, and each pushes it to those it knows. */
-  async #introduceToCluster(topic: string): Promise<void> {
+  /** A reply can go through any broker of the cluster, and brokers push only to registered clients. */
+  async #registerWithCluster(topic: string): Promise<void> {
     const cluster = (await this.#routes.route(topic))?.brokerDatas[0]?.cluster;
     if (cluster === undefined) return;
     const queues = await this.#routes.writableQueues(replyTopicOf(cluster));
     const addresses = new Set(queues.map(({ address }) => address));
     await Promise.all([...addresses].map((address) => {
-      // One that was restarted has forgotten us: it is told again as soon as we are connected.
+      // Reconnect to a restarted broker; `onConnect` then sends a heartbeat.
       this.#client.connection(address).catch(() => {});
-      return this.#brokers.get(address) ?? this.#introduce(address);
+      return this.#brokers.get(address) ?? this.#register(address);
     }));
   }
 
-  /** Replies to a request that a consumer has received. @throws ResponseError when the one who asked has gone */
+  /** Replies to a received request. @throws ResponseError if the requester has disconnected */
   async reply(request: ReceivedMessage, body: Uint8Array | string): Promise<void> {
     const asked = request.properties;
     const cluster = asked.get(Property.CLUSTER);
     if (cluster === undefined || !asked.has(ReplyProperty.CORRELATION_ID)) {
-      throw new Error("the message is no request");
+      throw new Error("cannot reply: the message is not a request");
     }
     const topic = replyTopicOf(cluster);
     const properties = propertiesOf({ topic, body });
@@ -223,13 +222,13 @@ export class Producer {
     const { topic, queueId } = messages[0];
     const ids: string[] = [];
     const parts = messages.map((message): BatchPart => {
-      if (message.topic !== topic) throw new Error("a batch has one topic");
+      if (message.topic !== topic) throw new Error("all messages of a batch must have the same topic");
       const properties = propertiesOf(message);
       ids.push(properties.get(Property.UNIQ_KEY)!);
       return { flag: 0, body: bytesOf(message.body), properties: encodeProperties(properties) };
     });
     const body = encodeBatch(parts);
-    // a topic that keeps batches as one record each finds this one by a key of its own
+    // A BatchCQ topic stores the batch as one record, indexed under its own key.
     const key = encodeProperties([[Property.UNIQ_KEY, newUniqueKey()]]);
     const { result } = await this.#send(topic, queueId, ids.join(","), (queue) => ({
       code: RequestCode.SEND_BATCH_MESSAGE,
@@ -240,26 +239,26 @@ export class Producer {
   }
 
   /**
-   * Takes back a message that waits for its moment; the broker must allow it (`recallMessageEnable`). That this
-   * succeeds means that the wish is stored, not that the message has been found.
+   * Cancels a timed message; requires `recallMessageEnable`. Success means that the recall is stored, not
+   * that the message was found.
    * @throws ResponseError with the broker's code
    */
   async recall(
     topic: string,
     { brokerName, recallHandle }: Pick<SendResult, "brokerName" | "recallHandle">,
   ): Promise<void> {
-    if (recallHandle === undefined) throw new Error("the message does not wait: it can't be taken back");
+    if (recallHandle === undefined) throw new Error("cannot recall a message without a recall handle");
     const queues = await this.#routes.writableQueues(topic);
     const queue = queues.find((queue) => queue.brokerName === brokerName);
-    if (queue === undefined) throw new Error(`the broker ${brokerName} is not there`);
+    if (queue === undefined) throw new Error(`broker ${brokerName} is unavailable for topic ${topic}`);
     const fields = recallMessageRequest.encode({ producerGroup: this.#options.group, topic, recallHandle });
     const request = { code: RequestCode.RECALL_MESSAGE, fields };
     successful(await this.#client.request(queue.address, request, this.#options.timeoutMs));
   }
 
   /**
-   * Gives a group a message once more that it could not deal with and that its broker does not take back: as a new one,
-   * later each time. [RMQ DefaultMQPushConsumerImpl.sendMessageBackAsNormalMessage]
+   * The fallback for a failed send-back: sends a copy to the group's retry topic, with a growing delay.
+   * [RMQ DefaultMQPushConsumerImpl.sendMessageBackAsNormalMessage]
    */
   async sendAgain(message: ReceivedMessage, group: string, maxReconsumeTimes?: number): Promise<void> {
     const { topic, messageId, body } = message;
@@ -277,7 +276,7 @@ export class Producer {
     });
   }
 
-  /** Sends without waiting for an answer: there is none. */
+  /** Sends a message to which the broker does not respond. */
   async sendOneway(message: OutgoingMessage): Promise<void> {
     const properties = encodeProperties(propertiesOf(message));
     const queue = await this.#queue(message.topic, message.queueId);
@@ -287,7 +286,7 @@ export class Producer {
     await connection.inTurn(() => connection.notify(request));
   }
 
-  /** A program does not end by itself before. Messages that have no answer yet may be stored or not. */
+  /** Closes connections so that the program can exit. Sends in flight may or may not be stored. */
   stop(): void {
     clearInterval(this.#heartbeat);
     this.#replies.stop();
@@ -297,15 +296,15 @@ export class Producer {
   #sendOne(
     message: OutgoingMessage,
     properties: Map<string, string>,
-    special: Partial<SendRequest> = {},
+    overrides: Partial<SendRequest> = {},
   ): Promise<Sent> {
     const body = bytesOf(message.body);
     return this.#send(message.topic, message.queueId, properties.get(Property.UNIQ_KEY)!, async (queue) => {
-      // brokers ask, and push replies, only to those they know
-      if (special.sysFlag !== undefined || properties.has(ReplyProperty.REPLY_TO_CLIENT)) {
+      // Brokers send transaction checks and replies only to registered clients.
+      if (overrides.sysFlag !== undefined || properties.has(ReplyProperty.REPLY_TO_CLIENT)) {
         await this.#brokers.get(queue.address);
       }
-      const fields = this.#fields(queue, encodeProperties(properties), special);
+      const fields = this.#fields(queue, encodeProperties(properties), overrides);
       return { code: RequestCode.SEND_MESSAGE_V2, fields, body };
     });
   }
@@ -338,24 +337,24 @@ export class Producer {
         };
         return { result, address: queue.address };
       } catch (error) {
-        const isWorth = error instanceof RemotingIoError ||
-          (error instanceof ResponseError && WORTH_A_RETRY.has(error.code));
-        if (!isWorth) throw error;
-        this.#routes.doubt(topic);
-        // By way of it we send to topics that are not known yet.
-        this.#routes.doubt(DEFAULT_TOPIC);
+        const isRetryable = error instanceof RemotingIoError ||
+          (error instanceof ResponseError && RETRYABLE_CODES.has(error.code));
+        if (!isRetryable) throw error;
+        this.#routes.invalidate(topic);
+        // Sends to a topic without a route use the route of the default topic.
+        this.#routes.invalidate(DEFAULT_TOPIC);
         if (tries >= this.#options.retries) throw error;
       }
     }
   }
 
   /**
-   * The next queue of a topic; of the template where the topic is not known yet.
-   * @param failed the broker that did not take the message, to be left out where there are others
+   * Selects the next queue, from the default topic if `topic` has no route yet.
+   * @param failed the broker of the previous attempt, avoided if possible
    */
   async #queue(topic: string, queueId: number | undefined, failed?: string): Promise<RoutedQueue> {
     let queues = await this.#routes.writableQueues(topic);
-    // A topic whose brokers can't be written to now is not made anew on others.
+    // Don't auto-create an existing topic elsewhere just because its brokers are not writable.
     if (queues.length === 0 && await this.#routes.route(topic) === undefined) {
       queues = (await this.#routes.writableQueues(DEFAULT_TOPIC))
         .filter((queue) => queue.queueId < DEFAULT_QUEUE_COUNT)
@@ -363,31 +362,28 @@ export class Producer {
     }
     const wanted = queueId === undefined ? queues : queues.filter((queue) => queue.queueId === queueId);
     if (wanted.length === 0) {
-      throw new ResponseError(
-        ResponseCode.TOPIC_NOT_EXIST,
-        `the topic ${topic} has no queue that can be written`,
-      );
+      throw new ResponseError(ResponseCode.TOPIC_NOT_EXIST, `topic ${topic} has no writable queue`);
     }
     const others = wanted.filter(({ brokerName }) => brokerName !== failed);
     const left = others.length > 0 ? others : wanted;
-    // Who says which queue wants messages to stay in order: all at one broker, also those that it did not take at once.
+    // An explicit queue ID implies ordering, so every attempt goes to the same broker.
     const queue = queueId === undefined
       ? left[this.#next++ % left.length]
       : wanted.reduce((first, other) => other.brokerName < first.brokerName ? other : first);
-    if (!this.#brokers.has(queue.address)) this.#introduce(queue.address);
+    if (!this.#brokers.has(queue.address)) this.#register(queue.address);
     return queue;
   }
 
-  /** Tells a broker who we are; plain sends don't depend on it, so a failure does not matter to them. */
-  #introduce(address: string): Promise<void> {
+  /** Never rejects: ordinary sends work without a heartbeat. */
+  #register(address: string): Promise<void> {
     const request = producerHeartbeat(this.#clientId, this.#options.group);
-    const told = this.#client.request(address, request, this.#options.timeoutMs).then(() => {}, () => {});
-    // Requests wait for the first time only: a broker that is gone would hold them up again and again.
-    if (!this.#brokers.has(address)) this.#brokers.set(address, told);
-    return told;
+    const sent = this.#client.request(address, request, this.#options.timeoutMs).then(() => {}, () => {});
+    // Sends wait only for the first heartbeat, or an unreachable broker would delay them repeatedly.
+    if (!this.#brokers.has(address)) this.#brokers.set(address, sent);
+    return sent;
   }
 
-  #fields(queue: RoutedQueue, properties: string, special: Partial<SendRequest> = {}) {
+  #fields(queue: RoutedQueue, properties: string, overrides: Partial<SendRequest> = {}) {
     return encodeSendV2({
       producerGroup: this.#options.group,
       topic: queue.topic,
@@ -402,7 +398,7 @@ export class Producer {
       unitMode: false,
       maxReconsumeTimes: undefined,
       batch: false,
-      ...special,
+      ...overrides,
     });
   }
 }

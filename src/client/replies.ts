@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Requests that wait for their reply, by correlation id. */
+/** Pending request-reply calls, by correlation ID. */
 import { plainBodyOf } from "../protocol/plain_body.ts";
 import { parseProperties } from "../protocol/message/properties.ts";
 import { pushReplyRequest } from "../protocol/headers/reply.ts";
@@ -8,7 +8,6 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import type { Handler } from "../remoting/request.ts";
 import { RemotingIoError } from "../remoting/errors.ts";
 
-/** What came back. */
 export interface Reply {
   body: Uint8Array;
   properties: ReadonlyMap<string, string>;
@@ -42,12 +41,11 @@ export class Replies {
     });
   }
 
-  /** The request could not be sent: nobody will reply. */
   fail(correlationId: string, error: Error): void {
     this.#take(correlationId)?.reject(error);
   }
 
-  /** Ends all waits. */
+  /** Rejects all pending calls. */
   stop(): void {
     for (const id of [...this.#waiting.keys()]) this.fail(id, new RemotingIoError("the producer is stopped"));
   }
@@ -60,10 +58,10 @@ export class Replies {
       const id = properties.get(ReplyProperty.CORRELATION_ID) ?? "";
       const waiting = this.#take(id);
       if (waiting === undefined) {
-        return { code: ResponseCode.SYSTEM_ERROR, remark: `nobody waits for the reply ${id}` };
+        return { code: ResponseCode.SYSTEM_ERROR, remark: `no request is waiting for reply ${id}` };
       }
       const { body, problem } = plainBodyOf({ body: Uint8Array.from(request.body ?? []), sysFlag });
-      if (body === undefined) waiting.reject(new Error(`the reply ${id} can't be read: ${problem}`));
+      if (body === undefined) waiting.reject(new Error(`cannot read reply ${id}: ${problem}`));
       else waiting.resolve({ body, properties });
       return { code: ResponseCode.SUCCESS };
     }];

@@ -7,51 +7,51 @@ import type { RemotingClient } from "../remoting/client.ts";
 import { RemotingIoError } from "../remoting/errors.ts";
 import { NameServerApi } from "./name_server_api.ts";
 
-/** A queue, and the broker that has it now. */
+/** A queue and its broker's current address. */
 export interface RoutedQueue {
   readonly topic: string;
   readonly brokerName: string;
   readonly queueId: number;
-  /** `host:port` of the master; for reading, of any broker of the group where the master is away. */
+  /** `host:port` of the master; for reads, of a slave if the master is offline. */
   readonly address: string;
 }
 
-/** Name servers are asked about a route that is older; who uses it waits for them only when it is twice as old. */
+/** An older route is refreshed in the background. At twice this age, callers wait for the refresh. */
 const ROUTE_AGE_MS = 30_000;
 
-/** Asks name servers, in turn where one does not answer, where topics live. */
+/** A cache of topic routes, with failover between name servers. */
 export class Routes {
   #client: RemotingClient;
   #nameServers: readonly string[];
   #current = 0;
   #clock: Clock;
-  #routes = new Map<string, { route: TopicRouteData; askedMs: number }>();
-  /** Topics that name servers are asked about now. */
-  #asking = new Map<string, Promise<TopicRouteData | undefined>>();
+  #routes = new Map<string, { route: TopicRouteData; fetchedMs: number }>();
+  /** Lookups in flight, by topic. */
+  #lookups = new Map<string, Promise<TopicRouteData | undefined>>();
 
   /** @param nameServers `host:port` items separated by `;` */
   constructor(client: RemotingClient, nameServers: string, clock: Clock = systemClock) {
     this.#client = client;
     this.#clock = clock;
     this.#nameServers = nameServers.split(";").map((item) => item.trim()).filter((item) => item !== "");
-    if (this.#nameServers.length === 0) throw new Error("no name server is given");
+    if (this.#nameServers.length === 0) throw new Error("no name server address given");
   }
 
   /**
-   * The route of a topic; undefined where no name server has ever told one. Brokers can be there while name servers are
-   * not, or while one that was restarted has not heard of them: so a route stays until there is another one.
+   * The route of a topic; undefined if none was ever found. A cached route stays until it is replaced,
+   * because brokers keep working while name servers are down or have just restarted.
    * @throws RemotingIoError
    */
   async route(topic: string): Promise<TopicRouteData | undefined> {
     const known = this.#routes.get(topic);
-    const ageMs = this.#clock.monotonicMs() - (known?.askedMs ?? -Infinity);
+    const ageMs = this.#clock.monotonicMs() - (known?.fetchedMs ?? -Infinity);
     if (known !== undefined && ageMs < ROUTE_AGE_MS) return known.route;
-    let asked = this.#asking.get(topic);
-    if (asked === undefined) {
-      asked = this.#find(topic, known?.route).finally(() => this.#asking.delete(topic));
-      this.#asking.set(topic, asked);
+    let lookup = this.#lookups.get(topic);
+    if (lookup === undefined) {
+      lookup = this.#find(topic, known?.route).finally(() => this.#lookups.delete(topic));
+      this.#lookups.set(topic, lookup);
     }
-    return known !== undefined && ageMs < 2 * ROUTE_AGE_MS ? known.route : await asked;
+    return known !== undefined && ageMs < 2 * ROUTE_AGE_MS ? known.route : await lookup;
   }
 
   async #find(topic: string, known: TopicRouteData | undefined): Promise<TopicRouteData | undefined> {
@@ -59,17 +59,17 @@ export class Routes {
       if (known === undefined) throw error;
     });
     const route = found ?? known;
-    if (route !== undefined) this.#routes.set(topic, { route, askedMs: this.#clock.monotonicMs() });
+    if (route !== undefined) this.#routes.set(topic, { route, fetchedMs: this.#clock.monotonicMs() });
     return route;
   }
 
-  /** The route was found wrong: name servers are asked next time. */
-  doubt(topic: string): void {
+  /** Forces a refresh on the next use. */
+  invalidate(topic: string): void {
     const known = this.#routes.get(topic);
-    if (known !== undefined) known.askedMs = -Infinity;
+    if (known !== undefined) known.fetchedMs = -Infinity;
   }
 
-  /** Calls a name server, the next one where it can't be reached. @throws RemotingIoError when none can */
+  /** Calls the first reachable name server. @throws RemotingIoError if there is none */
   async ask<T>(call: (nameServer: NameServerApi) => Promise<T>): Promise<T> {
     let failure: unknown;
     for (let tried = 0; tried < this.#nameServers.length; tried++) {
@@ -79,14 +79,14 @@ export class Routes {
       } catch (error) {
         if (!(error instanceof RemotingIoError)) throw error;
         failure = error;
-        // Others may have found out, too.
+        // A concurrent call may have moved on already.
         if (this.#current === at) this.#current = (at + 1) % this.#nameServers.length;
       }
     }
     throw failure;
   }
 
-  /** Queues that can be sent to: writable ones of groups whose master is there. */
+  /** The writable queues of broker groups that have a master. */
   async writableQueues(topic: string): Promise<RoutedQueue[]> {
     const route = await this.route(topic);
     if (route === undefined) return [];
@@ -110,7 +110,7 @@ export class Routes {
     );
   }
 
-  /** All brokers of a topic, masters and slaves: a consumer is known to each, so that any can serve it. */
+  /** The addresses of a topic's masters and slaves. Consumers register with all, so any can serve them. */
   async members(topic: string): Promise<string[]> {
     const route = await this.route(topic);
     return route?.brokerDatas.flatMap(({ brokerAddrs }) => [...brokerAddrs.values()]) ?? [];

@@ -5,8 +5,8 @@ import type { ReceivedMessage } from "./received_message.ts";
 const logger = getLogger(["rmq", "client"]);
 
 /**
- * Gives messages to a consumer's handler, which may take them out of its list.
- * @returns whether it has dealt with them; what it throws is logged, because nobody else sees it
+ * Calls a consumer's handler with a copy of the list, which it may modify.
+ * @returns false if the handler threw; the error is logged
  */
 export async function runListener(
   messages: readonly ReceivedMessage[],
@@ -18,7 +18,7 @@ export async function runListener(
   } catch (error) {
     const { topic, messageId } = messages[0];
     logger.warn(
-      "the handler failed on messages of {topic}, from {messageId} on, which come again: {error}",
+      "the handler failed on a batch of {topic} starting at {messageId}, which will be retried: {error}",
       { topic, messageId, error },
     );
     return false;

@@ -8,31 +8,28 @@ import {
 import { javaHashCode } from "../protocol/message/java_string.ts";
 import type { ReceivedMessage } from "./received_message.ts";
 
-/** What a consumer wants of a topic: tags, or an expression over properties. */
+/** Builds a subscription from a tag or SQL92 expression. */
 export function subscriptionOf(
   topic: string,
   wanted: string | { sql: string },
   subVersion: number,
 ): SubscriptionData {
-  if (typeof wanted === "object") {
-    return {
-      ...{ topic, subString: wanted.sql, expressionType: SQL_EXPRESSION, subVersion },
-      ...{ tagsSet: [], codeSet: [], classFilterMode: false },
-    };
-  }
-  const tagsSet = wanted === ALL_TAGS ? [] : wanted.split("||").map((tag) => tag.trim()).filter((tag) => tag);
+  const isSql = typeof wanted === "object";
+  const tagsSet = isSql || wanted === ALL_TAGS
+    ? []
+    : wanted.split("||").map((tag) => tag.trim()).filter((tag) => tag);
   return {
     topic,
-    subString: wanted,
+    subString: isSql ? wanted.sql : wanted,
     tagsSet,
     codeSet: tagsSet.map((tag) => javaHashCode(tag)),
     subVersion,
-    expressionType: TAG_EXPRESSION,
+    expressionType: isSql ? SQL_EXPRESSION : TAG_EXPRESSION,
     classFilterMode: false,
   };
 }
 
-/** Brokers compare hashes, which may collide. */
+/** Checks the tag again: brokers compare only hashes, which can collide. */
 export function isWanted(message: ReceivedMessage, { tagsSet }: SubscriptionData): boolean {
   return tagsSet.length === 0 || (message.tags !== undefined && tagsSet.includes(message.tags));
 }

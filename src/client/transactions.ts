@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A producer's side of transactions: telling a broker what it has decided, and being asked. */
+/** The producer's side of transactions: ending them and answering transaction checks. */
 import { getLogger } from "@logtape/logtape";
 import {
   checkTransactionStateRequest,
@@ -16,10 +16,10 @@ import { messagesOf, type ReceivedMessage, withPlainBody } from "./received_mess
 
 const logger = getLogger(["rmq", "client"]);
 
-/** What becomes of a message of a transaction. UNKNOWN: the broker asks later. */
+/** The outcome of a transaction. After UNKNOWN, the broker checks again later. */
 export type Decision = "COMMIT" | "ROLLBACK" | "UNKNOWN";
 
-/** Asked by a broker about a message that is not decided on; whoever throws does not know either. */
+/** Answers a transaction check for a half message. Throwing counts as UNKNOWN. */
 export type Decide = (message: ReceivedMessage) => Decision | Promise<Decision>;
 
 const BITS: Readonly<Record<Decision, number>> = {
@@ -30,16 +30,16 @@ const BITS: Readonly<Record<Decision, number>> = {
 
 export function endRequest(
   decision: Decision,
-  place: Omit<EndTransactionRequest, "commitOrRollback">,
+  header: Omit<EndTransactionRequest, "commitOrRollback">,
 ): OutgoingRequest {
-  const fields = endTransactionRequest.encode({ ...place, commitOrRollback: BITS[decision] });
+  const fields = endTransactionRequest.encode({ ...header, commitOrRollback: BITS[decision] });
   return { code: RequestCode.END_TRANSACTION, fields };
 }
 
 /** Serves CHECK_TRANSACTION_STATE. */
 export function checkHandler(decide: Decide | undefined): [number, Handler] {
   return [RequestCode.CHECK_TRANSACTION_STATE, (request) => {
-    const place = checkTransactionStateRequest.decode(request.fields);
+    const header = checkTransactionStateRequest.decode(request.fields);
     const [message] = messagesOf(request.body ?? new Uint8Array(0)).map(withPlainBody);
     if (message === undefined) return { code: ResponseCode.SYSTEM_ERROR, remark: "no message" };
     void (async () => {
@@ -48,16 +48,16 @@ export function checkHandler(decide: Decide | undefined): [number, Handler] {
         if (decide !== undefined) decision = await decide(message);
       } catch (error) {
         const { messageId } = message;
-        logger.warn("can't decide on {messageId}, the broker will ask again: {error}", { messageId, error });
+        logger.warn("transaction check of {messageId} failed and will repeat: {error}", { messageId, error });
       }
       request.connection.notify(endRequest(decision, {
         topic: message.topic,
         producerGroup: message.properties.get(Property.PRODUCER_GROUP) ?? "",
-        tranStateTableOffset: place.tranStateTableOffset,
-        commitLogOffset: place.commitLogOffset,
+        tranStateTableOffset: header.tranStateTableOffset,
+        commitLogOffset: header.commitLogOffset,
         fromTransactionCheck: true,
-        msgId: place.msgId,
-        transactionId: place.transactionId,
+        msgId: header.msgId,
+        transactionId: header.transactionId,
       }));
       request.respond({ code: ResponseCode.SUCCESS });
     })();

@@ -21,7 +21,7 @@ after(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** Runs a command line to its end, which is asked for as soon as `untilPrinted` was printed. */
+/** Runs a command line, and requests a stop once `untilPrinted` appears. */
 async function rmq(
   args: string[],
   untilPrinted?: RegExp,
@@ -51,7 +51,7 @@ function ownStore(name: string): string[] {
   return ["--set", `storePathRootDir=${join(directory, name)}`, "--set", "listenPort=0"];
 }
 
-test("rmq --help names the commands, and each tells its options", async () => {
+test("rmq --help lists the commands, and each has its own help", async () => {
   const { status, out } = await rmq(["--help"]);
   assert.equal(status, 0);
   for (const command of ["namesrv", "broker", "standalone"]) {
@@ -71,7 +71,7 @@ test("Apache's long option names are known", async () => {
   }
 });
 
-test("rmq --help fits 80 columns, and names what is imported only when it is used", async () => {
+test("rmq --help fits 80 columns and lists lazily loaded commands", async () => {
   const { out } = await rmq(["--help"]);
   assert.deepEqual(out.split("\n").slice(1).filter((line) => line.length > 80), []);
   for (
@@ -81,7 +81,7 @@ test("rmq --help fits 80 columns, and names what is imported only when it is use
   }
 });
 
-test("rmq --version tells the version", async () => {
+test("rmq --version prints the version", async () => {
   assert.deepEqual(await rmq(["--version"]), { status: 0, out: `rmq ${VERSION}\n`, err: "" });
 });
 
@@ -93,14 +93,14 @@ test("no command, or an unknown one, is an error", async () => {
   assert.deepEqual(unknown, {
     status: 1,
     out: "",
-    err: "rmq: brokr is no command. Is `rmq broker` meant? `rmq --help` lists them.\n",
+    err: 'rmq: unknown command "brokr"; did you mean "broker"?\nTry `rmq --help`.\n',
   });
 });
 
 test("a wrong option is an error that points to the help", async () => {
   const { status, out, err } = await rmq(["broker", "--bogus"]);
   assert.deepEqual([status, out], [1, ""]);
-  assert.equal(err, "rmq broker: --bogus is no option of this command.\nTry `rmq broker --help`.\n");
+  assert.equal(err, "rmq broker: unknown option --bogus.\nTry `rmq broker --help`.\n");
   assert.match(
     (await rmq(["broker", "--log-level", "loud", "-p"])).err,
     /--log-level takes debug, info, warning or error/,
@@ -162,13 +162,13 @@ test("a bad configuration ends with status 1 and all its problems, before the st
   assert.ok(!existsSync(join(directory, "bad")));
 });
 
-test("a missing file is a sentence", async () => {
+test("a missing file gives a clear error", async () => {
   const { status, err } = await rmq(["namesrv", "-c", join(directory, "missing.conf")]);
   assert.equal(status, 1);
   assert.match(err, /^The configuration file .*missing\.conf can't be read: .*\.\n$/);
 });
 
-test("namesrv says what Apache says, and ends when it is asked to", async () => {
+test("namesrv prints Apache's boot message and stops on request", async () => {
   const path = file(
     "small.conf",
     `listenPort=0\nbindAddress=127.0.0.1\nkvConfigPath=${join(directory, "kv.json")}\n`,
@@ -180,7 +180,7 @@ test("namesrv says what Apache says, and ends when it is asked to", async () => 
   assert.match(started, /^The Name Server boot success\. serializeType=JSON, address 127\.0\.0\.1:\d+$/);
 });
 
-test("broker says what Apache says, with the name server only if it has one", async () => {
+test("broker prints Apache's boot message, with the name server only if it has one", async () => {
   const sets = ["--set", "brokerName=b-1", "--set", "brokerIP1=127.0.0.1", "--set", "bindAddress=127.0.0.1"];
   const { status, out, err } = await rmq(["broker", ...sets, ...ownStore("lone"), "-n", ""], /boot success/);
   assert.equal(status, 0, err);
@@ -195,7 +195,7 @@ test("a store that can't be opened is named, with the key that says where it is"
   assert.match(err, /^rmq broker: the store \S+\/plain\/store \(storePathRootDir\) can't be opened: .*\n$/);
 });
 
-test("brokers of one process that want the same store, log or port are refused before any starts", async () => {
+test("brokers in one process that share a store, log or port are rejected before any starts", async () => {
   const [one, two] = ["one", "two"].map((name) => file(`${name}.properties`, `brokerName=${name}\n`));
   const apart = file("apart.properties", `storePathRootDir=${join(directory, "apart")}\n`);
   const home = await rmq(["broker", "-c", one, "-c", two]);
@@ -219,7 +219,7 @@ test("brokers of one process that want the same store, log or port are refused b
   assert.match(missing.err, /^The configuration file \S+nowhere can't be read/);
 });
 
-test("brokers of one process write logs of their own, though their files have one name", async () => {
+test("brokers in one process get separate logs even if their files have the same name", async () => {
   const files = ["a", "b"].map((name, index) => {
     mkdirSync(join(directory, name));
     return file(`${name}/broker.conf`, `storePathRootDir=/${name}\nlistenPort=${20_000 + 10 * index}\n`);
@@ -238,7 +238,7 @@ test("brokers of one process write logs of their own, though their files have on
   assert.deepEqual(directories, ["/logs/broker", "/logs/broker-2"]);
 });
 
-test("a file that an editor of Windows has written is read as it was meant", async () => {
+test("a file with a BOM and CRLF is read, and UTF-16 is rejected", async () => {
   const text = "brokerName=from-windows\r\nfileReservedTime=48\r\n";
   const { out, err } = await rmq(["broker", "-p", "-c", file("windows.properties", `\ufeff${text}`)]);
   assert.equal(err, "");
@@ -288,7 +288,7 @@ test("standalone runs both, keeps everything in its directory, and tells the bro
   assert.ok(!existsSync(join(store, "abort")), "it was stopped in order");
 });
 
-test("a port in use is a sentence, and the store is closed again", async () => {
+test("a port in use gives a clear error, and the store is closed", async () => {
   const occupant = createServer();
   await new Promise<void>((resolve) => occupant.listen(0, "127.0.0.1", resolve));
   const { port } = occupant.address() as AddressInfo;
@@ -315,7 +315,7 @@ test("a port in use is a sentence, and the store is closed again", async () => {
   }
 });
 
-test("what is changed over the network is read at the next start", async () => {
+test("runtime configuration changes survive a restart", async () => {
   const store = join(directory, "changed");
   const first = await rmq(["broker", "-p", ...ownStore("changed")]);
   assert.match(first.out, /^fileReservedTime=72$/m);

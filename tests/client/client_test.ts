@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { adminPeer } from "../../src/client/admin/ask.ts";
 import { pull } from "../../src/client/admin/messages.ts";
 import { consumeStats, resetOffset } from "../../src/client/admin/offsets.ts";
@@ -17,14 +19,14 @@ import { eventually, until } from "../harness/until.ts";
 import { logged } from "../harness/logged.ts";
 import { encodeGroupConfig, groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
-import { ToldRoute } from "./told_route.ts";
+import { FakeNameServer } from "./fake_name_server.ts";
 import { Buffer } from "node:buffer";
 import { systemClock } from "../../src/base/system_clock.ts";
 import { sendRequest } from "../harness/broker_parts.ts";
 import golden from "../golden/compressed_bodies.json" with { type: "json" };
 
 const text = (message: ReceivedMessage) => new TextDecoder().decode(message.body);
-/** Of a topic that keeps batches as one record each. */
+/** The attributes of a topic that stores each batch as one record. */
 const BATCHES = new Map([["+queue.type", "BatchCQ"]]);
 
 describe("producer, consumer and admin calls against a broker", () => {
@@ -95,7 +97,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     await other.stop();
   });
 
-  test("a body that another client has compressed comes as it was, and one that can't be read says why", async () => {
+  test("compressed bodies are decompressed, and corrupt ones report why", async () => {
     await admin.createTopic("Compressed", 1);
     const client = new RemotingClient({ clock: systemClock });
     const send = (body: Uint8Array, sysFlag: number) => {
@@ -118,7 +120,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.equal(text(received[2]), "nonsense");
   });
 
-  test("a committed group goes on where it was, also after a restart of the broker", async () => {
+  test("a group resumes at its committed offset after a broker restart", async () => {
     await admin.createTopic("Resumed", 2);
     const first: string[] = [];
     const send = (body: string) => producer.send({ topic: "Resumed", body });
@@ -138,7 +140,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(second, ["c"]);
   });
 
-  test("what is being handled when a consumer stops does not come again", async () => {
+  test("a batch in progress at stop is not redelivered", async () => {
     await admin.createTopic("Finished", 1);
     await producer.send({ topic: "Finished", body: "a" });
     const handled = Promise.withResolvers<void>();
@@ -161,7 +163,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual([first, second], [["a"], ["b"]]);
   });
 
-  test("a group that was moved back keeps what it has consumed since", async () => {
+  test("a group that was reset commits what it consumes afterwards", async () => {
     await admin.createTopic("Reset", 1);
     await producer.send({ topic: "Reset", body: "a" });
     const client = new RemotingClient();
@@ -182,7 +184,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     client.close();
   });
 
-  test("a consumer goes on when its broker was restarted", async () => {
+  test("a consumer continues after a broker restart", async () => {
     await admin.createTopic("Restarted", 1);
     const received: string[] = [];
     const one = consumer("restarted", "Restarted", (messages) => void received.push(...messages.map(text)));
@@ -196,10 +198,13 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(received, ["a", "b"]);
   });
 
-  test("a consumer is given what is there while a broker that name servers still know is gone", async () => {
+  test("a consumer reads from other brokers while one in the route is offline", async () => {
     await admin.createTopic("Half", 1);
     await producer.send({ topic: "Half", body: "a" });
-    const nameServer = await ToldRoute.serve({ "a-gone": "127.0.0.1:1", "broker-a": cluster.broker.address });
+    const nameServer = await FakeNameServer.serve({
+      "a-gone": "127.0.0.1:1",
+      "broker-a": cluster.broker.address,
+    });
     const received: string[] = [];
     const one = new Consumer({
       ...{ nameServers: nameServer.address, group: "half", subscriptions: { Half: "*" }, from: "first" },
@@ -211,7 +216,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     await nameServer.server.close();
   });
 
-  test("a transaction is delivered when it is committed, by its producer or when that is asked", async () => {
+  test("a transactional message is delivered after a commit, direct or by transaction check", async () => {
     await admin.createTopic("Transactional", 1);
     const asked: string[] = [];
     const transactional = new Producer({
@@ -223,7 +228,7 @@ describe("producer, consumer and admin calls against a broker", () => {
       },
     });
     const send = (body: string, decision: Decision) => {
-      // nobody asks about what is decided, however late that is told
+      // Prevents checks of decided transactions, however late the decision arrives.
       const properties = decision === "UNKNOWN" ? undefined : { CHECK_IMMUNITY_TIME_IN_SECONDS: "300" };
       const message = { topic: "Transactional", body, tags: "x", properties };
       return transactional.sendInTransaction(message, () => decision);
@@ -281,8 +286,8 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(received, ["0", "2"]);
   });
 
-  test("a batch that the topic keeps as one record is taken apart by who pulls it", async () => {
-    await admin.createTopic("Batched", 1, 6, BATCHES);
+  test("the client expands a batch stored as one record", async () => {
+    await admin.createTopic("Batched", 1, Perm.READ | Perm.WRITE, BATCHES);
     for (const round of ["a", "b"]) {
       const sent = await producer.sendBatch(
         ["x", "y", "x"].map((tags, i) => ({ topic: "Batched", body: `${round}${i}`, tags })),
@@ -309,10 +314,10 @@ describe("producer, consumer and admin calls against a broker", () => {
     const broker = adminPeer(client, cluster.broker.address, 5000);
     const looked = await pull(broker, { topic: "Batched", queueId: 0, offset: 1, maxCount: 32, tags: "x" });
     client.close();
-    assert.deepEqual(looked.messages.map(text), ["a2", "b0", "b2"], "also administrators, from within it");
+    assert.deepEqual(looked.messages.map(text), ["a2", "b0", "b2"], "admin pulls can start inside a batch");
   });
 
-  test("what a handler refuses comes again with its topic and count of tries", async () => {
+  test("a failed message is retried with its original topic and retry count", async () => {
     await producer.send({ topic: "Again", body: "once more" });
     const tries: [number, string][] = [];
     const one = consumer("again", "Again", ([message]) => {
@@ -327,7 +332,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(tries, [[0, "Again"], [1, "Again"]]);
   });
 
-  test("a handler may take messages out of its list, and they come again all the same when it fails", async () => {
+  test("a failed batch is retried even if the handler emptied the list", async () => {
     await admin.createTopic("Emptied", 1);
     for (const body of ["a", "b"]) await producer.send({ topic: "Emptied", body });
     const seen: string[] = [];
@@ -343,8 +348,8 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(seen.sort(), ["a", "a", "b"]);
   });
 
-  test("what a broker does not take back comes again all the same, and holds up nothing", async () => {
-    await admin.createTopic("Kept", 1, 6, BATCHES);
+  test("a message whose send-back is rejected is still retried, and blocks nothing", async () => {
+    await admin.createTopic("Kept", 1, Perm.READ | Perm.WRITE, BATCHES);
     await producer.sendBatch(
       ["a", "b"].map((body) => ({ topic: "Kept", body, tags: "x", keys: `key-${body}` })),
     );
@@ -375,8 +380,8 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(["KEYS", "RETRY_TOPIC"].map((name) => again.properties.get(name)), ["key-a", "Kept"]);
   });
 
-  test("what was given back does not go back again when the next message can't", async () => {
-    await admin.createTopic("Shorter", 1, 6, BATCHES);
+  test("a message is not sent back twice when the next send-back fails", async () => {
+    await admin.createTopic("Shorter", 1, Perm.READ | Perm.WRITE, BATCHES);
     await producer.sendBatch(["a", "b".repeat(5000)].map((body) => ({ topic: "Shorter", body })));
     await admin.updateConfig("maxMessageSize=4000");
     const seen: string[] = [];
@@ -391,7 +396,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(seen.filter((batch) => batch.endsWith("b")), ["ab", "b", "b"]);
   });
 
-  test("a consumer logs why it is given nothing, and what its handler throws", async () => {
+  test("a consumer logs pull failures and handler errors", async () => {
     await admin.createTopic("Troubled", 1);
     await producer.send({ topic: "Troubled", body: "a" });
     const client = new RemotingClient();
@@ -406,11 +411,11 @@ describe("producer, consumer and admin calls against a broker", () => {
     });
     await logged(async (soFar) => {
       await one.start();
-      const isRefused = /can't consume Troubled\/broker-a\/0, trying on: .*no permission/;
+      const isRefused = /cannot consume Troubled\/broker-a\/0, retrying: .*no permission/;
       await until(() => soFar().some((note) => isRefused.test(note)));
       await allow(true);
       await until(() =>
-        soFar().some((note) => /the handler failed on messages of Troubled.*no ink/.test(note))
+        soFar().some((note) => /the handler failed on a batch of Troubled.*no ink/.test(note))
       );
       await one.stop();
     });
@@ -448,7 +453,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     await a.stop();
   });
 
-  test("what fails after its queue has moved comes again there, and only there", async () => {
+  test("a batch that fails after a rebalance is redelivered only to the new owner", async () => {
     await admin.createTopic("Moved", 2);
     for (const queueId of [0, 1]) await producer.send({ topic: "Moved", body: "m", queueId });
     const handled = Promise.withResolvers<void>();
@@ -465,7 +470,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     await until(() => a.queues.filter((queue) => queue.startsWith("Moved/")).length === 1);
     handled.reject(new Error("not now"));
     await a.stop();
-    // It waits behind all that was given back.
+    // Delivered after everything that was sent back.
     await producer.send({ topic: "Moved", body: "last", delayLevel: 3 });
     await until(() => seen.includes("last"));
     assert.equal(await admin.maxOffset("%RETRY%moved", 0), 1);
@@ -482,7 +487,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.deepEqual(await admin.queryByKey("Found", "k-3"), []);
   });
 
-  test("offsets are told by end and by time", async () => {
+  test("offsets are looked up by min, max and time", async () => {
     await admin.createTopic("Timed", 1);
     await producer.send({ topic: "Timed", body: "1" });
     const betweenMs = Date.now() + 2;
@@ -510,7 +515,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     const body = new Uint8Array(4 * 1024 * 1024 + 1);
     await assert.rejects(
       () => producer.send({ topic: "Plain", body }),
-      (error) => error instanceof ResponseError && error.code === 13,
+      (error) => error instanceof ResponseError && error.code === ResponseCode.MESSAGE_ILLEGAL,
     );
   });
 
@@ -520,7 +525,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     assert.match(await admin.config(), /^maxMessageSize=1000$/m);
     await assert.rejects(
       () => producer.send({ topic: "Plain", body: new Uint8Array(1001) }),
-      (error) => error instanceof ResponseError && error.code === 13,
+      (error) => error instanceof ResponseError && error.code === ResponseCode.MESSAGE_ILLEGAL,
     );
     assert.equal((await admin.runtimeInfo()).get("brokerActive"), "true");
   });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Consumers before brokers that do what the test says. */
+/** Consumers against scripted brokers. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,7 +15,7 @@ import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { type Handler, LATER } from "../../src/remoting/request.ts";
 import type { RemotingServer } from "../../src/remoting/server.ts";
 import { until } from "../harness/until.ts";
-import { serve, ToldRoute } from "./told_route.ts";
+import { FakeNameServer, serve } from "./fake_name_server.ts";
 
 const STOPPED_EARLY = fileURLToPath(new URL("./stopped_early.ts", import.meta.url));
 
@@ -26,17 +26,17 @@ afterEach(async () => {
 
 const success = () => ({ code: ResponseCode.SUCCESS });
 
-/** A name server that knows a broker which answers these codes with success, and others that are gone. */
-async function clusterOf(codes: readonly number[], gone: readonly string[] = []): Promise<ToldRoute> {
+/** A name server routing to one broker that accepts `codes`, and to the offline brokers `gone`. */
+async function clusterOf(codes: readonly number[], gone: readonly string[] = []): Promise<FakeNameServer> {
   const broker = await serve(Object.fromEntries(codes.map((code) => [code, success])));
   cleanups.push(() => broker.close());
   const addresses = [...gone.map((name) => [name, "127.0.0.1:1"]), ["b", `127.0.0.1:${broker.port}`]];
-  const nameServer = await ToldRoute.serve(Object.fromEntries(addresses));
+  const nameServer = await FakeNameServer.serve(Object.fromEntries(addresses));
   cleanups.push(() => nameServer.server.close());
   return nameServer;
 }
 
-test("a program ends that has stopped its consumers while they started", async () => {
+test("a program exits after stopping consumers that are still starting", async () => {
   const { address } = await clusterOf([RequestCode.HEART_BEAT, RequestCode.UNREGISTER_CLIENT]);
   const args = [...(runtimeName === "deno" ? ["run", "-A"] : []), STOPPED_EARLY, address];
   const program = spawn(process.execPath, args, { stdio: "ignore" });
@@ -44,7 +44,7 @@ test("a program ends that has stopped its consumers while they started", async (
   assert.deepEqual(await once(program, "exit"), [0, null]);
 });
 
-test("a consumer that selects by properties starts also while a broker is gone", async () => {
+test("a consumer with an SQL filter starts while a broker is offline", async () => {
   const codes = [RequestCode.CHECK_CLIENT_CONFIG, RequestCode.HEART_BEAT, RequestCode.UNREGISTER_CLIENT];
   const { address } = await clusterOf(codes, ["a-gone"]);
   const subscriptions = { T: { sql: "colour = 'red'" } };
@@ -53,7 +53,7 @@ test("a consumer that selects by properties starts also while a broker is gone",
   await one.stop();
 });
 
-/** Knows one consumer and these others of a group, for which there is nothing to pull. */
+/** A broker without messages that reports the consumer and `others` as the group's members. */
 async function brokerOf(others: string[], more: Record<number, Handler> = {}): Promise<RemotingServer> {
   let clientId = "";
   const end = () => ({ code: ResponseCode.SUCCESS, fields: { offset: "7" } });
@@ -80,13 +80,13 @@ async function brokerOf(others: string[], more: Record<number, Handler> = {}): P
 
 async function consumerOf(brokers: Readonly<Record<string, RemotingServer>>): Promise<Consumer> {
   const addresses = Object.entries(brokers).map(([name, { port }]) => [name, `127.0.0.1:${port}`]);
-  const nameServer = await ToldRoute.serve(Object.fromEntries(addresses));
+  const nameServer = await FakeNameServer.serve(Object.fromEntries(addresses));
   cleanups.push(() => nameServer.server.close());
   const given = { nameServers: nameServer.address, group: "g", subscriptions: { T: "*" } };
   return new Consumer({ ...given, onMessages: () => {} });
 }
 
-test("a new group's place is kept before its first message is pulled", async () => {
+test("a new group's offset is committed before the first pull", async () => {
   let keptOffset: string | undefined;
   const keptAtPull = Promise.withResolvers<string | undefined>();
   const a = await brokerOf([], {

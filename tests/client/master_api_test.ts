@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { MasterApi } from "../../src/client/master_api.ts";
 import { MalformedError } from "../../src/protocol/header.ts";
 import { ResponseError } from "../../src/protocol/response_error.ts";
@@ -10,16 +11,17 @@ function log(minOffset: number, maxOffset: number) {
   const body = new TextEncoder().encode(
     JSON.stringify({ table: { commitLogMinOffset: `${minOffset}`, commitLogMaxOffset: `${maxOffset}` } }),
   );
-  return new MasterApi(new MemoryConnection({ onRequest: () => ({ code: 0, body }) })).log();
+  return new MasterApi(new MemoryConnection({ onRequest: () => ({ code: ResponseCode.SUCCESS, body }) }))
+    .log();
 }
 
-test("a log without any file, as Apache tells of it, is empty", async () => {
+test("an Apache log without files counts as empty", async () => {
   assert.deepEqual(await log(-1, 0), { minOffset: 0, maxOffset: 0 });
   assert.deepEqual(await log(1024, 4096), { minOffset: 1024, maxOffset: 4096 });
   await assert.rejects(log(-1, 4096), MalformedError);
 });
 
-test("tables that are longer than an answer can be are read in parts of one version", async () => {
+test("tables larger than a frame are read in pages of one version", async () => {
   const names = ["a", "b", "c", "d", "e"];
   let counter = 1;
   let knowsParts = true;
@@ -29,8 +31,10 @@ test("tables that are longer than an answer can be are read in parts of one vers
       onRequest({ fields }) {
         const position = fields?.topicSeq ?? fields?.groupSeq;
         asked.push(position ?? "all");
-        if (position === undefined || !knowsParts) return { code: 1, remark: "more than a frame can hold" };
-        // a topic comes while the second part is asked for
+        if (position === undefined || !knowsParts) {
+          return { code: ResponseCode.SYSTEM_ERROR, remark: "more than a frame can hold" };
+        }
+        // A topic is created while the second page is requested.
         if (asked.length === 3 && counter === 1) names.unshift(`new${++counter}`);
         const isSame = fields!.dataVersion !== "" && JSON.parse(fields!.dataVersion).counter === counter;
         const from = isSame ? Number(position) : 0;
@@ -38,7 +42,7 @@ test("tables that are longer than an answer can be are read in parts of one vers
         const body = { dataVersion: { counter }, topicConfigTable: table, subscriptionGroupTable: table };
         const total = String(names.length);
         return {
-          code: 0,
+          code: ResponseCode.SUCCESS,
           fields: { totalTopicNum: total, totalGroupNum: total },
           body: new TextEncoder().encode(JSON.stringify(body)),
         };

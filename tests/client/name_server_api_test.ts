@@ -2,6 +2,8 @@
 /** Every call against the real handlers of a name server. */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { NameServerApi } from "../../src/client/name_server_api.ts";
 import { MalformedError } from "../../src/protocol/header.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
@@ -22,7 +24,7 @@ test("a slave is told its master when it registers", async () => {
   assert.deepEqual(answer, { masterAddr: "a0:1", haServerAddr: "a0:2", orderConfig: undefined });
 });
 
-test("registration, questions for the version and leaving", async () => {
+test("register, query the data version and unregister", async () => {
   const body = topics("T1", "T2");
   await api.registerBroker(broker("a"), body);
   assert.equal((await api.queryDataVersion(identity("a"), body.dataVersion!)).changed, false);
@@ -50,9 +52,15 @@ test("lists of topics", async () => {
   assert.deepEqual(await api.systemTopics(), { topicList: ["C", "a"], brokerAddr: "a0:1" });
 });
 
-test("a single topic comes and goes", async () => {
+test("a topic is registered and deleted", async () => {
   await api.registerBroker(broker("a"), topics("T1", "T2"));
-  const queues = { brokerName: "a", perm: 6, readQueueNums: 1, writeQueueNums: 2, topicSysFlag: 0 };
+  const queues = {
+    brokerName: "a",
+    perm: Perm.READ | Perm.WRITE,
+    readQueueNums: 1,
+    writeQueueNums: 2,
+    topicSysFlag: 0,
+  };
   await api.registerTopic("T3", [queues]);
   assert.deepEqual((await api.topicRoute("T3"))!.queueDatas, [queues]);
   await api.deleteTopic("T3", "D");
@@ -63,12 +71,12 @@ test("a single topic comes and goes", async () => {
   assert.equal(await api.topicRoute("T1"), undefined);
 });
 
-test("writing is taken from a broker and given back", async () => {
+test("write permission is wiped and restored", async () => {
   await api.registerBroker(broker("a"), topics("T1", "T2"));
   assert.equal(await api.wipeWritePerm("a"), 2);
-  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, 4);
+  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, Perm.READ);
   assert.equal(await api.addWritePerm("a"), 2);
-  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, 6);
+  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, Perm.READ | Perm.WRITE);
 });
 
 test("keys and values", async () => {
@@ -87,15 +95,15 @@ test("the configuration is read and changed as text", async () => {
   assert.equal(await api.config(), "a=2\n");
 });
 
-test("an answer that is no success is an error with its code and remark", async () => {
+test("an unsuccessful response throws with its code and remark", async () => {
   await assert.rejects(api.registerBroker(broker("a"), topics("T1")), {
     name: "ResponseError",
-    code: 1,
+    code: ResponseCode.SYSTEM_ERROR,
     remark: "register broker failed",
   });
 });
 
-test("an answer without the body it should have is malformed", async () => {
-  const connection = new MemoryConnection({ onRequest: () => ({ code: 0 }) });
+test("a response without the expected body is malformed", async () => {
+  const connection = new MemoryConnection({ onRequest: () => ({ code: ResponseCode.SUCCESS }) });
   await assert.rejects(new NameServerApi(connection).clusterInfo(), MalformedError);
 });

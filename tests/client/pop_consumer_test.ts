@@ -9,7 +9,7 @@ import { Producer } from "../../src/client/producer.ts";
 import { startTestCluster, type TestCluster } from "../harness/cluster.ts";
 import { TcpProxy } from "../harness/tcp_proxy.ts";
 import { until } from "../harness/until.ts";
-import { ToldRoute } from "./told_route.ts";
+import { FakeNameServer } from "./fake_name_server.ts";
 
 const text = (message: ReceivedMessage) => new TextDecoder().decode(message.body);
 
@@ -44,7 +44,7 @@ describe("consumers that pop", () => {
     for (const body of bodies) await producer.send({ topic, body, tags });
   }
 
-  test("two members share one queue, and each message is one's", async () => {
+  test("two members share one queue without duplicates", async () => {
     const bodies = Array.from({ length: 20 }, (_, i) => `m${i}`);
     await topicWith("Shared", bodies);
     const seen: string[][] = [[], []];
@@ -74,7 +74,7 @@ describe("consumers that pop", () => {
   });
 
   test(
-    "what a handler throws at comes again, and then among the dead letters",
+    "a failed message is retried, then dead-lettered",
     { timeout: 300_000 },
     async () => {
       await topicWith("Failing", ["bad", "worse"]);
@@ -112,7 +112,7 @@ describe("consumers that pop", () => {
     },
   );
 
-  test("only messages with a wanted tag are handed on", async () => {
+  test("only messages with a subscribed tag are delivered", async () => {
     await topicWith("Tagged", ["x1"], "x");
     await topicWith("Tagged", ["y1"], "y");
     await topicWith("Tagged", ["x2"], "x");
@@ -127,7 +127,7 @@ describe("consumers that pop", () => {
     assert.deepEqual(seen, ["x1", "x2"]);
   });
 
-  test("a member waits for the topic to come", async () => {
+  test("a member waits for the topic to be created", async () => {
     const seen: string[] = [];
     const one = member("Coming", { onMessages: (messages) => void seen.push(...messages.map(text)) });
     await one.start();
@@ -137,12 +137,12 @@ describe("consumers that pop", () => {
     assert.deepEqual(seen, ["a"]);
   });
 
-  test("a member ends also when its broker has gone while it handled messages", async () => {
+  test("a member stops even if its broker went offline during a batch", async () => {
     await topicWith("Ending", ["a"]);
     const handled = Promise.withResolvers<void>();
     const begun = Promise.withResolvers<void>();
     const proxy = await TcpProxy.listen({ host: "127.0.0.1", port: cluster.broker.port });
-    const nameServer = await ToldRoute.serve({ "broker-a": proxy.address });
+    const nameServer = await FakeNameServer.serve({ "broker-a": proxy.address });
     const one = member("Ending", {
       nameServers: nameServer.address,
       onMessages: () => (begun.resolve(), handled.promise),
@@ -156,9 +156,9 @@ describe("consumers that pop", () => {
     await nameServer.server.close();
   });
 
-  test("a member asks where its broker is as long as that does not answer, and finds it there", async () => {
+  test("a member refreshes the route until it finds its moved broker", async () => {
     await topicWith("Moved", ["a"]);
-    const nameServer = await ToldRoute.serve({ "broker-a": "127.0.0.1:1" });
+    const nameServer = await FakeNameServer.serve({ "broker-a": "127.0.0.1:1" });
     const seen: string[] = [];
     const one = member("Moved", {
       nameServers: nameServer.address,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A producer before brokers that do what the test says. */
+/** A producer against scripted brokers. */
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
 import { Producer } from "../../src/client/producer.ts";
@@ -8,17 +8,17 @@ import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
 import { LATER } from "../../src/remoting/request.ts";
 import { logged } from "../harness/logged.ts";
-import { serve, ToldRoute } from "./told_route.ts";
+import { FakeNameServer, serve } from "./fake_name_server.ts";
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 });
 
-/** Brokers that have heard of the producer. */
+/** Brokers that have received a heartbeat. */
 let introduced: Set<string>;
 
-/** Brokers that answer sends so, and a producer that knows them. */
+/** Starts brokers with the given send handlers, and a producer routed to them. */
 async function producerOf(answers: Record<string, () => Response>, queueCount = 4): Promise<Producer> {
   const addresses: Record<string, string> = {};
   introduced = new Set();
@@ -33,7 +33,7 @@ async function producerOf(answers: Record<string, () => Response>, queueCount = 
     cleanups.push(() => server.close());
     addresses[brokerName] = `127.0.0.1:${server.port}`;
   }
-  const nameServer = await ToldRoute.serve(addresses, queueCount);
+  const nameServer = await FakeNameServer.serve(addresses, queueCount);
   cleanups.push(() => nameServer.server.close());
   const producer = new Producer({ nameServers: nameServer.address, group: "g" });
   cleanups.push(() => producer.stop());
@@ -45,7 +45,7 @@ const stored = () => ({
   fields: { msgId: "7F00000100002A9F0000000000000000", queueId: "0", queueOffset: "0" },
 });
 
-test("more messages than a connection may hold arrive, whether they are answered or not", async () => {
+test("sends beyond the connection's buffer all arrive, one-way or not", async () => {
   let count = 0;
   const producer = await producerOf({ a: () => (count++, stored()) });
   const message = { topic: "T", body: new Uint8Array(1 << 20) };
@@ -65,20 +65,20 @@ test("a message that one broker refuses goes to another", async () => {
   }
 });
 
-test("messages to a queue of several brokers stay together", async () => {
+test("messages with a queue ID all go to one broker", async () => {
   const producer = await producerOf({ b: stored, a: stored });
   const sent = [];
   for (let i = 0; i < 4; i++) sent.push(await producer.send({ topic: "T", body: "m", queueId: 1 }));
   assert.deepEqual(sent.map(({ brokerName }) => brokerName), ["a", "a", "a", "a"]);
 });
 
-test("a message to a queue is tried again at the same broker, or it would be out of order there", async () => {
+test("a message with a queue ID is retried on the same broker, to keep order", async () => {
   const answers = [{ code: ResponseCode.SYSTEM_BUSY }];
   const producer = await producerOf({ b: stored, a: () => answers.pop() ?? stored() });
   assert.equal((await producer.send({ topic: "T", body: "m", queueId: 1 })).brokerName, "a");
 });
 
-test("all brokers know who asks before a request is sent, for any of them may be handed the reply", async () => {
+test("request() first registers with all brokers, since any may relay the reply", async () => {
   const known = Promise.withResolvers<string[]>();
   const answer = () => {
     known.resolve([...introduced]);
@@ -91,7 +91,7 @@ test("all brokers know who asks before a request is sent, for any of them may be
   await asked;
 });
 
-test("a request is sent also while a broker of the cluster does not answer", async () => {
+test("request() sends even while one broker does not respond", async () => {
   const sent = Promise.withResolvers<void>();
   const servers = await Promise.all([
     serve({
@@ -101,7 +101,7 @@ test("a request is sent also while a broker of the cluster does not answer", asy
     serve({ [RequestCode.HEART_BEAT]: () => LATER }),
   ]);
   const [a, b] = servers.map(({ port }) => `127.0.0.1:${port}`);
-  const nameServer = await ToldRoute.serve({ a, b });
+  const nameServer = await FakeNameServer.serve({ a, b });
   cleanups.push(...[...servers, nameServer.server].map((server) => () => server.close()));
   const producer = new Producer({ nameServers: nameServer.address, group: "g", timeoutMs: 3_600_000 });
   const asked = assert.rejects(producer.request({ topic: "T", body: "?", queueId: 0 }, 400));
@@ -110,9 +110,9 @@ test("a request is sent also while a broker of the cluster does not answer", asy
   await asked;
 });
 
-test("a send finds a broker that has moved when the one before has failed, also to a new topic", async () => {
+test("a failed send refreshes the route, also for a new topic", async () => {
   const server = await serve({ [RequestCode.SEND_MESSAGE_V2]: stored, [RequestCode.HEART_BEAT]: stored });
-  const nameServer = await ToldRoute.serve({ a: "127.0.0.1:1" });
+  const nameServer = await FakeNameServer.serve({ a: "127.0.0.1:1" });
   nameServer.missing = "New";
   cleanups.push(...[server, nameServer.server].map((each) => () => each.close()));
   for (const topic of ["T", "New"]) {
@@ -125,13 +125,13 @@ test("a send finds a broker that has moved when the one before has failed, also 
   }
 });
 
-test("a transaction that is left open waits for no answer, for Apache's brokers give none", async () => {
+test("an UNKNOWN decision waits for no response, since Apache sends none", async () => {
   const server = await serve({
     [RequestCode.SEND_MESSAGE_V2]: stored,
     [RequestCode.HEART_BEAT]: stored,
     [RequestCode.END_TRANSACTION]: () => LATER,
   });
-  const nameServer = await ToldRoute.serve({ a: `127.0.0.1:${server.port}` });
+  const nameServer = await FakeNameServer.serve({ a: `127.0.0.1:${server.port}` });
   cleanups.push(...[server, nameServer.server].map((each) => () => each.close()));
   const producer = new Producer({ nameServers: nameServer.address, group: "g", timeoutMs: 3_600_000 });
   cleanups.push(() => producer.stop());
@@ -139,15 +139,15 @@ test("a transaction that is left open waits for no answer, for Apache's brokers 
   assert.equal(decision, "UNKNOWN");
 });
 
-test("a body that is neither text nor bytes is refused, and the next message arrives as it is", async () => {
+test("an invalid body is rejected without corrupting the next message", async () => {
   const producer = await producerOf({ a: stored });
   const order = { id: 1 } as unknown as string;
-  await assert.rejects(producer.send({ topic: "T", body: order }), /neither text nor bytes/);
+  await assert.rejects(producer.send({ topic: "T", body: order }), /must be a string or a Uint8Array/);
   await producer.send({ topic: "T", body: "m" });
 });
 
-test("a decision that the broker does not take is logged", async () => {
+test("a rejected transaction decision is logged", async () => {
   const producer = await producerOf({ a: stored });
   const notes = await logged(() => producer.sendInTransaction({ topic: "T", body: "m" }, () => "COMMIT"));
-  assert.match(notes.join("\n"), /did not take COMMIT .*not supported/);
+  assert.match(notes.join("\n"), /cannot send COMMIT .*not supported/);
 });

@@ -5,17 +5,17 @@ import { Routes } from "../../src/client/routes.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { eventually } from "../harness/until.ts";
-import { serve, ToldRoute } from "./told_route.ts";
+import { FakeNameServer, serve } from "./fake_name_server.ts";
 
 const queue = { topic: "T", brokerName: "a", queueId: 0, address: "127.0.0.1:1" };
 
-let nameServer: ToldRoute;
+let nameServer: FakeNameServer;
 let client: RemotingClient;
 let clock: ManualClock;
 let routes: Routes;
 
 beforeEach(async () => {
-  nameServer = await ToldRoute.serve({ a: "127.0.0.1:1" });
+  nameServer = await FakeNameServer.serve({ a: "127.0.0.1:1" });
   client = new RemotingClient();
   clock = new ManualClock();
   routes = new Routes(client, nameServer.address, clock);
@@ -26,16 +26,16 @@ afterEach(async () => {
   await nameServer.server.close();
 });
 
-test("many who want a route at once have it asked for once", async () => {
+test("concurrent lookups share one request", async () => {
   const found = await Promise.all(Array.from({ length: 100 }, () => routes.writableQueues("T")));
   assert.deepEqual([found[0], found[99]], [[queue], [queue]]);
   assert.equal(nameServer.askedCount, 1);
-  routes.doubt("T");
+  routes.invalidate("T");
   await routes.writableQueues("T");
   assert.equal(nameServer.askedCount, 2);
 });
 
-test("who often needs a route does not wait for name servers, who seldom does gets the latest", async () => {
+test("an aging route is refreshed in the background, an expired one before use", async () => {
   const address = async () => (await routes.writableQueues("T"))[0].address;
   await address();
   nameServer.brokers = { a: "127.0.0.1:2" };
@@ -47,23 +47,23 @@ test("who often needs a route does not wait for name servers, who seldom does ge
   assert.equal(await address(), "127.0.0.1:3");
 });
 
-test("a route stays known while the name server is away", async () => {
+test("a route stays cached while the name server is offline", async () => {
   await routes.writableQueues("T");
   await nameServer.server.close();
-  routes.doubt("T");
+  routes.invalidate("T");
   assert.deepEqual(await routes.writableQueues("T"), [queue]);
   await assert.rejects(routes.writableQueues("other"), /can't connect/);
 });
 
-test("a route stays known while a name server that was restarted has not heard of brokers", async () => {
+test("a route stays cached while a restarted name server has no brokers", async () => {
   await routes.writableQueues("T");
   nameServer.isKnown = false;
-  routes.doubt("T");
+  routes.invalidate("T");
   assert.deepEqual(await routes.writableQueues("T"), [queue]);
   assert.deepEqual(await routes.writableQueues("other"), []);
 });
 
-test("all who ask at once go on to the name server that is there", async () => {
+test("concurrent lookups all fail over to the next name server", async () => {
   const gone = await serve();
   routes = new Routes(client, `127.0.0.1:${gone.port};${nameServer.address}`);
   await gone.close();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A program that ends by itself if consumers that are stopped while they start leave nothing behind. */
+/** Exits by itself only if consumers stopped during startup leak nothing. */
 import process from "node:process";
 import { Consumer } from "../../src/client/consumer.ts";
 import { PopConsumer } from "../../src/client/pop_consumer.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * `rmq`'s commands for administrators against Apache's broker with users and permissions. (That of 4.9.7 fails
- * to load its validator at the start; it checks the same signatures.)
+ * Admin commands against an Apache broker with access control. Only 5.x is tested: 4.9.7 checks the same
+ * signatures, but fails to load its validator.
  */
 import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
@@ -17,7 +17,7 @@ const SECRET = "correct horse";
 const CLUSTER = "ClusterA";
 const VERSION: ApacheVersion = "5.4.0";
 
-/** Properties and files with which a broker asks everybody who it is. */
+/** Broker configuration that requires authentication. */
 function closedBroker(home: string): Record<string, string | boolean> {
   const user = { username: ADMIN, password: SECRET };
   const packages = "org.apache.rocketmq.auth";
@@ -72,7 +72,7 @@ async function soon(rmq: Rmq, ...args: string[]): Promise<string> {
 }
 
 interopTest(
-  "commands are signed where a broker of Apache asks who they are of",
+  "commands authenticate to an Apache broker",
   { needs: [VERSION] },
   async () => {
     await inClosedCluster(async (rmq, keys) => {
@@ -82,7 +82,7 @@ interopTest(
       for (const refused of [[], await keys(ADMIN, "wrong"), await keys("nobody", SECRET)]) {
         const { status, err } = await rmq.run(["topic", "create", "orders", "-c", CLUSTER, ...refused]);
         assert.equal(status, 1);
-        assert.match(err, /Keys are given with --access-key and --secret-key-file/, `${refused}: ${err}`);
+        assert.match(err, /Pass --access-key and --secret-key-file/, `${refused}: ${err}`);
         assert.doesNotMatch(err, new RegExp(SECRET));
       }
 
@@ -96,7 +96,7 @@ interopTest(
       await rmq.ok("group", "lag", ...admin);
       await rmq.ok("topic", "delete", "orders", "--yes", ...admin);
 
-      // As mqadmin has it.
+      // Keys from mqadmin's tools.yml.
       const home = dirname(dirname(admin.at(-1)!));
       await mkdir(join(home, "conf"), { recursive: true });
       await writeFile(join(home, "conf", "tools.yml"), `accessKey: ${ADMIN}\nsecretKey: ${SECRET}\n`);

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * `rmq`'s commands for administrators against name servers and brokers of the real Apache RocketMQ, with stock clients
- * connected. Each version is started once, and gone through in one go.
- */
+/** Admin commands against Apache RocketMQ servers with stock clients connected. Each version starts once. */
 import assert from "node:assert/strict";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
 import type { ApacheVersion } from "./apache.ts";
 import { PATIENCE_MS } from "./child.ts";
@@ -60,13 +58,13 @@ for (const version of VERSIONS) {
       await topics(world, version);
       await groupsAndMessages(world, version);
       await nameServers(world);
-      // An orderly end takes Java some ten seconds: one version says it for both.
+      // A Java broker takes about ten seconds to shut down, so only one version tests it.
       if (version === "4.9.7") await shutdown(world);
     });
   });
 }
 
-/** Repeats a command until what it answers is right, or time is up. */
+/** Repeats a command until its result is as expected, or until the timeout. */
 async function until<T>(ask: () => Promise<T>, isRight: (answer: T) => boolean): Promise<T> {
   const deadline = Date.now() + PATIENCE_MS;
   for (;;) {
@@ -77,7 +75,7 @@ async function until<T>(ask: () => Promise<T>, isRight: (answer: T) => boolean):
 }
 
 async function brokers({ rmq }: World, version: ApacheVersion): Promise<void> {
-  // A broker of 4.9 fails when it is asked for its state before it has counted for a second.
+  // A 4.9 broker fails status requests during its first second.
   await until(() => rmq.run(["broker", "list"]), ({ status }) => status === 0);
   const { brokers: [broker] } = await rmq.json("broker", "list");
   assert.deepEqual([broker.broker, broker.cluster, broker.id, broker.version], [
@@ -115,7 +113,7 @@ async function topics({ rmq }: World, version: ApacheVersion): Promise<void> {
   assert.equal((await rmq.json("topic", "show", "steady")).brokers[0].order, false);
   await rmq.ok("topic", "delete", "steady", "--yes");
   assert.match(await rmq.fails("kv", "get", "ORDER_TOPIC_CONFIG", "steady"), /no key steady/);
-  assert.match(await rmq.fails("topic", "show", "typed"), /there is no topic typed/);
+  assert.match(await rmq.fails("topic", "show", "typed"), /topic typed does not exist/);
   assert.match(await rmq.fails("topic", "create", "bad name"), /bad name|illegal|character/i);
 }
 
@@ -170,11 +168,11 @@ async function groupsAndMessages({ rmq, driver, namesrv }: World, version: Apach
   assert.equal((await rmq.json("message", "at", "orders", "1", String(sent.queueOffset))).body, "later");
   if (version === "4.9.7") {
     const refused = await rmq.fails("message", "send", "orders", "x", "--delay", "10s");
-    assert.match(refused, /broker-x is of version 4\.9\.7, which knows delay levels only/);
-    assert.match((await rmq.run(["broker", "replication"])).err, /does not know this request/);
+    assert.match(refused, /broker-x runs version 4\.9\.7, which supports only delay levels/);
+    assert.match((await rmq.run(["broker", "replication"])).err, /request not supported/);
     assert.match(
       (await rmq.run(["group", "mode", "billing", "orders", "pop"])).err,
-      /does not know this request/,
+      /request not supported/,
     );
   } else {
     await rmq.ok("message", "send", "orders", "x", "--delay", "1h");
@@ -189,7 +187,7 @@ async function groupsAndMessages({ rmq, driver, namesrv }: World, version: Apach
   const again = await rmq.json("offset", "reset", "billing", "orders", "--to", "latest", "--dry-run");
   assert.equal(again.isDryRun, true);
   if (version === "4.9.7") {
-    // Nobody is connected, so the positions were written.
+    // No consumer is connected, so the offsets were committed directly.
     const { queues: positions } = await rmq.json("offset", "show", "billing", "orders");
     assert.deepEqual(positions.map((one: { consumerOffset: number }) => one.consumerOffset), [0, 0]);
   }
@@ -209,17 +207,17 @@ async function groupsAndMessages({ rmq, driver, namesrv }: World, version: Apach
     ),
   );
   await rmq.ok("group", "delete", "copy", "--yes");
-  assert.match(await rmq.fails("group", "show", "copy"), /no group copy/);
+  assert.match(await rmq.fails("group", "show", "copy"), /group copy does not exist/);
 }
 
 async function nameServers({ rmq }: World): Promise<void> {
-  // a broker that has just registered anew has its permissions back
+  // Repeat, because a new registration restores the broker's permissions.
   const drained = await until(async () => {
     const { nameServers: [first] } = await rmq.json("broker", "drain", BROKER, "--yes");
     return { topics: first.topics, perm: (await rmq.json("topic", "route", "orders")).brokers[0].perm };
-  }, ({ perm }) => perm === 4);
+  }, ({ perm }) => perm === Perm.READ);
   assert.ok(drained.topics > 0);
-  assert.equal(drained.perm, 4);
+  assert.equal(drained.perm, Perm.READ);
   await rmq.ok("broker", "resume", BROKER);
   await rmq.ok("kv", "put", "space", "key", "value");
   assert.equal(await rmq.ok("kv", "get", "space", "key"), "value\n");
@@ -232,7 +230,7 @@ async function nameServers({ rmq }: World): Promise<void> {
 async function shutdown({ rmq, storePath }: World): Promise<void> {
   assert.match(
     await rmq.ok("shutdown", "broker", "--store", storePath),
-    /^The broker \(process \d+\) has ended\.\n$/,
+    /^Stopped the broker \(process \d+\)\.\n$/,
   );
-  assert.match(await rmq.fails("shutdown", "broker", "--store", storePath), /no broker has the store/);
+  assert.match(await rmq.fails("shutdown", "broker", "--store", storePath), /no broker is using the store/);
 }

@@ -6,23 +6,25 @@ import { adminCommand, brokerOptions, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 
 const CLEANERS = {
-  log: { clean: deleteExpiredLog, what: "files of the log whose time (fileReservedTime) is over" },
-  queues: { clean: cleanExpiredQueues, what: "files of queues that point to deleted messages only" },
+  log: { clean: deleteExpiredLog, what: "commit log files older than fileReservedTime" },
+  queues: { clean: cleanExpiredQueues, what: "queue files that point only to deleted messages" },
   topics: { clean: cleanUnusedTopics, what: "queues of topics that no longer exist" },
 } as const;
 
 export const brokerCleanCommand = adminCommand({
   name: "clean",
-  summary: "Delete now what brokers delete by themselves later",
+  summary: "Delete expired or unused files ahead of schedule",
   operands: [{ name: "log|queues|topics" }],
   options: { ...brokerOptions, ...yesOption },
   examples: [
-    ["broker clean log -b broker-a", "expired files of the log, before deleteWhen"],
-    ["broker clean topics --yes", "queues of topics that are gone, on all brokers, without a question"],
+    ["broker clean log -b broker-a", "Delete expired commit log files without waiting for deleteWhen"],
+    ["broker clean topics --yes", "Delete the queues of deleted topics on all brokers, without a prompt"],
   ],
   async run({ cluster, given, operands, out, surroundings }) {
     const what = operands[0];
-    if (!Object.hasOwn(CLEANERS, what)) throw new UsageError(`it cleans log, queues or topics, not ${what}.`);
+    if (!Object.hasOwn(CLEANERS, what)) {
+      throw new UsageError(`expected log, queues or topics, got "${what}".`);
+    }
     const cleaner = CLEANERS[what as keyof typeof CLEANERS];
     const brokers = await cluster.brokers(given);
     const names = brokers.map(memberName).join(", ");

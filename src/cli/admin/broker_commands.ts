@@ -13,20 +13,20 @@ import {
   shortVersion,
 } from "../../client/admin/broker_state.ts";
 import { type Broker, identityOf } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions } from "./command.ts";
 
 const list = adminCommand({
   name: "list",
-  summary: "List brokers with what they do now",
+  summary: "List brokers with their throughput and disk usage",
   options: brokerOptions,
   examples: [
-    ["broker list", "all brokers, slaves too (ID is not 0)"],
-    ["broker list -c DefaultCluster --json", "of one cluster, for a program"],
+    ["broker list", "List masters (ID 0) and slaves"],
+    ["broker list -c DefaultCluster --json", "List one cluster's brokers as JSON"],
   ],
   json:
     `{"brokers": [{"cluster", "broker", "id", "address", "version", "startedMs", "inPerSecond", "outPerSecond",
   "inToday", "outToday", "diskUse", "logMinOffset", "logMaxOffset", "earliestMessageMs", "dispatchBehindBytes"}],
- ${FAILURES}}`,
+ "failures"}`,
   async run({ cluster, given, out }) {
     const brokers = await cluster.brokers(given);
     const states = await cluster.each(brokers, async (broker) => brokerState(await runtimeInfo(broker)));
@@ -75,18 +75,17 @@ function diskCell({ diskUse }: BrokerState) {
 
 const status = adminCommand({
   name: "status",
-  summary: "Show how one broker is, or several",
+  summary: "Show the status of brokers",
   operands: [{ name: "BROKER", isOptional: true, kind: "broker" }],
   options: {
     ...brokerOptions,
-    all: { short: "a", help: "Every name and value that the broker tells" },
+    all: { short: "a", help: "Show every runtime statistic" },
   },
   examples: [
-    ["broker status broker-a", "what matters, in words"],
-    ["broker status broker-a --all", "everything, under the names of Apache's tools"],
+    ["broker status broker-a", "Show a summary"],
+    ["broker status broker-a --all", "Show all statistics under their Apache names"],
   ],
-  json: `{"brokers": [{"cluster", "broker", "id", "address", "runtime": {name: text}}],
- ${FAILURES}}`,
+  json: `{"brokers": [{"cluster", "broker", "id", "address", "runtime": {name: text}}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const brokers = await cluster.brokers({ ...given, broker: operands[0] ?? given.broker });
     const answers = await cluster.each(brokers, runtimeInfo);
@@ -124,11 +123,11 @@ function mainFacts(broker: Broker, info: ReadonlyMap<string, string>) {
       }, from ${state.logMinOffset} to ${state.logMaxOffset}`,
     ],
     ["Oldest message", `${formatMoment(state.earliestMessageMs)}`],
-    ["Not yet in queues", formatBytes(state.dispatchBehindBytes)],
-    ["Not yet on disk", info.get("remainHowManyDataToFlush")],
+    ["Dispatch backlog", formatBytes(state.dispatchBehindBytes)],
+    ["Flush backlog", info.get("remainHowManyDataToFlush")],
     ["Slowest put", withUnit(info.get("putMessageEntireTimeMax"), "ms")],
-    ["Put, 99 %", withUnit(info.get("putLatency99"), "ms")],
-    ["Put, 99.9 %", withUnit(info.get("putLatency999"), "ms")],
+    ["Put p99", withUnit(info.get("putLatency99"), "ms")],
+    ["Put p99.9", withUnit(info.get("putLatency999"), "ms")],
     ["Failed puts", info.get("putMessageFailedTimes")],
   ] as const;
 }

@@ -2,21 +2,20 @@
 import { brokerConfig, updateBrokerConfig } from "../../client/admin/brokers.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { identityOf, memberName } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions } from "./command.ts";
 import { changeText, chosenSettings, parseSettings, requireKeys, settingLines } from "../command/settings.ts";
 
 const get = adminCommand({
   name: "config get",
-  summary: "Show the configuration of brokers, defaults included",
-  help: "Keys are Apache's, and may be patterns with * and ?.",
+  summary: "Show broker configuration, including defaults",
+  help: "KEY is an Apache RocketMQ configuration key, or a pattern with * and ?.",
   operands: [{ name: "KEY", isOptional: true, isRepeated: true }],
   options: brokerOptions,
   examples: [
-    ["broker config get -b broker-a", "every key of one broker"],
-    ["broker config get fileReservedTime 'flush*'", "some keys of all brokers, to see where they differ"],
+    ["broker config get -b broker-a", "Show every key of one broker"],
+    ["broker config get fileReservedTime 'flush*'", "Compare some keys across all brokers"],
   ],
-  json: `{"brokers": [{"cluster", "broker", "id", "address", "config": {key: text}}],
- ${FAILURES}}`,
+  json: `{"brokers": [{"cluster", "broker", "id", "address", "config": {key: text}}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const answers = await cluster.each(await cluster.brokers(given), async (broker) => {
       return parseSettings(await brokerConfig(broker));
@@ -34,7 +33,7 @@ const get = adminCommand({
       }
     }
     const named = answers.find(([broker]) => operands.includes(broker.name))?.[0].name;
-    if (named !== undefined) throw new UsageError(`${named} is a broker, no key: say --broker ${named}.`);
+    if (named !== undefined) throw new UsageError(`${named} is a broker, not a key; use --broker ${named}.`);
     requireKeys(operands, answers.map(([, config]) => config), "broker");
   },
 });
@@ -42,20 +41,21 @@ const get = adminCommand({
 const set = adminCommand({
   name: "config set",
   summary: "Change the configuration of running brokers",
-  help:
-    "The broker keeps the change in its configuration file. Keys that it can't change while it runs take effect " +
-    "at its next start; it says so. Without --broker or --cluster nothing is changed.",
+  help: "Requires --broker or --cluster. Each broker saves the change to its configuration file and " +
+    "reports any keys that need a restart.",
   operands: [{ name: "KEY=VALUE", isRepeated: true }],
-  options: { ...brokerOptions, slaves: { help: "Slaves, too; one alone is told by its address" } },
+  options: {
+    ...brokerOptions,
+    slaves: { help: "Include slaves (for a single slave, pass its address to --broker)" },
+  },
   examples: [
-    ["broker config set -b broker-a fileReservedTime=48", "keep messages for two days, on this master"],
-    ["broker config set -c DefaultCluster maxMessageSize=8388608", "on all masters of a cluster"],
+    ["broker config set -b broker-a fileReservedTime=48", "Keep messages for two days on one master"],
+    ["broker config set -c DefaultCluster maxMessageSize=8388608", "Change all masters of a cluster"],
   ],
-  json: `{"brokers": [{"cluster", "broker", "id", "address", "remark"}],
- ${FAILURES}}`,
+  json: `{"brokers": [{"cluster", "broker", "id", "address", "remark"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     if (given.cluster === undefined && given.broker === undefined) {
-      throw new UsageError("say which brokers with --broker or --cluster.");
+      throw new UsageError("--broker or --cluster is required.");
     }
     const text = changeText(operands);
     const keys = operands.map((pair) => pair.slice(0, pair.indexOf("=")));
@@ -65,7 +65,7 @@ const set = adminCommand({
     const answers = await cluster.each(chosen, async (broker) => {
       const known = parseSettings(await brokerConfig(broker));
       const unknown = keys.filter((key) => !known.has(key));
-      if (unknown.length > 0) throw new Error(`it has no key ${unknown.join(", ")}; nothing was changed`);
+      if (unknown.length > 0) throw new Error(`unknown key ${unknown.join(", ")}; nothing was changed`);
       return await updateBrokerConfig(broker, text);
     });
     if (out.isJson) {

@@ -12,43 +12,41 @@ import { parseDuration } from "../command/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { brokerState } from "../../client/admin/broker_state.ts";
 import type { Broker, Cluster } from "../../client/admin/cluster.ts";
-import { adminCommand, type Context, FAILURES, yesOption } from "./command.ts";
+import { adminCommand, type Context, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 import { lagOf } from "../../client/admin/group_facts.ts";
 
-/** How often the broker is looked at while it empties. */
 const POLL_MS = 1000;
 
-/** Clients ask for routes every half minute; until then they may send to a broker that is drained. */
+/** Clients refresh routes every 30 seconds, and may send to a drained broker until then. */
 const OLD_ROUTES_MS = 35_000;
 
 const drainOptions = {
   ...yesOption,
   wait: {
     short: "w",
-    help:
-      "Wait until nothing comes in, half a minute where\nproducers are connected, and until groups that are\nconnected have consumed everything",
+    help: "Wait until sends have stopped and online groups have caught up\n(at least 35s if producers are " +
+      "connected)",
   },
-  "wait-time": { value: "TIME", help: "Give up waiting after so long, such as 10m (default: never)" },
+  "wait-time": { value: "TIME", help: "Wait at most this long, such as 10m (default: no limit)" },
 } as const;
 
 export const drainCommand = adminCommand({
   name: "drain",
-  summary: "Send producers elsewhere, so that a broker can be stopped",
-  help:
-    "All name servers take the write permission of the broker's topics away. Producers learn that within half a " +
-    "minute and use other brokers; consumers go on. `rmq broker resume` gives it back. Name servers forget it " +
-    "when they start again, or lose the broker's connection. A topic that is only on this broker can't be sent to until then; one that is made " +
-    "meanwhile can be written. Producers go on sending to order topics whose queues name servers keep " +
-    "(`rmq topic create --order`, with orderMessageEnable=true): their messages belong to these queues.",
+  summary: "Redirect producers so that a broker can be stopped",
+  help: "Removes write permission from the broker's topics on all name servers until `rmq broker resume`. " +
+    "Producers switch to other brokers within 30 seconds; consumers are not affected. A topic that " +
+    "exists only on this broker cannot be written. A name server forgets the drain if it restarts or " +
+    "loses its connection to the broker. Topics created after the drain stay writable, as do ordered " +
+    "topics (`rmq topic create --order` with orderMessageEnable=true), whose messages are tied to " +
+    "their queues.",
   operands: [{ name: "BROKER", kind: "broker" }],
   options: drainOptions,
   examples: [
-    ["broker drain broker-a", "no new messages for broker-a"],
-    ["broker drain broker-a --wait && rmq shutdown broker", "stop it once it is empty"],
+    ["broker drain broker-a", "Stop new messages to broker-a"],
+    ["broker drain broker-a --wait && rmq shutdown broker", "Stop the broker once it is drained"],
   ],
-  json: `{"broker", "nameServers": [{"address", "topics"}], "isEmpty",
- ${FAILURES}}`,
+  json: `{"broker", "nameServers": [{"address", "topics"}], "isEmpty", "failures"}`,
   run: drain,
 });
 
@@ -56,7 +54,7 @@ async function drain(context: Context<typeof drainOptions>): Promise<number> {
   const { cluster, given, operands, out, surroundings } = context;
   const waitMs = waitTime(given["wait-time"]);
   const [master] = await cluster.masters({ broker: operands[0] });
-  await confirm(surroundings, given.yes, `Send all producers away from ${master.name}`);
+  await confirm(surroundings, given.yes, `Redirect all producers away from ${master.name}`);
   const answers = await cluster.eachNameServer((nameServer) => nameServer.wipeWritePerm(master.name));
   const isWaiting = given.wait || given["wait-time"] !== undefined;
   if (!out.isJson) {
@@ -80,25 +78,25 @@ function waitTime(text: string | undefined): number {
   return ms;
 }
 
-/** Every broker has it, and lets it be written. */
+/** A topic that is writable on every broker, so its route shows which brokers are drained. */
 export const COMMON_TOPIC = "SELF_TEST_TOPIC";
 
-/** @throws Error where a name server has forgotten meanwhile that a broker is drained */
+/** @throws Error if a name server lists the broker as writable again */
 export async function requireDrained(cluster: Cluster, brokerName: string): Promise<void> {
   const answers = await cluster.eachNameServer((nameServer) => nameServer.topicRoute(COMMON_TOPIC));
   for (const [address, route] of answers) {
     const queues = route?.queueDatas.find((one) => one.brokerName === brokerName);
     if (queues === undefined || !isWritable(queues.perm)) continue;
     throw new Error(
-      `${address} lets producers use ${brokerName} again: it or the broker was away, or somebody else took the broker ` +
-        "back. Drain it once more.",
+      `${address} lists ${brokerName} as writable again: one of them restarted or reconnected, or the ` +
+        "broker was resumed. Drain it again.",
     );
   }
 }
 
 /**
- * @returns false when time is up, or the operator wants to wait no longer
- * @throws Error where producers have been let back
+ * @returns false on timeout or interrupt
+ * @throws Error if the broker has become writable again
  */
 async function untilEmpty(
   { cluster, surroundings }: Context<typeof drainOptions>,
@@ -131,7 +129,7 @@ async function untilEmpty(
   }
 }
 
-/** Beside those that every Java client has for itself. Brokers before 4.9.4 don't tell: there may be some. */
+/** Ignores the Java client's internal producer. Assumes true for brokers before 4.9.4, which cannot say. */
 async function hasProducers(master: Broker): Promise<boolean> {
   try {
     return [...(await producers(master)).keys()].some((group) => group !== INNER_PRODUCER);
@@ -143,7 +141,7 @@ async function hasProducers(master: Broker): Promise<boolean> {
   }
 }
 
-/** What groups still have to consume; groups without any consumer would be waited for forever. */
+/** The total lag of online groups. Offline groups would never catch up. */
 async function onlineLag(master: Broker): Promise<number> {
   let total = 0;
   for (const [group, byTopic] of (await allConsumeStats(master)).groups) {
@@ -158,9 +156,8 @@ export const resumeCommand = adminCommand({
   name: "resume",
   summary: "Let producers use a drained broker again",
   operands: [{ name: "BROKER", kind: "broker" }],
-  examples: [["broker resume broker-a", "producers come back within half a minute"]],
-  json: `{"broker", "nameServers": [{"address", "topics"}],
- ${FAILURES}}`,
+  examples: [["broker resume broker-a", "Producers return within 30 seconds"]],
+  json: `{"broker", "nameServers": [{"address", "topics"}], "failures"}`,
   async run({ cluster, operands, out }) {
     const [{ name }] = await cluster.brokers({ broker: operands[0] });
     const answers = await cluster.eachNameServer((nameServer) => nameServer.addWritePerm(name));

@@ -4,24 +4,25 @@ import type { HaRuntimeInfo } from "../../protocol/bodies/ha_runtime_info.ts";
 import { formatAge, formatBytes } from "../command/text.ts";
 import { type Broker, identityOf } from "../../client/admin/cluster.ts";
 import type { Cell } from "../command/columns.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions } from "./command.ts";
 
-/** After so long a slave has lost its master. [RMQ MessageStoreConfig.haHousekeepingInterval] */
+/**
+ * A slave that hears nothing for this long has lost its master. [RMQ
+ * MessageStoreConfig.haHousekeepingInterval]
+ */
 const SILENCE_MS = 20_000;
 
 export const brokerReplicationCommand = adminCommand({
   name: "replication",
-  summary: "Show how masters and slaves follow each other",
-  help:
-    "HEARD is when a slave last got something from its master, which writes every few seconds. Brokers of 4.9 do " +
-    "not tell all that.",
+  summary: "Show the replication status of masters and slaves",
+  help: "HEARD is the time since a slave last received data; masters send every few seconds. Not " +
+    "supported by Apache 4.9 brokers.",
   operands: [{ name: "BROKER", isOptional: true, kind: "broker" }],
   options: brokerOptions,
-  examples: [["broker replication", "each master with its slaves, each slave with its master"]],
+  examples: [["broker replication", "Show every replication link from both ends"]],
   json: `{"brokers": [{"cluster", "broker", "id", "address", "role": master|slave, "logMaxOffset",
-  "slaves": [{"address", "behindBytes", "isInSync", "bytesPerSecond"}] (of a master),
-  "master", "bytesPerSecond", "lastHeardMs" (of a slave)}],
- ${FAILURES}}`,
+  "slaves": [{"address", "behindBytes", "isInSync", "bytesPerSecond"}] (masters only),
+  "master", "bytesPerSecond", "lastHeardMs" (slaves only)}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const brokers = await cluster.brokers({ ...given, broker: operands[0] ?? given.broker });
     const answers = await cluster.each(brokers, haRuntimeInfo);
@@ -62,7 +63,7 @@ function factsOf(info: HaRuntimeInfo) {
   return { role: "master", logMaxOffset: info.maxOffset, slaves };
 }
 
-/** The rows of one broker: of a master one for each slave. */
+/** One row for a slave; one row per connected slave for a master. */
 export function replicationRows(
   { name, id }: Pick<Broker, "name" | "id">,
   info: HaRuntimeInfo,

@@ -4,20 +4,19 @@ import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { type BrokerState, brokerState } from "../../client/admin/broker_state.ts";
 import type { Broker, Cluster } from "../../client/admin/cluster.ts";
-import { adminCommand, FAILURES } from "./command.ts";
+import { adminCommand } from "./command.ts";
 import { byName } from "../../client/admin/names.ts";
 import { formatPercent, formatRate } from "../command/text.ts";
 
 const list = adminCommand({
   name: "list",
-  summary: "List clusters with what they do now",
+  summary: "List clusters with their size and throughput",
   examples: [
-    ["cluster list", "of the name server at 127.0.0.1:9876"],
-    ["cluster list -n 10.0.0.1:9876 --json", "of another one, for a program"],
+    ["cluster list", "Query the name server at 127.0.0.1:9876"],
+    ["cluster list -n 10.0.0.1:9876 --json", "Query another name server and print JSON"],
   ],
   json: `{"clusters": [{"cluster", "brokers": [names], "masters", "slaves", "topics",
-  "inPerSecond", "outPerSecond", "inToday", "outToday", "fullestDisk"}],
- ${FAILURES}}`,
+  "inPerSecond", "outPerSecond", "inToday", "outToday", "fullestDisk"}], "failures"}`,
   async run({ cluster, out }) {
     const brokers = await cluster.brokers();
     const names = [...new Set(brokers.map((broker) => broker.cluster))].sort(byName);
@@ -60,7 +59,7 @@ const list = adminCommand({
   },
 });
 
-/** Null where the name server keeps its lists to itself (`enableTopicList=false`). */
+/** Null if the name server has `enableTopicList=false`. */
 async function topicCount(cluster: Cluster, name: string): Promise<number | null> {
   try {
     return (await cluster.askNameServer((nameServer) => nameServer.topicsByCluster(name))).length;
@@ -70,7 +69,7 @@ async function topicCount(cluster: Cluster, name: string): Promise<number | null
   }
 }
 
-/** Rates and counts are of masters: slaves have the same messages. */
+/** Rates and counts cover masters only, since slaves hold the same messages. */
 function summed(brokers: readonly Broker[], states: readonly [Broker, BrokerState][]) {
   const masters = states.filter(([broker]) => broker.id === MASTER_ID).map(([, state]) => state);
   const sum = (value: (state: BrokerState) => number) =>

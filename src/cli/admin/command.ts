@@ -5,53 +5,54 @@ import type { Surroundings } from "../command/command.ts";
 import type { Cluster } from "../../client/admin/cluster.ts";
 import type { Output } from "../command/output.ts";
 
-/** What stands on a command line without a name. */
+/** A positional argument. */
 export interface Operand {
-  /** As help texts show it, in capitals. */
+  /** The upper-case placeholder in help texts. */
   readonly name: string;
   readonly isOptional?: true;
-  /** It may be given more than once; the last operand only. */
+  /** Allowed on the last operand only. */
   readonly isRepeated?: true;
-  /** What a shell completes it with. */
+  /** The names that shell completion offers. */
   readonly kind?: NameKind;
 }
 
-/** Names that a cluster knows. */
 export type NameKind = "topic" | "group" | "broker" | "cluster";
 
-/** Options of all commands that ask a cluster. */
+export const DEFAULT_NAME_SERVERS = "127.0.0.1:9876";
+
+export const groupOperand = { name: "GROUP", kind: "group" } as const;
+export const topicOperand = { name: "TOPIC", kind: "topic" } as const;
+
+/** Options of every command that connects to a cluster. */
 export const clusterOptions = {
   namesrv: {
     short: "n",
     value: "ADDRS",
-    help: "Name servers, host:port with ; between them\n(default NAMESRV_ADDR, else 127.0.0.1:9876)",
+    help: `Name servers as host:port, separated by ;\n(default: $NAMESRV_ADDR or ${DEFAULT_NAME_SERVERS})`,
   },
-  timeout: { value: "TIME", help: "How long each answer may take, such as 10s (default 5s)" },
+  timeout: { value: "TIME", help: "Timeout per request (default 5s)" },
   "access-key": {
     value: "KEY",
-    help:
-      "Who asks, for brokers with access control\n(default: conf/tools.yml in ROCKETMQ_HOME, as for mqadmin)",
+    help: "Access key, for brokers with access control\n(default: from $ROCKETMQ_HOME/conf/tools.yml)",
   },
-  "secret-key-file": { value: "FILE", help: "File that holds the secret key to it" },
-  json: { help: "JSON instead of text" },
+  "secret-key-file": { value: "FILE", help: "File containing the secret key" },
+  json: { help: "Print JSON" },
 } as const satisfies Options;
 
-/** Which brokers are meant. */
 export const brokerOptions = {
-  cluster: { short: "c", value: "NAME", help: "Brokers of this cluster only" },
-  broker: { short: "b", value: "NAME", help: "This broker only, by its name or its address" },
+  cluster: { short: "c", value: "NAME", help: "Only brokers of this cluster" },
+  broker: { short: "b", value: "NAME", help: "Only this broker (name or address)" },
 } as const satisfies Options;
 
-/** Of commands that destroy something. */
+/** For destructive commands. */
 export const yesOption = {
-  yes: { short: "y", help: "Don't ask" },
+  yes: { short: "y", help: "Skip the confirmation prompt" },
 } as const satisfies Options;
 
-export const helpOption = { short: "h", help: "Print this text" } as const satisfies Option;
+export const helpOption = { short: "h", help: "Show this help" } as const satisfies Option;
 
 type CommonOptions = typeof clusterOptions & { help: typeof helpOption };
 
-/** What a command works with. */
 export interface Context<O extends Options = Options> {
   readonly given: Given<O & CommonOptions>;
   readonly operands: readonly string[];
@@ -60,29 +61,29 @@ export interface Context<O extends Options = Options> {
   readonly surroundings: Surroundings;
 }
 
-/** One thing that an administrator can do. All texts end up in help, documentation and completion. */
+/** An admin command. Help, docs/commands.md and shell completion are generated from these fields. */
 export interface CommandSpec<O extends Options> {
   readonly name: string;
   /** One line. */
   readonly summary: string;
-  /** Further sentences. */
+  /** Details shown after the summary. */
   readonly help?: string;
   readonly operands?: readonly Operand[];
   readonly options?: O;
   /** Command lines without `rmq`, and what they do. */
   readonly examples: readonly (readonly [line: string, effect: string])[];
-  /** The shape of what `--json` prints. Keys are promised to stay; absent where there is no JSON. */
+  /** The shape of the `--json` output, whose keys are stable. Absent if the command has no `--json`. */
   readonly json?: string;
-  /** It asks no cluster. */
+  /** The command does not connect to a cluster. */
   readonly isLocal?: true;
-  /** @returns the exit status where it is not 0; failures of single brokers make it 1 by themselves */
+  /** @returns the exit status; by default 0, or 1 if `cluster.failures` is not empty */
   run(context: Context<O>): Promise<number | void>;
 }
 
-/** The part of JSON answers that tells who could not be asked. */
+/** The shape of `failures` in JSON output: the servers on which a request failed. */
 export const FAILURES = '"failures": [{"peer", "address", "error"}]';
 
-/** A command whose options are no longer known to the compiler. */
+/** A `CommandSpec` with the common options added and the option types erased. */
 export interface AdminCommand extends Omit<CommandSpec<Options>, "run"> {
   readonly options: Options;
   parse(args: readonly string[]): { given: Given<CommonOptions>; operands: string[] };
@@ -115,18 +116,25 @@ export function adminCommand<const O extends Options = Record<never, never>>(
   };
 }
 
-/** Commands that are about the same thing: `rmq NAME COMMAND`. */
+/** A group of related commands: `rmq NAME COMMAND`. */
 export interface Family {
   readonly name: string;
   /** One line for `rmq --help`. */
   readonly summary: string;
-  /** Imported when it is needed, so that servers start without it. */
+  /** Imports the commands lazily, so that servers start without them. */
   load(): Promise<readonly AdminCommand[]>;
   /** The family is one command: `rmq NAME`. */
   readonly isSingle?: true;
 }
 
-/** A whole number in bounds. @throws UsageError */
+/** Splits the `NAME=VALUE` argument of an option. @throws UsageError */
+export function pairOption(option: string, text: string): [string, string] {
+  const equals = text.indexOf("=");
+  if (equals <= 0) throw new UsageError(`${option} takes NAME=VALUE, not ${text}.`);
+  return [text.slice(0, equals), text.slice(equals + 1)];
+}
+
+/** Parses an integer within bounds. @throws UsageError */
 export function numberOption(
   option: string,
   text: string | undefined,

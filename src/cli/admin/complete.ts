@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a shell offers where the cursor stands: `rmq __complete WORDS…`. */
+/** Computes shell completions: `rmq __complete WORDS…`. */
 import { groupConfigs } from "../../client/admin/groups.ts";
 import type { Option, Options } from "../command/args.ts";
 import type { Surroundings } from "../command/command.ts";
 import { Cluster } from "../../client/admin/cluster.ts";
 import { credentialsOf } from "../command/credentials.ts";
-import type { AdminCommand, Family, NameKind } from "./command.ts";
+import { type AdminCommand, DEFAULT_NAME_SERVERS, type Family, type NameKind } from "./command.ts";
 import { kindOfTopic, reservedNames } from "../../client/admin/topic_facts.ts";
 
 export interface Candidate {
@@ -13,7 +13,7 @@ export interface Candidate {
   readonly about: string;
 }
 
-/** A command that is no family: with its options, and the words that may follow it. */
+/** A top-level command that is not a `Family`. */
 export interface PlainCommand {
   readonly name: string;
   readonly summary: string;
@@ -24,7 +24,7 @@ export interface PlainCommand {
 /** A shell must not wait long for names. */
 const NAMES_TIMEOUT_MS = 1500;
 
-/** @param words behind `rmq`; the last one is what has been typed of the word under the cursor */
+/** @param words the words after `rmq`; the last is the partial word under the cursor */
 export async function candidatesFor(
   words: readonly string[],
   plain: readonly PlainCommand[],
@@ -129,7 +129,7 @@ function optionCandidates(options: Options): Candidate[] {
   }));
 }
 
-/** Names from the cluster; none where it can't be reached in time. */
+/** Names from the cluster; empty if it does not respond in time. */
 async function namesOf(
   kind: NameKind | undefined,
   current: string,
@@ -140,7 +140,7 @@ async function namesOf(
   let cluster: Cluster | undefined;
   try {
     cluster = new Cluster({
-      nameServers: asked.namesrv || environment?.NAMESRV_ADDR || "127.0.0.1:9876",
+      nameServers: asked.namesrv || environment?.NAMESRV_ADDR || DEFAULT_NAME_SERVERS,
       timeoutMs: NAMES_TIMEOUT_MS,
       credentials: credentialsOf(asked, environment),
     });
@@ -159,7 +159,7 @@ async function askNames(cluster: Cluster, kind: NameKind, current: string): Prom
     case "topic": {
       const reserved = await reservedNames(cluster);
       const topics = await cluster.askNameServer((nameServer) => nameServer.topics());
-      // Typing the first letters of others still finds them.
+      // System topics are offered only once a prefix is typed.
       return topics.filter((topic) => current !== "" || kindOfTopic(topic, reserved) === "user");
     }
     case "cluster":

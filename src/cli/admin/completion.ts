@@ -2,9 +2,8 @@
 import { adminCommand } from "./command.ts";
 
 /**
- * Each script asks `rmq __complete WORDS…` (the last one is the word under the cursor) and offers the lines that
- * come back, a value and behind a tab what it is. So a script never goes stale, and names of topics, groups and
- * brokers come from the cluster.
+ * The scripts only call `rmq __complete WORDS…` and offer its output, so they never go stale and can complete
+ * topic, group and broker names from the cluster.
  */
 const BASH = `# bash completion of rmq. For this shell: source <(rmq completion bash)
 _rmq_complete() {
@@ -54,7 +53,7 @@ export const completionCommands = SHELLS.map(({ name, script, keep }) =>
     name,
     summary: `Print the completion script for ${name}`,
     isLocal: true,
-    examples: [[keep.replace(/^rmq /, ""), "for all shells from now on"]],
+    examples: [[keep.replace(/^rmq /, ""), "Install it for new shells"]],
     run: ({ out }) => out.write(script),
   })
 );

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-import { adminCommand, FAILURES } from "./command.ts";
+import { adminCommand } from "./command.ts";
 import { changeText, chosenSettings, parseSettings, requireKeys, settingLines } from "../command/settings.ts";
 
 const get = adminCommand({
   name: "get",
-  summary: "Show the configuration of name servers, defaults included",
-  help: "Keys may be patterns with * and ?. Brokers: `rmq broker config get`.",
+  summary: "Show name server configuration, including defaults",
+  help: "KEY may be a pattern with * and ?. For brokers, use `rmq broker config get`.",
   operands: [{ name: "KEY", isOptional: true, isRepeated: true }],
-  examples: [["config get", "every key"], ["config get 'scan*' listenPort", "some"]],
-  json: `{"nameServers": [{"address", "config": {key: text}}],
- ${FAILURES}}`,
+  examples: [["config get", "Show every key"], ["config get 'scan*' listenPort", "Show matching keys"]],
+  json: `{"nameServers": [{"address", "config": {key: text}}], "failures"}`,
   async run({ cluster, operands, out }) {
     const answers = await cluster.eachNameServer(async (nameServer) => {
       return parseSettings(await nameServer.config());
@@ -32,25 +31,24 @@ const get = adminCommand({
 
 const set = adminCommand({
   name: "set",
-  summary: "Change the configuration of all name servers while they run",
-  help: "Keys that they can't change while they run take effect at their next start; they say so.",
+  summary: "Change the configuration of running name servers",
+  help: "Name servers report any keys that need a restart.",
   operands: [{ name: "KEY=VALUE", isRepeated: true }],
-  examples: [["config set notifyMinBrokerIdChanged=true", "at every name server of -n"]],
-  json: `{"nameServers": [addresses], "remarks": [texts],
- ${FAILURES}}`,
+  examples: [["config set notifyMinBrokerIdChanged=true", "Change a key on every name server"]],
+  json: `{"nameServers": [addresses], "remarks": [texts], "failures"}`,
   async run({ cluster, operands, out }) {
     const text = changeText(operands);
     const keys = operands.map((pair) => pair.slice(0, pair.indexOf("=")));
     const done = await cluster.eachNameServer(async (nameServer) => {
       const known = parseSettings(await nameServer.config());
       const unknown = keys.filter((key) => !known.has(key));
-      if (unknown.length > 0) throw new Error(`it has no key ${unknown.join(", ")}; nothing was changed`);
+      if (unknown.length > 0) throw new Error(`unknown key ${unknown.join(", ")}; nothing was changed`);
       return await nameServer.updateConfig(text);
     });
     const nameServers = done.map(([address]) => address);
     const remarks = [...new Set(done.map(([, remark]) => remark).filter((remark) => remark !== undefined))];
     if (out.isJson) return await out.json({ nameServers, remarks, failures: cluster.failures });
-    await out.line([`Changed ${keys.join(", ")} at ${nameServers.join(", ")}.`, ...remarks].join(" "));
+    await out.line([`Changed ${keys.join(", ")} on ${nameServers.join(", ")}.`, ...remarks].join(" "));
   },
 });
 

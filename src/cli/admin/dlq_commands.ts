@@ -8,13 +8,13 @@ import { DLQ_PREFIX, dlqTopicOf, retryTopicOf } from "../../protocol/message/ret
 import { UsageError } from "../../base/usage_error.ts";
 import { plainBody } from "../command/message_body.ts";
 import { counted, formatAge } from "../command/text.ts";
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, FAILURES, yesOption } from "./command.ts";
+import { brokersOf, type Cluster } from "../../client/admin/cluster.ts";
+import { adminCommand, brokerOptions, groupOperand, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 import { membershipOf } from "../../client/admin/group_facts.ts";
 import { sentenceOf } from "../../client/admin/sentences.ts";
 import { matcher } from "../../client/admin/names.ts";
-import { oneTopic, topicFacts } from "../../client/admin/topic_facts.ts";
+import { oneTopic, topicFacts, UnknownTopicError } from "../../client/admin/topic_facts.ts";
 import { countsOf } from "./topic_list.ts";
 import { timeRange } from "../command/time_range.ts";
 
@@ -24,11 +24,10 @@ const list = adminCommand({
   operands: [{ name: "PATTERN", isOptional: true, kind: "group" }],
   options: brokerOptions,
   examples: [
-    ["dlq list", "groups with the number of their dead letters"],
-    ["message tail '%DLQ%billing'", "the letters themselves are messages of a topic"],
+    ["dlq list", "Count the dead letters of each group"],
+    ["message tail '%DLQ%billing'", "Read the dead letters of one group"],
   ],
-  json: `{"groups": [{"group", "topic", "messages", "lastMessageMs"}],
- ${FAILURES}}`,
+  json: `{"groups": [{"group", "topic", "messages", "lastMessageMs"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const groups = [];
@@ -36,12 +35,7 @@ const list = adminCommand({
       const group = topic.slice(DLQ_PREFIX.length);
       if (kind !== "dlq" || !isWanted(group)) continue;
       let [messages, lastMessageMs] = [0, 0];
-      for (
-        const [, table] of await cluster.each(
-          configs.map(([broker]) => broker),
-          (one) => topicStats(one, topic),
-        )
-      ) {
+      for (const [, table] of await cluster.each(brokersOf(configs), (one) => topicStats(one, topic))) {
         if (table === undefined) continue;
         const counts = countsOf(table);
         messages += counts.messages;
@@ -66,44 +60,38 @@ const list = adminCommand({
 
 const resend = adminCommand({
   name: "resend",
-  summary: "Give a group dead letters once more",
-  help:
-    "Copies go to the group's retry topic, so that no other group gets them; with --to-topic to the topic where the " +
-    "message first was, and so to all its groups. The dead letters themselves stay until their time is over: say with " +
-    "IDs or times which ones are meant, or they come again with the next resend. Brokers of Apache since 5.1.1 put the " +
-    "copies among the dead letters again while the group consumes in order (MessageListenerOrderly): stop it a minute " +
-    "before, or say --to-topic.",
-  operands: [{ name: "GROUP", kind: "group" }, { name: "ID", isOptional: true, isRepeated: true }],
+  summary: "Redeliver dead letters to a group",
+  help: "Sends copies to the group's retry topic, so no other group receives them. The dead letters " +
+    "remain until they expire: select them by ID or time to avoid resending them twice. Apache " +
+    "brokers since 5.1.1 dead-letter the copies again if the group consumes in order " +
+    "(MessageListenerOrderly); stop the group a minute earlier, or use --to-topic.",
+  operands: [groupOperand, { name: "ID", isOptional: true, isRepeated: true }],
   options: {
-    all: { help: "All of them" },
-    from: { value: "TIME", help: "Dead since then: 2h (ago), 04:30, 2026-11-21T04:30" },
-    to: { value: "TIME", help: "Dead before then" },
-    "to-topic": { help: "To the topic where they first were" },
+    all: { help: "Resend all dead letters" },
+    from: { value: "TIME", help: "Only those dead-lettered since TIME: 2h (ago), 04:30, 2026-11-21T04:30" },
+    to: { value: "TIME", help: "Only those dead-lettered before TIME" },
+    "to-topic": { help: "Send to the original topic, and thus to all of its groups" },
     ...yesOption,
   },
   examples: [
-    ["dlq resend billing --from 2h", "what died within the last two hours"],
-    ["dlq resend billing AC11000200012A139A5C8E3B7F8C0000", "one message, by its id"],
+    ["dlq resend billing --from 2h", "Resend the dead letters of the last two hours"],
+    ["dlq resend billing AC11000200012A139A5C8E3B7F8C0000", "Resend one message"],
   ],
   json: `{"group", "resent": [{"messageId", "newMessageId", "topic"}], "failed": [{"messageId", "error"}],
- ${FAILURES}}`,
+ "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const [group, ...ids] = operands;
     const range = timeRange(given, Date.now());
     if (ids.length === 0 && !given.all && range.fromMs === undefined && range.toMs === undefined) {
-      throw new UsageError("say which ones: IDs, --from, --to or --all.");
+      throw new UsageError("select dead letters by ID, --from, --to or --all.");
     }
-    const isMeant = (message: ReceivedMessage) =>
+    const isSelected = (message: ReceivedMessage) =>
       (ids.length === 0 || ids.includes(message.messageId) || ids.includes(originalIdOf(message))) &&
       message.storeTimestampMs >= (range.fromMs ?? 0) && message.storeTimestampMs < (range.toMs ?? Infinity);
-    const letters = await readTopic(cluster, dlqTopicOf(group), isMeant);
-    if (letters.length === 0) throw new Error(`no dead letter of ${group} is meant by that.`);
+    const letters = await readTopic(cluster, dlqTopicOf(group), isSelected);
+    if (letters.length === 0) throw new Error(`${group} has no matching dead letters.`);
     if (!given["to-topic"]) await requireRetryTopic(cluster, group);
-    await confirm(
-      surroundings,
-      given.yes,
-      `Send ${counted(letters.length, "dead letter")} to ${group} again`,
-    );
+    await confirm(surroundings, given.yes, `Resend ${counted(letters.length, "dead letter")} to ${group}`);
     const producer = new Producer(cluster.producerOptions);
     const resent = [];
     const failed = [];
@@ -113,8 +101,8 @@ const resend = adminCommand({
         const topic = given["to-topic"] ? letter.properties.get(Property.RETRY_TOPIC) : retryTopicOf(group);
         const body = plainBody(letter);
         try {
-          if (topic === undefined) throw new Error("it does not say which topic it was in");
-          if (body === undefined) throw new Error("its body is compressed in a way that rmq can't read");
+          if (topic === undefined) throw new Error("the original topic is unknown");
+          if (body === undefined) throw new Error("cannot decompress the message body");
           const sent = await producer.send({
             topic,
             body,
@@ -131,7 +119,7 @@ const resend = adminCommand({
       producer.stop();
     }
     if (out.isJson) await out.json({ group, resent, failed, failures: cluster.failures });
-    else await out.line(`Sent ${resent.length} of ${letters.length} dead letters to ${group} again.`);
+    else await out.line(`Resent ${resent.length} of ${letters.length} dead letters to ${group}.`);
     for (const { messageId, error } of failed) {
       surroundings.complain(`rmq dlq resend: ${messageId}: ${error}\n`);
     }
@@ -143,13 +131,13 @@ async function requireRetryTopic(cluster: Cluster, group: string): Promise<void>
   const topic = retryTopicOf(group);
   if (await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic)) === undefined) {
     throw new Error(
-      `${group} has no retry topic: no consumer of it has been connected. Start one first, or say --to-topic.`,
+      `${group} has no retry topic because no consumer has connected yet. Start one, or use --to-topic.`,
     );
   }
   const { online } = await membershipOf(cluster, await cluster.readers(), group);
   if (online === undefined || online.subscriptions.has(topic)) return;
   throw new Error(
-    `consumers of ${group} are connected that do not read ${topic}, as those that pop: say --to-topic.`,
+    `the consumers of ${group} do not read ${topic} (pop consumers never do); use --to-topic.`,
   );
 }
 
@@ -157,8 +145,8 @@ function originalIdOf(message: ReceivedMessage): string {
   return message.properties.get(Property.ORIGIN_MESSAGE_ID) ?? "";
 }
 
-/** What a new message gets by itself, or what belonged to the old one's way. */
-const LEFT_BEHIND: ReadonlySet<string> = new Set([
+/** Properties that a send sets again, or that describe the earlier delivery. */
+const DROPPED_PROPERTIES: ReadonlySet<string> = new Set([
   Property.UNIQ_KEY,
   Property.WAIT,
   Property.KEYS,
@@ -183,25 +171,25 @@ const LEFT_BEHIND: ReadonlySet<string> = new Set([
   "CONSUME_START_TIME",
 ]);
 
-/** The sender's own, and what tells consumers which topic and which message it was. */
+/** The user's properties, plus the original topic and message ID. */
 function propertiesOf(letter: ReceivedMessage, isToTopic: boolean): Record<string, string> {
-  const properties = Object.fromEntries([...letter.properties].filter(([name]) => !LEFT_BEHIND.has(name)));
+  const properties = Object.fromEntries(
+    [...letter.properties].filter(([name]) => !DROPPED_PROPERTIES.has(name)),
+  );
   properties[Property.ORIGIN_MESSAGE_ID] ??= letter.messageId;
   if (isToTopic) delete properties[Property.RETRY_TOPIC];
   return properties;
 }
 
-/** Messages of a topic, by when they were stored. */
+/** The matching messages of a topic, sorted by store time. */
 async function readTopic(
   cluster: Cluster,
   topic: string,
-  isMeant: (message: ReceivedMessage) => boolean,
+  isSelected: (message: ReceivedMessage) => boolean,
 ): Promise<ReceivedMessage[]> {
   const { configs } = await oneTopic(cluster, topic, {}).catch((error) => {
-    if (error instanceof Error && error.message.startsWith("there is no topic")) {
-      throw new Error(`${topic.slice(DLQ_PREFIX.length)} has no dead letters.`);
-    }
-    throw error;
+    if (!(error instanceof UnknownTopicError)) throw error;
+    throw new Error(`${topic.slice(DLQ_PREFIX.length)} has no dead letters.`);
   });
   const messages: ReceivedMessage[] = [];
   for (const [broker, { readQueueNums }] of configs) {
@@ -210,7 +198,7 @@ async function readTopic(
         let offset = 0;
         for (;;) {
           const pulled = await pull(broker, { topic, queueId, offset, maxCount: 32 });
-          messages.push(...pulled.messages.filter(isMeant));
+          messages.push(...pulled.messages.filter(isSelected));
           const isAtEnd = pulled.nextOffset >= pulled.maxOffset && pulled.messages.length === 0;
           if (isAtEnd || pulled.nextOffset === offset) break;
           offset = pulled.nextOffset;

@@ -11,17 +11,19 @@ const COLOURS = { ok: "green", warning: "yellow", problem: "red" } as const;
 
 export const doctorCommand = adminCommand({
   name: "doctor",
-  summary: "Look for what is wrong with this machine and its cluster",
-  help:
-    "It changes nothing. Without --configFile a broker with Apache's defaults is assumed. The exit status is 1 " +
-    "where there is a problem.",
+  summary: "Check this machine and its cluster for problems",
+  help: "Changes nothing. Without --configFile, assumes the default broker configuration. Exits with " +
+    "status 1 if it finds a problem.",
   options: {
-    configFile: { short: "c", value: "FILE", help: "The configuration of the broker of this machine" },
-    local: { help: "This machine only: ask no name server" },
+    configFile: { short: "c", value: "FILE", help: "Configuration file of the broker on this machine" },
+    local: { help: "Check only this machine" },
   },
   examples: [
-    ["doctor", "this machine, the name server at 127.0.0.1:9876, and its brokers"],
-    ["doctor -c /etc/rmq/broker-a.properties -n 10.0.0.1:9876", "before a broker is started"],
+    ["doctor", "Check this machine, the name server at 127.0.0.1:9876 and its brokers"],
+    [
+      "doctor -c /etc/rmq/broker-a.properties -n 10.0.0.1:9876",
+      "Check a configuration before starting a broker",
+    ],
   ],
   json: `{"checks": [{"check", "state": ok|warning|problem, "finding", "advice"}], "problems", "warnings"}`,
   async run({ cluster, given, out, surroundings }) {
@@ -37,13 +39,13 @@ export const doctorCommand = adminCommand({
         check: "configuration",
         state: "problem",
         finding: sentenceOf(error),
-        advice: "A broker does not start with this configuration.",
+        advice: "The broker will not start with this configuration.",
       });
     }
     if (!given.local) checks.push(...await clusterChecks(cluster));
     const problems = checks.filter(({ state }) => state === "problem").length;
     const warnings = checks.filter(({ state }) => state === "warning").length;
-    // What could not be asked is among the checks.
+    // Failures are already reported as checks.
     cluster.failures.length = 0;
     if (out.isJson) {
       await out.json({ checks: checks.map((one) => ({ advice: null, ...one })), problems, warnings });
@@ -60,7 +62,7 @@ export const doctorCommand = adminCommand({
       await out.line();
       await out.line(
         problems + warnings === 0
-          ? "Nothing is wrong."
+          ? "No problems found."
           : `${counted(problems, "problem")}, ${counted(warnings, "warning")}.`,
       );
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What can be wrong with a cluster, as seen from here. */
+/** The cluster checks of `rmq doctor`. */
 import { haRuntimeInfo, runtimeInfo } from "../../client/admin/brokers.ts";
 import { isWritable } from "../../protocol/bodies/topic_config.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
@@ -11,7 +11,7 @@ import type { Check } from "./doctor_machine.ts";
 import { sentenceOf } from "../../client/admin/sentences.ts";
 import { byName } from "../../client/admin/names.ts";
 
-/** Clocks that differ by more make delays and searches by time wrong. */
+/** More clock skew than this distorts delays and searches by time. */
 const MAX_SKEW_MS = 3000;
 
 export async function clusterChecks(cluster: Cluster): Promise<Check[]> {
@@ -34,7 +34,7 @@ export async function clusterChecks(cluster: Cluster): Promise<Check[]> {
 
 async function nameServerChecks(cluster: Cluster): Promise<Check[]> {
   const known = new Map<string, string>();
-  const answers = await tolerant(() =>
+  const answers = await orEmpty(() =>
     cluster.eachNameServer(async (nameServer, address) => {
       const startMs = performance.now();
       const { brokerAddrTable } = await nameServer.clusterInfo();
@@ -48,10 +48,10 @@ async function nameServerChecks(cluster: Cluster): Promise<Check[]> {
   const checks: Check[] = answers.map(([address, { tookMs, count }]) => ({
     check: `name server ${address}`,
     state: "ok",
-    finding: `answers within ${Math.ceil(tookMs)} ms, knows ${counted(count, "broker")}`,
+    finding: `responded in ${Math.ceil(tookMs)} ms, ${counted(count, "broker")} registered`,
   }));
   for (const { peer, error } of cluster.failures) {
-    const advice = "Start it there, or say with -n or NAMESRV_ADDR where it is.";
+    const advice = "Start the name server, or set its address with -n or NAMESRV_ADDR.";
     checks.push({ check: `name server ${peer}`, state: "problem", finding: error, advice });
   }
   cluster.failures.length = 0;
@@ -59,16 +59,16 @@ async function nameServerChecks(cluster: Cluster): Promise<Check[]> {
     checks.push({
       check: "name servers",
       state: "problem",
-      finding: `they know different brokers: ${
+      finding: `registered brokers differ: ${
         [...known].map(([address, names]) => `${address} ${names}`).join("; ")
       }`,
-      advice: "Brokers must have all name servers in namesrvAddr; after a start wait half a minute.",
+      advice: "List all name servers in each broker's namesrvAddr. After a restart, allow 30 seconds.",
     });
   }
   return checks;
 }
 
-async function tolerant<T>(ask: () => Promise<T[]>): Promise<T[]> {
+async function orEmpty<T>(ask: () => Promise<T[]>): Promise<T[]> {
   try {
     return await ask();
   } catch (error) {
@@ -78,7 +78,7 @@ async function tolerant<T>(ask: () => Promise<T[]>): Promise<T[]> {
 }
 
 async function brokerChecks(cluster: Cluster, brokers: readonly Broker[]): Promise<Check[]> {
-  const answers = await tolerant(() =>
+  const answers = await orEmpty(() =>
     cluster.each(brokers, async (broker) => {
       const info = await runtimeInfo(broker);
       return { info, askedMs: Date.now() };
@@ -88,8 +88,7 @@ async function brokerChecks(cluster: Cluster, brokers: readonly Broker[]): Promi
     check: `broker ${peer}`,
     state: "problem",
     finding: error,
-    advice:
-      `Clients are told ${address}, and can't reach it either from here: is brokerIP1 right, and the port open?`,
+    advice: `The broker advertises ${address} to clients. Check brokerIP1 and that the port is open.`,
   }));
   cluster.failures.length = 0;
   const versions = new Map<string, string[]>();
@@ -101,7 +100,7 @@ async function brokerChecks(cluster: Cluster, brokers: readonly Broker[]): Promi
   }
   if (versions.size > 1) {
     const finding = [...versions].map(([version, names]) => `${version} (${listed(names)})`).join(", ");
-    checks.push({ check: "versions", state: "warning", finding: `brokers differ: ${finding}` });
+    checks.push({ check: "versions", state: "warning", finding: `mixed broker versions: ${finding}` });
   }
   return checks;
 }
@@ -115,8 +114,8 @@ function oneBroker(broker: Broker, info: ReadonlyMap<string, string>, askedMs: n
     checks.push({
       check,
       state: disk >= ALMOST_FULL_DISK ? "problem" : "warning",
-      finding: `its disk is ${formatPercent(disk)} full`,
-      advice: "Make room, or shorten fileReservedTime and `rmq broker clean log`.",
+      finding: `disk is ${formatPercent(disk)} full`,
+      advice: "Free disk space, or lower fileReservedTime and run `rmq broker clean log`.",
     });
   }
   const clockMs = clockOf(info, state.startedMs);
@@ -125,16 +124,16 @@ function oneBroker(broker: Broker, info: ReadonlyMap<string, string>, askedMs: n
     checks.push({
       check,
       state: "warning",
-      finding: `its clock is ${seconds} s ${clockMs > askedMs ? "ahead of" : "behind"} the one here`,
-      advice: "Let chronyd or ntpd keep all clocks right.",
+      finding: `clock is ${seconds} s ${clockMs > askedMs ? "ahead of" : "behind"} this machine`,
+      advice: "Synchronize all clocks with chronyd or ntpd.",
     });
   }
   if (Number(info.get("putMessageFailedTimes") ?? 0) > 0) {
     checks.push({
       check,
       state: "warning",
-      finding: `${info.get("putMessageFailedTimes")} messages could not be stored since its start`,
-      advice: "Its log says why.",
+      finding: `${info.get("putMessageFailedTimes")} messages could not be stored since startup`,
+      advice: "See the broker's log for the cause.",
     });
   }
   if (checks.length > 0) return checks;
@@ -144,7 +143,7 @@ function oneBroker(broker: Broker, info: ReadonlyMap<string, string>, askedMs: n
   return [{ check, state: "ok", finding }];
 }
 
-/** Nobody tells the time; but brokers tell when they were started and for how long they have been running. */
+/** Brokers do not report their clock, so derive it from start time plus uptime. */
 function clockOf(info: ReadonlyMap<string, string>, startedMs: number): number | undefined {
   const match = /([\d,.]+) days, (\d+) hours, (\d+) minutes, (\d+) seconds/.exec(info.get("runtime") ?? "");
   if (match === null || startedMs <= 0) return undefined;
@@ -152,7 +151,6 @@ function clockOf(info: ReadonlyMap<string, string>, startedMs: number): number |
   return startedMs + (((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1000;
 }
 
-/** Brokers that producers are told not to use. */
 async function drainedChecks(cluster: Cluster, brokers: readonly Broker[]): Promise<Check[]> {
   const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(COMMON_TOPIC));
   const drained = route?.queueDatas.filter(({ perm }) => !isWritable(perm)).map(({ brokerName }) =>
@@ -161,12 +159,12 @@ async function drainedChecks(cluster: Cluster, brokers: readonly Broker[]): Prom
   return brokers.filter(({ name, id }) => id === MASTER_ID && drained?.includes(name)).map(({ name }) => ({
     check: `broker ${name}`,
     state: "warning",
-    finding: "drained: name servers tell producers not to send to it",
-    advice: `\`rmq broker resume ${name}\` lets them, unless its brokerPermission says no.`,
+    finding: "drained: name servers route no producers to it",
+    advice: `Run \`rmq broker resume ${name}\`, and check that brokerPermission allows writes.`,
   }));
 }
 
-/** Masters that are not followed by all slaves that run. */
+/** Finds masters with registered slaves that are not replicating. */
 async function replicationChecks(cluster: Cluster, brokers: readonly Broker[]): Promise<Check[]> {
   const slavesOf = (master: Broker) =>
     brokers.filter((one) =>
@@ -174,8 +172,8 @@ async function replicationChecks(cluster: Cluster, brokers: readonly Broker[]): 
     );
   const masters = brokers.filter((one) => one.id === MASTER_ID && slavesOf(one).length > 0);
   if (masters.length === 0) return [];
-  const answers = await tolerant(() => cluster.each(masters, haRuntimeInfo));
-  // Those of 4.9 don't tell; one that can't be reached is told of already.
+  const answers = await orEmpty(() => cluster.each(masters, haRuntimeInfo));
+  // Apache 4.9 does not support the request, and unreachable brokers are already reported.
   cluster.failures.length = 0;
   return answers.flatMap(([master, info]) => {
     const [running, following] = [slavesOf(master).length, info.isMaster ? info.slaves.length : 0];
@@ -183,13 +181,13 @@ async function replicationChecks(cluster: Cluster, brokers: readonly Broker[]): 
     return [{
       check: `slaves of ${master.name}`,
       state: "problem",
-      finding: `only ${following} of ${running} follow it`,
-      advice: "The log of a slave that does not says why; `rmq broker replication` shows the others.",
+      finding: `only ${following} of ${running} replicating`,
+      advice: "Run `rmq broker replication` to find the missing slave, then see its log.",
     }];
   });
 }
 
-/** Groups of brokers whose master is away. */
+/** Finds broker groups without a master. */
 function groupChecks(brokers: readonly Broker[]): Check[] {
   const names = [...new Set(brokers.map(({ name }) => name))];
   return names.filter((name) => !brokers.some((one) => one.name === name && one.id === MASTER_ID)).map((
@@ -197,7 +195,7 @@ function groupChecks(brokers: readonly Broker[]): Check[] {
   ) => ({
     check: `broker ${name}`,
     state: "problem",
-    finding: "its master is not registered: nothing can be sent to it",
-    advice: "Start the master again.",
+    finding: "no master is registered, so it accepts no messages",
+    advice: "Restart the master.",
   }));
 }

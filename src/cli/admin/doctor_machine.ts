@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What can be wrong with the machine that a broker is to run on. */
+/** The local checks of `rmq doctor`. */
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statfsSync } from "node:fs";
 import { connect } from "node:net";
 import { freemem, networkInterfaces, totalmem } from "node:os";
@@ -14,16 +14,16 @@ import { VERSION } from "../command/version.ts";
 
 import { sentenceOf } from "../../client/admin/sentences.ts";
 
-/** Each connection takes a descriptor, and so does each file of a store that is read. */
+/** Each connection and each open store file takes a descriptor. */
 const ENOUGH_DESCRIPTORS = 65_535;
 const ENOUGH_MEMORY_BYTES = 512 << 20;
 const PORT_TIMEOUT_MS = 1000;
 
-/** Magic numbers of file systems where a store is in danger. [Linux statfs(2)] */
+/** Magic numbers of file systems that are unsafe for a store. [Linux statfs(2)] */
 const RISKY_FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([
-  [0x6969, "NFS, whose locks and syncs can't be trusted"],
-  [0x01021994, "tmpfs: messages are gone with the next start of the machine"],
-  [0xff534d42, "CIFS, whose locks and syncs can't be trusted"],
+  [0x6969, "NFS, where locks and fsync are unreliable"],
+  [0x01021994, "tmpfs: messages are lost on reboot"],
+  [0xff534d42, "CIFS, where locks and fsync are unreliable"],
 ]);
 
 export async function machineChecks(settings: BrokerSettings): Promise<Check[]> {
@@ -43,7 +43,7 @@ function versionCheck(): Check {
   const runtime = runtimeName === "bun" ? `Bun ${process.versions.bun}` : `Deno ${process.versions.deno}`;
   const finding = `rmq ${VERSION} on ${runtime}, ${process.platform} ${process.arch}`;
   if (process.platform === "linux") return { check: "version", state: "ok", finding };
-  return { check: "version", state: "warning", finding, advice: "Only Linux is tried." };
+  return { check: "version", state: "warning", finding, advice: "rmq is tested on Linux only." };
 }
 
 function descriptorCheck(): Check {
@@ -54,8 +54,8 @@ function descriptorCheck(): Check {
     state: "warning",
     finding: `${limit} allowed`,
     advice:
-      `Connections and files of the store may run out: LimitNOFILE=${ENOUGH_DESCRIPTORS} in a systemd unit, or ` +
-      `ulimit -n ${ENOUGH_DESCRIPTORS}.`,
+      `The broker may run out of file descriptors. Set LimitNOFILE=${ENOUGH_DESCRIPTORS} in its systemd ` +
+      `unit, or run ulimit -n ${ENOUGH_DESCRIPTORS}.`,
   };
 }
 
@@ -66,7 +66,7 @@ function memoryCheck(): Check {
     check: "memory",
     state: "warning",
     finding,
-    advice: "A broker takes 100 to 200 MB, and is faster with room for the system's cache of its files.",
+    advice: "A broker needs 100 to 200 MB, and runs faster with spare memory for the page cache.",
   };
 }
 
@@ -79,7 +79,7 @@ function diskChecks(settings: BrokerSettings): Check[] {
   return [...directories].flatMap(([directory, check]) => diskCheck(directory, check, settings));
 }
 
-/** The directory, or the nearest one above it that exists already. */
+/** The directory, or its nearest existing ancestor. */
 function existingPart(directory: string): string {
   let path = directory;
   while (!existsSync(path) && dirname(path) !== path) path = dirname(path);
@@ -94,11 +94,11 @@ function diskCheck(directory: string, check: string, settings: BrokerSettings): 
   const finding = `${directory}: ${formatBytes(free)} free, ${percent}% used`;
   const checks: Check[] = [];
   if (percent >= settings.diskWarningPercent) {
-    const advice =
-      `At diskSpaceWarningLevelRatio=${settings.diskWarningPercent} a broker takes nothing more: make room.`;
+    const advice = "Free disk space: the broker rejects sends at " +
+      `diskSpaceWarningLevelRatio=${settings.diskWarningPercent}.`;
     checks.push({ check, state: "problem", finding, advice });
   } else if (percent >= settings.diskMaxUsedPercent) {
-    const advice = `Above diskMaxUsedSpaceRatio=${settings.diskMaxUsedPercent} expired files go at any hour.`;
+    const advice = `Above diskMaxUsedSpaceRatio=${settings.diskMaxUsedPercent}, cleanup ignores deleteWhen.`;
     checks.push({ check, state: "warning", finding, advice });
   } else checks.push({ check, state: "ok", finding });
   const risk = RISKY_FILE_SYSTEMS.get(type);
@@ -107,14 +107,14 @@ function diskCheck(directory: string, check: string, settings: BrokerSettings): 
       check,
       state: "warning",
       finding: `${directory} is on ${risk}`,
-      advice: "Use a disk of this machine.",
+      advice: "Use a local disk.",
     });
   }
   try {
     accessSync(directory, constants.W_OK);
   } catch {
-    const advice = "A broker runs as the user that owns its store.";
-    checks.push({ check, state: "problem", finding: `${directory} can't be written by this user`, advice });
+    const advice = "Run the broker as the user who owns the store.";
+    checks.push({ check, state: "problem", finding: `${directory} is not writable by this user`, advice });
   }
   return checks;
 }
@@ -122,7 +122,7 @@ function diskCheck(directory: string, check: string, settings: BrokerSettings): 
 async function storeCheck(storeDirectory: string): Promise<Check> {
   const check = "store";
   if (!existsSync(storeDirectory)) {
-    return { check, state: "ok", finding: `${storeDirectory} does not exist yet: the first start makes it` };
+    return { check, state: "ok", finding: `${storeDirectory} will be created on first start` };
   }
   const pid = await processOf(join(storeDirectory, "lock"));
   if (pid !== undefined) {
@@ -134,8 +134,8 @@ async function storeCheck(storeDirectory: string): Promise<Check> {
   return {
     check,
     state: "warning",
-    finding: `${storeDirectory}: the last broker did not stop properly`,
-    advice: "The next start recovers it; `rmq store verify` tells beforehand what it will find.",
+    finding: `${storeDirectory} was not shut down cleanly`,
+    advice: "The broker recovers it on the next start. To inspect it first, run `rmq store verify`.",
   };
 }
 
@@ -150,8 +150,8 @@ async function portChecks(settings: BrokerSettings): Promise<Check[]> {
     return {
       check,
       state: "warning",
-      finding: `in use, but nobody has the store (${what})`,
-      advice: "Another broker runs here? A second one needs a listenPort and a storePathRootDir of its own.",
+      finding: `in use (${what}), but no broker has this store open`,
+      advice: "If another broker runs here, give each its own listenPort and storePathRootDir.",
     };
   }));
 }
@@ -175,24 +175,24 @@ function addressCheck({ advertisedHost }: BrokerSettings): Check {
     (list ?? []).map(({ address }) => ({ name, address }))
   );
   const found = own.find(({ address }) => address === advertisedHost);
-  const finding = `clients are told ${advertisedHost}${found ? ` (${found.name})` : ""}`;
+  const finding = `the broker advertises ${advertisedHost}${found ? ` (${found.name})` : ""}`;
   if (advertisedHost.startsWith("127.") || advertisedHost === "::1") {
-    const advice = "Clients of other machines can't reach that: set brokerIP1.";
+    const advice = "Clients on other machines cannot reach this address. Set brokerIP1.";
     return { check, state: "warning", finding, advice };
   }
   if (found === undefined) {
     const advice =
-      "No interface of this machine has it: right behind a translating router or in a container, else not.";
+      "No local interface has this address. Unless behind NAT or in a container, check brokerIP1.";
     return { check, state: "warning", finding, advice };
   }
   if (/^(docker|br-|veth|virbr|cni|flannel)/.test(found.name)) {
-    const advice = "That is a network within this machine: set brokerIP1 to the address that clients reach.";
+    const advice = "This is a host-only network. Set brokerIP1 to an address that clients can reach.";
     return { check, state: "warning", finding, advice };
   }
   return { check, state: "ok", finding };
 }
 
-/** Whether a daemon that keeps clocks right runs here; whether it succeeds only the kernel knows. */
+/** Checks that a time daemon is running, not that the clock is actually synchronized. */
 function clockCheck(): Check {
   const check = "clock";
   const finding = `${new Date().toISOString()}, zone ${Intl.DateTimeFormat().resolvedOptions().timeZone}`;
@@ -205,7 +205,7 @@ function clockCheck(): Check {
     return { check, state: "ok", finding: `${finding} (${sentenceOf(error)})` };
   }
   const advice =
-    "Nothing seems to keep it right (chronyd, ntpd, systemd-timesyncd): delays and expiry depend on it.";
+    "No time daemon found (chronyd, ntpd, systemd-timesyncd). Delays and expiry need an accurate clock.";
   return { check, state: "warning", finding, advice };
 }
 
@@ -219,7 +219,7 @@ function runningNames(): string[] {
   });
 }
 
-/** What a look at one thing found. */
+/** The result of one check. Scripts read `check` and `state` in the JSON output. */
 export interface Check {
   readonly check: string;
   readonly state: "ok" | "warning" | "problem";

@@ -5,74 +5,74 @@ import type { Family } from "./command.ts";
 export const FAMILIES: readonly Family[] = [
   {
     name: "cluster",
-    summary: "Clusters and what they do now",
+    summary: "List clusters",
     load: async () => (await import("./cluster_commands.ts")).clusterCommands,
   },
   {
     name: "broker",
-    summary: "Brokers: state, configuration, draining",
+    summary: "Inspect, configure and drain running brokers",
     load: async () => (await import("./broker_commands.ts")).brokerCommands,
   },
   {
     name: "topic",
-    summary: "Topics: list, create, change, delete, where they live",
+    summary: "Manage topics",
     load: async () => (await import("./topic_commands.ts")).topicCommands,
   },
   {
     name: "group",
-    summary: "Consumer groups: list, create, change, delete, lag, members",
+    summary: "Manage consumer groups and show their lag",
     load: async () => (await import("./group_commands.ts")).groupCommands,
   },
   {
     name: "producer",
-    summary: "Producers that are connected",
+    summary: "List connected producers",
     load: async () => (await import("./producer_commands.ts")).producerCommands,
   },
   {
     name: "message",
-    summary: "Messages: send, tail, find, trace",
+    summary: "Send, tail, find and trace messages",
     load: async () => (await import("./message_commands.ts")).messageCommands,
   },
   {
     name: "offset",
-    summary: "Where groups stand, and moving them",
+    summary: "Show, reset and copy consumer offsets",
     load: async () => (await import("./offset_commands.ts")).offsetCommands,
   },
   {
     name: "dlq",
-    summary: "Dead letters: messages that a group could not consume",
+    summary: "List and resend dead letters",
     load: async () => (await import("./dlq_commands.ts")).dlqCommands,
   },
   {
     name: "kv",
-    summary: "Keys and values that name servers keep",
+    summary: "Manage the key-value store of name servers",
     load: async () => (await import("./kv_commands.ts")).kvCommands,
   },
   {
     name: "config",
-    summary: "The configuration of name servers",
+    summary: "Show and change name server configuration",
     load: async () => (await import("./config_commands.ts")).configCommands,
   },
   {
     name: "top",
-    summary: "Rates and lag of topics and groups, as they change",
+    summary: "Watch topic throughput and group lag",
     isSingle: true,
     load: async () => [(await import("./top.ts")).topCommand],
   },
   {
     name: "doctor",
-    summary: "Looks for what is wrong with this machine and its cluster",
+    summary: "Check this machine and its cluster for problems",
     isSingle: true,
     load: async () => [(await import("./doctor.ts")).doctorCommand],
   },
   {
     name: "shutdown",
-    summary: "Stops a broker or a name server of this machine",
+    summary: "Stop a broker or name server on this machine",
     load: async () => (await import("./shutdown_commands.ts")).shutdownCommands,
   },
   {
     name: "completion",
-    summary: "Scripts that complete rmq's command lines in a shell",
+    summary: "Print a shell completion script",
     load: async () => (await import("./completion.ts")).completionCommands,
   },
 ];

@@ -6,30 +6,30 @@ import { dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts"
 import { type Given } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { counted, listed } from "../command/text.ts";
-import { requireMasters } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, FAILURES, numberOption, yesOption } from "./command.ts";
+import { brokerNames, brokersOf, requireMasters } from "../../client/admin/cluster.ts";
+import {
+  adminCommand,
+  brokerOptions,
+  groupOperand,
+  numberOption,
+  topicOperand,
+  yesOption,
+} from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 import { membershipOf, oneGroup } from "../../client/admin/group_facts.ts";
 import { configJson } from "./group_show.ts";
 import { oneTopic } from "../../client/admin/topic_facts.ts";
 
-const groupOperand = { name: "GROUP", kind: "group" } as const;
-
 const settingOptions = {
-  retries: {
-    short: "r",
-    value: "N",
-    help: "How often a message is tried again before it is a dead letter (default 16)",
-  },
-  "retry-queues": { value: "N", help: "Queues of the retry topic (default 1)" },
-  consume: { value: "on|off", help: "Whether the group gets messages (default on)" },
-  broadcast: { value: "on|off", help: "Whether its consumers may broadcast (default on)" },
-  orderly: { value: "on|off", help: "Whether 5.x clients consume it in order (default off)" },
+  retries: { short: "r", value: "N", help: "Retries before a message is dead-lettered (default 16)" },
+  "retry-queues": { value: "N", help: "Number of queues in the retry topic (default 1)" },
+  consume: { value: "on|off", help: "Allow the group to consume (default on)" },
+  broadcast: { value: "on|off", help: "Allow broadcast consumption (default on)" },
+  orderly: { value: "on|off", help: "Make 5.x clients consume in order (default off)" },
 } as const;
 
 const RESULT = `{"group", "brokers": [{"cluster", "broker", "consumeEnable", "consumeBroadcastEnable",
-  "consumeFromMinEnable", "consumeMessageOrderly", "retryQueueNums", "retryMaxTimes"}],
- ${FAILURES}}`;
+  "consumeFromMinEnable", "consumeMessageOrderly", "retryQueueNums", "retryMaxTimes"}], "failures"}`;
 
 const create = adminCommand({
   name: "create",
@@ -38,11 +38,11 @@ const create = adminCommand({
   options: {
     ...brokerOptions,
     ...settingOptions,
-    replace: { help: "If it exists, give it these settings and the defaults of the others" },
+    replace: { help: "Overwrite an existing group; omitted settings revert to their defaults" },
   },
   examples: [
-    ["group create billing", "with the defaults"],
-    ["group create billing --retries 3 --orderly on", "dead letters after three tries, in order"],
+    ["group create billing", "Use the default settings"],
+    ["group create billing --retries 3 --orderly on", "Consume in order and dead-letter after three retries"],
   ],
   json: RESULT,
   async run({ cluster, given, operands, out }) {
@@ -53,8 +53,8 @@ const create = adminCommand({
       const known = (await cluster.each(brokers, groupConfigs)).filter(([, configs]) => configs.has(group));
       if (known.length > 0) {
         throw new Error(
-          `${group} exists on ${listed(known.map(([broker]) => broker.name))}. ` +
-            "Change it with `rmq group update`, or say --replace.",
+          `${group} already exists on ${listed(brokerNames(known))}. Use \`rmq group ` +
+            "update`, or pass --replace.",
         );
       }
     }
@@ -63,26 +63,26 @@ const create = adminCommand({
       const json = made.map(([broker]) => configJson([broker, config]));
       return await out.json({ group, brokers: json, failures: cluster.failures });
     }
-    await out.line(`Created ${group} on ${listed(made.map(([broker]) => broker.name))}.`);
+    await out.line(`Created ${group} on ${listed(brokerNames(made))}.`);
   },
 });
 
 const update = adminCommand({
   name: "update",
-  summary: "Change settings of a group; the others stay as they are",
+  summary: "Change selected settings of a group",
   operands: [groupOperand],
   options: { ...brokerOptions, ...settingOptions },
   examples: [
-    ["group update billing --consume off", "stop it without stopping its consumers"],
-    ["group update billing --retries 3", "dead letters after three tries"],
+    ["group update billing --consume off", "Pause the group without stopping its consumers"],
+    ["group update billing --retries 3", "Dead-letter after three retries"],
   ],
   json: RESULT,
   async run({ cluster, given, operands, out }) {
     const { group, configs } = await oneGroup(cluster, operands[0], given);
-    requireMasters(configs.map(([broker]) => broker));
+    requireMasters(brokersOf(configs));
     const byBroker = new Map(configs.map(([broker, config]) => [broker.name, config]));
-    const changed = await cluster.each(configs.map(([broker]) => broker), async (broker) => {
-      // Attributes are told as changes: none.
+    const changed = await cluster.each(brokersOf(configs), async (broker) => {
+      // The request carries attribute changes, so an empty map keeps them all.
       const config = {
         ...requestedConfig(given, byBroker.get(broker.name)!),
         attributes: new Map<string, string>(),
@@ -93,38 +93,33 @@ const update = adminCommand({
     if (out.isJson) {
       return await out.json({ group, brokers: changed.map(configJson), failures: cluster.failures });
     }
-    await out.line(`Changed ${group} on ${listed(changed.map(([broker]) => broker.name))}.`);
+    await out.line(`Changed ${group} on ${listed(brokerNames(changed))}.`);
   },
 });
 
 const remove = adminCommand({
   name: "delete",
-  summary: "Delete groups, where they stand, and what they have to try again",
+  summary: "Delete groups with their offsets and pending retries",
   operands: [{ ...groupOperand, isRepeated: true }],
   options: {
     cluster: brokerOptions.cluster,
-    "keep-offsets": { help: "Keep where it stands, should it be created again" },
-    dlq: { help: "Delete its dead letters, too" },
+    "keep-offsets": { help: "Keep the consumer offsets, in case the group is recreated" },
+    dlq: { help: "Also delete the dead letters" },
     ...yesOption,
   },
   examples: [
-    ["group delete billing", "asks first, and tells whether consumers are connected"],
-    ["group delete billing --dlq --yes", "with its dead letters, without a question"],
+    ["group delete billing", "Show how many consumers are connected, then ask to confirm"],
+    ["group delete billing --dlq --yes", "Delete the group and its dead letters without a prompt"],
   ],
-  json: `{"deleted": [{"group", "brokers": [names]}],
- ${FAILURES}}`,
+  json: `{"deleted": [{"group", "brokers": [names]}], "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const deleted = [];
     for (const name of operands) {
       const { group, configs } = await oneGroup(cluster, name, given);
-      const brokers = configs.map(([broker]) => broker);
+      const brokers = brokersOf(configs);
       requireMasters(brokers);
       const { members } = await membershipOf(cluster, brokers, group);
-      const online = members.length === 0
-        ? ""
-        : `, of which ${counted(members.length, "consumer")} ${
-          members.length === 1 ? "is" : "are"
-        } connected,`;
+      const online = members.length === 0 ? "" : ` (${counted(members.length, "consumer")} connected)`;
       const question = `Delete the group ${group}${online} on ${listed(brokers.map((one) => one.name))}`;
       await confirm(surroundings, given.yes, question);
       const topics = [retryTopicOf(group), ...given.dlq ? [dlqTopicOf(group)] : []];
@@ -137,8 +132,8 @@ const remove = adminCommand({
           await cluster.eachNameServer((nameServer) => nameServer.deleteTopic(topic, clusterName));
         }
       }
-      deleted.push({ group, brokers: done.map(([broker]) => broker.name) });
-      if (!out.isJson) await out.line(`Deleted ${group} on ${listed(done.map(([broker]) => broker.name))}.`);
+      deleted.push({ group, brokers: brokerNames(done) });
+      if (!out.isJson) await out.line(`Deleted ${group} on ${listed(brokerNames(done))}.`);
     }
     if (out.isJson) await out.json({ deleted, failures: cluster.failures });
   },
@@ -146,39 +141,34 @@ const remove = adminCommand({
 
 const mode = adminCommand({
   name: "mode",
-  summary: "Let a group pop a topic, or pull it",
-  help:
-    "It counts for push consumers of 5.x clients that let brokers share the queues (clientRebalance=false). Brokers " +
-    "of 4.9 know no such thing.",
-  operands: [groupOperand, { name: "TOPIC", kind: "topic" }, { name: "pop|pull" }],
+  summary: "Set whether a group pops or pulls a topic",
+  help: "Applies to 5.x push consumers that let the broker assign queues (clientRebalance=false). Not " +
+    "supported by Apache 4.9 brokers.",
+  operands: [groupOperand, topicOperand, { name: "pop|pull" }],
   options: {
     ...brokerOptions,
-    share: {
-      value: "N",
-      help: "With pop: each member's queues are shared with N others (default: with all)",
-    },
+    share: { value: "N", help: "With pop, share each member's queues with N others (default: all)" },
   },
-  examples: [["group mode billing orders pop", "members share queues message by message"]],
-  json: `{"group", "topic", "mode": POP|PULL, "brokers": [names],
- ${FAILURES}}`,
+  examples: [["group mode billing orders pop", "Balance load per message instead of per queue"]],
+  json: `{"group", "topic", "mode": POP|PULL, "brokers": [names], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const [group, topic, word] = operands;
-    if (word !== "pop" && word !== "pull") throw new UsageError(`a group can pop or pull, not ${word}.`);
+    if (word !== "pop" && word !== "pull") throw new UsageError(`expected pop or pull, got "${word}".`);
     const mode = word === "pop" ? "POP" : "PULL";
     const popShareQueueNum = numberOption("--share", given.share, 0);
     await oneGroup(cluster, group, given);
     const { configs } = await oneTopic(cluster, topic, given);
-    requireMasters(configs.map(([broker]) => broker));
-    const done = await cluster.each(configs.map(([broker]) => broker), (broker) => {
+    requireMasters(brokersOf(configs));
+    const done = await cluster.each(brokersOf(configs), (broker) => {
       return setRequestMode(broker, { consumerGroup: group, topic, mode, popShareQueueNum });
     });
-    const brokers = done.map(([broker]) => broker.name);
+    const brokers = brokerNames(done);
     if (out.isJson) return await out.json({ group, topic, mode, brokers, failures: cluster.failures });
     await out.line(`${group} will ${word} ${topic} on ${listed(brokers)}.`);
   },
 });
 
-/** What is asked for, over what there is. @throws UsageError */
+/** Applies the options to `base`. @throws UsageError */
 function requestedConfig(given: Given<typeof settingOptions>, base: GroupConfig): GroupConfig {
   const bounds = { min: 0, max: 0x7fffffff };
   return {

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import { brokersOf } from "../../client/admin/cluster.ts";
 import { consumerRunningInfo } from "../../client/admin/groups.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { ConsumerRunningInfo } from "../../protocol/bodies/consumer_running_info.ts";
-import { adminCommand, brokerOptions, type Context, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions, type Context, groupOperand } from "./command.ts";
 import { membershipOf, oneGroup } from "../../client/admin/group_facts.ts";
 import { printable } from "../../base/printable.ts";
 import { byQueue } from "../../client/admin/names.ts";
@@ -11,42 +12,41 @@ import { formatAge, formatRate } from "../command/text.ts";
 
 const options = {
   ...brokerOptions,
-  threads: { help: "The stacks of its threads, too" },
+  threads: { help: "Include thread stack traces" },
 } as const;
 
 export const groupClientCommand = adminCommand({
   name: "client",
-  summary: "Show what one consumer does now: its queues, how long it takes, what fails",
-  help:
-    "The broker asks the consumer itself. CLIENT is one of those that `rmq group members` shows, or the only one.",
-  operands: [{ name: "GROUP", kind: "group" }, { name: "CLIENT", isOptional: true }],
+  summary: "Show the queues, latency and failures of one consumer",
+  help: "The broker queries the consumer. CLIENT is an ID from `rmq group members`, and is optional if " +
+    "the group has only one consumer.",
+  operands: [groupOperand, { name: "CLIENT", isOptional: true }],
   options,
   examples: [
-    ["group client billing", "of the only consumer of a group"],
-    ["group client billing 10.0.0.7@4242#1 --threads", "of one of several: what hangs where?"],
+    ["group client billing", "Inspect the group's only consumer"],
+    ["group client billing 10.0.0.7@4242#1 --threads", "Find out where a consumer is stuck"],
   ],
   json: `{"group", "clientId", "properties": {name: text},
  "queues": [{"topic", "broker", "queueId", "commitOffset", "cachedMessages", "isLocked", "isDropped", "lastPullMs",
   "lastConsumeMs"}],
  "topics": [{"topic", "pullMs", "consumeMs", "pulledPerSecond", "consumedPerSecond", "failedPerSecond", "failed"}],
- "jstack",
- ${FAILURES}}`,
+ "jstack", "failures"}`,
   async run(context) {
     const { cluster, given, operands, out } = context;
     const [group, wanted] = operands;
     const { configs } = await oneGroup(cluster, group, given);
-    const brokers = configs.map(([broker]) => broker);
+    const brokers = brokersOf(configs);
     const { members } = await membershipOf(cluster, brokers, group);
     const member = wanted === undefined && members.length === 1
       ? members[0]
       : members.find(({ clientId }) => clientId === wanted);
     if (member === undefined) {
-      throw new Error(whyNobody(group, wanted, members.map(({ clientId }) => clientId)));
+      throw new Error(whyNoMember(group, wanted, members.map(({ clientId }) => clientId)));
     }
     const broker = brokers.find(({ name }) => name === member.brokers[0])!;
     const info = await consumerRunningInfo(broker, group, member.clientId, given.threads)
       .catch((error) => {
-        throw asOfClient(error, member.clientId);
+        throw asClientError(error, member.clientId);
       });
     if (out.isJson) {
       return await out.json({
@@ -60,22 +60,20 @@ export const groupClientCommand = adminCommand({
   },
 });
 
-/** The broker passes on that a client knows nothing of the question. */
-function asOfClient(error: unknown, clientId: string): unknown {
+/** A relayed "not supported" comes from the client, not from the broker. */
+function asClientError(error: unknown, clientId: string): unknown {
   if (!(error instanceof ResponseError) || error.code !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
     return error;
   }
-  return new Error(`${clientId} is connected, but its client library does not tell what it does.`, {
-    cause: error,
-  });
+  return new Error(`${clientId} is connected, but its library does not report status.`, { cause: error });
 }
 
-function whyNobody(group: string, wanted: string | undefined, ids: readonly string[]): string {
+function whyNoMember(group: string, wanted: string | undefined, ids: readonly string[]): string {
   if (ids.length === 0) return `no consumer of ${group} is connected.`;
   const which = wanted === undefined
     ? `${group} has several consumers`
     : `${group} has no consumer ${wanted}`;
-  return `${which}: say one of ${ids.join(", ")}.`;
+  return `${which}; specify one of ${ids.join(", ")}.`;
 }
 
 function factsOf({ properties, queues, statuses, jstack }: ConsumerRunningInfo) {

@@ -4,9 +4,9 @@ import { allConsumeStats, consumeStats } from "../../client/admin/offsets.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
 import type { GroupPosition } from "../../protocol/bodies/consume_stats.ts";
 import { counted, formatAge, formatDuration, formatRate } from "../command/text.ts";
-import { type Cluster, inParallel } from "../../client/admin/cluster.ts";
+import { type BrokerChoice, brokersOf, type Cluster, inParallel } from "../../client/admin/cluster.ts";
 import type { Table } from "../command/columns.ts";
-import { adminCommand, brokerOptions, type Context, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions, type Context } from "./command.ts";
 import {
   addLag,
   behindMs,
@@ -20,47 +20,42 @@ import { byName, byQueue } from "../../client/admin/names.ts";
 
 const options = {
   ...brokerOptions,
-  queues: { short: "q", help: "With GROUP: one line for each queue" },
-  all: { short: "a", help: "Without GROUP: groups that are not behind, too" },
+  queues: { short: "q", help: "With GROUP, show one row per queue" },
+  all: { short: "a", help: "Without GROUP, include groups that have no lag" },
 } as const;
 
-/** So far behind shows in colour. */
-const MUCH_MS = 300_000;
+/** A group this far behind is highlighted. */
+const HIGHLIGHT_MS = 300_000;
 
 export const groupLagCommand = adminCommand({
   name: "lag",
-  summary: "Show how far groups are behind",
-  help:
-    "BEHIND is how long ago the last message that was consumed had been stored, where more are waiting: the next " +
-    "message is at most so old. LAST is that time of a single queue. Without GROUP only groups that are behind are listed.",
+  summary: "Show the lag of consumer groups",
+  help: "BEHIND is the age of the last consumed message while more are waiting; no waiting message is " +
+    "older. LAST is the same age for a single queue. Without GROUP, lists only groups that have lag.",
   operands: [{ name: "GROUP", isOptional: true, kind: "group" }],
   options,
   examples: [
-    ["group lag", "groups that are behind, the furthest first"],
-    ["group lag billing", "one group by topic; its retry topic shows what failed"],
-    ["group lag billing --queues", "one group by queue: a single stuck queue shows here"],
+    ["group lag", "List lagging groups, largest lag first"],
+    ["group lag billing", "Show lag per topic; failed messages are in the retry topic"],
+    ["group lag billing --queues", "Show lag per queue, to find a stuck one"],
   ],
   json: `without GROUP:
-{"groups": [{"group", "members", "lag", "behindMs", "outPerSecond"}], "lag",
- ${FAILURES}}
+{"groups": [{"group", "members", "lag", "behindMs", "outPerSecond"}], "lag", "failures"}
 with GROUP:
 {"group", "lag", "inFlight", "outPerSecond", "topics": [{"topic", "lag", "inFlight", "behindMs"}],
  "queues": [{"topic", "broker", "queueId", "brokerOffset", "consumerOffset", "lag", "inFlight", "lastConsumedMs"}],
- ${FAILURES}}`,
+ "failures"}`,
   run: (context) => context.operands.length === 0 ? allGroups(context) : oneGroupOnly(context),
 });
 
-/** How a group stands in all topics together. */
+/** A group's lag summed over its topics. */
 interface GroupLag extends Lag {
   readonly group: string;
   readonly outPerSecond: number;
 }
 
-/** Of all groups that brokers have positions of, furthest behind first. */
-async function lagOfAll(
-  cluster: Cluster,
-  choice: { cluster?: string | undefined; broker?: string | undefined },
-) {
+/** The lag of every group that has consumer offsets, largest first. */
+async function lagOfAll(cluster: Cluster, choice: BrokerChoice) {
   const brokers = await cluster.readers(choice);
   const lags = new Map<string, GroupLag>();
   for (const [, list] of await cluster.each(brokers, allConsumeStats)) {
@@ -70,17 +65,13 @@ async function lagOfAll(
       let outPerSecond = known.outPerSecond;
       for (const stats of byTopic) {
         outPerSecond += stats.consumeTps;
-        for (const [, position] of stats.offsetTable) lag = addLag(lag, { ...lagOf(position), inFlight: 0 });
+        for (const [, offsets] of stats.offsetTable) lag = addLag(lag, { ...lagOf(offsets), inFlight: 0 });
       }
-      lags.set(group, { group, outPerSecond, ...pick(lag) });
+      lags.set(group, { ...lag, group, outPerSecond });
     }
   }
   const sorted = [...lags.values()].sort((a, b) => b.lag - a.lag || byName(a.group, b.group));
   return { brokers, lags: sorted };
-}
-
-function pick({ lag, inFlight, lastConsumedMs }: Lag): Lag {
-  return { lag, inFlight, lastConsumedMs };
 }
 
 async function allGroups({ cluster, given, out }: Context<typeof options>): Promise<void> {
@@ -121,24 +112,21 @@ async function allGroups({ cluster, given, out }: Context<typeof options>): Prom
 
 export function behindCell(ms: number | undefined) {
   const text = formatDuration(ms);
-  return ms !== undefined && ms >= MUCH_MS ? { text, colour: "yellow" } as const : text;
+  return ms !== undefined && ms >= HIGHLIGHT_MS ? { text, colour: "yellow" } as const : text;
 }
 
-type QueuePosition = readonly [MessageQueue, GroupPosition];
+type QueueProgress = readonly [MessageQueue, GroupPosition];
 
 async function oneGroupOnly({ cluster, given, operands, out }: Context<typeof options>): Promise<void> {
   const [group] = operands;
   const { configs } = await oneGroup(cluster, group, given);
-  const answers = await cluster.each(
-    configs.map(([broker]) => broker),
-    (broker) => consumeStats(broker, group),
-  );
+  const answers = await cluster.each(brokersOf(configs), (broker) => consumeStats(broker, group));
   const outPerSecond = answers.reduce((sum, [, { consumeTps }]) => sum + consumeTps, 0);
-  const positions: QueuePosition[] = answers.flatMap(([, { offsetTable }]) => [...offsetTable])
+  const queues: QueueProgress[] = answers.flatMap(([, { offsetTable }]) => [...offsetTable])
     .sort(byQueue);
   const topics = new Map<string, Lag>();
-  for (const [{ topic }, position] of positions) {
-    topics.set(topic, addLag(topics.get(topic) ?? NO_LAG, lagOf(position)));
+  for (const [{ topic }, offsets] of queues) {
+    topics.set(topic, addLag(topics.get(topic) ?? NO_LAG, lagOf(offsets)));
   }
   const total = [...topics.values()].reduce(addLag, NO_LAG);
   const nowMs = Date.now();
@@ -151,13 +139,13 @@ async function oneGroupOnly({ cluster, given, operands, out }: Context<typeof op
       topics: [...topics].map(([topic, lag]) => {
         return { topic, lag: lag.lag, inFlight: lag.inFlight, behindMs: behindMs(lag, nowMs) ?? null };
       }),
-      queues: positions.map(queueJson),
+      queues: queues.map(queueJson),
       failures: cluster.failures,
     });
   }
-  if (positions.length === 0) return await out.line(`${group} has not consumed anything yet.`);
+  if (queues.length === 0) return await out.line(`${group} has not consumed anything yet.`);
   if (given.queues) {
-    await out.table(queueTable(positions, nowMs));
+    await out.table(queueTable(queues, nowMs));
   } else {
     await out.table({
       columns: [
@@ -175,22 +163,22 @@ async function oneGroupOnly({ cluster, given, operands, out }: Context<typeof op
   await out.line(out.colour(summary, "dim"));
 }
 
-export function queueJson([queue, position]: QueuePosition) {
-  const { lag, inFlight, lastConsumedMs } = lagOf(position);
+export function queueJson([queue, offsets]: QueueProgress) {
+  const { lag, inFlight, lastConsumedMs } = lagOf(offsets);
   return {
     topic: queue.topic,
     broker: queue.brokerName,
     queueId: queue.queueId,
-    brokerOffset: position.brokerOffset,
-    consumerOffset: position.consumerOffset,
+    brokerOffset: offsets.brokerOffset,
+    consumerOffset: offsets.consumerOffset,
     lag,
     inFlight,
     lastConsumedMs,
   };
 }
 
-/** Where a group stands in each queue, for a terminal. */
-export function queueTable(positions: readonly QueuePosition[], nowMs: number): Table {
+/** A group's consumer offset and lag per queue. */
+export function queueTable(queues: readonly QueueProgress[], nowMs: number): Table {
   return {
     columns: [
       { head: "TOPIC", isFlexible: true },
@@ -201,14 +189,14 @@ export function queueTable(positions: readonly QueuePosition[], nowMs: number): 
       { head: "LAG", isNumber: true },
       { head: "LAST", isNumber: true, isOptional: true },
     ],
-    rows: positions.map(([queue, position]) => [
+    rows: queues.map(([queue, offsets]) => [
       queue.topic,
       queue.brokerName,
       queue.queueId,
-      position.consumerOffset,
-      position.brokerOffset,
-      lagOf(position).lag,
-      formatAge(position.lastTimestamp, nowMs),
+      offsets.consumerOffset,
+      offsets.brokerOffset,
+      lagOf(offsets).lag,
+      formatAge(offsets.lastTimestamp, nowMs),
     ]),
   };
 }

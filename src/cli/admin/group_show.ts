@@ -3,14 +3,12 @@ import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { versionName } from "../../protocol/version.ts";
 import { shortVersion } from "../../client/admin/broker_state.ts";
-import { type Broker, inParallel } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { type Broker, brokerNames, brokersOf, inParallel } from "../../client/admin/cluster.ts";
+import { adminCommand, brokerOptions, groupOperand } from "./command.ts";
 import { consumeTypeText, groupFacts, membershipOf, oneGroup } from "../../client/admin/group_facts.ts";
 import { byName, matcher } from "../../client/admin/names.ts";
 import { listed } from "../command/text.ts";
 import { agreed } from "../../client/admin/topic_facts.ts";
-
-const groupOperand = { name: "GROUP", kind: "group" } as const;
 
 const CONFIG_JSON = `{"cluster", "broker", "consumeEnable", "consumeBroadcastEnable",
   "consumeFromMinEnable", "consumeMessageOrderly", "retryQueueNums", "retryMaxTimes"}`;
@@ -21,23 +19,23 @@ const list = adminCommand({
   operands: [{ name: "PATTERN", isOptional: true, kind: "group" }],
   options: {
     ...brokerOptions,
-    all: { short: "a", help: "Groups that brokers and tools keep for themselves, too" },
-    quiet: { short: "q", help: "Names only, one on a line" },
+    all: { short: "a", help: "Include system groups" },
+    quiet: { short: "q", help: "Print only names, one per line" },
   },
   examples: [
-    ["group list", "with how many consumers are connected, and how they consume"],
-    ["group list 'billing*' -q", "names only; a pattern has * and ?, or is part of the name"],
+    ["group list", "List groups with their member count and consumer type"],
+    ["group list 'billing*' -q", "Print matching names; PATTERN is a substring, or uses * and ?"],
   ],
   json: `{"groups": [{"group", "isSystem", "members", "consumeType": push|pull|pop|null, "messageModel",
   "brokers": [${CONFIG_JSON}]}],
- ${FAILURES}}`,
+ "failures"}`,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const groups = (await groupFacts(cluster, given))
       .filter(({ group, isSystem }) => isWanted(group) && (given.all || !isSystem));
     if (given.quiet && !out.isJson) return await out.write(groups.map(({ group }) => `${group}\n`).join(""));
     const rows = await inParallel(groups, async (facts) => {
-      const brokers = facts.configs.map(([broker]) => broker);
+      const brokers = brokersOf(facts.configs);
       return { ...facts, ...await membershipOf(cluster, brokers, facts.group) };
     });
     if (out.isJson) {
@@ -52,7 +50,7 @@ const list = adminCommand({
       return await out.json({ groups: json, failures: cluster.failures });
     }
     if (rows.length === 0) {
-      return await out.line(`There is no ${operands.length === 0 ? "group yet" : "such group"}.`);
+      return await out.line(operands.length === 0 ? "No groups." : "No matching groups.");
     }
     await out.table({
       columns: [
@@ -77,7 +75,7 @@ const list = adminCommand({
             ),
           ),
           agreed(configs.map(([, config]) => config.retryMaxTimes)),
-          listed(configs.map(([broker]) => broker.name)),
+          listed(brokerNames(configs)),
         ];
       }),
     });
@@ -102,9 +100,9 @@ const show = adminCommand({
   summary: "Show the settings of a group on each broker",
   operands: [groupOperand],
   options: brokerOptions,
-  examples: [["group show billing", "settings; `rmq group members` and `rmq group lag` show the rest"]],
+  examples: [["group show billing", "See also `rmq group members` and `rmq group lag`"]],
   json: `{"group", "isSystem", "brokers": [${CONFIG_JSON}],
- ${FAILURES}}`,
+ "failures"}`,
   async run({ cluster, given, operands, out }) {
     const { group, isSystem, configs } = await oneGroup(cluster, operands[0], given);
     if (out.isJson) {
@@ -142,14 +140,13 @@ function yesNo(value: boolean): string {
 
 const members = adminCommand({
   name: "members",
-  summary: "Show the consumers of a group that are connected, and what they subscribe to",
+  summary: "Show the connected consumers and subscriptions of a group",
   operands: [groupOperand],
   options: brokerOptions,
-  examples: [["group members billing", "clients with addresses, languages and versions"]],
+  examples: [["group members billing", "List clients with their address, language and version"]],
   json: `{"group", "consumeType", "messageModel", "consumeFromWhere",
  "members": [{"clientId", "address", "language", "version", "brokers": [names]}],
- "subscriptions": [{"topic", "expressionType", "expression"}],
- ${FAILURES}}`,
+ "subscriptions": [{"topic", "expressionType", "expression"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const [group] = operands;
     const { members, online } = await membershipOf(cluster, await cluster.readers(given), group);
@@ -181,7 +178,7 @@ const members = adminCommand({
       ["Consumes", consumeTypeText(online.consumeType)],
       ["Model", online.messageModel.toLowerCase()],
       [
-        "A new group begins",
+        "Starts from",
         online.consumeFromWhere.replace(/^CONSUME_FROM_/, "").toLowerCase().replaceAll("_", " "),
       ],
     ]);

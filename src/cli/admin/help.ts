@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What is told of commands, taken from their tables. */
+/** Generates help texts from the command definitions. */
 import { describeOptions } from "../command/args.ts";
 import { wrap } from "../command/text.ts";
-import type { AdminCommand, Family } from "./command.ts";
+import { type AdminCommand, FAILURES, type Family } from "./command.ts";
 
-/** The line that shows how a command is written. */
 export function usageOf(path: string, { operands = [] }: AdminCommand): string {
   const words = operands.map(({ name, isOptional, isRepeated }) => {
     const word = isRepeated ? `${name}...` : name;
@@ -22,6 +21,7 @@ export function commandHelp(path: string, command: AdminCommand): string {
     examplesOf(command),
   ];
   if (command.json !== undefined) parts.push(`With --json:\n\n${indented(command.json)}`);
+  if (command.json?.includes('"failures"')) parts.push(indented(FAILURES));
   return `${parts.join("\n\n")}\n`;
 }
 
@@ -34,7 +34,7 @@ export function familyHelp(family: Family, commands: readonly AdminCommand[]): s
   const width = Math.max(...commands.map(({ name }) => name.length)) + 2;
   const lines = commands.map(({ name, summary }) => `  rmq ${family.name} ${name.padEnd(width)}${summary}`);
   return `${family.summary}.\n\n${lines.join("\n")}\n\n` +
-    `  rmq ${family.name} COMMAND --help    tells the options of a command, with examples\n`;
+    `  rmq ${family.name} COMMAND --help    Show the options and examples of a command\n`;
 }
 
 function indented(text: string): string {

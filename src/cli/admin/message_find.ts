@@ -1,34 +1,33 @@
 // SPDX-License-Identifier: Apache-2.0
-import { findMessages, pull, viewMessage } from "../../client/admin/messages.ts";
+import { ALL_TIME, findMessages, pull, viewMessage } from "../../client/admin/messages.ts";
 import type { ReceivedMessage } from "../../client/received_message.ts";
 import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
 import { plainBody } from "../command/message_body.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import type { Broker, Cluster } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, type Context, FAILURES, numberOption } from "./command.ts";
+import { type Broker, brokerNames, brokersOf, type Cluster } from "../../client/admin/cluster.ts";
+import { adminCommand, brokerOptions, type Context, numberOption, topicOperand } from "./command.ts";
 import { MESSAGE_JSON, messageJson, messageLine, showMessage } from "./message_text.ts";
 import { oneTopic } from "../../client/admin/topic_facts.ts";
 import { timeRange } from "../command/time_range.ts";
 
-const bodyOption = { body: { help: "The body only, as its sender wrote it" } } as const;
+const bodyOption = { body: { help: "Print only the body, exactly as it was sent" } } as const;
 
 type Found = readonly [broker: string, message: ReceivedMessage];
 
 const get = adminCommand({
   name: "get",
-  summary: "Show one message by its id",
-  help:
-    "ID is what a send returns: the message id (its unique key; tell the topic, too), or the offset message id, " +
-    "which says itself where the message is.",
+  summary: "Show a message by its ID",
+  help: "ID is either of the IDs that a send returns: the message ID (unique key), which requires " +
+    "--topic, or the offset message ID.",
   operands: [{ name: "ID" }],
   options: {
-    topic: { short: "t", value: "TOPIC", help: "The topic that it is in; needed for message ids" },
+    topic: { short: "t", value: "TOPIC", help: "Topic of the message; required with a message ID" },
     ...bodyOption,
   },
   examples: [
-    ["message get 7F00000100002A9F0000000000000000", "by its offset message id"],
-    ["message get AC11000200012A139A5C8E3B7F8C0000 -t orders", "by the message id that the producer logged"],
-    ["message get AC11000200012A139A5C8E3B7F8C0000 -t orders --body > body", "its body into a file"],
+    ["message get 7F00000100002A9F0000000000000000", "Look up an offset message ID"],
+    ["message get AC11000200012A139A5C8E3B7F8C0000 -t orders", "Look up a message ID from a producer's log"],
+    ["message get AC11000200012A139A5C8E3B7F8C0000 -t orders --body > body", "Save the body to a file"],
   ],
   json: MESSAGE_JSON,
   async run({ cluster, given, operands, out }) {
@@ -44,25 +43,15 @@ const get = adminCommand({
 
 async function writeBody(message: ReceivedMessage, out: Context["out"]): Promise<void> {
   const body = plainBody(message);
-  if (body === undefined) throw new Error("its body is compressed in a way that rmq can't read.");
-  await out.writeBytes(body);
+  if (body === undefined) throw new Error("cannot decompress the message body.");
+  await out.write(body);
 }
 
 async function byId(cluster: Cluster, id: string, topic: string | undefined): Promise<Found | undefined> {
   if (topic !== undefined) {
     const { configs } = await oneTopic(cluster, topic, {});
-    const query = {
-      topic,
-      key: id,
-      isUniqueKey: true,
-      maxCount: 1,
-      fromMs: 0,
-      toMs: Number.MAX_SAFE_INTEGER,
-    };
-    const answers = await cluster.each(
-      configs.map(([broker]) => broker),
-      (broker) => findMessages(broker, query),
-    );
+    const query = { topic, key: id, isUniqueKey: true, maxCount: 1, ...ALL_TIME };
+    const answers = await cluster.each(brokersOf(configs), (broker) => findMessages(broker, query));
     for (const [broker, messages] of answers) {
       if (messages.length > 0) return [broker.name, messages[0]];
     }
@@ -70,7 +59,7 @@ async function byId(cluster: Cluster, id: string, topic: string | undefined): Pr
   const place = parseOffsetMessageId(id);
   if (place === undefined) return undefined;
   const address = `${place.ip.join(".")}:${place.port}`;
-  // An id whose bytes only look like an address is a unique key.
+  // If no broker has this address, the ID is a unique key.
   const broker = (await cluster.brokers()).find((one) => one.address === address);
   if (broker === undefined) return undefined;
   const message = await viewMessage(broker, topic, place.physicalOffset);
@@ -78,33 +67,29 @@ async function byId(cluster: Cluster, id: string, topic: string | undefined): Pr
 }
 
 function whyNotFound(id: string, topic: string | undefined): string {
-  if (topic !== undefined) {
-    return `${topic} has no message ${id}; it may have been deleted with its time over.`;
-  }
-  if (parseOffsetMessageId(id) === undefined) {
-    return `${id} is no offset message id. Say which --topic it is in.`;
-  }
-  return `no broker has ${id} as an offset message id. If it is a message id, say which --topic it is in.`;
+  if (topic !== undefined) return `${topic} has no message ${id}; it may have expired.`;
+  if (parseOffsetMessageId(id) === undefined) return `${id} is not an offset message ID; pass --topic.`;
+  return `no broker has the offset message ID ${id}. If it is a message ID, pass --topic.`;
 }
 
 const MAX_FOUND = 64;
 
 const find = adminCommand({
   name: "find",
-  summary: "Find messages by a key",
-  operands: [{ name: "TOPIC", kind: "topic" }, { name: "KEY" }],
+  summary: "Find messages by key",
+  operands: [topicOperand, { name: "KEY" }],
   options: {
     ...brokerOptions,
-    from: { value: "TIME", help: "Stored since then: 2h (ago), 04:30, 2026-11-21T04:30" },
-    to: { value: "TIME", help: "Stored before then" },
-    count: { value: "COUNT", help: `At most so many of each broker (default ${MAX_FOUND})` },
+    from: { value: "TIME", help: "Only messages stored since TIME: 2h (ago), 04:30, 2026-11-21T04:30" },
+    to: { value: "TIME", help: "Only messages stored before TIME" },
+    count: { value: "COUNT", help: `Maximum number of messages per broker (default ${MAX_FOUND})` },
   },
   examples: [
-    ["message find orders order-7", "all messages with this key, or with this message id"],
-    ["message find orders order-7 --from 2h --json", "of the last two hours, for a program"],
+    ["message find orders order-7", "Find messages with this key or message ID"],
+    ["message find orders order-7 --from 2h --json", "Search the last two hours and print JSON"],
   ],
   json: `{"messages": [${MESSAGE_JSON}],
- ${FAILURES}}`,
+ "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const [topic, key] = operands;
     const nowMs = Date.now();
@@ -112,7 +97,7 @@ const find = adminCommand({
     const range = { fromMs, toMs };
     const maxCount = numberOption("--count", given.count, MAX_FOUND, { min: 1 });
     const { configs } = await oneTopic(cluster, topic, given);
-    const brokers = configs.map(([broker]) => broker);
+    const brokers = brokersOf(configs);
     const search = (isUniqueKey: boolean) =>
       cluster.each(
         brokers,
@@ -139,10 +124,10 @@ function foundIn(answers: readonly (readonly [Broker, ReceivedMessage[]])[]): Fo
 
 const at = adminCommand({
   name: "at",
-  summary: "Show the message at an offset of a queue",
-  operands: [{ name: "TOPIC", kind: "topic" }, { name: "QUEUE" }, { name: "OFFSET" }],
+  summary: "Show the message at a queue offset",
+  operands: [topicOperand, { name: "QUEUE" }, { name: "OFFSET" }],
   options: { ...brokerOptions, ...bodyOption },
-  examples: [["message at orders 3 1207 -b broker-a", "what a consumer got at offset 1207 of queue 3"]],
+  examples: [["message at orders 3 1207 -b broker-a", "Show the message at offset 1207 of queue 3"]],
   json: MESSAGE_JSON,
   async run({ cluster, given, operands, out }) {
     const [topic] = operands;
@@ -150,8 +135,8 @@ const at = adminCommand({
     const offset = numberOption("OFFSET", operands[2], 0);
     const { configs } = await oneTopic(cluster, topic, given);
     if (configs.length > 1) {
-      const names = configs.map(([broker]) => broker.name).join(", ");
-      throw new UsageError(`${topic} is on several brokers (${names}): say which one with --broker.`);
+      const names = brokerNames(configs).join(", ");
+      throw new UsageError(`${topic} is on several brokers (${names}); select one with --broker.`);
     }
     const [[broker]] = configs;
     const pulled = await pull(broker, { topic, queueId, offset, maxCount: 1 });

@@ -2,18 +2,17 @@
 import { Buffer } from "node:buffer";
 import { Producer } from "../../client/producer.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import { adminCommand } from "./command.ts";
+import { adminCommand, topicOperand } from "./command.ts";
 
 export const messageRecallCommand = adminCommand({
   name: "recall",
-  summary: "Take back a message that waits for its moment",
-  help:
-    "The broker must allow it (recallMessageEnable). That it succeeds means that the wish is stored: a message that " +
-    "was delivered a moment before stays delivered.",
-  operands: [{ name: "TOPIC", kind: "topic" }, { name: "HANDLE" }],
+  summary: "Cancel a timed message before it is delivered",
+  help: "Requires recallMessageEnable=true on the broker. Success means that the recall is stored; a " +
+    "message that was just delivered stays delivered.",
+  operands: [topicOperand, { name: "HANDLE" }],
   examples: [[
     "message recall orders djEgb3JkZXJzIGJyb2tlci1hIDE3OTUyNjQyMDA1MTYgQUJD",
-    "what `message send` told",
+    "Use the handle printed by `rmq message send`",
   ]],
   json: `{"topic", "broker", "handle"}`,
   async run({ cluster, operands, out }) {
@@ -34,6 +33,6 @@ export const messageRecallCommand = adminCommand({
 /** A handle is `v1 TOPIC BROKER TIME ID` in Base64. [RMQ RecallMessageHandle] */
 function brokerOf(handle: string): string {
   const [version, , broker] = Buffer.from(handle, "base64url").toString().split(" ");
-  if (version !== "v1" || !broker) throw new UsageError(`${handle} is no handle as a send gives it.`);
+  if (version !== "v1" || !broker) throw new UsageError(`invalid recall handle "${handle}".`);
   return broker;
 }

@@ -11,55 +11,49 @@ import { parseDuration, parseTime } from "../command/time_text.ts";
 import { counted } from "../command/text.ts";
 import { shortVersion } from "../../client/admin/broker_state.ts";
 import type { Broker, Cluster } from "../../client/admin/cluster.ts";
-import { adminCommand, numberOption } from "./command.ts";
+import { adminCommand, numberOption, pairOption, topicOperand } from "./command.ts";
 
 const options = {
-  key: { short: "k", value: "KEY", multiple: true, help: "Found by it later; may be repeated" },
-  tag: { short: "t", value: "TAG", help: "What consumers filter by" },
-  property: { value: "NAME=VALUE", multiple: true, help: "A property; may be repeated" },
-  delay: {
-    value: "TIME|LEVEL",
-    help: "Deliver after a time such as 90s (5.x), or after a delay level of the broker",
-  },
-  at: { value: "TIME", help: "Deliver then (5.x): 04:30, 2026-11-21T04:30" },
-  queue: { short: "q", value: "QUEUE", help: "To this queue (of any broker) instead of in turn" },
-  file: { short: "f", value: "FILE", help: "The body is the content of a file" },
-  lines: { short: "l", help: "Each line of the body is a message of its own" },
-  repeat: { value: "COUNT", help: "Send it so many times" },
+  key: { short: "k", value: "KEY", multiple: true, help: "Key to find the message by; may be repeated" },
+  tag: { short: "t", value: "TAG", help: "Tag for consumers to filter by" },
+  property: { value: "NAME=VALUE", multiple: true, help: "User property; may be repeated" },
+  delay: { value: "TIME|LEVEL", help: "Delay delivery by a duration such as 90s (5.x), or by a delay level" },
+  at: { value: "TIME", help: "Deliver at TIME (5.x): 04:30, 2026-11-21T04:30" },
+  queue: { short: "q", value: "QUEUE", help: "Send to this queue ID instead of round-robin" },
+  file: { short: "f", value: "FILE", help: "Read the body from FILE" },
+  lines: { short: "l", help: "Send each line as a separate message" },
+  repeat: { value: "COUNT", help: "Send COUNT times" },
 } as const;
 
 export const messageSendCommand = adminCommand({
   name: "send",
   summary: "Send messages",
-  help: "The body is BODY, the content of --file, or what comes in through the standard input.",
-  operands: [{ name: "TOPIC", kind: "topic" }, { name: "BODY", isOptional: true }],
+  help: "The body is taken from BODY, --file or standard input.",
+  operands: [topicOperand, { name: "BODY", isOptional: true }],
   options,
   examples: [
-    ["message send orders '{\"id\": 7}' --key order-7", "one message"],
-    ["message send orders --lines < orders.jsonl", "a message for each line of a file"],
-    [
-      "message send orders hello --delay 90s",
-      "delivered in a minute and a half; --delay 3 is the broker's third level",
-    ],
+    ["message send orders '{\"id\": 7}' --key order-7", "Send one message"],
+    ["message send orders --lines < orders.jsonl", "Send one message per line of a file"],
+    ["message send orders hello --delay 90s", "Deliver in 90 seconds (--delay 3 would mean delay level 3)"],
   ],
-  json: `one document on a line for each message:
+  json: `one line per message:
 {"status": SEND_OK|FLUSH_DISK_TIMEOUT|…, "messageId", "offsetMessageId", "broker", "queueId", "queueOffset",
  "recallHandle"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const [topic, body] = operands;
     const bodies = await bodiesOf(body, given.file, given.lines, surroundings);
-    // Such as of a script whose standard input is nothing.
+    // Typically a script with empty standard input.
     if (bodies.every(({ length }) => length === 0)) throw new UsageError("the body is empty.");
     const count = numberOption("--repeat", given.repeat, 1, { min: 1 });
     const message: Omit<OutgoingMessage, "body"> = {
       topic,
       keys: given.key.length > 0 ? given.key : undefined,
       tags: given.tag,
-      properties: Object.fromEntries(given.property.map(propertyOf)),
-      ...momentOf(given.delay, given.at),
+      properties: Object.fromEntries(given.property.map((text) => pairOption("--property", text))),
+      ...deliveryTime(given.delay, given.at),
       queueId: given.queue === undefined ? undefined : numberOption("--queue", given.queue, 0),
     };
-    // Tells first, and better than a send would, that there is no cluster.
+    // Fails early, with a clearer error than a send, if the cluster is unreachable.
     const masters = await cluster.masters();
     await requireRoute(cluster, topic, message.queueId);
     if (message.delayMs !== undefined || message.deliverAtMs !== undefined) {
@@ -76,24 +70,26 @@ export const messageSendCommand = adminCommand({
           const result = await producer.send({ ...message, body: one });
           sent++;
           if (out.isJson) await out.jsonLine(resultJson(result));
-          else if (bodies.length * count <= MANY) await out.line(resultLine(topic, result));
+          else if (bodies.length * count <= MAX_LISTED) await out.line(resultLine(topic, result));
           else surroundings.showProgress?.(`${sent} of ${bodies.length * count} sent`);
         }
       }
     } catch (error) {
-      if (sent > 0) surroundings.complain(`rmq message send: ${sent} were sent before that:\n`);
+      if (sent > 0) surroundings.complain(`rmq message send: failed after ${counted(sent, "message")}:\n`);
       throw error;
     } finally {
       surroundings.showProgress?.("");
       producer.stop();
     }
-    if (!out.isJson && bodies.length * count > MANY) await out.line(`Sent ${counted(sent, "message")}.`);
+    if (!out.isJson && bodies.length * count > MAX_LISTED) {
+      await out.line(`Sent ${counted(sent, "message")}.`);
+    }
     return isStopped ? 1 : 0;
   },
 });
 
-/** More are counted, not listed. */
-const MANY = 100;
+/** Above this many messages, only a total is printed. */
+const MAX_LISTED = 100;
 
 async function bodiesOf(
   body: string | undefined,
@@ -101,7 +97,9 @@ async function bodiesOf(
   isLines: boolean,
   { readInput }: Surroundings,
 ): Promise<Uint8Array[]> {
-  if (body !== undefined && file !== undefined) throw new UsageError("BODY and --file exclude each other.");
+  if (body !== undefined && file !== undefined) {
+    throw new UsageError("BODY and --file cannot be used together.");
+  }
   let bytes: Uint8Array;
   if (body !== undefined && body !== "-") bytes = new TextEncoder().encode(body);
   else if (file !== undefined) bytes = readFileSync(file);
@@ -111,7 +109,7 @@ async function bodiesOf(
   return linesOf(bytes);
 }
 
-/** Empty lines are no messages. */
+/** Skips empty lines. */
 function linesOf(bytes: Uint8Array): Uint8Array[] {
   const lines: Uint8Array[] = [];
   for (let from = 0; from < bytes.length;) {
@@ -125,8 +123,10 @@ function linesOf(bytes: Uint8Array): Uint8Array[] {
 }
 
 /** When a message is to be delivered. @throws UsageError */
-function momentOf(delay: string | undefined, at: string | undefined) {
-  if (delay !== undefined && at !== undefined) throw new UsageError("--delay and --at exclude each other.");
+function deliveryTime(delay: string | undefined, at: string | undefined) {
+  if (delay !== undefined && at !== undefined) {
+    throw new UsageError("--delay and --at cannot be used together.");
+  }
   if (at !== undefined) {
     const nowMs = Date.now();
     const deliverAtMs = parseTime(at, nowMs, nowMs);
@@ -138,38 +138,34 @@ function momentOf(delay: string | undefined, at: string | undefined) {
   return delayMs === undefined ? { delayLevel: numberOption("--delay", delay, 0, { min: 1 }) } : { delayMs };
 }
 
-/** A send would make a topic that does not exist, of a name that was mistyped. @throws Error */
+/** Keeps a send from auto-creating a mistyped topic. @throws Error */
 async function requireRoute(cluster: Cluster, topic: string, queueId = 0): Promise<void> {
   const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));
-  if (route === undefined) throw new Error(`there is no topic ${topic}. \`rmq topic create\` makes one.`);
+  if (route === undefined) {
+    throw new Error(`topic ${topic} does not exist. Create it with \`rmq topic create\`.`);
+  }
   const { queueDatas, brokerDatas } = route;
   const masters = brokerDatas.filter(({ brokerAddrs }) => brokerAddrs.has(MASTER_ID));
   const names = new Set(masters.map(({ brokerName }) => brokerName));
   const writable = queueDatas.filter(({ perm, brokerName }) => isWritable(perm) && names.has(brokerName));
   if (writable.some(({ writeQueueNums }) => queueId < writeQueueNums)) return;
-  if (writable.length > 0) throw new Error(`${topic} has no queue ${queueId} to write.`);
+  if (writable.length > 0) throw new Error(`${topic} has no writable queue ${queueId}.`);
   throw new Error(
-    `the topic ${topic} has no queue that can be written: its brokers are drained or without a master, or it is ` +
-      `read-only there. \`rmq topic route ${topic}\` shows them.`,
+    `topic ${topic} has no writable queue: it is read-only, or its brokers are drained or have no ` +
+      `master. See \`rmq topic route ${topic}\`.`,
   );
 }
 
-/** Brokers of 4.9 would deliver at once. */
+/** Apache 4.9 would deliver a timed message immediately. */
 async function requireTimers(cluster: Cluster, masters: readonly Broker[]): Promise<void> {
   for (const [{ name }, info] of await cluster.each(masters, runtimeInfo)) {
     const version = info.get("brokerVersionDesc") ?? "";
     if (version.startsWith("V4_")) {
       throw new Error(
-        `${name} is of version ${shortVersion(version)}, which knows delay levels only: --delay LEVEL.`,
+        `${name} runs version ${shortVersion(version)}, which supports only delay levels; use --delay LEVEL.`,
       );
     }
   }
-}
-
-function propertyOf(text: string): [string, string] {
-  const equals = text.indexOf("=");
-  if (equals <= 0) throw new UsageError(`--property takes NAME=VALUE, not ${text}.`);
-  return [text.slice(0, equals), text.slice(equals + 1)];
 }
 
 function resultJson({ brokerName, ...result }: SendResult) {
@@ -186,9 +182,9 @@ function resultJson({ brokerName, ...result }: SendResult) {
 
 function resultLine(topic: string, result: SendResult): string {
   const { status, messageId, brokerName, queueId, queueOffset, recallHandle } = result;
-  const note = status === "SEND_OK" ? "" : ` (${status}: stored, but less safely than asked)`;
+  const note = status === "SEND_OK" ? "" : ` (${status}: stored, but durability is not confirmed)`;
   if (recallHandle !== undefined) {
-    return `Sent ${messageId} to ${brokerName}, where it waits. Take it back: rmq message recall ${topic} ${recallHandle}`;
+    return `Scheduled ${messageId} on ${brokerName}. To cancel: rmq message recall ${topic} ${recallHandle}`;
   }
   return `Sent ${messageId} to ${brokerName}, queue ${queueId}, offset ${queueOffset}${note}`;
 }

@@ -5,7 +5,7 @@ import { maxOffset, minOffset, offsetByTime } from "../../client/admin/offsets.t
 import type { ReceivedMessage } from "../../client/received_message.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { type Broker, type Cluster, inParallel } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, type Context, numberOption } from "./command.ts";
+import { adminCommand, brokerOptions, type Context, numberOption, topicOperand } from "./command.ts";
 import { MESSAGE_JSON, messageJson, messageLine } from "./message_text.ts";
 import { ReaderGoneError } from "../command/output.ts";
 import { sentenceOf } from "../../client/admin/sentences.ts";
@@ -14,38 +14,33 @@ import { timeRange } from "../command/time_range.ts";
 
 const options = {
   ...brokerOptions,
-  follow: { short: "f", help: "Go on with what comes, until ctrl-c" },
-  count: { value: "COUNT", help: "So many of the latest messages (default 10; with --from: all)" },
-  from: { value: "TIME", help: "Messages stored since then: 2h (ago), 04:30, 2026-11-21T04:30" },
-  to: { value: "TIME", help: "Messages stored before then" },
-  queue: { short: "q", value: "QUEUE", help: "Of this queue only" },
-  tags: { short: "t", value: "TAGS", help: "Of these tags only, with || between" },
-  sql: { value: "EXPR", help: "For which an SQL92 expression over properties holds (enablePropertyFilter)" },
+  follow: { short: "f", help: "Keep printing new messages until Ctrl-C" },
+  count: { value: "COUNT", help: "Number of latest messages to show (default 10; all with --from)" },
+  from: { value: "TIME", help: "Only messages stored since TIME: 2h (ago), 04:30, 2026-11-21T04:30" },
+  to: { value: "TIME", help: "Only messages stored before TIME" },
+  queue: { short: "q", value: "QUEUE", help: "Only this queue" },
+  tags: { short: "t", value: "TAGS", help: "Only these tags, separated by ||" },
+  sql: { value: "EXPR", help: "Filter by an SQL92 expression (requires enablePropertyFilter=true)" },
 } as const;
 
 export const messageTailCommand = adminCommand({
   name: "tail",
-  summary: "Show the latest messages of a topic, and those that come",
+  summary: "Show or follow the latest messages of a topic",
   help:
-    "It does not consume: no group is needed, and no group's position moves. Messages of several queues are " +
-    "put in the order in which they were stored.",
-  operands: [{ name: "TOPIC", kind: "topic" }],
+    "Needs no group and changes no consumer offset. Messages from several queues are merged by store time.",
+  operands: [topicOperand],
   options,
   examples: [
-    ["message tail orders", "the last ten"],
-    ["message tail orders -f --count 0", "only what comes from now on"],
-    [
-      "message tail orders --from 30m --tags 'paid || refunded'",
-      "everything of the last half hour with one of two tags",
-    ],
-    ["message tail '%DLQ%billing' --json | head -1", "for a program: one document on a line"],
+    ["message tail orders", "Show the last ten messages"],
+    ["message tail orders -f --count 0", "Show only new messages"],
+    ["message tail orders --from 30m --tags 'paid || refunded'", "Filter the last 30 minutes by tag"],
+    ["message tail '%DLQ%billing' --json | head -1", "Print a dead letter as JSON"],
   ],
-  json: `one document on a line for each message:
+  json: `one line per message:
 ${MESSAGE_JSON}`,
   run: tail,
 });
 
-/** Which messages are wanted. */
 type Filter = Pick<PullFrom, "tags" | "sql">;
 
 /** A queue that is read. */
@@ -53,17 +48,17 @@ interface Source {
   readonly broker: Broker;
   readonly topic: string;
   readonly queueId: number;
-  /** Of the first message that is not looked at. */
+  /** Exclusive. */
   readonly endOffset: number;
   offset: number;
 }
 
 type Found = readonly [Broker, ReceivedMessage];
 
-/** Messages of one pull. */
+/** Messages per pull. */
 const PULL_COUNT = 32;
 const SUSPEND_MS = 10_000;
-/** Before a queue that failed is asked again. */
+/** Delay after a failed pull. */
 const RETRY_MS = 1000;
 
 async function tail(context: Context<typeof options>): Promise<void> {
@@ -71,12 +66,12 @@ async function tail(context: Context<typeof options>): Promise<void> {
   const nowMs = Date.now();
   const { fromMs, toMs } = timeRange(given, nowMs);
   if (given.tags !== undefined && given.sql !== undefined) {
-    throw new UsageError("--tags and --sql exclude each other.");
+    throw new UsageError("--tags and --sql cannot be used together.");
   }
   const filter = { tags: given.tags, sql: given.sql };
   const isAll = fromMs !== undefined && given.count === undefined;
   const count = isAll ? Infinity : numberOption("--count", given.count, 10);
-  if (given.follow && toMs !== undefined) throw new UsageError("--follow and --to exclude each other.");
+  if (given.follow && toMs !== undefined) throw new UsageError("--follow and --to cannot be used together.");
   const sources = await sourcesOf(context, operands[0], fromMs, toMs);
   const print = async (found: readonly Found[]) => {
     for (const [broker, message] of found) {
@@ -125,7 +120,7 @@ async function sourcesOf(
   return sources.filter((source) => source !== undefined);
 }
 
-/** The last messages of all queues by the time when they were stored. */
+/** The last `count` messages across all queues, by store time. */
 async function latest(
   cluster: Cluster,
   sources: readonly Source[],
@@ -135,7 +130,7 @@ async function latest(
   const found = await inParallel(sources, (source) =>
     cluster.attempt(source.broker, async () => {
       const messages: ReceivedMessage[] = [];
-      // Where tags are wanted, the last messages may lie far back: windows that double.
+      // With a filter, matches may be far back: search backwards in windows of doubling size.
       let end = source.endOffset;
       for (
         let width = Math.max(count, PULL_COUNT);
@@ -151,7 +146,7 @@ async function latest(
   return inOrder(found.flatMap((some) => some ?? [])).slice(-count);
 }
 
-/** Everything, by the time when it was stored; of each queue only the messages of one pull are in memory. */
+/** Prints all messages by store time, holding at most one pull per queue in memory. */
 async function printAll(
   cluster: Cluster,
   sources: readonly Source[],
@@ -159,7 +154,7 @@ async function printAll(
   print: (found: readonly Found[]) => Promise<void>,
   isStopped: () => boolean,
 ): Promise<void> {
-  // Merges the queues: each has messages at hand unless it is at its end.
+  // A k-way merge: each queue has buffered messages until it is exhausted.
   const heads = new Map<Source, ReceivedMessage[]>();
   const fill = async (source: Source) => {
     const some: ReceivedMessage[] = [];
@@ -182,7 +177,6 @@ async function printAll(
   }
 }
 
-/** What lies between two offsets of a queue. */
 async function messagesBetween(
   source: Source,
   begin: number,
@@ -207,7 +201,7 @@ function pullSome(
   return pull(broker, { topic, queueId, offset, maxCount: PULL_COUNT, ...filter, suspendMs });
 }
 
-/** Reads all queues at once, each by long polls, until the process is asked to end. */
+/** Long-polls all queues until the process is asked to stop. */
 async function follow(
   { surroundings }: Context<typeof options>,
   sources: readonly Source[],
@@ -225,7 +219,7 @@ async function follow(
         source.offset = nextOffset;
         complained.delete(source.broker.address);
       } catch (error) {
-        // Connections are closed at the end, which is no failure.
+        // Stopping closes the connections, which fails pending pulls.
         if (isStopped) return;
         if (error instanceof ReaderGoneError) {
           isStopped = true;
@@ -241,7 +235,7 @@ async function follow(
       }
     }
   }));
-  // A long poll need not be waited for.
+  // Don't wait for pending long polls.
   await Promise.race([surroundings.stopRequested, all]);
 }
 

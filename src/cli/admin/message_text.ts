@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A message from a broker as people and programs read it. */
+/** Formats messages as text and JSON. */
 import type { ReceivedMessage } from "../../client/received_message.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import { Property } from "../../protocol/message/properties.ts";
@@ -13,7 +13,7 @@ import type { Output } from "../command/output.ts";
 export const MESSAGE_JSON =
   `{"topic", "broker", "queueId", "queueOffset", "messageId", "offsetMessageId", "tags", "keys",
   "bornMs", "bornHost", "storedMs", "storeHost", "reconsumeTimes", "properties": {name: text},
-  "body" (or "bodyBase64" where it is no text)}`;
+  "body" (or "bodyBase64" if binary)}`;
 
 export function messageJson(message: ReceivedMessage, broker: string) {
   return {
@@ -39,7 +39,7 @@ function offsetIdOf(message: ReceivedMessage): string {
   return offsetMessageId(message.storeHost, message.physicalOffset);
 }
 
-/** What stands elsewhere, or says nothing to a person. */
+/** Properties that have their own line or are only noise. */
 const SHOWN_ELSEWHERE: ReadonlySet<string> = new Set([
   Property.KEYS,
   Property.TAGS,
@@ -50,7 +50,6 @@ const SHOWN_ELSEWHERE: ReadonlySet<string> = new Set([
   Property.TRACE_ON,
 ]);
 
-/** Everything about one message. */
 export async function showMessage(out: Output, message: ReceivedMessage, broker: string): Promise<void> {
   const facts = messageJson(message, broker);
   const others = [...message.properties].filter(([name]) => !SHOWN_ELSEWHERE.has(name));
@@ -63,14 +62,14 @@ export async function showMessage(out: Output, message: ReceivedMessage, broker:
     ["Tags", facts.tags === null ? undefined : printable(facts.tags)],
     ["Sent", `${formatTime(facts.bornMs)} from ${facts.bornHost}`],
     ["Stored", `${formatTime(facts.storedMs)} at ${facts.storeHost}`],
-    ["Tried before", facts.reconsumeTimes === 0 ? undefined : facts.reconsumeTimes],
+    ["Retries", facts.reconsumeTimes === 0 ? undefined : facts.reconsumeTimes],
     ["Properties", others.map(([name, value]) => `${asWord(name)}=${asWord(value)}`).join(" ") || undefined],
   ]);
   await out.line();
   await out.line(bodyLines(message));
 }
 
-/** A body for a terminal: its lines stay lines, and nothing else can do anything. */
+/** Keeps line breaks and escapes all other control characters. */
 function bodyLines(message: ReceivedMessage): string {
   const body = readBody(message);
   if ("body" in body) {
@@ -79,7 +78,7 @@ function bodyLines(message: ReceivedMessage): string {
   return `(${body.isCompressed ? "compressed" : "binary"}, Base64) ${body.bodyBase64}`;
 }
 
-/** One line for a stream of messages; cut where a terminal is too narrow. */
+/** A one-line summary, truncated to the terminal width. */
 export function messageLine(
   message: ReceivedMessage,
   broker: string,

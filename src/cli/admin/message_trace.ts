@@ -1,62 +1,47 @@
 // SPDX-License-Identifier: Apache-2.0
-import { findMessages } from "../../client/admin/messages.ts";
+import { brokersOf } from "../../client/admin/cluster.ts";
+import { ALL_TIME, findMessages } from "../../client/admin/messages.ts";
 import { plainBody } from "../command/message_body.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions } from "./command.ts";
 import { formatMoment } from "../command/text.ts";
-import { oneTopic } from "../../client/admin/topic_facts.ts";
+import { oneTopic, UnknownTopicError } from "../../client/admin/topic_facts.ts";
 import { parseTrace, type TraceEvent } from "../../client/admin/trace_data.ts";
 
 const TRACE_TOPIC = "RMQ_SYS_TRACE_TOPIC";
 
 export const messageTraceCommand = adminCommand({
   name: "trace",
-  summary: "Show what clients wrote down of a message's way",
-  help:
-    "Clients write traces only where their tracing is on, and brokers keep them only with traceTopicEnable (or in a " +
-    "topic of one's own).",
+  summary: "Show the trace that clients recorded for a message",
+  help: "Requires tracing in the clients, and either traceTopicEnable=true on the broker or a custom " +
+    "trace topic.",
   operands: [{ name: "ID" }],
   options: {
     ...brokerOptions,
-    "trace-topic": { value: "TOPIC", help: `Where traces are (default ${TRACE_TOPIC})` },
+    "trace-topic": { value: "TOPIC", help: `Trace topic (default ${TRACE_TOPIC})` },
   },
-  examples: [[
-    "message trace AC11000200012A139A5C8E3B7F8C0000",
-    "sent and consumed when, by whom, how long, how",
-  ]],
+  examples: [["message trace AC11000200012A139A5C8E3B7F8C0000", "Show who sent and consumed it, and when"]],
   json:
     `{"messageId", "events": [{"event": sent|consumed|consuming|transaction ended, "timeMs", "group", "topic",
-  "clientHost", "durationMs", "isSuccess", "retryTimes", "outcome"}],
- ${FAILURES}}`,
+  "clientHost", "durationMs", "isSuccess", "retryTimes", "outcome"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const [id] = operands;
     const topic = given["trace-topic"] ?? TRACE_TOPIC;
-    const { configs } = await oneTopic(cluster, topic, given).catch(() => {
-      throw new Error(
-        `there is no topic ${topic}: traces are not kept. Brokers keep them with traceTopicEnable=true.`,
-      );
+    const { configs } = await oneTopic(cluster, topic, given).catch((error) => {
+      if (!(error instanceof UnknownTopicError)) throw error;
+      throw new Error(`trace topic ${topic} does not exist. Set traceTopicEnable=true on the brokers.`);
     });
-    const query = {
-      topic,
-      key: id,
-      isUniqueKey: false,
-      maxCount: 64,
-      fromMs: 0,
-      toMs: Number.MAX_SAFE_INTEGER,
-    };
-    const answers = await cluster.each(
-      configs.map(([broker]) => broker),
-      (broker) => findMessages(broker, query),
-    );
+    const query = { topic, key: id, isUniqueKey: false, maxCount: 64, ...ALL_TIME };
+    const answers = await cluster.each(brokersOf(configs), (broker) => findMessages(broker, query));
     const events = answers.flatMap(([, messages]) => messages)
       .flatMap((message) => parseTrace(new TextDecoder().decode(plainBody(message) ?? new Uint8Array())))
       .filter(({ messageId }) => messageId === id);
-    const way = joinConsumptions(events).sort((a, b) => a.timeMs - b.timeMs);
+    const trace = joinConsumptions(events).sort((a, b) => a.timeMs - b.timeMs);
     if (out.isJson) {
-      const json = way.map(({ messageId: _, requestId: __, ...event }) => event);
+      const json = trace.map(({ messageId: _, requestId: __, ...event }) => event);
       return await out.json({ messageId: id, events: json, failures: cluster.failures });
     }
-    if (way.length === 0) {
-      throw new Error(`no trace of ${id} in ${topic}: its clients wrote none, or it is gone.`);
+    if (trace.length === 0) {
+      throw new Error(`no trace of ${id} in ${topic}: none was recorded, or it has expired.`);
     }
     await out.table({
       columns: [
@@ -68,7 +53,7 @@ export const messageTraceCommand = adminCommand({
         { head: "RESULT" },
         { head: "CLIENT", isFlexible: true, isOptional: true },
       ],
-      rows: way.map((event) => [
+      rows: trace.map((event) => [
         formatMoment(event.timeMs),
         event.event,
         event.group ?? "-",
@@ -84,7 +69,7 @@ export const messageTraceCommand = adminCommand({
   },
 });
 
-/** What a consumer wrote before and after it handled a message, as one event. */
+/** Merges the records that a consumer writes before and after handling a message. */
 function joinConsumptions(events: readonly TraceEvent[]): TraceEvent[] {
   const joined: TraceEvent[] = [];
   const started = new Map<string, TraceEvent>();

@@ -1,23 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * `rmq admin NAME …`: the sub-commands of Apache's mqadmin with their options, done by our own commands. What is
- * printed is ours; so are the exit status, which is not 0 after a failure, and `--json`.
- */
+/** `rmq admin NAME …`: translates a command line of Apache's mqadmin to the equivalent rmq command. */
 import { Alias, AliasGiven } from "./mqadmin_aliases.ts";
 import { complainOfUsage, type Option, type Options, parseCommandLine } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
-import type { AdminCommand } from "./command.ts";
+import { type AdminCommand, helpOption } from "./command.ts";
 import { FAMILIES } from "./families.ts";
 import { ALIASES } from "./mqadmin_aliases.ts";
 import { runCommand } from "./run.ts";
 
-/** Of every sub-command. */
+/** Options of every subcommand. */
 const COMMON: Options = {
-  namesrvAddr: { short: "n", value: "ADDRS", help: "Name servers, with ; between" },
-  json: { help: "JSON instead of text, where our command has it" },
-  help: { short: "h", help: "Print this text" },
+  namesrvAddr: { short: "n", value: "ADDRS", help: "Name servers, separated by ;" },
+  json: { help: "Print JSON, if the equivalent command supports it" },
+  help: helpOption,
 };
 
 export async function runMqadmin(args: readonly string[], surroundings: Surroundings): Promise<number> {
@@ -31,7 +28,7 @@ export async function runMqadmin(args: readonly string[], surroundings: Surround
   const alias = ALIASES.find((one) => one.name.toLowerCase() === name.toLowerCase());
   if (alias === undefined) {
     complain(
-      `rmq admin: it has no ${name}. \`rmq admin --help\` lists what it has; use Apache's mqadmin for the rest.\n`,
+      `rmq admin: unsupported command "${name}". See \`rmq admin --help\`, or use Apache's mqadmin.\n`,
     );
     return 1;
   }
@@ -53,7 +50,7 @@ export async function runMqadmin(args: readonly string[], surroundings: Surround
   }
 }
 
-/** Option names to their values; flags have an empty one. */
+/** Maps long option names to values; a flag has the empty string. */
 function parseAlias(alias: Alias, args: readonly string[]): AliasGiven {
   const { given } = parseCommandLine(optionsOf(alias), args, 0);
   return Object.fromEntries(
@@ -81,15 +78,15 @@ export async function findCommand(words: string): Promise<AdminCommand> {
 
 function mqadminHelp(): string {
   const width = Math.max(...ALIASES.map(({ name }) => name.length)) + 2;
-  return `Runs commands of Apache's mqadmin, under their names and with their options.
+  return `Run a command of Apache's mqadmin, with the same name and options.
 
   rmq admin COMMAND [options]
 
-${ALIASES.map(({ name, command }) => `  ${name.padEnd(width)}does \`rmq ${command}\`\n`).join("")}
-  rmq admin COMMAND --help    tells its options
+${ALIASES.map(({ name, command }) => `  ${name.padEnd(width)}rmq ${command}\n`).join("")}
+  rmq admin COMMAND --help    Show the options of a command
 
-What is printed is that of our commands; --json works where they have it. Nothing is asked: scripts go on as with
-mqadmin. The exit status is 1 after a failure, where mqadmin's is 0.
+Output is that of the equivalent rmq command, including --json. There are no confirmation prompts. Unlike
+mqadmin, it exits with status 1 on failure.
 `;
 }
 
@@ -97,7 +94,7 @@ function aliasHelp(alias: Alias): string {
   const rows = Object.entries({ n: "namesrvAddr", ...alias.options }).map(([short, long]) => {
     return `  -${short}, --${long.endsWith("!") ? long.slice(0, -1) : `${long} VALUE`}\n`;
   });
-  return `Does what mqadmin's ${alias.name} does, by \`rmq ${alias.command}\`, whose help says more.
+  return `Run mqadmin's ${alias.name}. For details, see \`rmq ${alias.command} --help\`.
 
   rmq admin ${alias.name} [options]
 

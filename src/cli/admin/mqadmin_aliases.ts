@@ -2,7 +2,7 @@
 import { ORDER_NAMESPACE } from "../../protocol/headers/name_server.ts";
 import { UsageError } from "../../base/usage_error.ts";
 
-/** Brokers as mqadmin chooses them: by cluster, or by an address. */
+/** mqadmin selects brokers by address or cluster. */
 const TARGET = { b: "brokerAddr", c: "clusterName" } as const;
 
 function target({ brokerAddr, clusterName }: AliasGiven): string[] {
@@ -30,19 +30,18 @@ function requireTarget(given: AliasGiven): string[] {
   return target(given);
 }
 
-/** `now`, ms since 1970, or `yyyy-MM-dd#HH:mm:ss:SSS`, as `--to` takes it. [RMQ ResetOffsetByTimeCommand] */
+/** Converts an mqadmin timestamp to a value for `--to`. [RMQ ResetOffsetByTimeCommand] */
 function momentOf(text: string): string {
-  if (text === "now" || text === "currentTimeMillis") return "latest";
-  if (text === "-1") return "latest";
+  if (text === "now" || text === "currentTimeMillis" || text === "-1") return "latest";
   if (/^\d+$/.test(text)) return `@${text}`;
   const match = /^(\d{4}-\d{2}-\d{2})#(\d{2}:\d{2}:\d{2}):(\d{1,3})$/.exec(text);
   if (match === null) {
-    throw new UsageError(`${text} is no time: now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS.`);
+    throw new UsageError(`invalid time "${text}": expected now, ms since 1970 or yyyy-MM-dd#HH:mm:ss:SSS.`);
   }
   return `${match[1]}T${match[2]}.${match[3].padStart(3, "0")}`;
 }
 
-/** Attributes as mqadmin writes them, `+name=value,-name`, for `topic update`; creation knows only the first. */
+/** Converts mqadmin's `+name=value,-name`. `topic create` accepts only additions. */
 function attributeArgs(text: string | undefined): string[] {
   return (text ?? "").split(",").filter((item) => item !== "").flatMap((item) => {
     return item.startsWith("+")
@@ -78,8 +77,7 @@ export const ALIASES: readonly Alias[] = [
       ...flag("--order", given.order?.trim() === "true"),
       ...attributeArgs(given.attributes),
     ],
-    note:
-      "Units (-u, -s) and the deletion of attributes have no effect; `rmq topic update` deletes attributes.",
+    note: "-u and -s have no effect. To delete attributes, use `rmq topic update`.",
   },
   {
     name: "deleteTopic",
@@ -158,11 +156,9 @@ export const ALIASES: readonly Alias[] = [
     options: { ...TARGET, g: "groupName", r: "removeOffset" },
     command: "group delete",
     toArgs(given) {
-      // mqadmin deletes it at one broker with -b, and nowhere without -b and -c.
+      // mqadmin deletes on a single broker with -b, and does nothing without -b or -c.
       if (given.brokerAddr !== undefined || given.clusterName === undefined) {
-        throw new UsageError(
-          "a group is deleted on a whole cluster: say --clusterName, and no --brokerAddr.",
-        );
+        throw new UsageError("groups are deleted cluster-wide; pass --clusterName without --brokerAddr.");
       }
       return [
         required(given, "groupName"),
@@ -172,7 +168,7 @@ export const ALIASES: readonly Alias[] = [
         ...flag("--keep-offsets", given.removeOffset?.trim() !== "true"),
       ];
     },
-    note: "-b is refused: a group is deleted on all brokers of -c.",
+    note: "-b is rejected: the group is deleted on all brokers of -c.",
   },
   {
     name: "setConsumeMode",
@@ -213,7 +209,7 @@ export const ALIASES: readonly Alias[] = [
       ...option("--broker", given.brokerAddr),
       ...flag("--threads", given.jstack !== undefined),
     ],
-    note: "Without -i the group must have one consumer; mqadmin looks at all of them.",
+    note: "-i is required if the group has more than one consumer.",
   },
   {
     name: "producerConnection",
@@ -255,7 +251,7 @@ export const ALIASES: readonly Alias[] = [
       ...option("--queue", given.queue),
       ...option("--cluster", given.cluster),
     ],
-    note: "-f has no effect: positions move forwards and back.",
+    note: "-f has no effect: offsets can always move in both directions.",
   },
   {
     name: "skipAccumulatedMessage",
@@ -340,7 +336,7 @@ export const ALIASES: readonly Alias[] = [
       required(given, "offset"),
       ...option("--broker", required(given, "brokerName")),
     ],
-    note: "-f has no effect: a body is shown as text, or in Base64 where it is none.",
+    note: "-f has no effect: the body is shown as text, or as Base64 if binary.",
   },
   {
     name: "queryMsgTraceById",
@@ -492,20 +488,20 @@ export const ALIASES: readonly Alias[] = [
   },
 ];
 
-/** What was given to a sub-command, by long name. */
+/** Parsed options by long name. */
 export type AliasGiven = Readonly<Record<string, string | undefined>>;
 
 /** A sub-command of mqadmin. */
 export interface Alias {
   readonly name: string;
-  /** Short option to its long name; a `!` behind the name: it takes no value. [RMQ SubCommand.buildCommandlineOptions] */
+  /** Short option to long name; a trailing `!` marks a flag. [RMQ SubCommand.buildCommandlineOptions] */
   readonly options: Readonly<Record<string, string>>;
-  /** The words of our command that does it, such as `topic create`. */
+  /** The equivalent rmq command, such as `topic create`. */
   readonly command: string;
-  /** Where what is given decides on another one than `command`. @throws UsageError */
+  /** Overrides `command` depending on the options. @throws UsageError */
   commandFor?(given: AliasGiven): string;
-  /** The arguments that our command gets. @throws UsageError */
+  /** The arguments for the rmq command. @throws UsageError */
   toArgs(given: AliasGiven): string[];
-  /** What it does not do as mqadmin does, for help texts. */
+  /** Differences from mqadmin, for help texts. */
   readonly note?: string;
 }

@@ -13,7 +13,15 @@ import { UsageError } from "../../base/usage_error.ts";
 import { counted } from "../command/text.ts";
 import { parseMoment } from "../command/time_text.ts";
 import { type Broker, type Cluster, inParallel, requireMasters } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, type Context, FAILURES, numberOption, yesOption } from "./command.ts";
+import {
+  adminCommand,
+  brokerOptions,
+  type Context,
+  groupOperand,
+  numberOption,
+  topicOperand,
+  yesOption,
+} from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 import { oneGroup } from "../../client/admin/group_facts.ts";
 import { parseSettings } from "../command/settings.ts";
@@ -23,34 +31,33 @@ import { oneTopic } from "../../client/admin/topic_facts.ts";
 const options = {
   ...brokerOptions,
   to: {
-    value: "PLACE",
+    value: "TARGET",
     help:
       "earliest, latest, a time (2h for two hours ago, 04:30, 2026-11-21T04:30,\n@ms since 1970), or an offset",
   },
-  queue: { short: "q", value: "QUEUE", help: "This queue only" },
-  "dry-run": { help: "Show what would be, and change nothing" },
+  queue: { short: "q", value: "QUEUE", help: "Only this queue" },
+  "dry-run": { help: "Show the new offsets without applying them" },
   ...yesOption,
 } as const;
 
 export const offsetResetCommand = adminCommand({
   name: "reset",
-  summary: "Move a group to another place in a topic",
-  help: "What would be is shown first. Brokers of 5.x move consumers that are connected, too (with " +
-    "useServerSideResetOffset, their default). Brokers of 4.9 tell connected consumers to move, whole topics to a time " +
-    "only; for the rest stop the consumers first.",
-  operands: [{ name: "GROUP", kind: "group" }, { name: "TOPIC", kind: "topic" }],
+  summary: "Reset a group's consumer offsets in a topic",
+  help: "Shows the new offsets before asking to confirm. On 5.x brokers (with useServerSideResetOffset, " +
+    "the default) consumers can stay connected. Apache 4.9 can reset connected consumers only by time " +
+    "and for a whole topic; for anything else, stop them first.",
+  operands: [groupOperand, topicOperand],
   options,
   examples: [
-    ["offset reset billing orders --to 2h", "consume the last two hours again"],
-    ["offset reset billing orders --to latest --dry-run", "how many messages would be skipped"],
-    ["offset reset billing orders --to 1207 --queue 3 -b broker-a", "one queue to one message"],
+    ["offset reset billing orders --to 2h", "Replay the last two hours"],
+    ["offset reset billing orders --to latest --dry-run", "Show how many messages would be skipped"],
+    ["offset reset billing orders --to 1207 --queue 3 -b broker-a", "Set the offset of one queue"],
   ],
-  json: `{"group", "topic", "isDryRun", "queues": [{"broker", "queueId", "from", "to"}],
- ${FAILURES}}`,
+  json: `{"group", "topic", "isDryRun", "queues": [{"broker", "queueId", "from", "to"}], "failures"}`,
   run: reset,
 });
 
-type Place = { readonly timeMs: number } | { readonly offset: number } | "earliest" | "latest";
+type Target = { readonly timeMs: number } | { readonly offset: number } | "earliest" | "latest";
 
 interface Move {
   readonly broker: Broker;
@@ -62,8 +69,8 @@ interface Move {
 async function reset(context: Context<typeof options>): Promise<void> {
   const { cluster, given, operands, out, surroundings } = context;
   const [group, topic] = operands;
-  if (given.to === undefined) throw new UsageError("say where to with --to.");
-  const place = placeOf(given.to, Date.now());
+  if (given.to === undefined) throw new UsageError("--to is required.");
+  const target = parseTarget(given.to, Date.now());
   const wanted = given.queue === undefined ? undefined : numberOption("--queue", given.queue, 0);
   await oneGroup(cluster, group, given);
   const { configs } = await oneTopic(cluster, topic, given);
@@ -71,28 +78,28 @@ async function reset(context: Context<typeof options>): Promise<void> {
     const ids = Array.from({ length: readQueueNums }, (_, queueId) => queueId);
     return ids.filter((id) => wanted === undefined || id === wanted).map((queueId) => ({ broker, queueId }));
   });
-  if (queues.length === 0) throw new UsageError(`${topic} has no queue ${wanted} to read.`);
-  const moves = await planOf(cluster, group, topic, queues, place);
+  if (queues.length === 0) throw new UsageError(`${topic} has no readable queue ${wanted}.`);
+  const moves = await planOf(cluster, group, topic, queues, target);
   const isDryRun = given["dry-run"];
   const json = { group, topic, isDryRun, queues: moves.map(moveJson) };
   if (!out.isJson && moves.length > 0) await showPlan(context, moves);
-  // There is none where no broker could tell the place: why not stands among the failures.
+  // The plan is empty if no broker could resolve the target; `failures` has the reasons.
   if (isDryRun || moves.length === 0) {
     if (out.isJson) await out.json({ ...json, failures: cluster.failures });
     return;
   }
   requireMasters(moves.map(({ broker }) => broker));
-  await confirm(surroundings, given.yes, `Move ${group} in ${topic}`);
+  await confirm(surroundings, given.yes, `Reset the offsets of ${group} in ${topic}`);
   const brokers = [...new Set(moves.map(({ broker }) => broker))];
   await cluster.each(brokers, (broker) => {
     const ofBroker = moves.filter((move) => move.broker === broker);
-    return move(broker, group, topic, ofBroker, wanted === undefined ? place : undefined);
+    return move(broker, group, topic, ofBroker, wanted === undefined ? target : undefined);
   });
   if (out.isJson) return await out.json({ ...json, failures: cluster.failures });
-  await out.line(`Moved ${group} in ${topic}.`);
+  await out.line(`Reset the offsets of ${group} in ${topic}.`);
 }
 
-function placeOf(text: string, nowMs: number): Place {
+function parseTarget(text: string, nowMs: number): Target {
   if (text === "earliest" || text === "latest") return text;
   if (text === "now") return "latest";
   if (/^[0-9]+$/.test(text)) return { offset: numberOption("--to", text, 0) };
@@ -110,34 +117,34 @@ async function planOf(
   group: string,
   topic: string,
   queues: readonly { broker: Broker; queueId: number }[],
-  place: Place,
+  target: Target,
 ): Promise<Move[]> {
   const brokers = [...new Set(queues.map(({ broker }) => broker))];
-  const positions = new Map<string, number>();
+  const offsets = new Map<string, number>();
   for (
     const [broker, { offsetTable }] of await cluster.each(brokers, (one) => consumeStats(one, group, topic))
   ) {
     for (const [{ queueId }, { consumerOffset }] of offsetTable) {
-      positions.set(`${broker.name}/${queueId}`, consumerOffset);
+      offsets.set(`${broker.name}/${queueId}`, consumerOffset);
     }
   }
   const moves = await inParallel(queues, ({ broker, queueId }) =>
     cluster.attempt(broker, async () => {
-      const to = await offsetAt(broker, topic, queueId, place);
-      return { broker, queueId, from: positions.get(`${broker.name}/${queueId}`) ?? 0, to };
+      const to = await offsetAt(broker, topic, queueId, target);
+      return { broker, queueId, from: offsets.get(`${broker.name}/${queueId}`) ?? 0, to };
     }));
   return moves.filter((move) => move !== undefined)
     .sort((a, b) => byName(a.broker.name, b.broker.name) || a.queueId - b.queueId);
 }
 
-async function offsetAt(broker: Broker, topic: string, queueId: number, place: Place): Promise<number> {
-  if (place === "earliest") return await minOffset(broker, topic, queueId);
-  if (place === "latest") return await maxOffset(broker, topic, queueId);
-  if ("timeMs" in place) return await offsetByTime(broker, topic, queueId, place.timeMs);
+async function offsetAt(broker: Broker, topic: string, queueId: number, target: Target): Promise<number> {
+  if (target === "earliest") return await minOffset(broker, topic, queueId);
+  if (target === "latest") return await maxOffset(broker, topic, queueId);
+  if ("timeMs" in target) return await offsetByTime(broker, topic, queueId, target.timeMs);
   const min = await minOffset(broker, topic, queueId);
   const max = await maxOffset(broker, topic, queueId);
-  if (place.offset >= min && place.offset <= max) return place.offset;
-  throw new Error(`queue ${queueId} of ${topic} has the offsets ${min} to ${max}, not ${place.offset}`);
+  if (target.offset >= min && target.offset <= max) return target.offset;
+  throw new Error(`queue ${queueId} of ${topic} has the offsets ${min} to ${max}, not ${target.offset}`);
 }
 
 function moveJson({ broker, queueId, from, to }: Move) {
@@ -159,16 +166,16 @@ async function showPlan({ out }: Context<typeof options>, moves: readonly Move[]
   });
   const again = moves.reduce((sum, { from, to }) => sum + Math.max(0, from - to), 0);
   const skipped = moves.reduce((sum, { from, to }) => sum + Math.max(0, to - from), 0);
-  await out.line(out.colour(`${counted(again, "message")} consumed again, ${skipped} skipped`, "dim"));
+  await out.line(out.colour(`${counted(again, "message")} to replay, ${skipped} to skip`, "dim"));
 }
 
-/** @param place of the whole topic; undefined where only some queues are moved */
+/** @param target applies to the whole topic; undefined if only some queues are reset */
 async function move(
   broker: Broker,
   group: string,
   topic: string,
   moves: readonly Move[],
-  place: Place | undefined,
+  target: Target | undefined,
 ): Promise<void> {
   if (parseSettings(await brokerConfig(broker)).get("useServerSideResetOffset") === "true") {
     for (const { queueId, to } of moves) {
@@ -176,23 +183,24 @@ async function move(
     }
     return;
   }
-  // Such brokers know whole topics and times only: a queue or an offset in a request is not seen.
+  // These brokers reset whole topics by time, and ignore a queue or offset in the request.
   if (await onlineGroup(broker, group) === undefined) {
     for (const { queueId, to } of moves) await writeOffset(broker, { group, topic, queueId, offset: to });
     return;
   }
-  const timestamp = place === undefined ? undefined : timestampOf(place);
+  const timestamp = target === undefined ? undefined : timestampOf(target);
   if (timestamp === undefined) {
     throw new Error(
-      "consumers are connected, and it moves these to a time in all queues only: stop them first, or use --to with a time",
+      "this broker can reset connected consumers only by time and in all queues; stop them first, or " +
+        "use --to with a time",
     );
   }
   await resetOffset(broker, { topic, group, queueId: -1, offset: -1, timestamp, isForce: true });
 }
 
-/** A time before 1970 means the end. */
-function timestampOf(place: Place): number | undefined {
-  if (place === "earliest") return 0;
-  if (place === "latest") return -1;
-  return "timeMs" in place ? place.timeMs : undefined;
+/** -1 means the end of the queue. */
+function timestampOf(target: Target): number | undefined {
+  if (target === "earliest") return 0;
+  if (target === "latest") return -1;
+  return "timeMs" in target ? target.timeMs : undefined;
 }

@@ -3,19 +3,19 @@ import { producers } from "../../client/admin/groups.ts";
 import type { ProducerInfo } from "../../protocol/bodies/client_connections.ts";
 import { versionName } from "../../protocol/version.ts";
 import { shortVersion } from "../../client/admin/broker_state.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions } from "./command.ts";
 import { byName, matcher } from "../../client/admin/names.ts";
 import { formatAge, listed } from "../command/text.ts";
 
 const list = adminCommand({
   name: "list",
-  summary: "List producers that are connected",
+  summary: "List connected producers",
   operands: [{ name: "PATTERN", isOptional: true }],
   options: brokerOptions,
-  examples: [["producer list", "all of them, by producer group"]],
+  examples: [["producer list", "List all producers by group"]],
   json:
     `{"producers": [{"group", "clientId", "address", "language", "version", "lastHeartbeatMs", "brokers": [names]}],
- ${FAILURES}}`,
+ "failures"}`,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const found = new Map<string, ReturnType<typeof described>>();
@@ -34,7 +34,7 @@ const list = adminCommand({
       byName(a.group, b.group) || byName(a.clientId, b.clientId)
     );
     if (out.isJson) return await out.json({ producers: list, failures: cluster.failures });
-    if (list.length === 0) return await out.line("No such producer is connected.");
+    if (list.length === 0) return await out.line("No matching producer is connected.");
     const nowMs = Date.now();
     await out.table({
       columns: [

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Runs one command of the administrators' families, from its arguments to its exit status. */
+/** Runs an admin command: parses its arguments, reports errors and returns the exit status. */
 import { nearestName } from "../../config/near_name.ts";
 import { isHostAndPort } from "../../config/kinds.ts";
 import { complainOfUsage } from "../command/args.ts";
@@ -8,13 +8,12 @@ import type { Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { parseDuration } from "../command/time_text.ts";
 import { AllFailedError, Cluster, type Failure } from "../../client/admin/cluster.ts";
-import type { AdminCommand, Family } from "./command.ts";
+import { type AdminCommand, DEFAULT_NAME_SERVERS, type Family } from "./command.ts";
 import { credentialsOf } from "../command/credentials.ts";
 import { commandHelp, familyHelp } from "./help.ts";
 import { Output, ReaderGoneError } from "../command/output.ts";
 import { sentenceOf } from "../../client/admin/sentences.ts";
 
-const DEFAULT_NAME_SERVERS = "127.0.0.1:9876";
 const DEFAULT_TIMEOUT_MS = 5000;
 
 /**
@@ -43,10 +42,8 @@ export async function runFamily(
   if (found === undefined) {
     const names = commands.map((command) => command.name);
     const near = nearestName(name, names);
-    const hint = near === undefined
-      ? `It does ${names.join(", ")}.`
-      : `Is \`rmq ${family.name} ${near}\` meant?`;
-    surroundings.complain(`rmq ${family.name}: ${name} is nothing that it does. ${hint}\n`);
+    const hint = near === undefined ? `expected one of ${names.join(", ")}.` : `did you mean "${near}"?`;
+    surroundings.complain(`rmq ${family.name}: unknown command "${name}"; ${hint}\n`);
     return 1;
   }
   const words = found.name.split(" ").length;
@@ -74,12 +71,12 @@ export async function runCommand(
     });
     const out = new Output(surroundings, given.json ?? false);
     const status = await command.run({ given, operands, cluster, out, surroundings }) ?? 0;
-    tellFailures(cluster.failures, path, surroundings);
+    reportFailures(cluster.failures, path, surroundings);
     return status === 0 && cluster.failures.length > 0 ? 1 : status;
   } catch (error) {
     if (error instanceof ReaderGoneError) return 0;
     if (error instanceof AllFailedError) {
-      tellFailures(cluster!.failures, path, surroundings);
+      reportFailures(cluster!.failures, path, surroundings);
       return 1;
     }
     if (error instanceof UsageError) return complainOfUsage(path, error, surroundings);
@@ -90,13 +87,13 @@ export async function runCommand(
   }
 }
 
-/** @throws UsageError where something else than `;` stands between them, or a port is missing */
+/** @throws UsageError if a port is missing or the separator is not `;` */
 function nameServersOf(text: string): string {
   const wrong = text.split(";").map((item) => item.trim()).find((item) =>
     item !== "" && !isHostAndPort(item)
   );
   if (wrong === undefined) return text;
-  throw new UsageError(`${wrong} is no address of a name server: host:port, and ; between several.`);
+  throw new UsageError(`invalid name server address "${wrong}": expected host:port, separated by ";".`);
 }
 
 function timeoutOf(text: string | undefined): number {
@@ -106,7 +103,7 @@ function timeoutOf(text: string | undefined): number {
   return ms;
 }
 
-function tellFailures(failures: readonly Failure[], path: string, { complain }: Surroundings): void {
+function reportFailures(failures: readonly Failure[], path: string, { complain }: Surroundings): void {
   for (const { peer, address, error } of failures) {
     const who = peer === address ? peer : `${peer} (${address})`;
     complain(`rmq ${path}: ${who}: ${error}\n`);

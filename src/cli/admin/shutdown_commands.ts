@@ -15,34 +15,34 @@ const DEFAULT_WAIT_MS = 60_000;
 const POLL_MS = 50;
 
 const waitOption = {
-  "wait-time": { value: "TIME", help: "How long to wait until it has ended (default 60s)" },
+  "wait-time": { value: "TIME", help: "How long to wait for the process to exit (default 60s)" },
 } as const satisfies Options;
 
 const fileOption = {
-  configFile: { short: "c", value: "FILE", help: "The configuration file that it was started with" },
+  configFile: { short: "c", value: "FILE", help: "Configuration file that the server was started with" },
 } as const satisfies Options;
 
 const broker = adminCommand({
   name: "broker",
-  summary: "Stop the broker that has a store on this machine, and wait until it has ended",
-  help:
-    "It is found by the lock of its store, so the store must be said where it is not ~/store; Apache's brokers are " +
-    "found, too. The broker says goodbye to name servers, answers what is under way, and writes everything down. Where several brokers run in one process, all of them end. Its pid also stands in STORE/rmq/broker.pid.",
+  summary: "Stop a broker on this machine and wait for it to exit",
+  help: "Finds the broker, rmq or Apache, by the lock on its store. The broker unregisters, finishes " +
+    "requests in flight and flushes to disk. Other brokers in the same process stop too. The process " +
+    "ID is also in STORE/rmq/broker.pid.",
   options: {
     ...fileOption,
-    store: { value: "DIR", help: "Its store (default: storePathRootDir of --configFile, else ~/store)" },
+    store: { value: "DIR", help: "Store directory (default: storePathRootDir of --configFile, or ~/store)" },
     ...waitOption,
   },
   examples: [
-    ["shutdown broker", "the broker on ~/store"],
-    ["shutdown broker -c /etc/rmq/broker-a.properties", "the one that was started with this file"],
+    ["shutdown broker", "Stop the broker that uses ~/store"],
+    ["shutdown broker -c /etc/rmq/broker-a.properties", "Stop the broker started with this file"],
   ],
   isLocal: true,
   json: `{"role", "pid", "lock"}`,
   async run(context) {
     const { given } = context;
     if (given.store !== undefined && given.configFile !== undefined) {
-      throw new UsageError("--store and --configFile exclude each other.");
+      throw new UsageError("--store and --configFile cannot be used together.");
     }
     const store = given.store !== undefined
       ? resolve(given.store)
@@ -50,9 +50,7 @@ const broker = adminCommand({
     const lock = join(store, "lock");
     const pid = await processOf(lock);
     if (pid === undefined) {
-      throw new Error(
-        `no broker has the store ${store}. Say which one is meant with --store or --configFile.`,
-      );
+      throw new Error(`no broker is using the store ${store}. Select one with --store or --configFile.`);
     }
     return await stop(context, "broker", pid, lock, given["wait-time"]);
   },
@@ -60,18 +58,17 @@ const broker = adminCommand({
 
 const namesrv = adminCommand({
   name: "namesrv",
-  summary: "Stop the name server of this machine, and wait until it has ended",
-  help:
-    "It is found by the lock that it keeps beside its table of keys (kvConfigPath), in rmq-namesrv-PORT; its pid stands " +
-    "there, too. Apache's name servers leave none.",
+  summary: "Stop a name server on this machine and wait for it to exit",
+  help: "Finds the name server by its lock in the directory rmq-namesrv-PORT next to kvConfigPath, which " +
+    "also holds its process ID. Apache name servers have no such lock and are not found.",
   options: {
     ...fileOption,
-    port: { value: "PORT", help: "Its port, where several share a directory (kvConfigPath)" },
+    port: { value: "PORT", help: "Port of the name server, if several share the kvConfigPath directory" },
     ...waitOption,
   },
   examples: [
-    ["shutdown namesrv", "the one that runs with the defaults"],
-    ["shutdown namesrv --port 9877", "one of several"],
+    ["shutdown namesrv", "Stop the name server with the default configuration"],
+    ["shutdown namesrv --port 9877", "Stop one of several"],
   ],
   isLocal: true,
   json: `{"role", "pid", "lock"}`,
@@ -89,21 +86,17 @@ const namesrv = adminCommand({
     }
     if (running.length > 1) {
       const ports = running.map((one) => one.port).join(", ");
-      throw new UsageError(
-        `several name servers run here, on the ports ${ports}: say which one with --port.`,
-      );
+      throw new UsageError(`name servers are running on ports ${ports}; select one with --port.`);
     }
     if (running.length === 0) {
       const which = port === undefined ? "name server" : `name server on port ${port}`;
-      throw new Error(
-        `no ${which} runs with the table ${settings.kvTableFile}. Say which one with --configFile.`,
-      );
+      throw new Error(`no ${which} is using ${settings.kvTableFile}. Select one with --configFile.`);
     }
     return await stop(context, "name server", running[0].pid, running[0].lock, given["wait-time"]);
   },
 });
 
-/** Ports of name servers that left their mark beside a table. */
+/** The ports of name servers that have a run directory next to the KV file. */
 function portsIn(kvTableFile: string): number[] {
   try {
     return readdirSync(dirname(kvTableFile)).flatMap((name) => {
@@ -127,26 +120,24 @@ async function stop(
   const waitMs = waitTime === undefined ? DEFAULT_WAIT_MS : parseDuration(waitTime);
   if (waitMs === undefined) throw new UsageError(`--wait-time takes a time such as 60s, not ${waitTime}.`);
   if (pid <= 0) {
-    throw new Error(`${lock} is held by a process that can't be seen from here: of another container?`);
+    throw new Error(`${lock} is held by a process that is not visible here, possibly in another container.`);
   }
-  if (pid === process.pid) throw new Error(`the ${role} runs in this very process.`);
+  if (pid === process.pid) throw new Error(`cannot stop the ${role}: it runs in this process.`);
   signal(role, pid, "SIGTERM");
   const endMs = performance.now() + waitMs;
   while (signal(role, pid, 0)) {
     if (performance.now() >= endMs) {
-      throw new Error(
-        `the ${role} (process ${pid}) has not ended within ${waitMs / 1000} s of SIGTERM; it may still.`,
-      );
+      throw new Error(`the ${role} (process ${pid}) is still running ${waitMs / 1000} s after SIGTERM.`);
     }
-    surroundings.showProgress?.(`waiting for process ${pid} to end`);
+    surroundings.showProgress?.(`waiting for process ${pid} to exit`);
     await setTimeout(POLL_MS);
   }
   surroundings.showProgress?.("");
   if (out.isJson) await out.json({ role, pid, lock });
-  else await out.line(`The ${role} (process ${pid}) has ended.`);
+  else await out.line(`Stopped the ${role} (process ${pid}).`);
 }
 
-/** @returns false when there is no such process (any more) */
+/** @returns false if the process does not exist */
 function signal(role: string, pid: number, what: "SIGTERM" | 0): boolean {
   try {
     process.kill(pid, what);
@@ -155,7 +146,7 @@ function signal(role: string, pid: number, what: "SIGTERM" | 0): boolean {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ESRCH") return false;
     if (code === "EPERM") {
-      throw new Error(`the ${role} is process ${pid} of another user: stop it as that user.`);
+      throw new Error(`the ${role} (process ${pid}) belongs to another user; stop it as that user.`);
     }
     throw error;
   }

@@ -3,40 +3,38 @@ import { setTimeout } from "node:timers/promises";
 import { UsageError } from "../../base/usage_error.ts";
 import { parseDuration } from "../command/time_text.ts";
 import { AllFailedError } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, type Context, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions, type Context } from "./command.ts";
 import { sentenceOf } from "../../client/admin/sentences.ts";
 import { TopScreen, type View } from "./top_screen.ts";
 import { type Snapshot, takeSnapshot, type TopRates, topRates } from "../../client/admin/snapshot.ts";
 
 const DEFAULT_INTERVAL_MS = 2000;
-/** Over how long the rates of groups are measured: some of the intervals in which consumers commit. */
+/** Group rates are measured over several commit intervals. */
 const GROUP_WINDOW_MS = 15_000;
 
 const options = {
   ...brokerOptions,
-  interval: { short: "i", value: "TIME", help: "Between two looks (default 2s)" },
-  all: { short: "a", help: "Retry, dead-letter and system topics, and groups of tools, too" },
-  once: { help: "Print once, as it does where the output is no terminal" },
+  interval: { short: "i", value: "TIME", help: "Refresh interval (default 2s)" },
+  all: { short: "a", help: "Include retry, dead-letter and system topics, and system groups" },
+  once: { help: "Print once and exit (the default without a terminal)" },
 } as const;
 
 export const topCommand = adminCommand({
   name: "top",
-  summary: "Show rates and lag of topics and groups as they change",
-  help:
-    "Rates of topics are counted between two looks at their queues' ends; those of groups over some 15 seconds, for " +
-    "consumers commit every five. Keys: t topics only, g " +
-    "groups only, b both, q or ctrl-c ends it. Not on a terminal it measures once, prints, and ends.",
+  summary: "Watch topic throughput and group lag",
+  help: "Topic rates are measured between refreshes. Group rates cover about 15 seconds, because " +
+    "consumers commit every five. Press t for topics, g for groups, b for both, and q or Ctrl-C to " +
+    "quit.",
   operands: [{ name: "PATTERN", isOptional: true, kind: "topic" }],
   options,
   examples: [
-    ["top", "everything of users, the busiest topics and the furthest behind groups first"],
-    ["top 'order*' -i 5s", "topics and groups whose names match, every five seconds"],
-    ["top --json", "one measurement, for a program"],
+    ["top", "Show the busiest topics and the groups with the most lag first"],
+    ["top 'order*' -i 5s", "Show matching topics and groups every five seconds"],
+    ["top --json", "Print one measurement as JSON"],
   ],
   json: `{"inPerSecond", "outPerSecond", "lag", "measuredMs",
  "topics": [{"topic", "inPerSecond", "messages", "lastMessageMs"}],
- "groups": [{"group", "members", "lag", "outPerSecond", "lagPerSecond", "behindMs"}],
- ${FAILURES}}`,
+ "groups": [{"group", "members", "lag", "outPerSecond", "lagPerSecond", "behindMs"}], "failures"}`,
   run: top,
 });
 
@@ -51,23 +49,23 @@ async function top(context: Context<typeof options>): Promise<void> {
   await live(context, intervalMs);
 }
 
-function look({ cluster, given, operands }: Context<typeof options>): Promise<Snapshot> {
+function sample({ cluster, given, operands }: Context<typeof options>): Promise<Snapshot> {
   cluster.forget();
   return takeSnapshot(cluster, { ...given, pattern: operands[0] });
 }
 
 async function once(context: Context<typeof options>, intervalMs: number): Promise<void> {
   const { cluster, out } = context;
-  const before = await look(context);
+  const before = await sample(context);
   await setTimeout(intervalMs);
-  const rates = topRates(before, await look(context));
+  const rates = topRates(before, await sample(context));
   if (out.isJson) return await out.json({ ...rates, failures: cluster.failures });
   const screen = new TopScreen(out);
   await out.write(screen.whole(rates));
 }
 
-/** A look asks brokers about every topic. Where that takes long, they are given time between two looks. */
-const RESTS_PER_LOOK = 4;
+/** A sample queries every topic. To limit broker load, pause at least this many times its duration. */
+const PAUSE_FACTOR = 4;
 
 const ALTERNATE_SCREEN = "\x1b[?1049h\x1b[?25l";
 const NORMAL_SCREEN = "\x1b[?25h\x1b[?1049l";
@@ -88,23 +86,23 @@ async function live(context: Context<typeof options>, intervalMs: number): Promi
     wake();
   };
   void surroundings.stopRequested.then(stop);
-  // The first look tells on the normal screen what is wrong with the cluster. With thousands of topics it takes seconds.
-  surroundings.showProgress?.("asking brokers about their topics and groups");
-  const first = await Promise.race([look(context), stopped.promise])
+  // Take the first sample on the normal screen, so errors stay visible. It can take seconds.
+  surroundings.showProgress?.("loading topics and groups");
+  const first = await Promise.race([sample(context), stopped.promise])
     .finally(() => surroundings.showProgress?.(""));
   if (first === undefined) return;
-  const looks = [first];
+  const samples = [first];
   let rates: TopRates | undefined;
-  let lookMs = 0;
+  let sampleMs = 0;
   let problem: string | undefined;
   let view: View = "both";
-  const pauseMs = () => Math.max(intervalMs, lookMs * RESTS_PER_LOOK);
+  const pauseMs = () => Math.max(intervalMs, sampleMs * PAUSE_FACTOR);
   const screen = new TopScreen(out);
   const draw = async () => {
     const { columns, rows } = surroundings.terminal!;
     const failures = cluster.failures.map(({ peer, error }) => `${peer}: ${error}`);
     const notes = problem === undefined ? failures : [problem, ...failures];
-    const lines = screen.lines(rates ?? topRates(looks[0], looks[0]), {
+    const lines = screen.lines(rates ?? topRates(samples[0], samples[0]), {
       view,
       columns,
       rows,
@@ -135,15 +133,15 @@ async function live(context: Context<typeof options>, intervalMs: number): Promi
       cluster.failures.length = 0;
       try {
         const startMs = performance.now();
-        const now = await Promise.race([look(context), stopped.promise]);
+        const now = await Promise.race([sample(context), stopped.promise]);
         if (now === undefined) break;
-        lookMs = performance.now() - startMs;
-        while (looks.length > 1 && now.takenMs - looks[1].takenMs >= GROUP_WINDOW_MS) looks.shift();
-        rates = topRates(looks.at(-1)!, now, looks[0]);
-        looks.push(now);
+        sampleMs = performance.now() - startMs;
+        while (samples.length > 1 && now.takenMs - samples[1].takenMs >= GROUP_WINDOW_MS) samples.shift();
+        rates = topRates(samples.at(-1)!, now, samples[0]);
+        samples.push(now);
         problem = undefined;
       } catch (error) {
-        // The cluster may come back: what was known stays on the screen. Who does not answer is among the failures.
+        // Keep the last data on screen: the cluster may recover. Unreachable servers are in `failures`.
         problem = error instanceof AllFailedError ? undefined : sentenceOf(error);
       }
     }

@@ -11,7 +11,7 @@ export interface ScreenOptions {
   readonly view: View;
   readonly columns: number;
   readonly rows: number;
-  /** What went wrong. */
+  /** Errors, shown at the bottom. */
   readonly notes: readonly string[];
   readonly intervalMs: number;
 }
@@ -32,7 +32,7 @@ const GROUP_COLUMNS: readonly Column[] = [
   { head: "BEHIND", isNumber: true },
 ];
 
-/** What `rmq top` shows, as lines. */
+/** Renders the output of `rmq top`. */
 export class TopScreen {
   readonly #out: Pick<Output, "colour">;
 
@@ -40,7 +40,7 @@ export class TopScreen {
     this.#out = out;
   }
 
-  /** Everything, however long. */
+  /** The full output, not limited to a screen. */
   whole(rates: TopRates): string {
     const lines = [
       this.#summary(rates),
@@ -52,7 +52,7 @@ export class TopScreen {
     return `${lines.join("\n")}\n`;
   }
 
-  /** At most so many lines as the terminal has; the topics get what the groups leave, and the other way round. */
+  /** One screen. Each table can use the rows that the other does not need. */
   lines(rates: TopRates, options: ScreenOptions): string[] {
     const { view, columns, rows, notes, intervalMs } = options;
     const colour = this.#out.colour.bind(this.#out);
@@ -84,7 +84,7 @@ export class TopScreen {
     return `rmq top  ${time}  ${flow}  lag ${lag}  ${counts.join("  ")}`;
   }
 
-  /** @param room lines, the heading among them */
+  /** @param room available lines, including the heading */
   #topics({ topics, measuredMs }: TopRates, room: number, columns: number | undefined): string[] {
     if (topics.length === 0) return [this.#out.colour("no topics", "dim")];
     const nowMs = Date.now();

@@ -4,38 +4,32 @@ import { Perm, type TopicConfig, topicConfig } from "../../protocol/bodies/topic
 import { type Given } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { counted, listed } from "../command/text.ts";
-import { requireMasters } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, FAILURES, numberOption, yesOption } from "./command.ts";
+import { brokerNames, brokersOf, requireMasters } from "../../client/admin/cluster.ts";
+import { adminCommand, brokerOptions, numberOption, pairOption, topicOperand, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 import { configJson, oneTopic } from "../../client/admin/topic_facts.ts";
 import { countsOf } from "./topic_list.ts";
 import { confirmFewerQueues } from "./topic_leftover.ts";
 import { changeOrder, keepOrder } from "../../client/admin/topic_order.ts";
 
-const topicOperand = { name: "TOPIC", kind: "topic" } as const;
-
 const MAX_QUEUES = 65_536;
 const DEFAULT_QUEUES = 8;
 
 const settingOptions = {
-  queues: { short: "q", value: "N", help: "Queues on each broker, to read and to write" },
-  "read-queues": { value: "N", help: "Queues to read, where there are to be more than to write" },
-  "write-queues": { value: "N", help: "Queues to write" },
-  perm: { short: "p", value: "rw|r|w|none", help: "What clients may do (default rw)" },
-  type: {
-    value: "TYPE",
-    help: "Kind of messages: NORMAL, FIFO, DELAY or TRANSACTION, as clients of 5.x check it",
-  },
+  queues: { short: "q", value: "N", help: "Number of read and write queues per broker" },
+  "read-queues": { value: "N", help: "Number of read queues per broker" },
+  "write-queues": { value: "N", help: "Number of write queues per broker" },
+  perm: { short: "p", value: "rw|r|w|none", help: "Client permissions (default rw)" },
+  type: { value: "TYPE", help: "Message type, checked by 5.x clients: NORMAL, FIFO, DELAY or TRANSACTION" },
   order: {
-    help: "An order topic: clients see the same queues when brokers come and go.\n" +
-      "Name servers need orderMessageEnable=true for it",
+    help: "Ordered topic: keep the queue list fixed when brokers go offline\n(requires " +
+      "orderMessageEnable=true on name servers)",
   },
-  attribute: { value: "NAME=VALUE", multiple: true, help: "Another attribute; may be repeated" },
+  attribute: { value: "NAME=VALUE", multiple: true, help: "Set an attribute; may be repeated" },
 } as const;
 
 const RESULT = `{"topic", "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "order",
-  "attributes": {name: text}}],
- ${FAILURES}}`;
+  "attributes": {name: text}}], "failures"}`;
 
 const create = adminCommand({
   name: "create",
@@ -44,28 +38,19 @@ const create = adminCommand({
   options: {
     ...brokerOptions,
     ...settingOptions,
-    replace: { help: "If it exists, give it these settings and the defaults of the others" },
+    replace: { help: "Overwrite an existing topic; omitted settings revert to their defaults" },
     ...yesOption,
   },
   examples: [
-    ["topic create orders", `${DEFAULT_QUEUES} queues on every broker`],
-    [
-      "topic create orders --queues 16 --type FIFO -c DefaultCluster",
-      "for messages in order, of 5.x clients",
-    ],
+    ["topic create orders", `Create ${DEFAULT_QUEUES} queues on every broker`],
+    ["topic create orders --queues 16 --type FIFO -c DefaultCluster", "Create a FIFO topic for 5.x clients"],
   ],
   json: RESULT,
   async run(context) {
     const { cluster, given, operands, out } = context;
     const [topic] = operands;
-    const { config, attributes } = requestedConfig(
-      topic,
-      given,
-      topicConfig(topic, {
-        readQueueNums: DEFAULT_QUEUES,
-        writeQueueNums: DEFAULT_QUEUES,
-      }),
-    );
+    const defaults = topicConfig(topic, { readQueueNums: DEFAULT_QUEUES, writeQueueNums: DEFAULT_QUEUES });
+    const { config, attributes } = requestedConfig(topic, given, defaults);
     const brokers = await cluster.mastersToChange(given);
     const known = (await cluster.each(brokers, topicConfigs)).flatMap(([broker, configs]) => {
       const before = configs.get(topic)?.readQueueNums;
@@ -73,8 +58,8 @@ const create = adminCommand({
     });
     if (known.length > 0 && !given.replace) {
       throw new Error(
-        `${topic} exists on ${listed(known.map(({ broker }) => broker.name))}. ` +
-          "Change it with `rmq topic update`, or say --replace.",
+        `${topic} already exists on ${listed(known.map(({ broker }) => broker.name))}. Use \`rmq topic ` +
+          "update`, or pass --replace.",
       );
     }
     await confirmFewerQueues(context, given.yes, topic, known);
@@ -88,34 +73,33 @@ const create = adminCommand({
       const json = made.map(([broker]) => configJson([broker, full]));
       return await out.json({ topic, brokers: json, failures: cluster.failures });
     }
-    const names = listed(made.map(([broker]) => broker.name));
+    const names = listed(brokerNames(made));
     await out.line(`Created ${topic} with ${config.writeQueueNums} queues on ${names}.`);
   },
 });
 
 const update = adminCommand({
   name: "update",
-  summary: "Change settings of a topic; the others stay as they are",
-  help:
-    "Fewer queues: messages in the queues that go away are still read as long as --read-queues keeps them. " +
-    "Lower --write-queues first, and --read-queues once their messages are consumed; it asks where some are not.",
+  summary: "Change selected settings of a topic",
+  help: "To remove queues safely, lower --write-queues first, then --read-queues once their messages are " +
+    "consumed. Asks to confirm if unconsumed messages would become unreadable.",
   operands: [topicOperand],
   options: {
     ...brokerOptions,
     ...settingOptions,
-    unordered: { help: "No order topic any more" },
-    "delete-attribute": { value: "NAME", multiple: true, help: "Take an attribute away; may be repeated" },
+    unordered: { help: "Undo --order" },
+    "delete-attribute": { value: "NAME", multiple: true, help: "Delete an attribute; may be repeated" },
     ...yesOption,
   },
   examples: [
-    ["topic update orders --queues 16", "more queues, on every broker that has the topic"],
-    ["topic update orders --perm r -b broker-a", "no new messages on one broker"],
+    ["topic update orders --queues 16", "Use 16 queues on every broker that has the topic"],
+    ["topic update orders --perm r -b broker-a", "Make the topic read-only on one broker"],
   ],
   json: RESULT,
   async run(context) {
     const { cluster, given, operands, out } = context;
     const { topic, configs } = await oneTopic(cluster, operands[0], given);
-    requireMasters(configs.map(([broker]) => broker));
+    requireMasters(brokersOf(configs));
     const readQueues = configs.map(([broker, before]) => {
       const after = requestedConfig(topic, given, before).config.readQueueNums;
       return { broker, before: before.readQueueNums, after };
@@ -123,11 +107,11 @@ const update = adminCommand({
     await confirmFewerQueues(context, given.yes, topic, readQueues);
     const byName = new Map(configs.map(([broker, config]) => [broker.name, config]));
     if (given.unordered) {
-      // First: brokers take a topic for ordered as long as name servers keep queues of it. All go, also if one broker is
-      // chosen: producers would send to the others only.
+      // Do this first: brokers treat a topic as ordered while name servers hold its queue list. Clear the
+      // whole list even if one broker is selected, or producers would send only to the others.
       await changeOrder(cluster, topic, (queues) => queues.clear());
     }
-    const changed = await cluster.each(configs.map(([broker]) => broker), async (broker) => {
+    const changed = await cluster.each(brokersOf(configs), async (broker) => {
       const before = byName.get(broker.name)!;
       const { config, attributes } = requestedConfig(topic, given, before);
       const after = { ...config, order: given.unordered ? false : config.order };
@@ -152,7 +136,7 @@ const update = adminCommand({
     if (out.isJson) {
       return await out.json({ topic, brokers: changed.map(configJson), failures: cluster.failures });
     }
-    await out.line(`Changed ${topic} on ${listed(changed.map(([broker]) => broker.name))}.`);
+    await out.line(`Changed ${topic} on ${listed(brokerNames(changed))}.`);
   },
 });
 
@@ -162,16 +146,15 @@ const remove = adminCommand({
   operands: [{ ...topicOperand, isRepeated: true }],
   options: { cluster: brokerOptions.cluster, ...yesOption },
   examples: [
-    ["topic delete orders", "asks first, and tells who still consumes it"],
-    ["topic delete orders --yes -c DefaultCluster", "on the brokers of one cluster, without a question"],
+    ["topic delete orders", "Show which groups consume the topic, then ask to confirm"],
+    ["topic delete orders --yes -c DefaultCluster", "Delete in one cluster without a prompt"],
   ],
-  json: `{"deleted": [{"topic", "brokers": [names]}],
- ${FAILURES}}`,
+  json: `{"deleted": [{"topic", "brokers": [names]}], "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const deleted = [];
     for (const name of operands) {
       const { topic, configs } = await oneTopic(cluster, name, given);
-      const brokers = configs.map(([broker]) => broker);
+      const brokers = brokersOf(configs);
       requireMasters(brokers);
       const names = listed(brokers.map((broker) => broker.name));
       const facts = await cluster.each(brokers, async (broker) => ({
@@ -193,17 +176,17 @@ const remove = adminCommand({
         await cluster.eachNameServer((nameServer) => nameServer.deleteTopic(topic, clusterName));
       }
       await changeOrder(cluster, topic, (queues) => {
-        const names = given.cluster === undefined ? [...queues.keys()] : done.map(([broker]) => broker.name);
+        const names = given.cluster === undefined ? [...queues.keys()] : brokerNames(done);
         for (const name of names) queues.delete(name);
       });
-      deleted.push({ topic, brokers: done.map(([broker]) => broker.name) });
-      if (!out.isJson) await out.line(`Deleted ${topic} on ${listed(done.map(([broker]) => broker.name))}.`);
+      deleted.push({ topic, brokers: brokerNames(done) });
+      if (!out.isJson) await out.line(`Deleted ${topic} on ${listed(brokerNames(done))}.`);
     }
     if (out.isJson) await out.json({ deleted, failures: cluster.failures });
   },
 });
 
-/** What is asked for, over what there is. @throws UsageError */
+/** Applies the options to `base`. @throws UsageError */
 function requestedConfig(
   topic: string,
   given: Given<typeof settingOptions>,
@@ -213,7 +196,7 @@ function requestedConfig(
   const both = numberOption("--queues", given.queues, -1, { min: 1, max: MAX_QUEUES });
   const of = (option: "read-queues" | "write-queues", before: number) =>
     numberOption(`--${option}`, given[option], both === -1 ? before : both, bounds);
-  const attributes = new Map(given.attribute.map(attributeOf));
+  const attributes = new Map(given.attribute.map((text) => pairOption("--attribute", text)));
   if (given.type !== undefined) attributes.set("message.type", given.type.toUpperCase());
   const config = {
     ...base,
@@ -226,18 +209,12 @@ function requestedConfig(
   return { config, attributes };
 }
 
-/** As letters, or as the number of Apache's tools. @throws UsageError */
+/** Accepts letters or Apache's numeric form. @throws UsageError */
 function permOf(text: string): number {
   const perms: Record<string, number> = { rw: Perm.READ | Perm.WRITE, r: Perm.READ, w: Perm.WRITE, none: 0 };
   const perm = perms[text.toLowerCase()] ?? (/^[0-7]$/.test(text) ? Number(text) : undefined);
   if (perm === undefined) throw new UsageError(`--perm takes rw, r, w or none, not ${text}.`);
   return perm;
-}
-
-function attributeOf(text: string): [string, string] {
-  const equals = text.indexOf("=");
-  if (equals <= 0) throw new UsageError(`--attribute takes NAME=VALUE, not ${text}.`);
-  return [text.slice(0, equals), text.slice(equals + 1)];
 }
 
 export const topicChangeCommands = [create, update, remove];

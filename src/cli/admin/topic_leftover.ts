@@ -7,17 +7,14 @@ import type { Context } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 import { lagOf } from "../../client/admin/group_facts.ts";
 
-/** Queues to read of a topic at a broker. */
+/** A change in a topic's read queue count on one broker. */
 export interface ReadQueues {
   readonly broker: Broker;
   readonly before: number;
   readonly after: number;
 }
 
-/**
- * Asks before queues of a topic are taken away with messages that groups have still to consume.
- * @throws NotConfirmedError unless the answer is yes
- */
+/** Prompts before removing queues that hold unconsumed messages. @throws Error unless confirmed */
 export async function confirmFewerQueues(
   { cluster, surroundings }: Pick<Context, "cluster" | "surroundings">,
   isYes: boolean,
@@ -48,6 +45,6 @@ export async function confirmFewerQueues(
     }
   }
   if (messages === 0) return;
-  const what = `${counted(messages, "message")} that ${listed(late)} did not consume yet`;
-  await confirm(surroundings, isYes, `Leave ${what} in queues of ${topic} that nobody reads then`);
+  const what = `${counted(messages, "message")} not yet consumed by ${listed(late)}`;
+  await confirm(surroundings, isYes, `Remove queues of ${topic} that hold ${what}`);
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { topicStats } from "../../client/admin/topics.ts";
 import type { TopicStatsTable } from "../../protocol/bodies/topic_stats.ts";
-import { type Cluster, inParallel } from "../../client/admin/cluster.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { brokerNames, type Cluster, inParallel } from "../../client/admin/cluster.ts";
+import { adminCommand, brokerOptions } from "./command.ts";
 import { formatAge, formatRate, listed } from "../command/text.ts";
 import { matcher } from "../../client/admin/names.ts";
 import { agreed, configJson, permsOf, type TopicFacts, topicFacts } from "../../client/admin/topic_facts.ts";
@@ -10,25 +10,22 @@ import { agreed, configJson, permsOf, type TopicFacts, topicFacts } from "../../
 export const topicListCommand = adminCommand({
   name: "list",
   summary: "List topics",
-  help:
-    "Without --all only those of users: not the retry and dead-letter topics of groups, nor those that brokers " +
-    "keep for themselves.",
+  help: "PATTERN is a substring, or uses * and ?.",
   operands: [{ name: "PATTERN", isOptional: true, kind: "topic" }],
   options: {
     ...brokerOptions,
-    all: { short: "a", help: "Retry, dead-letter and system topics, too" },
-    long: { short: "l", help: "How many messages there are, how many come in, and when the last came" },
-    quiet: { short: "q", help: "Names only, one on a line" },
+    all: { short: "a", help: "Include retry, dead-letter and system topics" },
+    long: { short: "l", help: "Add message count, rate and age of the last message" },
+    quiet: { short: "q", help: "Print only names, one per line" },
   },
   examples: [
-    ["topic list", "topics of users, with queues and permissions"],
-    ["topic list 'order*' --long", "with counts of messages; a pattern has * and ?, or is part of the name"],
-    ["topic list -q | xargs -n 1 rmq topic stats", "names for another command"],
+    ["topic list", "List user topics with their queues and permissions"],
+    ["topic list 'order*' --long", "List matching topics with message counts"],
+    ["topic list -q | xargs -n 1 rmq topic stats", "Pass the names to another command"],
   ],
   json: `{"topics": [{"topic", "kind": user|retry|dlq|system, "messageType",
   "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "order", "attributes": {name: text}}],
-  "messages", "inPerSecond", "lastMessageMs" (these with --long)}],
- ${FAILURES}}`,
+  "messages", "inPerSecond", "lastMessageMs" (these with --long)}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const topics = (await topicFacts(cluster, given))
@@ -46,9 +43,8 @@ export const topicListCommand = adminCommand({
     }
     if (given.quiet) return await out.write(topics.map(({ topic }) => `${topic}\n`).join(""));
     if (topics.length === 0) {
-      const what = operands.length === 0 ? "topic yet" : "such topic";
-      const hint = given.all ? "" : " --all shows those that are not of users.";
-      return await out.line(`There is no ${what}.${hint}`);
+      const hint = given.all ? "" : " Use --all to include system topics.";
+      return await out.line(`No ${operands.length === 0 ? "" : "matching "}topics.${hint}`);
     }
     const nowMs = Date.now();
     await out.table({
@@ -74,19 +70,18 @@ export const topicListCommand = adminCommand({
           ...count === undefined
             ? []
             : [count.messages, formatRate(count.inPerSecond), formatAge(count.lastMessageMs, nowMs)],
-          listed(facts.configs.map(([broker]) => broker.name)),
+          listed(brokerNames(facts.configs)),
         ];
       }),
     });
   },
 });
 
-/** What a topic holds. */
 export interface TopicCounts {
   readonly messages: number;
-  /** As brokers count it; those of 4.9 tell nothing. */
+  /** As reported by brokers; Apache 4.9 does not report it. */
   readonly inPerSecond: number;
-  /** 0 where there was none. */
+  /** 0 if there are no messages. */
   readonly lastMessageMs: number;
 }
 

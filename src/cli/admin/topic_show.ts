@@ -1,25 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
+import { brokersOf } from "../../client/admin/cluster.ts";
 import { groupsOfTopic, topicStats } from "../../client/admin/topics.ts";
 import { counted, formatAge, formatRate, listed } from "../command/text.ts";
-import { adminCommand, brokerOptions, FAILURES } from "./command.ts";
+import { adminCommand, brokerOptions, topicOperand } from "./command.ts";
 import { byName } from "../../client/admin/names.ts";
 import { configJson, oneTopic, shortPerm } from "../../client/admin/topic_facts.ts";
 import { countsOf } from "./topic_list.ts";
 
-const topicOperand = { name: "TOPIC", kind: "topic" } as const;
-
 const show = adminCommand({
   name: "show",
-  summary: "Show the settings of a topic, and who consumes it",
+  summary: "Show the settings and consumer groups of a topic",
   operands: [topicOperand],
   options: brokerOptions,
-  examples: [["topic show orders", "queues and permissions on each broker, groups"]],
+  examples: [["topic show orders", "Show the groups, and each broker's queues and permissions"]],
   json: `{"topic", "kind", "messageType", "groups": [names],
  "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "order", "attributes": {name: text}}],
- ${FAILURES}}`,
+ "failures"}`,
   async run({ cluster, given, operands, out }) {
     const facts = await oneTopic(cluster, operands[0], given);
-    const brokers = facts.configs.map(([broker]) => broker);
+    const brokers = brokersOf(facts.configs);
     const consumers = await cluster.each(brokers, (broker) => groupsOfTopic(broker, facts.topic));
     const groups = [...new Set(consumers.flatMap(([, names]) => names))].sort(byName);
     if (out.isJson) {
@@ -52,20 +51,16 @@ const show = adminCommand({
 
 const route = adminCommand({
   name: "route",
-  summary: "Show what clients are told of a topic: brokers, queues, addresses",
+  summary: "Show the route of a topic: brokers, queues and addresses",
   operands: [topicOperand],
-  examples: [["topic route orders", "as the first name server that answers tells it"]],
+  examples: [["topic route orders", "Query the first name server that responds"]],
   json:
     `{"topic", "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "addresses": {id: address}}],
  "orderConfig"}`,
   async run({ cluster, operands, out }) {
     const [topic] = operands;
     const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));
-    if (route === undefined) {
-      throw new Error(
-        `name servers know no route of ${topic}. \`rmq topic list\` shows which topics there are.`,
-      );
-    }
+    if (route === undefined) throw new Error(`no route for topic ${topic}. See \`rmq topic list\`.`);
     const brokers = route.queueDatas.map((queues) => {
       const data = route.brokerDatas.find(({ brokerName }) => brokerName === queues.brokerName);
       return {
@@ -101,19 +96,15 @@ const route = adminCommand({
 
 const stats = adminCommand({
   name: "stats",
-  summary: "Show how far the queues of a topic reach, and when messages came",
+  summary: "Show the offset range and last write of each queue",
   operands: [topicOperand],
   options: brokerOptions,
-  examples: [["topic stats orders", "one line for each queue"]],
+  examples: [["topic stats orders", "Show one row per queue"]],
   json: `{"topic", "messages", "inPerSecond", "lastMessageMs",
- "queues": [{"broker", "queueId", "minOffset", "maxOffset", "lastMessageMs"}],
- ${FAILURES}}`,
+ "queues": [{"broker", "queueId", "minOffset", "maxOffset", "lastMessageMs"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const { topic, configs } = await oneTopic(cluster, operands[0], given);
-    const answers = await cluster.each(
-      configs.map(([broker]) => broker),
-      (broker) => topicStats(broker, topic),
-    );
+    const answers = await cluster.each(brokersOf(configs), (broker) => topicStats(broker, topic));
     const totals = { messages: 0, inPerSecond: 0, lastMessageMs: 0 };
     const queues = [];
     for (const [broker, table] of answers) {

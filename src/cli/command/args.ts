@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import { UsageError } from "../../base/usage_error.ts";
-// Around `parseArgs` of node:util, which Bun and Deno both have. @std/cli would do more, but it is only on JSR,
-// where Bun does not look.
+// Built on `parseArgs` of node:util. @std/cli does more, but is only on JSR, which Bun does not resolve.
 import { parseArgs } from "node:util";
 import { nearestName } from "../../config/near_name.ts";
 
-/** Says what can't be understood, and where to read on. @returns the exit status */
+/** Prints a usage error with a pointer to `--help`. @returns the exit status */
 export function complainOfUsage(
   path: string,
   { message }: UsageError,
@@ -17,7 +16,7 @@ export function complainOfUsage(
 
 export interface Option {
   readonly short?: string;
-  /** What stands for the value in the help text; absent: the option takes none. */
+  /** Placeholder for the value in help texts; absent for flags. */
   readonly value?: string;
   /** May be given more than once. */
   readonly multiple?: true;
@@ -26,19 +25,19 @@ export interface Option {
 
 export type Options = Readonly<Record<string, Option>>;
 
-/** What was given: texts, whether a flag is there, all texts of an option that may be repeated. */
+/** Parsed options: a string per option, a boolean per flag, an array per repeatable option. */
 export type Given<O extends Options> = {
   readonly [N in keyof O]: O[N] extends { multiple: true } ? readonly string[]
     : O[N] extends { value: string } ? string | undefined
     : boolean;
 };
 
-/** Options only, as most commands take nothing else. @throws UsageError */
+/** Parses a command line without operands. @throws UsageError */
 export function parseOptions<const O extends Options>(options: O, args: readonly string[]): Given<O> {
   return parseCommandLine(options, args, 0).given;
 }
 
-/** Options, and between them up to `maxOperands` texts that are none. @throws UsageError */
+/** Parses options mixed with up to `maxOperands` operands. @throws UsageError */
 export function parseCommandLine<const O extends Options>(
   options: O,
   args: readonly string[],
@@ -52,7 +51,7 @@ export function parseCommandLine<const O extends Options>(
   for (const token of tokensOf(options, args)) {
     if (token.kind === "option-terminator") continue;
     if (token.kind === "positional") {
-      if (operands.length === maxOperands) throw new UsageError(`${token.value} is not expected here.`);
+      if (operands.length === maxOperands) throw new UsageError(`unexpected argument "${token.value}".`);
       operands.push(token.value);
       continue;
     }
@@ -64,7 +63,7 @@ export function parseCommandLine<const O extends Options>(
       continue;
     }
     const value = token.value;
-    // An option in its place is a forgotten value; a number below 0 is one, as `-s -1` of mqadmin's scripts.
+    // An option here means the value was left out. Negative numbers are values, as in mqadmin's `-s -1`.
     if (value === undefined || (!token.inlineValue && value.startsWith("-") && !/^-\d+$/.test(value))) {
       throw new UsageError(`${token.rawName} needs a value: ${option.value}.`);
     }
@@ -76,10 +75,10 @@ export function parseCommandLine<const O extends Options>(
 
 function unknownOption(options: Options, given: string, name: string): string {
   const near = name.length > 1 ? nearestName(name, Object.keys(options)) : undefined;
-  return `${given} is no option of this command.${near === undefined ? "" : ` Is --${near} meant?`}`;
+  return `unknown option ${given}${near === undefined ? "." : `; did you mean --${near}?`}`;
 }
 
-/** Lenient, because `parseArgs` would complain in its own words. */
+/** Not strict, so that errors are worded here and not by `parseArgs`. */
 function tokensOf(options: Options, args: readonly string[]) {
   const config = Object.fromEntries(
     Object.entries(options).map(([name, { short, value, multiple = false }]) => {
@@ -92,7 +91,7 @@ function tokensOf(options: Options, args: readonly string[]) {
   return parseArgs({ args: [...args], options: config, strict: false, tokens: true }).tokens;
 }
 
-/** The lines of a help text that tell the options. */
+/** Formats the options section of a help text. */
 export function describeOptions(options: Options): string {
   const rows = Object.entries(options).map(([name, { short, value, help }]) => {
     const long = `--${name}${value === undefined ? "" : ` ${value}`}`;

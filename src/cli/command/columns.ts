@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Tables for terminals: columns aligned by what is seen, two blanks between them, nothing else. */
+/** Borderless tables, aligned by display width. */
 import { printable } from "../../base/printable.ts";
 import stringWidth from "string-width";
 
 export interface Column {
-  /** In capitals, one word, so that `awk` counts right. */
+  /** One upper-case word, so that `awk` splits the heading like the rows. */
   readonly head: string;
-  /** Numbers stand to the right. */
+  /** Right-aligned. */
   readonly isNumber?: true;
-  /** Its cells may be cut where the terminal is too narrow. */
+  /** May be truncated on a narrow terminal. */
   readonly isFlexible?: true;
-  /** It may be left out where the terminal is too narrow; the last one goes first. */
+  /** May be dropped on a narrow terminal, rightmost first. */
   readonly isOptional?: true;
 }
 
@@ -24,12 +24,12 @@ export interface Table {
 type Paint = (text: string, ...how: Colour[]) => string;
 
 const GAP = 2;
-/** A flexible column is not cut below that; before, optional columns are left out. */
+/** Optional columns are dropped before a flexible column shrinks below this width. */
 const MIN_FLEXIBLE_WIDTH = 32;
-/** Where even that is too wide. */
+/** The minimum once no optional column is left. */
 const LAST_FLEXIBLE_WIDTH = 10;
 
-/** @param terminalColumns undefined: nothing is cut */
+/** @param terminalColumns undefined for unlimited width */
 export function layOut(table: Table, terminalColumns: number | undefined, paint: Paint): string {
   const texts = table.rows.map((row) => row.map(textOf));
   let shown = table.columns.map((_, index) => index);
@@ -49,7 +49,7 @@ export function layOut(table: Table, terminalColumns: number | undefined, paint:
   return head + table.rows.map((row, at) => line(texts[at], row.map(colourOf))).join("");
 }
 
-/** Narrows `widths` until the line fits, or as far as it goes. @returns the columns that are shown */
+/** Shrinks `widths` until a row fits, if possible. @returns the indexes of the remaining columns */
 function fit(columns: readonly Column[], widths: number[], terminalColumns: number): number[] {
   let shown = columns.map((_, index) => index);
   const excess = () => shown.reduce((sum, index) => sum + widths[index] + GAP, -GAP) - terminalColumns;
@@ -87,14 +87,14 @@ function cell(
 
 const ASCII = /^[\x20-\x7e]*$/;
 
-/** Places on the terminal. Nearly all texts are names, for which this is quick. */
+/** Display width. Most cells are ASCII names, which skip the slow measurement. */
 function widthOf(text: string): number {
   return ASCII.test(text) ? text.length : stringWidth(text);
 }
 
 const segmenter = new Intl.Segmenter();
 
-/** Names often differ in their ends only: what is cut out of the middle shows as `…`. */
+/** Truncates in the middle with `…`, because names often differ only at the end. */
 export function cutMiddle(text: string, width: number): string {
   if (widthOf(text) <= width) return text;
   const tailWidth = Math.floor((width - 1) / 3);
@@ -105,7 +105,7 @@ export function cutMiddle(text: string, width: number): string {
   return head + tail;
 }
 
-/** At most so many places on the terminal; what is cut off shows as `…`. */
+/** Truncates at the end with `…`. */
 export function cutTo(text: string, width: number): string {
   if (widthOf(text) <= width) return text;
   let cut = "";

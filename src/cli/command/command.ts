@@ -2,67 +2,60 @@
 
 import type { Options } from "./args.ts";
 
-/** One of the things that `rmq` does. */
+/** A top-level command. */
 export interface Command {
   /** One line for `rmq --help`. */
   readonly summary: string;
-  /** What it may be followed by, for completion: options, or words. */
+  /** Options and subcommands for shell completion. */
   readonly options?: Options;
   readonly words?: readonly { readonly value: string; readonly about: string }[];
-  /** All that `rmq COMMAND --help` prints. */
+  /** The text of `rmq COMMAND --help`. */
   readonly help: string;
-  /**
-   * Does it, to the end. What is thrown is told to the operator by its message.
-   * @returns the exit status
-   */
+  /** Runs to completion. The message of a thrown error is shown to the user. @returns the exit status */
   run(args: readonly string[], surroundings: Surroundings): Promise<number>;
 }
 
-/** A terminal that the standard output goes to. */
+/** The terminal attached to standard output. */
 export interface Terminal {
-  /** Now: people resize their windows. */
+  /** Changes when the window is resized. */
   readonly columns: number;
   readonly rows: number;
   readonly hasColours: boolean;
 }
 
-/** What a command sees of the process that it runs in. */
+/** A command's interface to its process. */
 export interface Surroundings {
   /** Writes to the standard output. */
   print(text: string): void;
-  /**
-   * Writes to the standard output and waits until it has gone out, for output that may be long. Absent: `print`
-   * will do. @returns false when nobody reads it any more
-   */
+  /** Like `print`, with backpressure, for long output. @returns false once the reader has closed the pipe */
   printOut?(text: string | Uint8Array): Promise<boolean>;
-  /** Shows on the last line of the terminal where things stand; absent where there is no terminal. */
+  /** Updates the progress line; absent without a terminal. */
   showProgress?: ((text: string) => void) | undefined;
   /** Writes to the standard error output. */
   complain(text: string): void;
-  /** Tells who started the process that it does now what it was started for; absent: nobody wants to know. */
+  /** Reports readiness to the service manager, if there is one. */
   ready?(status: string): void;
-  /** Directory of log files unless the command line names one; absent: none are written. */
+  /** Default log directory; if absent, no log files are written by default. */
   readonly logDirectory?: string;
-  /** Runs another command line in a thread of its own, writing to `out`; absent in such a thread. */
+  /** Runs a command line in a worker thread that writes to `out`; absent inside a worker. */
   inWorker?(args: readonly string[], out: Surroundings): RunningWorker;
-  /** Absent where the output goes elsewhere. */
+  /** Absent if output is redirected. */
   readonly terminal?: Terminal | undefined;
-  /** Variables of the environment. */
   readonly environment?: Readonly<Record<string, string | undefined>>;
-  /** Asks the operator and gives the line of the answer; absent where nobody can be asked. */
+  /** Prompts the user for one line; absent without a terminal. */
   ask?: ((question: string) => Promise<string>) | undefined;
-  /** The standard input to its end; absent where it is a terminal. */
+  /** Reads all of standard input; absent if it is a terminal. */
   readInput?: (() => Promise<Uint8Array>) | undefined;
-  /** Hands on each key as it is pressed; absent without a keyboard. @returns what ends it */
+  /** Reports each key press; absent without a terminal. @returns a function that stops reading */
   readKeys?: ((onKey: (key: string) => void) => () => void) | undefined;
   /** Resolves when the process is asked to end. */
   readonly stopRequested: Promise<void>;
 }
 
-/** A command line that runs in a thread of its own. */
+/** A command line running in a worker thread. */
 export interface RunningWorker {
-  /** Resolves to the exit status; to 1 where the thread died. Never rejects. */
+  /** Resolves to the exit status, or 1 if the thread crashed. Never rejects. */
   readonly ended: Promise<number>;
-  /** Asks for an orderly end. */
+  /** Requests a graceful shutdown. */
   stop(): void;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The keys that an administrator's requests are signed with, for brokers with access control. */
+/** Finds the keys that sign admin requests to brokers with access control. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Credentials } from "../../remoting/signature.ts";
@@ -11,8 +11,8 @@ export interface GivenCredentials {
 }
 
 /**
- * As the options say; else as `conf/tools.yml` in ROCKETMQ_HOME does, which mqadmin reads, too; else none.
- * @throws UsageError, or Error for a file that can't be read
+ * Takes the keys from the options, or else, like mqadmin, from `$ROCKETMQ_HOME/conf/tools.yml`.
+ * @throws UsageError, or Error if a file is unreadable
  */
 export function credentialsOf(
   { "access-key": accessKey, "secret-key-file": file }: GivenCredentials,
@@ -20,10 +20,10 @@ export function credentialsOf(
 ): Credentials | undefined {
   if (accessKey !== undefined || file !== undefined) {
     if (accessKey === undefined || file === undefined) {
-      throw new UsageError("--access-key and --secret-key-file go together.");
+      throw new UsageError("--access-key and --secret-key-file must be used together.");
     }
     const secretKey = readText(file).trim();
-    if (secretKey === "") throw new Error(`${file} is empty: the secret key is expected in it.`);
+    if (secretKey === "") throw new Error(`${file} is empty; it must contain the secret key.`);
     return { accessKey, secretKey };
   }
   const home = environment.ROCKETMQ_HOME;
@@ -43,13 +43,11 @@ function readText(path: string, otherwise?: string): string {
   } catch (error) {
     const { code, message } = error as { code?: string; message: string };
     if (code === "ENOENT" && otherwise !== undefined) return otherwise;
-    throw new Error(`${path} can't be read: ${code === "ENOENT" ? "there is no such file" : message}`, {
-      cause: error,
-    });
+    throw new Error(`cannot read ${path}: ${code === "ENOENT" ? "no such file" : message}`, { cause: error });
   }
 }
 
-/** A top-level `key: value` of a YAML file; what the file may hold beside it is none of our business. */
+/** Reads one top-level `key: value` of a YAML file, ignoring everything else. */
 function scalar(yaml: string, key: string): string | undefined {
   for (const line of yaml.split(/\r?\n/)) {
     const [, name, rest] = /^([A-Za-z]+)\s*:\s+(.*)$/.exec(line) ?? [];

@@ -4,7 +4,7 @@ import { wrap } from "./text.ts";
 
 /** Longer lines are hard to read, however wide the terminal is. */
 const MAX_COLUMNS = 110;
-/** With less room beside the options, what they do stands below them. */
+/** With less space than this, a description goes below its option. */
 const MIN_TEXT_COLUMNS = 24;
 
 /** Prints a help text as wide as the terminal allows. */
@@ -12,28 +12,28 @@ export function printHelp({ print, terminal }: Pick<Surroundings, "print" | "ter
   print(fitHelp(text, Math.min(terminal?.columns ?? MAX_COLUMNS, MAX_COLUMNS)));
 }
 
-/** Breaks long lines between words; what an option does goes on below where it began. */
+/** Wraps long lines, keeping option descriptions aligned. */
 export function fitHelp(text: string, columns: number): string {
   const lines = text.split("\n");
   if (lines.every((line) => line.length <= columns)) return text;
-  return joined(lines).map((line) => line.length <= columns ? line : broken(line, columns)).join("\n");
+  return unwrap(lines).map((line) => line.length <= columns ? line : wrapLine(line, columns)).join("\n");
 }
 
-/** Lines that only go on with the one before, because somebody wrapped them, become one with it. */
-function joined(lines: readonly string[]): string[] {
+/** Joins lines that were wrapped by hand. */
+function unwrap(lines: readonly string[]): string[] {
   const whole: string[] = [];
   for (const line of lines) {
     const last = whole.at(-1);
     const indent = indentOf(line);
-    if (last && line !== "" && goesOnAt(last) === indent && (indent === 0 || indent > indentOf(last))) {
+    if (last && line !== "" && textColumn(last) === indent && (indent === 0 || indent > indentOf(last))) {
       whole[whole.length - 1] = `${last} ${line.trimStart()}`;
     } else whole.push(line);
   }
   return whole;
 }
 
-function broken(line: string, columns: number): string {
-  const at = goesOnAt(line);
+function wrapLine(line: string, columns: number): string {
+  const at = textColumn(line);
   if (columns - at >= MIN_TEXT_COLUMNS) {
     return line.slice(0, at) + wrap(line.slice(at), " ".repeat(at), columns).slice(at);
   }
@@ -41,8 +41,8 @@ function broken(line: string, columns: number): string {
   return `${line.slice(0, at).trimEnd()}\n${wrap(line.slice(at), " ".repeat(below), columns)}`;
 }
 
-/** Behind the gap between an option and what it does; without one, where the line begins. */
-function goesOnAt(line: string): number {
+/** The column at which an option's description starts; for other lines, the indentation. */
+function textColumn(line: string): number {
   return /^ *\S.*? {2,}(?=\S)/.exec(line)?.[0].length ?? indentOf(line);
 }
 

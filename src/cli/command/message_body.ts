@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The body of a message as people and programs can read it. */
+/** Message bodies and hosts in printable form. */
 import { Buffer } from "node:buffer";
 import { plainBodyOf } from "../../protocol/plain_body.ts";
 
-/** As text, or in Base64 where it is none, or where its compression is one that we don't know. */
+/** Text, or Base64 if the body is binary or cannot be decompressed. */
 export type ReadableBody = { body: string } | { bodyBase64: string; isCompressed?: true };
 
-/** A stored body; a compressed one as its sender wrote it, if we can. */
+/** Decodes a stored body, decompressing it if possible. */
 export function readBody(message: { body: Uint8Array; sysFlag: number }): ReadableBody {
   const plain = plainBody(message);
   if (plain === undefined) {
@@ -19,7 +19,7 @@ export function readBody(message: { body: Uint8Array; sysFlag: number }): Readab
   }
 }
 
-/** The body as its sender wrote it; undefined where it is compressed in a way that we don't know. */
+/** The decompressed body; undefined if it cannot be decompressed. */
 export function plainBody(message: { body: Uint8Array; sysFlag: number }): Uint8Array | undefined {
   return plainBodyOf(message).body;
 }

@@ -4,12 +4,12 @@ import { styleText } from "node:util";
 import type { Surroundings } from "./command.ts";
 import { layOut, type Table } from "./columns.ts";
 
-/** Whoever read our output has gone (`| head`): nothing is wrong, and there is nothing more to do. */
+/** The output pipe was closed (`| head`). The command stops and succeeds. */
 export class ReaderGoneError extends Error {
   override name = "ReaderGoneError";
 }
 
-/** Where a command's answer goes: text for people, or one JSON document for programs. */
+/** A command's output, as text or JSON. */
 export class Output {
   readonly isJson: boolean;
   readonly #surroundings: Surroundings;
@@ -19,7 +19,6 @@ export class Output {
     this.isJson = isJson;
   }
 
-  /** A line of text. */
   line(text = ""): Promise<void> {
     return this.write(`${text}\n`);
   }
@@ -29,18 +28,18 @@ export class Output {
     return this.write(`${JSON.stringify(value, null, 2)}\n`);
   }
 
-  /** A JSON document on one line, of which many may follow. */
+  /** One line of a JSON Lines stream. */
   jsonLine(value: unknown): Promise<void> {
     return this.write(`${JSON.stringify(value)}\n`);
   }
 
-  /** Aligned columns; where a terminal is narrow, long cells are cut and optional columns left out. */
+  /** Aligned columns, fitted to the terminal. */
   table(table: Table): Promise<void> {
     const { terminal } = this.#surroundings;
     return this.write(layOut(table, terminal?.columns, (text, ...how) => this.colour(text, ...how)));
   }
 
-  /** Names and values below each other; undefined values are left out. */
+  /** One name and value per line; undefined values are skipped. */
   facts(facts: readonly (readonly [name: string, value: string | number | undefined])[]): Promise<void> {
     const known = facts.filter(([, value]) => value !== undefined);
     const width = Math.max(...known.map(([name]) => name.length)) + 2;
@@ -50,20 +49,13 @@ export class Output {
   }
 
   /** @throws ReaderGoneError */
-  async write(text: string): Promise<void> {
+  async write(data: string | Uint8Array): Promise<void> {
     const { printOut, print } = this.#surroundings;
-    if (printOut === undefined) print(text);
-    else if (!await printOut(text)) throw new ReaderGoneError("nobody reads the output");
+    if (printOut === undefined) print(typeof data === "string" ? data : new TextDecoder().decode(data));
+    else if (!await printOut(data)) throw new ReaderGoneError("the output pipe is closed");
   }
 
-  /** Bytes as they are; as text where the surroundings take nothing else. @throws ReaderGoneError */
-  async writeBytes(bytes: Uint8Array): Promise<void> {
-    const { printOut, print } = this.#surroundings;
-    if (printOut === undefined) print(new TextDecoder().decode(bytes));
-    else if (!await printOut(bytes)) throw new ReaderGoneError("nobody reads the output");
-  }
-
-  /** The text, coloured where that is wanted. */
+  /** Colours the text if the terminal allows it. */
   colour(text: string, ...how: readonly Colour[]): string {
     if (!this.#surroundings.terminal?.hasColours) return text;
     return styleText([...how], text, { validateStream: false });

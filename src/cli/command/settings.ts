@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Configurations as brokers and name servers tell them, and changes to them. */
+/** Parses, filters and changes the configuration of running servers. */
 import { nearestName } from "../../config/near_name.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { matcher } from "../../client/admin/names.ts";
@@ -14,7 +14,7 @@ export function parseSettings(text: string): Map<string, string> {
   return settings;
 }
 
-/** The settings whose keys are among `keys`, which may be patterns; all where none is given. */
+/** The settings that match `keys` (names or patterns); all if `keys` is empty. */
 export function chosenSettings(
   settings: ReadonlyMap<string, string>,
   keys: readonly string[],
@@ -28,12 +28,11 @@ function keyMatcher(key: string): (name: string) => boolean {
   return /[*?]/.test(key) ? matcher(key) : (name) => name === key;
 }
 
-/** A line `key=value` for each, with `prefix` before it. */
 export function settingLines(settings: ReadonlyMap<string, string>, prefix: string): string {
   return [...settings].map(([key, value]) => `${prefix}${key}=${value}\n`).join("");
 }
 
-/** @throws Error for keys that nobody has, be they mistyped or of another version */
+/** @throws Error if a key is in none of the configurations */
 export function requireKeys(
   keys: readonly string[],
   configurations: readonly ReadonlyMap<string, string>[],
@@ -43,20 +42,20 @@ export function requireKeys(
   const missing = keys.filter((key) => ![...names].some(keyMatcher(key)));
   if (missing.length === 0) return;
   const near = missing.map((key) => nearestName(key, names)).filter((name) => name !== undefined);
-  const hint = near.length === 0 ? "" : ` Is ${near.join(", ")} meant?`;
-  throw new Error(`no ${who} has a key ${missing.join(", ")}.${hint}`);
+  const hint = near.length === 0 ? "." : `; did you mean ${near.join(", ")}?`;
+  throw new Error(`unknown ${who} key ${missing.join(", ")}${hint}`);
 }
 
-/** `KEY=VALUE` operands as the properties text of a change. @throws UsageError */
+/** Converts `KEY=VALUE` operands to Java properties text. @throws UsageError */
 export function changeText(pairs: readonly string[]): string {
   return pairs.map((pair) => {
     const equals = pair.indexOf("=");
-    if (equals <= 0) throw new UsageError(`${pair} is no KEY=VALUE.`);
+    if (equals <= 0) throw new UsageError(`expected KEY=VALUE, got "${pair}".`);
     return `${pair.slice(0, equals)}=${escapeValue(pair.slice(equals + 1))}\n`;
   }).join("");
 }
 
-/** As `java.util.Properties` reads it back. */
+/** Escapes a value for `java.util.Properties`. */
 function escapeValue(value: string): string {
   return value.replaceAll("\\", "\\\\").replace(/^ /, "\\ ").replace(/[^\x20-\x7e]/g, (char) => {
     return `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`;

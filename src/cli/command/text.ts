@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** How commands write times, sizes, counts and texts that came from elsewhere. */
+/** Formats times, sizes, counts and untrusted text. */
 import { formatTime } from "../../base/local_time.ts";
 
 export { formatTime };
@@ -8,7 +8,6 @@ const UNITS = ["bytes", "KiB", "MiB", "GiB", "TiB"];
 
 const LINE_CHARS = 110;
 
-/** A size as people read it. */
 export function formatBytes(bytes: number): string {
   let value = bytes;
   let unit = 0;
@@ -19,12 +18,12 @@ export function formatBytes(bytes: number): string {
   return `${unit === 0 ? value : value.toFixed(value < 10 ? 1 : 0)} ${UNITS[unit]}`;
 }
 
-/** A number with a word that fits it. */
+/** `1 topic`, `2 topics`. */
 export function counted(count: number, one: string, many = `${one}s`): string {
   return `${count} ${count === 1 ? one : many}`;
 }
 
-/** A text as one word: as it is, or quoted. Nothing in it can move the cursor of a terminal. */
+/** Quotes the text unless it is a single plain word. The result has no control characters. */
 export function asWord(text: string): string {
   return /^[\p{L}\p{N}_.,:;%@#$&*+\/|~^!?<>()-]+$/u.test(text) ? text : quote(text);
 }
@@ -36,7 +35,7 @@ export function quote(value: unknown): string {
   });
 }
 
-/** Lines of at most 110 characters, or so many, each after `indent`. */
+/** Wraps at `maxChars` and indents each line. */
 export function wrap(text: string, indent: string, maxChars = LINE_CHARS): string {
   const lines: string[] = [];
   let line = "";
@@ -49,13 +48,13 @@ export function wrap(text: string, indent: string, maxChars = LINE_CHARS): strin
   return [...lines, line].map((one) => indent + one).join("\n");
 }
 
-/** Messages per second: one digit behind the point while it says something. */
+/** Rates below 100 get one decimal. */
 export function formatRate(perSecond: number): string {
   if (perSecond === 0) return "0";
   return perSecond < 100 ? perSecond.toFixed(1) : String(Math.round(perSecond));
 }
 
-/** `45s`, `3m`, `2h`, `5d`; `-` where there is no such time. */
+/** `45s`, `3m`, `2h`, `5d`; `-` if unknown. */
 export function formatDuration(ms: number | undefined): string {
   if (ms === undefined || Number.isNaN(ms)) return "-";
   const seconds = Math.max(0, Math.floor(ms / 1000));
@@ -65,7 +64,7 @@ export function formatDuration(ms: number | undefined): string {
   return `${Math.floor(seconds / 86_400)}d`;
 }
 
-/** How long ago; `-` for a time that is none (0 or before). */
+/** The time since `timeMs`; `-` if that is unset (0 or less). */
 export function formatAge(timeMs: number, nowMs: number): string {
   return timeMs > 0 ? formatDuration(nowMs - timeMs) : "-";
 }
@@ -79,7 +78,7 @@ export function formatPercent(fraction: number): string {
   return fraction >= 0 ? `${Math.round(fraction * 100)}%` : "-";
 }
 
-/** Names with commas between; `-` for none. */
+/** A comma-separated list; `-` if empty. */
 export function listed(names: Iterable<string>): string {
   return [...names].join(",") || "-";
 }

@@ -2,13 +2,13 @@
 import { UsageError } from "../../base/usage_error.ts";
 import { parseMoment } from "./time_text.ts";
 
-/** Undefined where nothing is said. */
+/** An undefined end is open. */
 export interface TimeRange {
   readonly fromMs: number | undefined;
   readonly toMs: number | undefined;
 }
 
-/** What `--from` and `--to` say; a time of day in `--to` is the first one after `--from`. @throws UsageError */
+/** Parses `--from` and `--to`. A time of day in `--to` is the first one after `--from`. @throws UsageError */
 export function timeRange(
   { from, to }: { from?: string | undefined; to?: string | undefined },
   nowMs: number,

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Times and durations as operators write them. */
+/** Parses times and durations on the command line. */
 
 const DATE = /^\d{4}-\d{2}-\d{2}$/;
 const TIME_OF_DAY = /^\d{2}:\d{2}(:\d{2}(\.\d{1,3})?)?$/;
 const DATE_TIME = /^(\d{4}-\d{2}-\d{2})[T ](\d{2}:\d{2}(:\d{2}(\.\d{1,3})?)?)(Z|[+-]\d{2}:?\d{2})?$/;
 
 /**
- * A time as operators write it: `2026-11-21`, `2026-11-21T04:30` (or with a blank), `04:30:00.250` (the last one: today
- * or yesterday), all local unless a zone follows, or `@1795264200516` (ms since 1970). Undefined for what is none.
- * @param fromMs where it can't be before: a time of day is the first one from then on
+ * Parses `2026-11-21`, `2026-11-21T04:30` (or with a space), `04:30:00.250` (its most recent occurrence) or
+ * `@1795264200516` (ms since 1970). Times without a zone are local. Returns undefined for invalid input.
+ * @param fromMs if given, a time of day means its first occurrence from then on
  */
 export function parseTime(text: string, nowMs: number, fromMs?: number): number | undefined {
   const sinceEpoch = /^@(\d{1,15})$/.exec(text)?.[1];
@@ -31,7 +31,7 @@ function firstFrom(fromMs: number, text: string): number | undefined {
   return sameDay !== undefined && sameDay < fromMs ? timeOfDay(text, fromMs, 1) : sameDay;
 }
 
-/** A time of day, so many days after the day of `ms`. */
+/** A time of day, `days` after the date of `ms`. */
 function timeOfDay(text: string, ms: number, days = 0): number | undefined {
   const date = new Date(ms);
   date.setDate(date.getDate() + days);
@@ -52,7 +52,7 @@ const DURATION_UNITS_MS: Readonly<Record<string, number>> = {
   d: 86_400_000,
 };
 
-/** `500ms`, `30s`, `5m`, `2h`, `1d`, `1h30m`, in milliseconds; undefined for what is none. */
+/** Converts `500ms`, `30s`, `5m`, `2h`, `1d` or `1h30m` to milliseconds; undefined for invalid input. */
 export function parseDuration(text: string): number | undefined {
   if (!/^(\d+(\.\d+)?(ms|s|m|h|d))+$/.test(text)) return undefined;
   let totalMs = 0;

@@ -6,7 +6,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { RemotingClient } from "../../remoting/client.ts";
 import { type AdminPeer, adminPeer, ask } from "./ask.ts";
 import { brokerConfig, runtimeInfo, updateBrokerConfig } from "./brokers.ts";
-import { findMessages } from "./messages.ts";
+import { ALL_TIME, findMessages } from "./messages.ts";
 import { maxOffset, minOffset, offsetByTime } from "./offsets.ts";
 import { deleteTopic, putTopic } from "./topics.ts";
 import { messagesOf, type ReceivedMessage } from "../received_message.ts";
@@ -14,8 +14,8 @@ import { messagesOf, type ReceivedMessage } from "../received_message.ts";
 const TIMEOUT_MS = 5000;
 
 /**
- * What an administrator asks of one broker, the most frequent of the functions in `admin/`. Every call rejects with
- * ResponseError (the broker's code and remark) or RemotingIoError.
+ * The most common admin requests to one broker. Every call can reject with ResponseError (the broker's code
+ * and remark) or RemotingIoError.
  */
 export class AdminApi {
   #client: RemotingClient;
@@ -23,7 +23,10 @@ export class AdminApi {
   #broker: AdminPeer;
   readonly address: string;
 
-  /** @param address `host:port` of the broker; `client` is shared, or one of its own is made */
+  /**
+   * @param address `host:port` of the broker
+   * @param client a shared client; by default one is created, and closed by `close`
+   */
   constructor(address: string, client?: RemotingClient) {
     this.address = address;
     this.#ownsClient = client === undefined;
@@ -31,7 +34,7 @@ export class AdminApi {
     this.#broker = adminPeer(this.#client, address, TIMEOUT_MS);
   }
 
-  /** Creates a topic, or changes it. @param attributes with their signs: `+queue.type` to `BatchCQ` */
+  /** Creates or updates a topic. @param attributes changes, such as `+queue.type` → `BatchCQ` */
   createTopic(
     topicName: string,
     queueCount = 8,
@@ -42,7 +45,7 @@ export class AdminApi {
     return putTopic(this.#broker, config, attributes);
   }
 
-  /** Deletes a topic here; name servers still have to be told (`NameServerApi.deleteTopic`). */
+  /** Deletes a topic on this broker. Also call `NameServerApi.deleteTopic` to remove its route. */
   deleteTopic(topic: string): Promise<void> {
     return deleteTopic(this.#broker, topic);
   }
@@ -61,22 +64,21 @@ export class AdminApi {
     return offsetByTime(this.#broker, topic, queueId, timestamp);
   }
 
-  /** A message by its offset message id (which names its broker; this one is asked). */
+  /** Reads a message from this broker, whichever broker the offset message ID names. */
   async viewMessage(offsetMessageId: string): Promise<ReceivedMessage> {
     const offset = parseOffsetMessageId(offsetMessageId)?.physicalOffset;
-    if (offset === undefined) throw new Error(`no offset message id: ${offsetMessageId}`);
+    if (offset === undefined) throw new Error(`invalid offset message ID: ${offsetMessageId}`);
     const fields = viewMessageRequest.encode({ offset, topic: undefined });
     return messagesOf((await ask(this.#broker, RequestCode.VIEW_MESSAGE_BY_ID, fields)).body!)[0];
   }
 
-  /** Messages by key, or by unique key; empty where there are none. */
+  /** Finds up to 64 messages by key or unique key. */
   queryByKey(
     topic: string,
     key: string,
     { isUniqueKey = false }: { isUniqueKey?: boolean } = {},
   ): Promise<ReceivedMessage[]> {
-    const times = { fromMs: 0, toMs: Number.MAX_SAFE_INTEGER };
-    return findMessages(this.#broker, { topic, key, isUniqueKey, maxCount: 64, ...times });
+    return findMessages(this.#broker, { topic, key, isUniqueKey, maxCount: 64, ...ALL_TIME });
   }
 
   /** The broker's configuration as `key=value` lines. */
@@ -84,10 +86,7 @@ export class AdminApi {
     return brokerConfig(this.#broker);
   }
 
-  /**
-   * Changes the configuration; `text` holds `key=value` lines.
-   * @returns what the broker says to it, such as that a key waits for the next start
-   */
+  /** Applies `key=value` lines. @returns the broker's remark, such as that a key needs a restart */
   updateConfig(text: string): Promise<string | undefined> {
     return updateBrokerConfig(this.#broker, text);
   }

@@ -6,9 +6,8 @@ import { successful } from "../answer.ts";
 import type { Peer } from "../name_server_api.ts";
 
 /**
- * A broker or name server that an administrator asks, with how long an answer may take. What is asked is one
- * function per request in the files beside this one; each rejects with ResponseError (code and remark of the
- * peer) or RemotingIoError.
+ * The target of admin requests. This folder has one function per request; each can reject with ResponseError
+ * (the peer's code and remark) or RemotingIoError.
  */
 export interface AdminPeer {
   readonly address: string;
@@ -24,7 +23,7 @@ export function adminPeer(client: RemotingClient, address: string, timeoutMs: nu
   };
 }
 
-/** An answer of success. */
+/** Sends a request that must succeed. */
 export async function ask(
   peer: AdminPeer,
   code: number,
@@ -34,7 +33,7 @@ export async function ask(
   return successful(await answerTo(peer, code, fields, body));
 }
 
-/** An answer of success; undefined where the code is `absent`, which says that there is no such thing. */
+/** Like `ask`, but returns undefined for the response code `absent`. */
 export async function askFor(
   peer: AdminPeer,
   absent: number,
@@ -45,7 +44,7 @@ export async function askFor(
   return answer.code === absent ? undefined : successful(answer);
 }
 
-/** An answer of any code. */
+/** Sends a request and returns the response, whatever its code. */
 export function answerTo(
   { peer, timeoutMs }: AdminPeer,
   code: number,

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import { latestRate } from "./names.ts";
 
-/** A disk this full is worth a look, and this full stops a broker soon. [RMQ diskMaxUsedSpaceRatio] */
+/** Disk usage that counts as a warning, and as a problem. [RMQ diskMaxUsedSpaceRatio] */
 export const FULL_DISK = 0.75;
 export const ALMOST_FULL_DISK = 0.85;
 
-/** What an operator wants to know of a running broker first. */
+/** The key statistics of a running broker. */
 export interface BrokerState {
   readonly version: string;
   readonly startedMs: number;
@@ -15,7 +15,7 @@ export interface BrokerState {
   /** Messages since midnight. */
   readonly inToday: number;
   readonly outToday: number;
-  /** How full the log's disk is, 0 to 1; undefined where the broker can't tell. */
+  /** Usage of the commit log's disk, 0 to 1; undefined if not reported. */
   readonly diskUse: number | undefined;
   readonly logMinOffset: number;
   readonly logMaxOffset: number;
@@ -23,7 +23,7 @@ export interface BrokerState {
   readonly dispatchBehindBytes: number;
 }
 
-/** From the names and values of GET_BROKER_RUNTIME_INFO, in the spellings of 4.9 and 5.x. */
+/** Reads a GET_BROKER_RUNTIME_INFO table of 4.9 or 5.x. */
 export function brokerState(info: ReadonlyMap<string, string>): BrokerState {
   const number = (key: string) => {
     const value = Number(info.get(key));

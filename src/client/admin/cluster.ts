@@ -12,7 +12,7 @@ import { UsageError } from "../../base/usage_error.ts";
 import { sentenceOf } from "./sentences.ts";
 import { byName } from "./names.ts";
 
-/** One broker as name servers know it. */
+/** A broker as registered with the name servers. */
 export interface Broker extends AdminPeer {
   readonly cluster: string;
   readonly name: string;
@@ -20,14 +20,14 @@ export interface Broker extends AdminPeer {
   readonly id: number;
 }
 
-/** Which brokers a command is about; nothing said: all. */
+/** Selects brokers; empty selects all. */
 export interface BrokerChoice {
   readonly cluster?: string | undefined;
   /** A name or an address. */
   readonly broker?: string | undefined;
 }
 
-/** Something that could not be asked or that refused. */
+/** A server that was unreachable or rejected a request. */
 export interface Failure {
   /** `broker-a` or, for a name server, its address. */
   readonly peer: string;
@@ -35,34 +35,34 @@ export interface Failure {
   readonly error: string;
 }
 
-/** What several peers answered, in their order, without those that failed. */
+/** Results in peer order, without the peers that failed. */
 export type Answers<P, T> = [peer: P, answer: T][];
 
 export interface ClusterOptions {
-  /** Addresses with `;` between. */
+  /** Addresses separated by `;`. */
   readonly nameServers: string;
-  /** How long each answer may take. */
+  /** Per request. */
   readonly timeoutMs: number;
   /** For clusters with access control. */
   readonly credentials?: Credentials | undefined;
 }
 
-/** `host:port`; names of brokers have no colon. */
+/** `host:port`; broker names have no colon. */
 const ADDRESS = /^.+:\d+$/;
 
-/** Requests under way at the same time. */
+/** Maximum number of requests in flight. */
 const MAX_PARALLEL = 32;
 
 /**
- * The cluster that a command is about. Brokers that can't be reached don't end a command: what the others say
- * is shown, and `failures` holds the rest.
+ * A command's view of a cluster. A failing broker does not abort the command: it is recorded in `failures`,
+ * and the results of the other brokers are used.
  */
 export class Cluster {
   readonly failures: Failure[] = [];
   readonly nameServers: readonly string[];
   readonly #client: RemotingClient;
   readonly #credentials: Credentials | undefined;
-  /** Counts up to the name server that answers. */
+  /** Index of the name server in use, modulo their count. */
   #current = 0;
   readonly #timeoutMs: number;
   #info: Promise<ClusterInfo> | undefined;
@@ -74,7 +74,7 @@ export class Cluster {
     this.#client = new RemotingClient({ connectTimeoutMs: Math.min(3000, timeoutMs), credentials });
   }
 
-  /** Asks the first name server that answers. @throws NoNameServerError */
+  /** Calls the first name server that responds. @throws NoNameServerError */
   async askNameServer<T>(call: (nameServer: NameServerApi) => Promise<T>): Promise<T> {
     let failure: RemotingIoError | undefined;
     for (let tried = 0; tried < this.nameServers.length; tried++) {
@@ -82,18 +82,18 @@ export class Cluster {
       try {
         return await call(NameServerApi.at(this.#client, address, this.#timeoutMs));
       } catch (error) {
-        if (!(error instanceof RemotingIoError)) throw asOfNameServer(error, address);
+        if (!(error instanceof RemotingIoError)) throw asNameServerError(error, address);
         failure = error;
         this.#current++;
       }
     }
     const problem = failure === undefined
-      ? "no name server is given"
-      : `no name server answers at ${this.nameServers.join(" or ")} (${failure.message})`;
-    throw new NoNameServerError(`${problem}. Say where one is with -n or NAMESRV_ADDR.`, { cause: failure });
+      ? "no name server address given"
+      : `cannot reach a name server at ${this.nameServers.join(" or ")} (${failure.message})`;
+    throw new NoNameServerError(`${problem}. Set the address with -n or NAMESRV_ADDR.`, { cause: failure });
   }
 
-  /** Asks every name server. Where some fail, `failures` says so. @throws Error where all do */
+  /** Calls every name server, recording errors in `failures`. @throws AllFailedError */
   async eachNameServer<T>(
     call: (nameServer: NameServerApi, address: string) => Promise<T>,
   ): Promise<Answers<string, T>> {
@@ -104,20 +104,20 @@ export class Cluster {
     );
   }
 
-  /** What name servers know; asked once. */
+  /** The registered clusters and brokers, cached. */
   info(): Promise<ClusterInfo> {
     return this.#info ??= this.askNameServer((nameServer) => nameServer.clusterInfo());
   }
 
-  /** Asks anew what name servers know. */
+  /** Clears the cache of `info`. */
   forget(): void {
     this.#info = undefined;
   }
 
   /**
-   * The brokers of a choice, by cluster, name and id. One that is told by an address is asked there even if no name
-   * server knows it, or none answers.
-   * @throws Error where there are none
+   * The selected brokers, sorted by cluster, name and ID. A broker selected by address is returned even if it
+   * is not registered or no name server responds.
+   * @throws Error if there are none
    */
   async brokers(choice: BrokerChoice = {}): Promise<Broker[]> {
     const { broker: address = "", cluster } = choice;
@@ -136,18 +136,15 @@ export class Cluster {
       }
     }
     if (brokers.length === 0) {
-      throw new Error(
-        `no broker is registered at ${
-          this.nameServers.join(", ")
-        }. Start one with this address as its namesrvAddr (-n).`,
-      );
+      const addresses = this.nameServers.join(", ");
+      throw new Error(`no broker is registered at ${addresses}. Start one with this namesrvAddr (-n).`);
     }
     const chosen = brokers.filter((broker) => isChosen(broker, choice));
     if (chosen.length === 0) throw new Error(nothingChosen(brokers, choice));
     return chosen.sort((a, b) => byName(a.cluster, b.cluster) || byName(a.name, b.name) || a.id - b.id);
   }
 
-  /** Masters; of a group whose master is away, nothing. @throws Error where there are none */
+  /** The selected masters. @throws Error if there are none */
   async masters(choice: BrokerChoice = {}): Promise<Broker[]> {
     const brokers = await this.brokers(choice);
     const masters = brokers.filter(({ id }) => id === MASTER_ID);
@@ -155,36 +152,33 @@ export class Cluster {
     throw new Error(`${brokers.map(({ name }) => name).join(", ")}: no master is registered.`);
   }
 
-  /**
-   * Whom to ask about a cluster: the master of each group, or where it is away the slave that stands in for it.
-   * @throws Error where there are none
-   */
+  /** One broker per group to query: the master, or else the lowest slave. @throws Error if there are none */
   async readers(choice: BrokerChoice = {}): Promise<Broker[]> {
     const brokers = await this.brokers(choice);
     return brokers.filter(({ name, id }) => !brokers.some((other) => other.name === name && other.id < id));
   }
 
   /**
-   * The masters that something is to be made on; groups of brokers without one now are told in `failures`.
-   * @throws Error where there are several clusters and none is named
+   * The masters to apply a change to. Broker groups without a master are recorded in `failures`.
+   * @throws Error if there are several clusters and none is selected
    */
   async mastersToChange(choice: BrokerChoice): Promise<Broker[]> {
     if (choice.cluster === undefined && choice.broker === undefined) {
       const { clusterAddrTable } = await this.info();
       const names = [...clusterAddrTable.keys()].sort(byName);
       if (names.length > 1) {
-        throw new Error(`there are several clusters: ${names.join(", ")}. Say which one with --cluster.`);
+        throw new Error(`there are several clusters: ${names.join(", ")}. Select one with --cluster.`);
       }
     }
     const masters = await this.masters(choice);
     for (const { name, id, address } of await this.readers(choice)) {
-      const error = "its master is away, so it has to be done there once that is back";
+      const error = "the master is offline; repeat the command when it is back";
       if (id !== MASTER_ID) this.#add({ peer: name, address, error });
     }
     return masters;
   }
 
-  /** Asks every broker. Those that fail are told in `failures`. @throws Error where all do */
+  /** Calls every broker, recording errors in `failures`. @throws AllFailedError */
   async each<B extends Broker, T>(
     brokers: readonly B[],
     call: (broker: B) => Promise<T>,
@@ -192,7 +186,7 @@ export class Cluster {
     return await this.#each(brokers, ({ name, address }) => ({ peer: name, address }), call);
   }
 
-  /** Asks one broker of many. Where it fails, `failures` says so, and nothing is answered. */
+  /** Calls one broker. On error, records it in `failures` and returns undefined. */
   async attempt<T>(broker: Broker, call: () => Promise<T>): Promise<T | undefined> {
     try {
       return await call();
@@ -202,7 +196,6 @@ export class Cluster {
     }
   }
 
-  /** Whoever listens at an address. */
   at(address: string): AdminPeer {
     return adminPeer(this.#client, address, this.#timeoutMs);
   }
@@ -226,7 +219,7 @@ export class Cluster {
       try {
         return { answer: await call(peer) };
       } catch (error) {
-        // It would be the same everywhere: no broker was asked.
+        // A usage error is not the peer's failure.
         if (error instanceof UsageError) throw error;
         return { failure: { ...describe(peer), error: sentenceOf(error) } };
       }
@@ -247,29 +240,26 @@ export class Cluster {
   }
 }
 
-/** Whoever does not know a request of name servers is none, more likely than an old one. */
-function asOfNameServer(error: unknown, address: string): unknown {
+/** A peer that does not support a name server request is more likely a broker than an old version. */
+function asNameServerError(error: unknown, address: string): unknown {
   if (!(error instanceof ResponseError) || error.code !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
     return error;
   }
-  return new Error(
-    `${address} does not answer as a name server does: is it the address of a broker? ` +
-      "Say where a name server is with -n or NAMESRV_ADDR.",
-    { cause: error },
-  );
+  const advice = "Set the address with -n or NAMESRV_ADDR.";
+  return new Error(`${address} is not a name server; is it a broker? ${advice}`, { cause: error });
 }
 
-/** None of the name servers can be reached; says what to do. */
+/** No name server is reachable. */
 export class NoNameServerError extends Error {
   override name = "NoNameServerError";
 }
 
-/** Nobody answered; why stands in `failures`. */
+/** Every peer failed; `Cluster.failures` has the reasons. */
 export class AllFailedError extends Error {
   override name = "AllFailedError";
 }
 
-/** Like `Promise.all` over `map`, with a bounded number of calls under way. */
+/** Like `Promise.all` over `map`, with bounded concurrency. */
 export async function inParallel<A, B>(items: readonly A[], call: (item: A) => Promise<B>): Promise<B[]> {
   const results: B[] = Array(items.length);
   let next = 0;
@@ -291,34 +281,41 @@ function isChosen({ cluster, name, address }: Broker, choice: BrokerChoice): boo
 function nothingChosen(brokers: readonly Broker[], { cluster, broker }: BrokerChoice): string {
   const clusters = [...new Set(brokers.map((one) => one.cluster))].sort(byName);
   if (cluster !== undefined && !clusters.includes(cluster)) {
-    return `there is no cluster ${cluster}; there is ${clusters.join(", ")}.`;
+    return `unknown cluster ${cluster}; available: ${clusters.join(", ")}.`;
   }
   const names = [...new Set(brokers.filter((one) => isChosen(one, { cluster })).map(({ name }) => name))];
   const where = cluster === undefined ? "" : ` in ${cluster}`;
-  return `there is no broker ${broker}${where}; there is ${names.sort(byName).join(", ")}.`;
+  return `unknown broker ${broker}${where}; available: ${names.sort(byName).join(", ")}.`;
 }
 
 function isSame(a: Failure, b: Failure): boolean {
   return a.peer === b.peer && a.address === b.address && a.error === b.error;
 }
 
-/** `broker-a`, and of its slaves `broker-a[1]`. */
+/** The brokers in a list of per-broker results. */
+export function brokersOf(results: readonly (readonly [Broker, unknown])[]): Broker[] {
+  return results.map(([broker]) => broker);
+}
+
+export function brokerNames(results: readonly (readonly [Broker, unknown])[]): string[] {
+  return results.map(([{ name }]) => name);
+}
+
+/** `broker-a` for a master, `broker-a[1]` for a slave. */
 export function memberName({ name, id }: Pick<Broker, "name" | "id">): string {
   return id === MASTER_ID ? name : `${name}[${id}]`;
 }
 
-/** What says in JSON which broker something is of. */
+/** The keys that identify a broker in JSON output. */
 export function identityOf({ cluster, name, id, address }: Broker) {
   return { cluster, broker: name, id, address };
 }
 
-/** @throws Error where something is to be changed that only a slave has now */
+/** @throws Error if any of the brokers is a slave, since only masters accept changes */
 export function requireMasters(brokers: readonly Broker[]): void {
   const slaves = brokers.filter(({ id }) => id !== MASTER_ID);
   if (slaves.length === 0) return;
   const names = [...new Set(slaves.map(({ name }) => name))];
-  const others = slaves.length < brokers.length ? " Say --broker to change the others." : "";
-  throw new Error(
-    `the master of ${names.join(", ")} is away: nothing can be changed there until it is back.${others}`,
-  );
+  const others = slaves.length < brokers.length ? " Use --broker to change the others." : "";
+  throw new Error(`cannot change ${names.join(", ")}: the master is offline.${others}`);
 }

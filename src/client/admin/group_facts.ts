@@ -7,15 +7,14 @@ import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { type Broker, type BrokerChoice, type Cluster, inParallel } from "./cluster.ts";
 import { byName } from "./names.ts";
 
-/** A consumer group as the brokers of a cluster have it. */
+/** A consumer group across the brokers of a cluster. */
 export interface GroupFacts {
   readonly group: string;
   readonly isSystem: boolean;
-  /** By broker. */
   readonly configs: readonly (readonly [Broker, GroupConfig])[];
 }
 
-/** All groups of the brokers of a choice, by name. */
+/** All groups on the selected brokers, sorted by name. */
 export async function groupFacts(cluster: Cluster, choice: BrokerChoice): Promise<GroupFacts[]> {
   const answers = await cluster.each(await cluster.readers(choice), groupConfigs);
   const names = new Set(answers.flatMap(([, configs]) => [...configs.keys()]));
@@ -29,14 +28,14 @@ export async function groupFacts(cluster: Cluster, choice: BrokerChoice): Promis
   }));
 }
 
-/** One group. @throws Error where no broker has it */
+/** @throws Error if no selected broker has the group */
 export async function oneGroup(cluster: Cluster, group: string, choice: BrokerChoice): Promise<GroupFacts> {
   const facts = (await groupFacts(cluster, choice)).find((one) => one.group === group);
   if (facts !== undefined) return facts;
-  throw new Error(`there is no group ${group}. \`rmq group list\` shows which there are.`);
+  throw new Error(`group ${group} does not exist. See \`rmq group list\`.`);
 }
 
-/** A consumer that is connected, with the brokers to which it is. */
+/** A consumer and the brokers it is connected to. */
 export interface Member extends ClientConnection {
   readonly brokers: readonly string[];
 }
@@ -44,7 +43,7 @@ export interface Member extends ClientConnection {
 /** A group's consumers on all brokers. */
 export interface Membership {
   readonly members: readonly Member[];
-  /** What each broker knows of the group; absent where it knows no consumer. */
+  /** From the first broker with a connected consumer; undefined if there is none. */
   readonly online: OnlineGroup | undefined;
 }
 
@@ -83,13 +82,13 @@ export function consumeTypeText(consumeType: string | undefined): string {
   }
 }
 
-/** What a group still has to consume. */
+/** A group's backlog. */
 export interface Lag {
-  /** Messages behind the position. */
+  /** Messages from the consumer offset on. */
   readonly lag: number;
-  /** Of these, messages that consumers have fetched; 0 where the broker does not tell. */
+  /** The part of `lag` that consumers have already pulled; 0 if not reported. */
   readonly inFlight: number;
-  /** When the last message that was consumed had been stored; 0 where nothing is known. */
+  /** Store time of the last consumed message; 0 if unknown. */
   readonly lastConsumedMs: number;
 }
 
@@ -104,21 +103,21 @@ export function lagOf(position: GroupPosition): Lag {
   };
 }
 
-/** Two lags together. The older of the times, for it is how far behind the group is. */
+/** Sums two lags, keeping the older time, which shows how far behind the group is. */
 export function addLag(a: Lag, b: Lag): Lag {
   const lag = a.lag + b.lag;
-  // Where something waits, it is not for what is consumed to the end to say for how long.
-  const telling = [a, b].filter((one) => lag === 0 || one.lag > 0 && one.lastConsumedMs > 0)
+  // If there is a backlog, queues that have caught up say nothing about its age.
+  const times = [a, b].filter((one) => lag === 0 || one.lag > 0 && one.lastConsumedMs > 0)
     .map((one) => one.lastConsumedMs);
   const pick = lag === 0 ? Math.max : Math.min;
   return {
     lag,
     inFlight: a.inFlight + b.inFlight,
-    lastConsumedMs: telling.length === 0 ? 0 : pick(...telling),
+    lastConsumedMs: times.length === 0 ? 0 : pick(...times),
   };
 }
 
-/** How old the next message is at most, in ms; undefined where the group is not behind, or nobody knows. */
+/** Upper bound on the age of the next message; undefined if unknown or there is no lag. */
 export function behindMs({ lag, lastConsumedMs }: Lag, nowMs: number): number | undefined {
   return lag > 0 && lastConsumedMs > 0 ? Math.max(0, nowMs - lastConsumedMs) : undefined;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask a broker about consumer groups and connected clients. */
+/** Admin requests about consumer groups and connected clients. */
 import {
   decodeConsumerConnection,
   decodeProducerTable,
@@ -28,7 +28,7 @@ export async function putGroup(broker: AdminPeer, config: GroupConfig): Promise<
   await ask(broker, code, undefined, encodeGroupConfig(config));
 }
 
-/** @param cleanOffset forget where it stands, too */
+/** @param cleanOffset also delete the group's consumer offsets */
 export async function deleteGroup(broker: AdminPeer, groupName: string, cleanOffset: boolean): Promise<void> {
   const fields = deleteGroupRequest.encode({ groupName, cleanOffset });
   await ask(broker, RequestCode.DELETE_SUBSCRIPTIONGROUP, fields);
@@ -38,7 +38,7 @@ export async function groupConfigs(broker: AdminPeer): Promise<ReadonlyMap<strin
   return decodeGroupTable((await ask(broker, RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG)).body).groups;
 }
 
-/** The consumers of a group that are connected to this broker; undefined where there are none. */
+/** The group's consumers on this broker; undefined if none is connected. */
 export async function onlineGroup(broker: AdminPeer, group: string): Promise<OnlineGroup | undefined> {
   const fields = consumerGroupRequest.encode({ consumerGroup: group });
   const answer = await askFor(
@@ -55,15 +55,15 @@ export async function producers(broker: AdminPeer): Promise<Map<string, Producer
   return decodeProducerTable((await ask(broker, RequestCode.GET_ALL_PRODUCER_INFO)).body);
 }
 
-/** Lets clients of 5.x with `clientRebalance=false` pop or pull a topic. Brokers of 4.9 know no such thing. */
+/** Sets pop or pull mode for 5.x clients with `clientRebalance=false`. Not supported by Apache 4.9. */
 export async function setRequestMode(broker: AdminPeer, mode: GroupRequestMode): Promise<void> {
   await ask(broker, RequestCode.SET_MESSAGE_REQUEST_MODE, undefined, encodeRequestMode(mode));
 }
 
-/** Brokers wait so long for what a client says of itself; we wait longer. */
+/** Longer than the broker's own timeout for the relayed request. */
 const RELAY_TIMEOUT_MS = 12_000;
 
-/** What one consumer says of itself, by way of its broker. @param hasStacks with the stacks of its threads */
+/** A consumer's status, relayed by its broker. @param hasStacks include thread stack traces */
 export async function consumerRunningInfo(
   broker: AdminPeer,
   group: string,

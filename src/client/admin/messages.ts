@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Messages as administrators look for them. */
+/** Admin requests that read and search messages. */
 import { TAG_EXPRESSION } from "../../protocol/bodies/subscription_data.ts";
 import { pullRequest, pullResponse } from "../../protocol/headers/pull.ts";
 import { queryMessageRequest, viewMessageRequest } from "../../protocol/headers/query.ts";
@@ -7,20 +7,19 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
 import { refusal } from "../answer.ts";
-import { takenApart } from "../inner_batch.ts";
+import { expandBatches } from "../inner_batch.ts";
 import { messagesOf, type ReceivedMessage } from "../received_message.ts";
 import { isWanted, subscriptionOf } from "../subscription.ts";
 import { type AdminPeer, answerTo, askFor } from "./ask.ts";
 
-/** The group that every broker lets pull without making it. [RMQ MixAll.TOOLS_CONSUMER_GROUP] */
+/** A group that exists on every broker. [RMQ MixAll.TOOLS_CONSUMER_GROUP] */
 const TOOLS_GROUP = "TOOLS_CONSUMER";
 
-/** Waiting for an answer to a pull that is held takes longer than the hold. */
+/** Added to the suspend time of a long poll to get its timeout. */
 const AFTER_SUSPEND_MS = 5000;
 
 export interface Pulled {
   readonly messages: ReceivedMessage[];
-  /** Where to go on. */
   readonly nextOffset: number;
   readonly minOffset: number;
   readonly maxOffset: number;
@@ -31,21 +30,21 @@ export interface PullFrom {
   readonly queueId: number;
   readonly offset: number;
   readonly maxCount: number;
-  /** `*`, or tags with `||` between. */
+  /** `*`, or tags separated by `||`. */
   readonly tags?: string | undefined;
-  /** An SQL92 expression over properties, in place of tags; the broker must allow it. */
+  /** An SQL92 filter instead of tags; requires `enablePropertyFilter`. */
   readonly sql?: string | undefined;
-  /** How long the broker may wait for a message to come; left out: it answers at once. */
+  /** Long-poll time; by default the broker responds immediately. */
   readonly suspendMs?: number | undefined;
 }
 
-/** Of a batch that is kept as one record the broker knows neither where the pull begins, nor tags. */
+/** Filters again here: within a batch stored as one record, the broker applies neither offset nor tags. */
 function wantedOf(body: Uint8Array, { topic, offset, tags = "*", sql }: PullFrom): ReceivedMessage[] {
   const subscription = subscriptionOf(topic, sql === undefined ? tags : { sql }, 0);
-  return takenApart(messagesOf(body), offset).filter((message) => isWanted(message, subscription));
+  return expandBatches(messagesOf(body), offset).filter((message) => isWanted(message, subscription));
 }
 
-/** Messages of a queue from an offset on, without a trace of us in the broker. */
+/** Reads from a queue without committing an offset. */
 export async function pull(broker: AdminPeer, from: PullFrom): Promise<Pulled> {
   const { suspendMs = 0 } = from;
   const fields = pullRequest.encode({
@@ -82,7 +81,7 @@ export async function pull(broker: AdminPeer, from: PullFrom): Promise<Pulled> {
   }
 }
 
-/** The message at a place in the log; undefined where none begins there. */
+/** The message at a commit log offset; undefined if none starts there. */
 export async function viewMessage(
   broker: AdminPeer,
   topic: string | undefined,
@@ -103,7 +102,9 @@ export interface MessageQuery {
   readonly toMs: number;
 }
 
-/** Messages that have a key, in the order of the index: the latest first. */
+export const ALL_TIME = { fromMs: 0, toMs: Number.MAX_SAFE_INTEGER } as const;
+
+/** Finds messages by key, newest first. */
 export async function findMessages(broker: AdminPeer, query: MessageQuery): Promise<ReceivedMessage[]> {
   const fields = queryMessageRequest.encode({
     topic: query.topic,
@@ -116,7 +117,7 @@ export async function findMessages(broker: AdminPeer, query: MessageQuery): Prom
   });
   const answer = await askFor(broker, ResponseCode.QUERY_NOT_FOUND, RequestCode.QUERY_MESSAGE, fields);
   if (!answer?.body) return [];
-  // The index knows hashes of keys only.
+  // The index holds only hashes, which can collide.
   return messagesOf(answer.body).filter((message) => message.topic === query.topic && hasKey(message, query));
 }
 

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
 
-/** Compares names as people sort them: `q2` before `q10`. */
+/** Natural sort order: `q2` before `q10`. */
 export function byName(a: string, b: string): number {
   return collator.compare(a, b) || (a < b ? -1 : a > b ? 1 : 0);
 }
 
 const collator = new Intl.Collator("en", { numeric: true });
 
-/** Compares items that belong to queues: by topic, broker and number. */
+/** Sorts entries by topic, broker and queue ID. */
 export function byQueue(
   [a]: readonly [MessageQueue, unknown],
   [b]: readonly [MessageQueue, unknown],
@@ -18,7 +18,7 @@ export function byQueue(
 
 const WILDCARD = /[*?]/;
 
-/** Whether a name matches a pattern with `*` and `?`; without these it must be part of the name. */
+/** Matches a pattern with `*` and `?`, or else a substring. Ignores case. */
 export function matcher(pattern: string | undefined): (name: string) => boolean {
   if (pattern === undefined) return () => true;
   if (!WILDCARD.test(pattern)) return (name) => name.toLowerCase().includes(pattern.toLowerCase());
@@ -27,7 +27,7 @@ export function matcher(pattern: string | undefined): (name: string) => boolean 
   return (name) => regex.test(name);
 }
 
-/** The broker's three rates over 10, 60 and 600 seconds: the first number, 0 where there is none yet. */
+/** The first of a broker's rates over 10, 60 and 600 seconds; 0 if not measured yet. */
 export function latestRate(triple: string | undefined): number {
   const rate = Number((triple ?? "").trim().split(" ")[0]);
   return Number.isFinite(rate) ? rate : 0;

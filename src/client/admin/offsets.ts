@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask a broker about where groups stand. */
+/** Admin requests about consumer and queue offsets. */
 import {
   type ConsumeStats,
   type ConsumeStatsList,
@@ -23,39 +23,38 @@ import {
 import { RequestCode } from "../../protocol/request_code.ts";
 import { type AdminPeer, ask } from "./ask.ts";
 
-/** Where a group stands, in one topic or (undefined) in all that it consumes. */
+/** A group's offsets in one topic, or by default in all that it consumes. */
 export async function consumeStats(broker: AdminPeer, group: string, topic?: string): Promise<ConsumeStats> {
   const fields = consumeStatsRequest.encode({ consumerGroup: group, topic: topic ?? "", topicList: "" });
   return decodeConsumeStats((await ask(broker, RequestCode.GET_CONSUME_STATS, fields)).body);
 }
 
-/** Where all groups stand. `pullOffset` is not told. */
+/** The offsets of all groups, without `pullOffset`. */
 export async function allConsumeStats(broker: AdminPeer): Promise<ConsumeStatsList> {
   const fields = brokerConsumeStatsRequest.encode({ isOrder: false });
   return decodeConsumeStatsList((await ask(broker, RequestCode.GET_BROKER_CONSUME_STATS, fields)).body);
 }
 
 /**
- * Moves a group. Brokers of 4.9 only pass it on to consumers: they answer CONSUMER_NOT_ONLINE where none is
- * connected, and SYSTEM_ERROR where the group has never consumed.
- * @returns the new positions
+ * Resets a group's offsets. Apache 4.9 only forwards the request to consumers: it responds with
+ * CONSUMER_NOT_ONLINE if none is connected, and with SYSTEM_ERROR if the group has never consumed.
+ * @returns the new offsets
  */
 export async function resetOffset(broker: AdminPeer, reset: ResetOffsetRequest): Promise<QueueOffsets> {
   const fields = resetOffsetRequest.encode(reset);
   return decodeResetOffset((await ask(broker, RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, fields)).body);
 }
 
-/** Writes one position as a consumer would; consumers that are online go on with their own. */
+/** Commits one offset as a consumer would. Online consumers keep using their own. */
 export async function writeOffset(
   broker: AdminPeer,
-  position: { group: string; topic: string; queueId: number; offset: number },
+  { group, topic, queueId, offset }: { group: string; topic: string; queueId: number; offset: number },
 ): Promise<void> {
-  const { group, topic, queueId, offset } = position;
   const fields = updateOffsetRequest.encode({ consumerGroup: group, topic, queueId, commitOffset: offset });
   await ask(broker, RequestCode.UPDATE_CONSUMER_OFFSET, fields);
 }
 
-/** Gives a group the positions of another. @param topic undefined: of all topics */
+/** Copies offsets from one group to another, in all topics if `topic` is undefined. */
 export async function cloneOffsets(
   broker: AdminPeer,
   clone: { from: string; to: string; topic: string | undefined },

@@ -9,11 +9,11 @@ import { topicFacts } from "./topic_facts.ts";
 
 export interface SnapshotChoice extends BrokerChoice {
   readonly pattern?: string;
-  /** System topics and groups, too. */
+  /** Include system topics and groups. */
   readonly all?: boolean;
 }
 
-/** How topics and groups stand at one moment. */
+/** The state of topics and groups at one moment. */
 export interface Snapshot {
   readonly takenMs: number;
   readonly wallMs: number;
@@ -22,7 +22,7 @@ export interface Snapshot {
 }
 
 interface TopicState {
-  /** The sum of the queues' ends: its growth is what came in. */
+  /** Sum of the queues' max offsets. */
   readonly written: number;
   readonly messages: number;
   readonly lastMessageMs: number;
@@ -30,10 +30,10 @@ interface TopicState {
 
 interface GroupState extends Lag {
   readonly members: number;
-  /** The sum of the positions: its growth is what was consumed. */
+  /** Sum of the consumer offsets. */
   readonly consumed: number;
-  /** As brokers count what they hand out, over the last minute. */
-  readonly handedOutPerSecond: number;
+  /** The delivery rate reported by brokers, over the last minute. */
+  readonly deliveredPerSecond: number;
 }
 
 export async function takeSnapshot(cluster: Cluster, choice: SnapshotChoice): Promise<Snapshot> {
@@ -66,18 +66,18 @@ async function topicStates(cluster: Cluster, choice: SnapshotChoice, isWanted: (
 
 async function groupStates(cluster: Cluster, choice: SnapshotChoice, isWanted: (name: string) => boolean) {
   const brokers = await cluster.readers(choice);
-  const sums = new Map<string, Lag & { consumed: number; handedOutPerSecond: number }>();
+  const sums = new Map<string, Lag & { consumed: number; deliveredPerSecond: number }>();
   for (const [, { groups }] of await cluster.each(brokers, allConsumeStats)) {
     for (const [group, byTopic] of groups) {
       if (!isWanted(group) || (!choice.all && isSystemGroup(group))) continue;
-      let { consumed, handedOutPerSecond, ...lag } = sums.get(group) ??
-        { ...NO_LAG, consumed: 0, handedOutPerSecond: 0 };
-      for (const { consumeTps } of byTopic) handedOutPerSecond += consumeTps;
+      let { consumed, deliveredPerSecond, ...lag } = sums.get(group) ??
+        { ...NO_LAG, consumed: 0, deliveredPerSecond: 0 };
+      for (const { consumeTps } of byTopic) deliveredPerSecond += consumeTps;
       for (const [, position] of byTopic.flatMap(({ offsetTable }) => offsetTable)) {
         lag = addLag(lag, { ...lagOf(position), inFlight: 0 });
         consumed += position.consumerOffset;
       }
-      sums.set(group, { ...lag, consumed, handedOutPerSecond });
+      sums.set(group, { ...lag, consumed, deliveredPerSecond });
     }
   }
   const states = await inParallel([...sums], async ([group, sum]) => {
@@ -87,12 +87,12 @@ async function groupStates(cluster: Cluster, choice: SnapshotChoice, isWanted: (
   return new Map<string, GroupState>(states);
 }
 
-/** What has changed between two looks, per second. */
+/** Rates between two snapshots. */
 export interface TopRates {
   readonly inPerSecond: number;
   readonly outPerSecond: number;
   readonly lag: number;
-  /** Between the two looks; 0: nothing was measured yet. */
+  /** Time between the snapshots; 0 if there is only one so far. */
   readonly measuredMs: number;
   readonly topics: readonly TopicRate[];
   readonly groups: readonly GroupRate[];
@@ -109,22 +109,22 @@ export interface GroupRate {
   readonly group: string;
   readonly members: number;
   readonly lag: number;
-  /** What it committed; where that was measured for too short a time, what brokers handed out. */
+  /** The commit rate, or the brokers' delivery rate if the window is too short. */
   readonly outPerSecond: number;
-  /** How fast the lag grows; negative where the group catches up. */
+  /** Negative while the group catches up. */
   readonly lagPerSecond: number;
   readonly behindMs: number | null;
 }
 
-/** Consumers commit their positions every five seconds: in less time than that these tell no rate. */
+/** Consumers commit this often, so offsets give no rate over a shorter window. */
 const COMMIT_INTERVAL_MS = 5000;
 
-/** @param groupsBefore an older look to compare groups with, for their positions grow by fits and starts */
+/** @param groupsBefore an older baseline for groups, whose offsets advance in bursts */
 export function topRates(before: Snapshot, now: Snapshot, groupsBefore: Snapshot = before): TopRates {
   const measuredMs = now.takenMs - before.takenMs;
   const groupsMs = now.takenMs - groupsBefore.takenMs;
   const rate = (change: number, ms: number) => ms > 0 ? change * 1000 / ms : 0;
-  // Ends and positions grow; where they don't, something was deleted or reset.
+  // Offsets shrink only after a deletion or reset.
   const growth = (value: number, old: number | undefined) => Math.max(0, value - (old ?? value));
   const topics = [...now.topics].map(([topic, state]): TopicRate => ({
     topic,
@@ -139,7 +139,7 @@ export function topRates(before: Snapshot, now: Snapshot, groupsBefore: Snapshot
       group,
       members: state.members,
       lag: state.lag,
-      outPerSecond: groupsMs > COMMIT_INTERVAL_MS ? committed : state.handedOutPerSecond,
+      outPerSecond: groupsMs > COMMIT_INTERVAL_MS ? committed : state.deliveredPerSecond,
       lagPerSecond: rate(state.lag - (old ?? state).lag, groupsMs),
       behindMs: behindMs(state, now.wallMs) ?? null,
     };

@@ -6,20 +6,18 @@ import { isDlqTopic, isRetryTopic } from "../../protocol/message/retry_topic.ts"
 import { type Broker, type BrokerChoice, type Cluster, NoNameServerError } from "./cluster.ts";
 import { byName } from "./names.ts";
 
-/** A topic as the brokers of a cluster have it. */
+/** A topic across the brokers of a cluster. */
 export interface TopicFacts {
   readonly topic: string;
   readonly kind: TopicKind;
-  /** What kind of messages it holds, as its attributes say: NORMAL, FIFO, DELAY, TRANSACTION. */
+  /** The `message.type` attribute: NORMAL, FIFO, DELAY or TRANSACTION. */
   readonly messageType: string;
-  /** By broker. */
   readonly configs: readonly (readonly [Broker, TopicConfig])[];
 }
 
-/** Topics of users; of groups that try again or gave up; of the brokers themselves. */
 export type TopicKind = "user" | "retry" | "dlq" | "system";
 
-/** By it Apache's proxies tell each other who is connected to them. */
+/** Apache's proxies share their connected clients through this topic. */
 const PROXY_TOPIC = "DefaultHeartBeatSyncerTopic";
 
 export function kindOfTopic(topic: string, namesOfBrokersAndClusters: ReadonlySet<string>): TopicKind {
@@ -30,19 +28,19 @@ export function kindOfTopic(topic: string, namesOfBrokersAndClusters: ReadonlySe
   return isSystem ? "system" : "user";
 }
 
-/** Names under which brokers keep topics of their own. */
+/** Broker and cluster names, each of which is also a system topic. */
 export async function reservedNames(cluster: Cluster): Promise<Set<string>> {
   try {
     const { brokerAddrTable, clusterAddrTable } = await cluster.info();
     return new Set([...brokerAddrTable.keys(), ...clusterAddrTable.keys()]);
   } catch (error) {
-    // A broker that is asked by its address is asked without them.
+    // A broker selected by address can be queried without a name server.
     if (error instanceof NoNameServerError) return new Set();
     throw error;
   }
 }
 
-/** All topics of the brokers of a choice, by name. */
+/** All topics on the selected brokers, sorted by name. */
 export async function topicFacts(cluster: Cluster, choice: BrokerChoice): Promise<TopicFacts[]> {
   const answers = await cluster.each(await cluster.readers(choice), topicConfigs);
   const reserved = await reservedNames(cluster);
@@ -56,14 +54,18 @@ export async function topicFacts(cluster: Cluster, choice: BrokerChoice): Promis
   });
 }
 
-/** One topic. @throws Error where no broker has it */
+export class UnknownTopicError extends Error {
+  override name = "UnknownTopicError";
+}
+
+/** @throws UnknownTopicError if no selected broker has the topic */
 export async function oneTopic(cluster: Cluster, topic: string, choice: BrokerChoice): Promise<TopicFacts> {
   const answers = await cluster.each(await cluster.readers(choice), (broker) => topicConfigOf(broker, topic));
   const configs = answers.flatMap(([broker, config]) => {
     return config === undefined ? [] : [[broker, config] as const];
   });
   if (configs.length > 0) return factsOf(topic, configs, await reservedNames(cluster));
-  throw new Error(`there is no topic ${topic}. \`rmq topic list\` shows which there are.`);
+  throw new UnknownTopicError(`topic ${topic} does not exist. See \`rmq topic list\`.`);
 }
 
 function factsOf(topic: string, configs: TopicFacts["configs"], reserved: ReadonlySet<string>): TopicFacts {
@@ -71,13 +73,13 @@ function factsOf(topic: string, configs: TopicFacts["configs"], reserved: Readon
   return { topic, kind: kindOfTopic(topic, reserved), messageType: [...types].join("/"), configs };
 }
 
-/** What brokers say of the same thing: one text where they agree, `a..b` where they don't. */
+/** The value if all brokers agree, otherwise `min..max`. */
 export function agreed(values: readonly number[]): string {
   const [min, max] = [Math.min(...values), Math.max(...values)];
   return min === max ? String(min) : `${min}..${max}`;
 }
 
-/** `RW`, `R`, `W`; brokers that differ are told with a slash. */
+/** `RW`, `R` or `W`; separated by slashes if brokers differ. */
 export function permsOf(configs: TopicFacts["configs"]): string {
   return [...new Set(configs.map(([, { perm }]) => shortPerm(perm)))].join("/");
 }

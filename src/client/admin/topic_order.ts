@@ -6,11 +6,10 @@ import type { Cluster } from "./cluster.ts";
 import { byName } from "./names.ts";
 
 /**
- * Changes what all name servers keep of an order topic: how many queues to write each broker has, as
- * `broker-a:8;broker-b:8`. Where `orderMessageEnable` is on, clients go by that, so that a message belongs to the same
- * queue also while a broker is away. [RMQ DefaultMQAdminExtImpl.createOrUpdateOrderConf]
- *
- * @param change is given the numbers by broker
+ * Updates an ordered topic's write queue counts (`broker-a:8;broker-b:8`) on all name servers. With
+ * `orderMessageEnable`, clients use this list, so a message maps to the same queue while a broker is offline.
+ * [RMQ DefaultMQAdminExtImpl.createOrUpdateOrderConf]
+ * @param change mutates the map from broker name to queue count
  */
 export async function changeOrder(
   cluster: Cluster,
@@ -34,8 +33,8 @@ export async function changeOrder(
 }
 
 /**
- * Has name servers keep the queues of a topic, with these numbers of queues to write by broker. Other brokers that have
- * it are named, too: producers use none that is not.
+ * Stores the write queue counts of an ordered topic. Adds the topic's other brokers too, because producers
+ * use only the listed ones.
  */
 export async function keepOrder(
   cluster: Cluster,
@@ -49,7 +48,7 @@ export async function keepOrder(
       ...others.map(({ brokerName, writeQueueNums }) => [brokerName, writeQueueNums] as const),
       ...counts,
     ]);
-    // Producers choose a queue by its place, so all name servers need the same order.
+    // Producers select a queue by index, so all name servers need the same order.
     for (const name of [...wished.keys()].sort(byName)) queues.set(name, String(wished.get(name)));
   });
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask a broker about topics. */
+/** Admin requests about topics. */
 import { asTextList } from "../../protocol/bodies/json_fields.ts";
 import {
   decodeTopicConfigs,
@@ -36,17 +36,17 @@ export async function putTopic(
   await ask(broker, RequestCode.UPDATE_AND_CREATE_TOPIC, fields);
 }
 
-/** Deletes a topic with its messages; one that is not there is a success. Name servers are not told. */
+/** Deletes a topic and its messages on one broker, not its route. Succeeds if the topic does not exist. */
 export async function deleteTopic(broker: AdminPeer, topic: string): Promise<void> {
   await ask(broker, RequestCode.DELETE_TOPIC_IN_BROKER, topicRequest.encode({ topic }));
 }
 
-/** All topics of a broker, the ones that it made for itself too. */
+/** All topics of a broker, including system topics. */
 export async function topicConfigs(broker: AdminPeer): Promise<Map<string, TopicConfig>> {
   return decodeTopicConfigs((await ask(broker, RequestCode.GET_ALL_TOPIC_CONFIG)).body);
 }
 
-/** One topic; undefined where the broker lacks it. Brokers that know no request for one are asked for all. */
+/** Undefined if the broker lacks the topic. Falls back to the full table on older brokers. */
 export async function topicConfigOf(broker: AdminPeer, topic: string): Promise<TopicConfig | undefined> {
   const answer = await answerTo(broker, RequestCode.GET_TOPIC_CONFIG, topicRequest.encode({ topic }));
   switch (answer.code) {
@@ -61,7 +61,7 @@ export async function topicConfigOf(broker: AdminPeer, topic: string): Promise<T
   }
 }
 
-/** How far a topic's queues reach; undefined where the broker lacks the topic. */
+/** The offset range of each queue; undefined if the broker lacks the topic. */
 export async function topicStats(broker: AdminPeer, topic: string): Promise<TopicStatsTable | undefined> {
   const fields = topicRequest.encode({ topic });
   const answer = await askFor(
@@ -73,7 +73,7 @@ export async function topicStats(broker: AdminPeer, topic: string): Promise<Topi
   return answer && decodeTopicStats(answer.body);
 }
 
-/** Groups that subscribe to a topic now, or did. */
+/** Current and past subscribers of a topic. */
 export async function groupsOfTopic(broker: AdminPeer, topic: string): Promise<string[]> {
   const { body } = await ask(broker, RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, topicRequest.encode({ topic }));
   return asTextList(parseJsonObject(body).groupList);

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The texts that clients with tracing keep in the trace topic. [RMQ TraceDataEncoder] */
+/** Parses the records that clients write to the trace topic. [RMQ TraceDataEncoder] */
 
 /** Something that happened to a message. */
 export interface TraceEvent {
   readonly event: "sent" | "consuming" | "consumed" | "transaction ended";
   readonly messageId: string;
-  /** 0 where it was not written down: old clients leave it out after consuming. */
+  /** 0 if not recorded: old clients omit it from SubAfter. */
   readonly timeMs: number;
   readonly group: string | null;
   readonly topic: string | null;
@@ -13,9 +13,9 @@ export interface TraceEvent {
   readonly durationMs: number | null;
   readonly isSuccess: boolean | null;
   readonly retryTimes: number | null;
-  /** In words, where more is known than success or failure. */
+  /** More detail than `isSuccess`, if available. */
   readonly outcome: string | null;
-  /** The same in what is written before and after a message is consumed. */
+  /** Pairs a SubBefore with its SubAfter. */
   readonly requestId: string | null;
 }
 
@@ -26,7 +26,7 @@ const FIELD_END = "\u0001";
 const CONSUME_OUTCOMES = ["ok", "timed out", "threw", "returned null", "failed"];
 
 /**
- * The events in a text, each of them fields with \x01 between:
+ * Parses a trace body. The fields of an event are separated by \x01:
  *
  * ```
  * Pub · time · region · group · topic · messageId · tags · keys · storeHost · bodyLength · took · msgType

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { after, before, describe, test } from "node:test";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { requireDrained } from "../../../src/cli/admin/broker_drain.ts";
 import { replicationRows } from "../../../src/cli/admin/broker_replication.ts";
 import { Cluster } from "../../../src/client/admin/cluster.ts";
@@ -20,7 +21,7 @@ describe("rmq broker and rmq cluster", () => {
 
   after(() => cluster.stop());
 
-  test("list shows brokers, cluster list what they do together", async () => {
+  test("broker list shows each broker, and cluster list their totals", async () => {
     await rmq.ok("topic", "create", "counted");
     await rmq.ok("message", "send", "counted", "x", "--repeat", "3");
     const { brokers } = await rmq.json("broker", "list");
@@ -51,28 +52,31 @@ describe("rmq broker and rmq cluster", () => {
     assert.match(out, /^BROKER +ID +ADDRESS +VERSION +IN\/S +OUT\/S .*DISK +UP$/m);
   });
 
-  test("status tells what matters in words, --all everything", async () => {
+  test("status shows a summary, or everything with --all", async () => {
     const out = await rmq.ok("broker", "status", "broker-a");
     assert.match(out, /^Role +master$/m);
     assert.match(out, /^Messages in +\S+ per second, \d+ today$/m);
     assert.match(await rmq.ok("broker", "status", "--all"), /^commitLogDiskRatio +0\.\d+$/m);
     const { brokers: [{ runtime }] } = await rmq.json("broker", "status", cluster.broker.address);
     assert.equal(runtime.brokerActive, "true");
-    assert.match(await rmq.fails("broker", "status", "broker-b"), /no broker broker-b; there is broker-a/);
+    assert.match(
+      await rmq.fails("broker", "status", "broker-b"),
+      /unknown broker broker-b; available: broker-a/,
+    );
   });
 
-  test("config get takes patterns, config set changes and says what waits for the next start", async () => {
+  test("config get takes patterns; config set reports keys that need a restart", async () => {
     assert.equal(await rmq.ok("broker", "config", "get", "brokerName"), "brokerName=broker-a\n");
     assert.match(
       await rmq.ok("broker", "config", "get", "flush*"),
       /^flushCommitLogLeastPages=.*\n(flush.*\n)+$/,
     );
-    assert.match(await rmq.fails("broker", "config", "get", "nothing"), /no broker has a key nothing/);
+    assert.match(await rmq.fails("broker", "config", "get", "nothing"), /unknown broker key nothing/);
     const { status, out, err } = await rmq.run(["broker", "config", "get", "brokerName", "flushDiskTyp"]);
-    assert.deepEqual([status, out], [1, "brokerName=broker-a\n"], "what is there is shown all the same");
-    assert.match(err, /no broker has a key flushDiskTyp\. Is flushDiskType meant\?\n$/);
+    assert.deepEqual([status, out], [1, "brokerName=broker-a\n"], "known keys are still shown");
+    assert.match(err, /unknown broker key flushDiskTyp; did you mean flushDiskType\?\n$/);
     const swapped = await rmq.run(["broker", "config", "get", "broker-a", "brokerName"]);
-    assert.match(swapped.err, /broker-a is a broker, no key: say --broker broker-a\./);
+    assert.match(swapped.err, /broker-a is a broker, not a key; use --broker broker-a\./);
     assert.equal(
       await rmq.ok("broker", "config", "set", "-b", "broker-a", "maxMessageSize=1000"),
       "broker-a: changed.\n",
@@ -85,12 +89,15 @@ describe("rmq broker and rmq cluster", () => {
     );
     assert.match(
       await rmq.fails("broker", "config", "set", "maxMessageSize=1"),
-      /say which brokers with --broker/,
+      /--broker or --cluster is required/,
     );
-    assert.match(await rmq.fails("broker", "config", "set", "-b", "broker-a", "x"), /x is no KEY=VALUE/);
+    assert.match(
+      await rmq.fails("broker", "config", "set", "-b", "broker-a", "x"),
+      /expected KEY=VALUE, got "x"/,
+    );
     assert.match(
       await rmq.fails("broker", "config", "set", "-b", "broker-a", "nothing=1"),
-      /broker-a \(.*\): it has no key nothing; nothing was changed/,
+      /broker-a \(.*\): unknown key nothing; nothing was changed/,
     );
     assert.match(
       await rmq.fails("broker", "config", "set", "-b", "broker-a", "maxMessageSize=many"),
@@ -98,27 +105,27 @@ describe("rmq broker and rmq cluster", () => {
     );
   });
 
-  test("drain takes producers away, waits until the broker is empty, and resume lets them back", async () => {
+  test("drain removes write permission and waits for consumers; resume restores it", async () => {
     await rmq.ok("topic", "create", "drained");
     assert.match(
       await rmq.fails("broker", "drain", "broker-a"),
-      /Send all producers away from broker-a\? Nobody/,
+      /Redirect all producers away from broker-a\? No terminal/,
     );
     const drained = await rmq.json("broker", "drain", "broker-a", "--yes", "--wait");
     assert.equal(drained.isEmpty, true);
     assert.equal(drained.nameServers[0].address, cluster.nameServer.address);
-    assert.equal((await rmq.json("topic", "route", "drained")).brokers[0].perm, 4);
+    assert.equal((await rmq.json("topic", "route", "drained")).brokers[0].perm, Perm.READ);
     assert.match(
       await rmq.ok("broker", "resume", "broker-a"),
       /: \d+ topics of broker-a can be written again\.\n$/,
     );
-    assert.equal((await rmq.json("topic", "route", "drained")).brokers[0].perm, 6);
+    assert.equal((await rmq.json("topic", "route", "drained")).brokers[0].perm, Perm.READ | Perm.WRITE);
   });
 
-  test("a broker is not called empty where producers were let back meanwhile", async () => {
+  test("drain fails if the broker has become writable again", async () => {
     const asked = new Cluster({ nameServers: cluster.nameServer.address, timeoutMs: 5000 });
     try {
-      await assert.rejects(requireDrained(asked, "broker-a"), /lets producers use broker-a again/);
+      await assert.rejects(requireDrained(asked, "broker-a"), /lists broker-a as writable again/);
       await rmq.ok("broker", "drain", "broker-a", "--yes");
       await requireDrained(asked, "broker-a");
       await rmq.ok("broker", "resume", "broker-a");
@@ -127,7 +134,7 @@ describe("rmq broker and rmq cluster", () => {
     }
   });
 
-  test("drain waits for producers that may not have heard of it yet", async () => {
+  test("drain waits for producers with stale routes", async () => {
     await rmq.ok("topic", "create", "slowly");
     const producer = new Producer({ nameServers: cluster.nameServer.address, group: "now-and-then" });
     try {
@@ -149,17 +156,17 @@ describe("rmq broker and rmq cluster", () => {
     }
   });
 
-  test("a topic that is read-only stays so when its broker is drained and taken back", async () => {
+  test("a read-only topic stays read-only after drain and resume", async () => {
     const perm = async () => (await rmq.json("topic", "route", "sealed")).brokers[0].perm;
     await rmq.ok("topic", "create", "sealed", "--perm", "r");
     await rmq.ok("broker", "drain", "broker-a", "--yes");
     await rmq.ok("broker", "resume", "broker-a");
-    assert.equal(await perm(), 4);
+    assert.equal(await perm(), Perm.READ);
     await rmq.ok("topic", "update", "sealed", "--perm", "rw");
-    assert.equal(await perm(), 6);
+    assert.equal(await perm(), Perm.READ | Perm.WRITE);
   });
 
-  test("replication tells which slaves follow a master", async () => {
+  test("replication lists the slaves of a master", async () => {
     const { brokers: [one] } = await rmq.json("broker", "replication");
     assert.deepEqual([one.broker, one.role, one.slaves], ["broker-a", "master", []]);
     assert.match(
@@ -168,7 +175,7 @@ describe("rmq broker and rmq cluster", () => {
     );
   });
 
-  test("a slave that has not heard of its master for long shows so", () => {
+  test("replication highlights a slave whose master is silent", () => {
     const following = {
       masterAddr: "10.0.0.1:10912",
       maxOffset: 7,
@@ -184,28 +191,31 @@ describe("rmq broker and rmq cluster", () => {
     assert.deepEqual(heard(60_000), { text: "60s", colour: "red" });
   });
 
-  test("clean asks, and knows what it can clean", async () => {
+  test("clean validates its argument and asks to confirm", async () => {
     assert.match(
       await rmq.fails("broker", "clean", "everything"),
-      /it cleans log, queues or topics, not everything/,
+      /expected log, queues or topics, got "everything"/,
     );
     assert.match(
       await rmq.fails("broker", "clean", "log"),
-      /Delete files of the log .* on broker-a\? Nobody can be/,
+      /Delete commit log files .* on broker-a\? No terminal/,
     );
     for (const what of ["log", "queues", "topics"]) {
       assert.match(await rmq.ok("broker", "clean", what, "--yes"), /^broker-a: asked to delete /);
     }
   });
 
-  test("`rmq broker` and its options run a broker, a word behind it asks brokers", async () => {
+  test("`rmq broker` is the server; `rmq broker COMMAND` is an admin command", async () => {
     assert.match(await rmq.ok("broker", "--help"), /^Runs a broker/);
-    assert.match(await rmq.ok("broker", "list", "--help"), /^List brokers with what they do now\./);
-    assert.match(await rmq.fails("broker", "stauts"), /Is `rmq broker status` meant\?/);
+    assert.match(
+      await rmq.ok("broker", "list", "--help"),
+      /^List brokers with their throughput and disk usage\./,
+    );
+    assert.match(await rmq.fails("broker", "stauts"), /did you mean "status"\?/);
   });
 });
 
-test("where there are several clusters, what is made needs to be told in which", async () => {
+test("create requires --cluster if there are several clusters", async () => {
   const one = await startTestCluster();
   const other = await startTestCluster(
     "brokerClusterName=Other",
@@ -217,7 +227,7 @@ test("where there are several clusters, what is made needs to be told in which",
     for (const family of ["topic", "group"]) {
       assert.match(
         await rmq.fails(family, "create", "new"),
-        /there are several clusters: DefaultCluster, Other\. Say which one with --cluster\./,
+        /there are several clusters: DefaultCluster, Other\. Select one with --cluster\./,
       );
       assert.match(await rmq.ok(family, "create", "new", "-c", "Other"), /on broker-o\.$/m);
     }
@@ -261,7 +271,7 @@ test("config set with a broker's name changes its master only, unless slaves are
   }
 });
 
-test("a topic that is made ordered on one broker is sent to the others, too", async () => {
+test("--order on one broker keeps the topic's other brokers in the queue list", async () => {
   const cluster = await startTestCluster();
   const rmq = new Rmq(cluster.nameServer.address);
   const unregister = await register(cluster.nameServer.address, "broker-0", 0, "127.0.0.1:1");
@@ -279,12 +289,12 @@ test("a topic that is made ordered on one broker is sent to the others, too", as
   }
 });
 
-test("where a master is away its slave is asked, and nothing is changed there", async () => {
+test("with the master offline, queries go to the slave and changes are rejected", async () => {
   const cluster = await startTestCluster();
   const rmq = new Rmq(cluster.nameServer.address);
   await rmq.ok("topic", "create", "kept");
   await rmq.ok("group", "create", "keepers");
-  // The master tells of topics; then it goes.
+  // The master registers its topics, then disconnects.
   const loseMaster = await register(cluster.nameServer.address, "broker-s", 0, DEAD_ADDRESS);
   const unregister = await register(cluster.nameServer.address, "broker-s", 1, cluster.broker.address);
   loseMaster();
@@ -294,7 +304,7 @@ test("where a master is away its slave is asked, and nothing is changed there", 
     assert.match(await rmq.ok("topic", "list", ...ofSlave), /^kept +NORMAL +8 +RW +broker-s$/m);
     assert.match(await rmq.ok("group", "list", ...ofSlave), /^keepers +0 /m);
     assert.match(await rmq.ok("broker", "clean", "log", "--yes", ...ofSlave), /^broker-s\[1\]: asked/);
-    const sentence = /the master of broker-s is away: nothing can be changed there until it is back\./;
+    const sentence = /cannot change broker-s: the master is offline\./;
     assert.match(await rmq.fails("topic", "update", "kept", "--perm", "r", ...ofSlave), sentence);
     assert.match(await rmq.fails("topic", "delete", "kept", "--yes"), sentence);
     assert.match(await rmq.fails("group", "update", "keepers", "--consume", "off", ...ofSlave), sentence);
@@ -304,13 +314,13 @@ test("where a master is away its slave is asked, and nothing is changed there", 
     assert.match(reset.err, sentence);
     assert.match(
       await rmq.fails("message", "send", "ghost", "x"),
-      /the topic ghost has no queue that can be written/,
+      /topic ghost has no writable queue/,
     );
     assert.equal(await rmq.ok("topic", "list", "ghost", "-q"), "");
     for (const family of ["topic", "group"]) {
       const { status, out, err } = await rmq.run([family, "create", "partly"]);
       assert.match(out, /^Created partly .*on broker-a\.$/m);
-      assert.match(err, /broker-s .*: its master is away, so it has to be done there once that is back\n$/);
+      assert.match(err, /broker-s .*: the master is offline; repeat the command when it is back\n$/);
       assert.equal(status, 1);
     }
     assert.match(await rmq.fails("topic", "create", "new", ...ofSlave), /broker-s: no master is registered/);
@@ -320,14 +330,14 @@ test("where a master is away its slave is asked, and nothing is changed there", 
     );
     const { out } = await rmq.run(["doctor", "--json"]);
     const check = JSON.parse(out).checks.find((one: { check: string }) => one.check === "broker broker-s");
-    assert.match(check.finding, /its master is not registered/);
+    assert.match(check.finding, /no master is registered/);
   } finally {
     unregister();
     await cluster.stop();
   }
 });
 
-describe("a cluster of which something is down", () => {
+describe("a partly unavailable cluster", () => {
   let unregister = () => {};
   let cluster: TestCluster;
   let rmq: Rmq;
@@ -343,7 +353,7 @@ describe("a cluster of which something is down", () => {
     await cluster.stop();
   });
 
-  test("what the others say is shown, the failure told, and the exit status is 1", async () => {
+  test("partial results are shown with the failures and exit status 1", async () => {
     const listed = await rmq.run(["broker", "list"]);
     assert.equal(listed.status, 1);
     assert.match(listed.out, /^DefaultCluster +broker-a /m);
@@ -360,22 +370,22 @@ describe("a cluster of which something is down", () => {
     ]);
   });
 
-  test("where nobody answers there is no table", async () => {
+  test("no table is printed if every broker fails", async () => {
     const { status, out, err } = await rmq.run(["topic", "list", "-b", "broker-dead"]);
     assert.deepEqual([status, out], [1, ""]);
     assert.match(err, /^rmq topic list: broker-dead \(127\.0\.0\.1:9\): can't connect/);
   });
 
-  test("a name server that does not answer is passed over by questions, and told by changes", async () => {
+  test("queries skip an unreachable name server; changes report it", async () => {
     const both = ["-n", `${DEAD_ADDRESS};${cluster.nameServer.address}`];
     assert.equal(await rmq.ok("topic", "list", "-b", "broker-a", ...both, "-q", "no*"), "");
     const put = await rmq.run(["kv", "put", "space", "key", "value", ...both]);
     assert.equal(put.status, 1);
-    assert.equal(put.out, `Set key in space at ${cluster.nameServer.address}.\n`);
+    assert.equal(put.out, `Set key in space on ${cluster.nameServer.address}.\n`);
     assert.match(put.err, /^rmq kv put: 127\.0\.0\.1:9: can't connect/);
   });
 
-  test("a broker is asked at its address without any name server", async () => {
+  test("a broker can be queried by address without a name server", async () => {
     const alone = ["-b", cluster.broker.address, "-n", DEAD_ADDRESS];
     assert.match(await rmq.ok("broker", "status", ...alone), /^Role +master$/m);
     await rmq.ok("topic", "create", "alone", ...alone);
@@ -386,12 +396,12 @@ describe("a cluster of which something is down", () => {
     );
   });
 
-  test("without any name server it says what to do", async () => {
+  test("an invalid or unreachable name server address gives advice", async () => {
     for (const wrong of ["127.0.0.1", "10.0.0.1:9876,10.0.0.2:9876", "http://10.0.0.1:9876"]) {
       const { status, err } = await rmq.run(["topic", "list", "-n", wrong]);
       assert.equal(status, 1);
       assert.ok(
-        err.includes(`${wrong} is no address of a name server: host:port, and ; between several.`),
+        err.includes(`invalid name server address "${wrong}": expected host:port, separated by ";".`),
         err,
       );
     }
@@ -399,29 +409,30 @@ describe("a cluster of which something is down", () => {
     assert.deepEqual([status, out], [1, ""]);
     assert.match(
       err,
-      /no name server answers at 127\.0\.0\.1:9 \(.*\)\. Say where one is with -n or NAMESRV_ADDR\.\n$/,
+      /cannot reach a name server at 127\.0\.0\.1:9 \(.*\)\. Set the address with -n or NAMESRV_ADDR\.\n$/,
     );
   });
 
-  test("what is no name server is told as such", async () => {
+  test("an address that is not a name server is reported", async () => {
     const broker = cluster.broker.address;
     for (const line of [["topic", "list"], ["broker", "list"]]) {
       assert.equal(
         await rmq.fails(...line, "-n", broker),
-        `rmq ${
-          line.join(" ")
-        }: ${broker} does not answer as a name server does: is it the address of a broker? ` +
-          "Say where a name server is with -n or NAMESRV_ADDR.\n",
+        `rmq ${line.join(" ")}: ${broker} is not a name server; is it a broker? ` +
+          "Set the address with -n or NAMESRV_ADDR.\n",
       );
     }
-    assert.match(await rmq.fails("topic", "list", "-n", ";"), /: no name server is given\. Say where one is/);
+    assert.match(
+      await rmq.fails("topic", "list", "-n", ";"),
+      /: no name server address given\. Set the address/,
+    );
     assert.match(
       await rmq.fails("topic", "list", "-n", "here"),
-      /here is no address of a name server/,
+      /invalid name server address "here"/,
     );
   });
 
-  test("doctor tells which broker can't be reached", async () => {
+  test("doctor reports an unreachable broker", async () => {
     const { status, out } = await rmq.run(["doctor", "--json"]);
     assert.equal(status, 1);
     const dead = JSON.parse(out).checks.find((one: { check: string }) => one.check === "broker broker-dead");

@@ -21,13 +21,13 @@ describe("completion", () => {
 
   after(() => cluster.stop());
 
-  /** What is offered for the last of these words. */
+  /** The completions for the last word. */
   async function offered(...words: string[]): Promise<string[]> {
     const out = await rmq.ok("__complete", ...words);
     return out === "" ? [] : out.trimEnd().split("\n").map((line) => line.split("\t")[0]);
   }
 
-  test("commands are offered, and commands of families", async () => {
+  test("completes commands and subcommands", async () => {
     assert.deepEqual(await offered("to"), ["topic", "top"]);
     assert.ok((await offered("")).includes("standalone"));
     assert.deepEqual(await offered("topic", "d"), ["delete"]);
@@ -37,7 +37,7 @@ describe("completion", () => {
     assert.deepEqual(await offered("completion", ""), ["bash", "zsh", "fish"]);
   });
 
-  test("options are offered, of servers too", async () => {
+  test("completes options, including those of servers", async () => {
     assert.deepEqual(await offered("topic", "create", "x", "--re"), ["--read-queues", "--replace"]);
     assert.deepEqual(await offered("broker", "--conf"), ["--configFile"]);
     assert.deepEqual(await offered("topic", "create", "x", "--perm", ""), ["rw", "r", "w", "none"]);
@@ -54,12 +54,12 @@ describe("completion", () => {
     assert.deepEqual(await offered("topic", "delete", "orders", "or"), ["orders"]);
   });
 
-  test("a cluster that can't be reached offers nothing, and no complaint", async () => {
+  test("an unreachable cluster gives no completions and no error", async () => {
     assert.deepEqual(await offered("topic", "show", "-n", "127.0.0.1:9", ""), []);
   });
 
   test(
-    "the script for bash offers what rmq says",
+    "the bash script offers the output of rmq __complete",
     { skip: !isThere("bash") && "bash is not installed" },
     async () => {
       const directory = mkdtempSync(join(tmpdir(), "rmq-completion-"));
@@ -92,7 +92,7 @@ describe("completion", () => {
 
   for (const shell of ["bash", "zsh", "fish"]) {
     test(
-      `the script for ${shell} is one`,
+      `the ${shell} script is syntactically valid`,
       { skip: !isThere(shell) && `${shell} is not installed` },
       async () => {
         const script = await rmq.ok("completion", shell);

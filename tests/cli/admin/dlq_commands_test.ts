@@ -25,7 +25,7 @@ describe("rmq dlq", () => {
     return new Consumer({ nameServers, group, subscriptions: { orders: "*" }, from: "first", onMessages });
   }
 
-  /** Dead letters as a broker makes them of messages that were tried too often. */
+  /** Stores dead letters as a broker would after the last retry. */
   async function bury(group: string, ...bodies: string[]): Promise<void> {
     await rmq.ok("topic", "create", `%DLQ%${group}`, "--queues", "1");
     const producer = new Producer({ nameServers: cluster.nameServer.address, group: "burying" });
@@ -49,20 +49,23 @@ describe("rmq dlq", () => {
     assert.match(await rmq.ok("dlq", "list"), /^counted +2 +\d+s +%DLQ%counted$/m);
   });
 
-  test("resend gives the group what is meant, once more, as it was", async () => {
+  test("resend redelivers the selected messages unchanged", async () => {
     await rmq.ok("topic", "create", "orders");
     const received: ReceivedMessage[] = [];
     const consumer = consumerOf("resent", (messages) => void received.push(...messages));
     await consumer.start();
     await bury("resent", "one", "two");
-    assert.match(await rmq.fails("dlq", "resend", "resent"), /say which ones: IDs, --from, --to or --all/);
+    assert.match(
+      await rmq.fails("dlq", "resend", "resent"),
+      /select dead letters by ID, --from, --to or --all/,
+    );
     assert.match(
       await rmq.fails("dlq", "resend", "resent", "--all"),
-      /Send 2 dead letters .*Nobody can be asked/,
+      /Resend 2 dead letters .*No terminal/,
     );
     assert.match(
       await rmq.fails("dlq", "resend", "resent", "nothing"),
-      /no dead letter of resent is meant by that/,
+      /resent has no matching dead letters/,
     );
     assert.match(await rmq.fails("dlq", "resend", "alive", "--all"), /alive has no dead letters/);
     const { resent, failed } = await rmq.json("dlq", "resend", "resent", "original-two", "--yes");
@@ -79,7 +82,7 @@ describe("rmq dlq", () => {
     ]);
   });
 
-  test("resend gives nothing to a group that would not read it, for it pops", async () => {
+  test("resend rejects a pop group, which would not read the retry topic", async () => {
     await rmq.ok("topic", "create", "popped");
     const consumer = new PopConsumer({
       ...{ nameServers: cluster.nameServer.address, group: "popping", topic: "popped" },
@@ -88,14 +91,14 @@ describe("rmq dlq", () => {
     await consumer.start();
     try {
       await bury("popping", "four");
-      const isRefused = /do not read %RETRY%popping, as those that pop: say --to-topic/;
+      const isRefused = /do not read %RETRY%popping \(pop consumers never do\); use --to-topic/;
       assert.match(await rmq.fails("dlq", "resend", "popping", "--all", "--yes"), isRefused);
     } finally {
       await consumer.stop();
     }
   });
 
-  test("what its producer has committed in a transaction is resent as a plain message", async () => {
+  test("a committed transactional message is resent as a plain message", async () => {
     await rmq.ok("topic", "create", "paid");
     await rmq.ok("topic", "create", "%DLQ%committed", "--queues", "1");
     const producer = new Producer({ nameServers: cluster.nameServer.address, group: "paying" });
@@ -107,7 +110,7 @@ describe("rmq dlq", () => {
     assert.equal(message?.body, "five");
   });
 
-  test("resend --to-topic goes to the topic where messages first were", async () => {
+  test("resend --to-topic sends to the original topic", async () => {
     await bury("elsewhere", "three");
     assert.match(
       await rmq.fails("dlq", "resend", "elsewhere", "--all", "--yes"),

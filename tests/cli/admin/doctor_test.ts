@@ -38,10 +38,10 @@ describe("rmq doctor", () => {
     return path;
   }
 
-  test("a cluster that works is told as ok, with addresses and versions", async () => {
+  test("reports a healthy cluster with addresses and versions", async () => {
     const { of } = await checks("-c", file("a.conf", `storePathRootDir=${join(cluster.directory, "store")}`));
     const [nameServer] = of(`name server ${cluster.nameServer.address}`);
-    assert.deepEqual([nameServer.state, /knows 1 broker$/.test(nameServer.finding)], ["ok", true]);
+    assert.deepEqual([nameServer.state, /, 1 broker registered$/.test(nameServer.finding)], ["ok", true]);
     const [broker] = of("broker broker-a");
     assert.equal(broker.state, "ok");
     assert.match(broker.finding, /^127\.0\.0\.1:\d+, version 5\.4\.0, disk \d+%$/);
@@ -49,7 +49,7 @@ describe("rmq doctor", () => {
     assert.equal(of("version")[0].state, "ok");
   });
 
-  test("a broker that was drained, and forgotten, is told", async () => {
+  test("warns about a drained broker", async () => {
     await rmq.ok("topic", "create", "waiting");
     await rmq.ok("broker", "drain", "broker-a", "--yes");
     const { of } = await checks();
@@ -57,29 +57,29 @@ describe("rmq doctor", () => {
     assert.deepEqual([drained.state, drained.finding.split(":")[0]], ["warning", "drained"]);
     assert.match(
       await rmq.fails("message", "send", "waiting", "x"),
-      /no queue that can be written: its brokers are drained .*`rmq topic route waiting` shows them\.\n$/,
+      /no writable queue: .*its brokers are drained .*See `rmq topic route waiting`\.\n$/,
     );
     await rmq.ok("broker", "resume", "broker-a");
     assert.equal((await checks()).of("broker broker-a").length, 1);
   });
 
-  test("without a name server there is a problem, and what to do", async () => {
+  test("an unreachable name server is a problem, with advice", async () => {
     const { status, of } = await checks("-n", "127.0.0.1:9");
     assert.equal(status, 1);
     const [nameServer] = of("name server 127.0.0.1:9");
     assert.equal(nameServer.state, "problem");
-    assert.match(nameServer.advice!, /Start it there/);
+    assert.match(nameServer.advice!, /Start the name server/);
     const { of: local } = await checks("--local", "-n", "127.0.0.1:9");
     assert.deepEqual(local("name server 127.0.0.1:9"), []);
   });
 
-  test("a configuration with which a broker does not start is a problem", async () => {
+  test("an invalid configuration is a problem", async () => {
     const { status, of } = await checks("--local", "-c", file("bad.conf", "flushDiskType=SOMETIMES"));
     assert.equal(status, 1);
     assert.match(of("configuration")[0].finding, /flushDiskType/);
   });
 
-  test("a store that was not stopped properly, an address of nobody, and a port in use are told", async () => {
+  test("reports an unclean shutdown, a foreign address and a port in use", async () => {
     const store = join(cluster.directory, "crashed");
     mkdirSync(store);
     writeFileSync(join(store, "abort"), "1");
@@ -90,15 +90,18 @@ describe("rmq doctor", () => {
       `listenPort=${cluster.broker.port}`,
     );
     const { of } = await checks("--local", "-c", path);
-    assert.match(of("store")[0].finding, /did not stop properly/);
+    assert.match(of("store")[0].finding, /was not shut down cleanly/);
     assert.equal(of("address")[0].state, "warning");
-    assert.match(of(`port ${cluster.broker.port}`)[0].finding, /in use, but nobody has the store/);
+    assert.match(
+      of(`port ${cluster.broker.port}`)[0].finding,
+      /in use \(broker\), but no broker has this store open/,
+    );
   });
 
-  test("people get a line for each check, and the advice below it", async () => {
+  test("text output has a line per check, with advice below it", async () => {
     const { out } = await rmq.run(["doctor", "--local", "-c", file("loop.conf", "brokerIP1=127.0.0.1")]);
-    assert.match(out, /^warning {2}address +clients are told 127\.0\.0\.1/m);
-    assert.match(out, /^ +Clients of other machines can't reach that: set brokerIP1\.$/m);
+    assert.match(out, /^warning {2}address +the broker advertises 127\.0\.0\.1/m);
+    assert.match(out, /^ +Clients on other machines cannot reach this address\. Set brokerIP1\.$/m);
     assert.match(out, /\n\n\d+ problems?, \d+ warnings?\.\n$/);
   });
 });
@@ -117,14 +120,14 @@ test("a slave that does not follow its master is a problem", async () => {
     await set.send(master, "T");
     await set.caughtUp();
     assert.equal(await followed(), undefined);
-    // Other logs: the slave keeps what it has, and copies nothing.
+    // The logs have diverged, so the slave keeps its own and does not replicate.
     await slave.stop();
     await master.stop();
     master.loseStore();
     await master.start();
     await slave.start();
     const found = await followed();
-    assert.deepEqual([found?.state, found?.finding], ["problem", "only 0 of 1 follow it"]);
+    assert.deepEqual([found?.state, found?.finding], ["problem", "only 0 of 1 replicating"]);
   } finally {
     await set.stop();
   }

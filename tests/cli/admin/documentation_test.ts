@@ -17,12 +17,12 @@ async function allCommands(): Promise<[path: string, command: AdminCommand][]> {
   return families.flat();
 }
 
-test("docs/commands.md is what `deno task docs` makes", async () => {
+test("docs/commands.md is up to date", async () => {
   const page = readFileSync(new URL("../../../docs/commands.md", import.meta.url), "utf8");
   assert.ok(page === await commandsPage(), "run `deno task docs`");
 });
 
-test("every example is a command line that its command takes", async () => {
+test("every example parses", async () => {
   for (const [path, command] of await allCommands()) {
     assert.ok(command.examples.length > 0, path);
     for (const [line] of command.examples) {
@@ -36,17 +36,16 @@ test("every example is a command line that its command takes", async () => {
   }
 });
 
-/** The words of a simple command, up to what a shell takes for itself. */
+/** Splits a command line into words, up to the first shell operator. */
 function wordsOf(line: string): string[] {
   const simple = line.split(/ (?:\||>|<|&&) /)[0];
   return [...simple.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
 }
 
 test("the help of every command fits a page of 118 columns, and names its options", async () => {
-  const long: string[] = [];
   for (const [path, command] of await allCommands()) {
     const help = commandHelp(path, command);
-    long.push(...help.split("\n").filter((line) => line.length > 118));
+    assert.deepEqual(help.split("\n").filter((line) => line.length > 118), [], path);
     for (const name of Object.keys(command.options)) {
       assert.ok(help.includes(`--${name}`), `${path} --${name}`);
     }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { Consumer } from "../../../src/client/consumer.ts";
 import { encodeHeartbeat } from "../../../src/protocol/bodies/heartbeat.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
@@ -21,7 +22,7 @@ describe("rmq group and rmq producer", () => {
 
   after(() => cluster.stop());
 
-  /** Sends `count` messages to a topic of its own and lets a group consume all of them; then its consumer leaves. */
+  /** Creates a topic with `count` messages, consumes them all and stops the consumer. */
   async function consumed(topic: string, group: string, count: number): Promise<void> {
     await rmq.ok("topic", "create", topic, "--queues", "2");
     await rmq.ok("message", "send", topic, "x", "--repeat", String(count));
@@ -43,7 +44,7 @@ describe("rmq group and rmq producer", () => {
     });
   }
 
-  test("create makes a group with settings, and refuses to make it twice", async () => {
+  test("create applies settings and rejects an existing group", async () => {
     const made = await rmq.json(
       "group",
       "create",
@@ -68,13 +69,13 @@ describe("rmq group and rmq producer", () => {
     assert.deepEqual((await rmq.json("group", "show", "billing")).brokers, made.brokers);
     assert.match(
       await rmq.fails("group", "create", "billing"),
-      /billing exists on broker-a\. Change it with/,
+      /billing already exists on broker-a\. Use/,
     );
     assert.equal(await rmq.ok("group", "create", "billing", "--replace"), "Created billing on broker-a.\n");
     assert.equal((await rmq.json("group", "show", "billing")).brokers[0].retryMaxTimes, 16);
   });
 
-  test("update changes what is said and nothing else", async () => {
+  test("update changes only the given settings", async () => {
     await rmq.ok("group", "create", "updated", "--retries", "3");
     await rmq.ok("group", "update", "updated", "--consume", "off");
     const [config] = (await rmq.json("group", "show", "updated")).brokers;
@@ -84,12 +85,12 @@ describe("rmq group and rmq producer", () => {
       await rmq.fails("group", "update", "updated", "--consume", "no"),
       /--consume takes on or off, not no/,
     );
-    assert.match(await rmq.fails("group", "update", "nobody"), /there is no group nobody/);
+    assert.match(await rmq.fails("group", "update", "nobody"), /group nobody does not exist/);
   });
 
-  test("members and list show who is connected and what is subscribed to", async () => {
+  test("members and list show consumers and subscriptions", async () => {
     await rmq.ok("topic", "create", "watched");
-    assert.match(await rmq.fails("group", "members", "watchers"), /there is no group watchers/);
+    assert.match(await rmq.fails("group", "members", "watchers"), /group watchers does not exist/);
     const consumer = consumerOf("watched", "watchers", () => {});
     await consumer.start();
     const members = await rmq.json("group", "members", "watchers");
@@ -109,13 +110,13 @@ describe("rmq group and rmq producer", () => {
     );
     assert.match(
       await rmq.fails("group", "client", "watchers"),
-      /@\S+ is connected, but its client library does not tell what it does\.\n$/,
+      /@\S+ is connected, but its library does not report status\.\n$/,
     );
     await consumer.stop();
     assert.equal(await rmq.ok("group", "members", "watchers"), "No consumer of watchers is connected.\n");
   });
 
-  test("client shows what a consumer says of itself", async () => {
+  test("client shows the status that a consumer reports", async () => {
     await rmq.ok("topic", "create", "asked");
     await rmq.ok("group", "create", "talkers");
     assert.match(await rmq.fails("group", "client", "talkers"), /no consumer of talkers is connected/);
@@ -136,17 +137,17 @@ describe("rmq group and rmq producer", () => {
     const two = await talker("talkers", "two@2");
     assert.match(
       await rmq.fails("group", "client", "talkers"),
-      /has several consumers: say one of one@1, two@2/,
+      /has several consumers; specify one of one@1, two@2/,
     );
     assert.match(
       await rmq.fails("group", "client", "talkers", "six"),
-      /talkers has no consumer six: say one of one@1/,
+      /talkers has no consumer six; specify one of one@1/,
     );
     one.close();
     two.close();
   });
 
-  /** A consumer as a broker sees it, which answers what administrators want to know as a Java client does. */
+  /** A fake consumer that responds to status requests like the Java client. */
   async function talker(group: string, clientId: string): Promise<RemotingClient> {
     const queue = (queueId: number) => `{"brokerName":"broker-a","queueId":${queueId},"topic":"asked"}`;
     const answer = (jstack: string) =>
@@ -158,7 +159,7 @@ describe("rmq group and rmq producer", () => {
       `"statusTable":{"asked":{"consumeFailedMsgs":3,"consumeFailedTPS":0.2,"consumeRT":1.5,"pullRT":0.0}}}`;
     const dispatch = new Dispatch(
       new Map([[RequestCode.GET_CONSUMER_RUNNING_INFO, (request) => ({
-        code: 0,
+        code: ResponseCode.SUCCESS,
         body: new TextEncoder().encode(
           answer(request.fields?.jstackEnable === "true" ? '"main\\n  at x"' : "null"),
         ),
@@ -180,11 +181,11 @@ describe("rmq group and rmq producer", () => {
       withoutSubscriptions: false,
     });
     const heard = await client.request(cluster.broker.address, { code: RequestCode.HEART_BEAT, body }, 5000);
-    assert.equal(heard.code, 0);
+    assert.equal(heard.code, ResponseCode.SUCCESS);
     return client;
   }
 
-  test("lag tells how far a group is behind, by group, topic and queue", async () => {
+  test("lag is shown by group, topic and queue", async () => {
     await consumed("lagging", "laggards", 4);
     assert.equal((await rmq.json("group", "lag", "laggards")).lag, 0);
     await rmq.ok("message", "send", "lagging", "x", "--repeat", "3", "--queue", "1");
@@ -216,15 +217,15 @@ describe("rmq group and rmq producer", () => {
     assert.ok(out.includes("\x1b[31m0\x1b[39m"), out);
   });
 
-  test("delete tells who is connected, and takes the retry topic along", async () => {
+  test("delete asks to confirm and also deletes the retry topic", async () => {
     await consumed("left", "parting", 1);
     const asked: string[] = [];
     const ask = (question: string) => (asked.push(question), Promise.resolve("y"));
     const { status, out } = await rmq.run(["group", "delete", "parting"], { ask });
     assert.deepEqual([status, out], [0, "Deleted parting on broker-a.\n"]);
     assert.deepEqual(asked, ["Delete the group parting on broker-a? [y/N] "]);
-    assert.match(await rmq.fails("group", "show", "parting"), /no group parting/);
-    assert.match(await rmq.fails("topic", "show", "%RETRY%parting"), /no topic %RETRY%parting/);
+    assert.match(await rmq.fails("group", "show", "parting"), /group parting does not exist/);
+    assert.match(await rmq.fails("topic", "show", "%RETRY%parting"), /topic %RETRY%parting does not exist/);
   });
 
   test("mode lets a group pop a topic, or pull it", async () => {
@@ -235,11 +236,14 @@ describe("rmq group and rmq producer", () => {
       "poppers will pop popped on broker-a.\n",
     );
     assert.equal((await rmq.json("group", "mode", "poppers", "popped", "pull")).mode, "PULL");
-    assert.match(await rmq.fails("group", "mode", "poppers", "popped", "push"), /can pop or pull, not push/);
-    assert.match(await rmq.fails("group", "mode", "nobody", "popped", "pop"), /there is no group nobody/);
+    assert.match(
+      await rmq.fails("group", "mode", "poppers", "popped", "push"),
+      /expected pop or pull, got "push"/,
+    );
+    assert.match(await rmq.fails("group", "mode", "nobody", "popped", "pop"), /group nobody does not exist/);
   });
 
-  test("producer list shows who sends", async () => {
+  test("producer list shows connected producers", async () => {
     await rmq.ok("topic", "create", "sent-to");
     const { Producer } = await import("../../../src/client/producer.ts");
     const producer = new Producer({ nameServers: cluster.nameServer.address, group: "senders" });
@@ -253,6 +257,6 @@ describe("rmq group and rmq producer", () => {
     } finally {
       producer.stop();
     }
-    assert.equal(await rmq.ok("producer", "list", "nobody"), "No such producer is connected.\n");
+    assert.equal(await rmq.ok("producer", "list", "nobody"), "No matching producer is connected.\n");
   });
 });

@@ -40,7 +40,7 @@ describe("rmq message", () => {
 
   after(() => cluster.stop());
 
-  test("send tells where the message is, and get finds it by both ids", async () => {
+  test("send prints the message's location, and get finds it by either ID", async () => {
     const [sent] = await rmq.jsonLines(
       ...["message", "send", "sent", "hello", "--key", "k1", "--key", "k2", "--tag", "red"],
       ...["--property", "colour=blue=green", "--queue", "1"],
@@ -62,7 +62,7 @@ describe("rmq message", () => {
     assert.equal(await rmq.ok("message", "get", sent.offsetMessageId, "--body"), "hello");
     assert.match(
       await rmq.fails("message", "send", "sent", "hello", "--queue", "2"),
-      /^rmq message send: sent has no queue 2 to write\.\n$/,
+      /^rmq message send: sent has no writable queue 2\.\n$/,
     );
     const shown = await rmq.ok("message", "get", sent.offsetMessageId);
     assert.match(shown, /^Keys +k1 k2$/m);
@@ -86,7 +86,7 @@ describe("rmq message", () => {
     assert.deepEqual(bodies, ["one", "two", "three", "four\n"]);
   });
 
-  test("send delivers later, and recall takes that back", async () => {
+  test("send schedules a message, and recall cancels it", async () => {
     const [waiting] = await rmq.jsonLines("message", "send", "later", "x", "--delay", "1h");
     assert.ok(waiting.recallHandle.length > 20);
     assert.deepEqual(await rmq.json("message", "recall", "later", waiting.recallHandle), {
@@ -98,7 +98,7 @@ describe("rmq message", () => {
     const told = await rmq.ok("message", "send", "later", "x", "--at", inAnHour);
     assert.match(
       told,
-      /^Sent \w+ to broker-a, where it waits\. Take it back: rmq message recall later \S+\n$/,
+      /^Scheduled \w+ on broker-a\. To cancel: rmq message recall later \S+\n$/,
     );
     const [level] = await rmq.jsonLines("message", "send", "later", "x", "--delay", "18");
     assert.equal(level.recallHandle, null);
@@ -112,12 +112,15 @@ describe("rmq message", () => {
     );
     assert.match(
       await rmq.fails("message", "send", "later", "x", "--at", "1h", "--delay", "1h"),
-      /exclude each other/,
+      /cannot be used together/,
     );
-    assert.match(await rmq.fails("message", "recall", "later", "nonsense"), /nonsense is no handle/);
+    assert.match(
+      await rmq.fails("message", "recall", "later", "nonsense"),
+      /invalid recall handle "nonsense"/,
+    );
   });
 
-  test("tail looks at properties with SQL", async () => {
+  test("tail filters by SQL", async () => {
     for (const price of [5, 15]) {
       await rmq.ok("message", "send", "priced", `costs ${price}`, "--property", `price=${price}`);
     }
@@ -125,7 +128,7 @@ describe("rmq message", () => {
     assert.deepEqual(dear.map(({ body }) => body), ["costs 15"]);
     assert.match(
       await rmq.fails("message", "tail", "priced", "--sql", "a", "--tags", "b"),
-      /exclude each other/,
+      /cannot be used together/,
     );
   });
 
@@ -133,7 +136,7 @@ describe("rmq message", () => {
     assert.equal(await rmq.ok("message", "send", "sent", "x", "--repeat", "101"), "Sent 101 messages.\n");
   });
 
-  test("tail shows the latest of all queues in the order in which they were stored", async () => {
+  test("tail merges the latest messages of all queues by store time", async () => {
     for (let i = 0; i < 12; i++) await rmq.ok("message", "send", "tailed", `m${i}`, "--queue", String(i % 2));
     const bodies = (await rmq.jsonLines("message", "tail", "tailed")).map(({ body }) => body);
     assert.deepEqual(bodies.length, 10);
@@ -159,7 +162,7 @@ describe("rmq message", () => {
     assert.deepEqual(found.map(({ body }) => body), ["wanted"]);
   });
 
-  test("tail --follow shows what comes until it is to end", async () => {
+  test("tail --follow prints new messages until stopped", async () => {
     let out = "";
     let stop = () => {};
     const stopRequested = new Promise<void>((resolve) => stop = resolve);
@@ -168,7 +171,7 @@ describe("rmq message", () => {
       stopRequested,
     });
     await rmq.ok("message", "send", "followed", "first");
-    // Sent before or after the look at the end of the queues, it is shown once.
+    // Printed once, whether it was sent before or after tail read the max offsets.
     await until(() => out.includes("first"));
     await rmq.ok("message", "send", "followed", "second");
     await until(() => out.includes("second"));
@@ -177,7 +180,7 @@ describe("rmq message", () => {
     assert.deepEqual(out.trimEnd().split("\n").map((line) => line.split("  ").at(-1)), ["first", "second"]);
   });
 
-  test("a reader who goes away ends a tail without a complaint", async () => {
+  test("tail exits quietly when the output pipe closes", async () => {
     let lines = 0;
     const { status, err } = await rmq.run(["message", "tail", "tailed", "--from", "1h"], {
       printOut: () => Promise.resolve(++lines < 3),
@@ -185,7 +188,7 @@ describe("rmq message", () => {
     assert.deepEqual([status, err, lines], [0, "", 3]);
   });
 
-  test("a reader who goes away ends a tail that follows several queues without a complaint", async () => {
+  test("tail --follow on several queues exits quietly when the output pipe closes", async () => {
     let lines = 0;
     const following = rmq.run(["message", "tail", "tailed", "-f", "--count", "2"], {
       printOut: () => Promise.resolve(++lines <= 2),
@@ -196,7 +199,7 @@ describe("rmq message", () => {
     assert.deepEqual([status, err], [0, ""]);
   });
 
-  test("find looks by key, and by message id", async () => {
+  test("find searches by key and by message ID", async () => {
     const [sent] = await rmq.jsonLines("message", "send", "found", "one", "--key", "order-7");
     await rmq.ok("message", "send", "found", "two", "--key", "order-7");
     await rmq.ok("message", "send", "found", "three", "--key", "order-8");
@@ -213,7 +216,7 @@ describe("rmq message", () => {
     assert.equal(status, 1);
   });
 
-  test("at shows the message of an offset, or tells which there are", async () => {
+  test("at shows the message at an offset, or the valid range", async () => {
     await rmq.ok("message", "send", "at", "zero", "--queue", "1");
     await rmq.ok("message", "send", "at", "one", "--queue", "1");
     assert.equal((await rmq.json("message", "at", "at", "1", "1")).body, "one");
@@ -221,7 +224,7 @@ describe("rmq message", () => {
     assert.match(await rmq.fails("message", "at", "at", "0", "0"), /has no message at 0; it is empty/);
   });
 
-  test("what is no text is shown in Base64, and nothing moves the cursor", async () => {
+  test("binary bodies are shown as Base64, and control characters are escaped", async () => {
     const producer = new Producer({ nameServers: cluster.nameServer.address, group: "bytes" });
     const { offsetMessageId } = await producer.send({
       topic: "binary",
@@ -243,7 +246,11 @@ describe("rmq message", () => {
     assert.ok(out.split("\n").every((line) => line.length <= 80));
   });
 
-  test("trace tells what clients wrote down", async () => {
+  test("trace does not report other errors as a missing trace topic", async () => {
+    assert.match(await rmq.fails("message", "trace", "id", "-b", "broker-z"), /unknown broker broker-z/);
+  });
+
+  test("trace shows the events that clients recorded", async () => {
     const id = "7F0000010000AAAAAAAAAAAAAAAA0001";
     const producer = new Producer({ nameServers: cluster.nameServer.address, group: "tracing" });
     const write = (fields: unknown[]) =>
@@ -285,30 +292,30 @@ describe("rmq message", () => {
     );
     assert.match(
       await rmq.fails("message", "trace", id, "--trace-topic", "no"),
-      /there is no topic no: traces are not/,
+      /trace topic no does not exist\. Set traceTopicEnable/,
     );
   });
 
-  test("what is wrong is told in a sentence", async () => {
+  test("invalid input gives clear errors", async () => {
     assert.match(await rmq.fails("message", "send", "sent"), /BODY is missing/);
     assert.match(await rmq.fails("message", "send", "sent", ""), /the body is empty/);
     const nothing = { readInput: () => Promise.resolve(new Uint8Array()) };
     assert.match((await rmq.run(["message", "send", "sent"], nothing)).err, /the body is empty/);
     assert.match(
       await rmq.fails("message", "send", "snet", "x"),
-      /there is no topic snet\. `rmq topic create` makes one/,
+      /topic snet does not exist\. Create it with `rmq topic create`/,
     );
     assert.match(
       await rmq.fails("message", "send", "sent", "x", "--property", "y"),
       /--property takes NAME=VALUE/,
     );
-    assert.match(await rmq.fails("message", "get", "xyz"), /xyz is no offset message id\. Say which --topic/);
+    assert.match(await rmq.fails("message", "get", "xyz"), /xyz is not an offset message ID; pass --topic/);
     assert.match(await rmq.fails("message", "get", "xyz", "-t", "sent"), /sent has no message xyz/);
     assert.match(
       await rmq.fails("message", "get", "0".repeat(32)),
-      /no broker has 0+ as an offset message id/,
+      /no broker has the offset message ID 0+/,
     );
-    assert.match(await rmq.fails("message", "tail", "nothing"), /there is no topic nothing/);
+    assert.match(await rmq.fails("message", "tail", "nothing"), /topic nothing does not exist/);
     assert.match(
       await rmq.fails("message", "tail", "sent", "--from", "soon"),
       /--from takes a time or a duration/,

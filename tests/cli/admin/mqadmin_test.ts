@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { findCommand } from "../../../src/cli/admin/mqadmin.ts";
 import { ALIASES } from "../../../src/cli/admin/mqadmin_aliases.ts";
 import { Consumer } from "../../../src/client/consumer.ts";
@@ -30,7 +31,7 @@ describe("rmq admin", () => {
   const admin = (line: string, ...more: string[]) =>
     rmq.ok("admin", ...line.split(" "), "-n", address, ...more);
 
-  test("topics are made, changed, listed and deleted with mqadmin's options", async () => {
+  test("topics are created, changed, listed and deleted with mqadmin's options", async () => {
     await admin("updateTopic -c DefaultCluster -t Made -r 4 -w 2 -p 4 -o true -a +message.type=FIFO");
     const shown = JSON.parse(await admin("topicRoute -t Made --json"));
     assert.deepEqual([shown.brokers[0].readQueues, shown.brokers[0].writeQueues, shown.brokers[0].perm], [
@@ -41,14 +42,14 @@ describe("rmq admin", () => {
     await admin(`updateTopic -b ${cluster.broker.address} -t Made`);
     assert.equal(JSON.parse(await admin("topicRoute -t Made --json")).brokers[0].writeQueues, 8);
     await admin("updateTopicPerm -t Made -p 2 -c DefaultCluster");
-    assert.equal(JSON.parse(await admin("topicClusterList -t Made --json")).brokers[0].perm, 2);
+    assert.equal(JSON.parse(await admin("topicClusterList -t Made --json")).brokers[0].perm, Perm.WRITE);
     assert.ok((await admin("topicList")).split("\n").includes("Made"));
     assert.match(await admin("topicStatus -t Made"), /^broker-a +0 +0 +0 /m);
     await admin("deleteTopic -t Made -c DefaultCluster");
     assert.ok(!(await admin("topiclist")).includes("Made"));
   });
 
-  test("groups, positions and messages are served with mqadmin's options", async () => {
+  test("group, offset and message commands take mqadmin's options", async () => {
     await admin("updateTopic -c DefaultCluster -t T -r 1 -w 1");
     await admin("updateSubGroup -c DefaultCluster -g G -r 3 -s true -o false");
     assert.match(await admin("getConsumerConfig -g G"), /^broker-a +yes +yes +no +3 +1$/m);
@@ -87,19 +88,22 @@ describe("rmq admin", () => {
     await admin("skipAccumulatedMessage -g G -t T");
     assert.match(
       await rmq.fails("admin", ..."skipAccumulatedMessage -g G -t T -c Other -n".split(" "), address),
-      /there is no cluster Other/,
+      /unknown cluster Other/,
     );
     await admin("cloneGroupOffset -s G -d H -t T");
     for (const target of [[], ["-b", cluster.broker.address]]) {
       const refused = await rmq.fails("admin", "deleteSubGroup", "-g", "G", "-n", address, ...target);
-      assert.match(refused, /a group is deleted on a whole cluster: say --clusterName/);
+      assert.match(refused, /groups are deleted cluster-wide; pass --clusterName/);
     }
     assert.match(await admin("getConsumerConfig -g G"), /^broker-a /m);
     await admin("deleteSubGroup -c DefaultCluster -g G -r true");
-    assert.match((await rmq.run(["admin", "getConsumerConfig", "-g", "G", "-n", address])).err, /no group G/);
+    assert.match(
+      (await rmq.run(["admin", "getConsumerConfig", "-g", "G", "-n", address])).err,
+      /group G does not exist/,
+    );
   });
 
-  test("brokers and name servers are served with mqadmin's options", async () => {
+  test("broker and name server commands take mqadmin's options", async () => {
     assert.match(await admin("clusterList"), /^DefaultCluster +broker-a +0 /m);
     assert.match(await admin("brokerStatus -c DefaultCluster"), /^brokerActive +true$/m);
     await admin("updateBrokerConfig -b broker-a -k maxMessageSize -v 5000");
@@ -118,10 +122,10 @@ describe("rmq admin", () => {
       /takes get, put or delete, not x/,
     );
     assert.match(await admin("getNamesrvConfig"), /^listenPort=/m);
-    assert.match(await admin("producer -b broker-a"), /RMQ_CLI_PRODUCER|No such producer/);
+    assert.match(await admin("producer -b broker-a"), /RMQ_CLI_PRODUCER|No matching producer/);
   });
 
-  test("what is missing, unknown or not to be had is told in a sentence", async () => {
+  test("missing options and unsupported commands give clear errors", async () => {
     assert.match(
       await rmq.fails("admin", "updateTopic", "-t", "X"),
       /--brokerAddr or --clusterName is missing/,
@@ -130,12 +134,12 @@ describe("rmq admin", () => {
       await rmq.fails("admin", "deleteTopic", "-t", "X"),
       /--clusterName is missing\.\nTry `rmq admin/,
     );
-    assert.match(await rmq.fails("admin", "topicStatus", "-x"), /-x is no option of this command/);
+    assert.match(await rmq.fails("admin", "topicStatus", "-x"), /unknown option -x/);
     assert.match(
       await rmq.fails("admin", "electMaster"),
-      /it has no electMaster\..* use Apache's mqadmin for the rest/,
+      /unsupported command "electMaster"\..* use Apache's mqadmin/,
     );
-    assert.match(await rmq.ok("admin", "--help"), /^ {2}updateTopic +does `rmq topic create`$/m);
+    assert.match(await rmq.ok("admin", "--help"), /^ {2}updateTopic +rmq topic create$/m);
     assert.match(await rmq.ok("admin", "help", "updateTopic"), /^ {2}-r, --readQueueNums VALUE$/m);
   });
 });

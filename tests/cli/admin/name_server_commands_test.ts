@@ -20,18 +20,18 @@ describe("rmq kv and rmq config", () => {
     await rmq.ok("kv", "put", "space", "k", "a value");
     assert.equal(await rmq.ok("kv", "get", "space", "k"), "a value\n");
     assert.deepEqual(await rmq.json("kv", "list", "space"), { namespace: "space", table: { k: "a value" } });
-    assert.match(await rmq.fails("kv", "delete", "space", "k"), /Delete k in space\? Nobody can be asked/);
+    assert.match(await rmq.fails("kv", "delete", "space", "k"), /Delete k in space\? No terminal/);
     await rmq.json("kv", "delete", "space", "k", "--yes");
-    assert.equal(await rmq.ok("kv", "list", "space"), "There is nothing in space.\n");
+    assert.equal(await rmq.ok("kv", "list", "space"), "No keys in space.\n");
   });
 
   test("the configuration of name servers is shown and changed", async () => {
     const { nameServers } = await rmq.json("config", "get", "scan*", "listenPort");
     assert.deepEqual(Object.keys(nameServers[0].config), ["listenPort", "scanNotActiveBrokerInterval"]);
     assert.match(await rmq.ok("config", "get", "listenPort"), /^listenPort=\d+\n$/);
-    assert.match(await rmq.fails("config", "get", "nothing"), /no name server has a key nothing/);
-    assert.match(await rmq.fails("config", "get", "lisenPort"), /Is listenPort meant\?/);
-    assert.match(await rmq.fails("config", "set", "nothing=1"), /it has no key nothing; nothing was changed/);
+    assert.match(await rmq.fails("config", "get", "nothing"), /unknown name server key nothing/);
+    assert.match(await rmq.fails("config", "get", "lisenPort"), /did you mean listenPort\?/);
+    assert.match(await rmq.fails("config", "set", "nothing=1"), /unknown key nothing; nothing was changed/);
     const changed = await rmq.ok("config", "set", "listenPort=9999", "returnOrderTopicConfigToBroker=true");
     assert.match(
       changed,

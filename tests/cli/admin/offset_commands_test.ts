@@ -42,7 +42,7 @@ describe("rmq offset", () => {
     return count;
   }
 
-  test("show tells where a group stands in each queue", async () => {
+  test("show lists the consumer offset of each queue", async () => {
     await consumed("shown", "standing", 3);
     const { queues } = await rmq.json("offset", "show", "standing", "shown");
     assert.deepEqual(
@@ -54,19 +54,19 @@ describe("rmq offset", () => {
     assert.match(await rmq.ok("offset", "show", "standing"), /^shown +broker-a +0 +3 +3 +0 +\d+s$/m);
     assert.equal(
       await rmq.ok("offset", "show", "standing", "other"),
-      "standing has not consumed anything of other yet.\n",
+      "standing has not consumed anything from other yet.\n",
     );
   });
 
-  test("reset shows what would be, and --dry-run changes nothing", async () => {
+  test("reset shows its plan, and --dry-run changes nothing", async () => {
     await consumed("planned", "planners", 3);
     const out = await rmq.ok("offset", "reset", "planners", "planned", "--to", "earliest", "--dry-run");
-    assert.match(out, /^broker-a +0 +3 +0 +-3\n3 messages consumed again, 0 skipped\n$/m);
+    assert.match(out, /^broker-a +0 +3 +0 +-3\n3 messages to replay, 0 to skip\n$/m);
     assert.equal((await rmq.json("offset", "show", "planners", "planned")).queues[0].consumerOffset, 3);
     assert.match(
       await (async () =>
         (await rmq.run(["offset", "reset", "planners", "planned", "--to", "earliest"])).err)(),
-      /Move planners in planned\? Nobody can be asked here: say --yes/,
+      /Reset the offsets of planners in planned\? No terminal to confirm on; pass --yes/,
     );
   });
 
@@ -77,7 +77,7 @@ describe("rmq offset", () => {
     assert.equal(await received("again", "repeaters", 5), 5);
   });
 
-  test("a group goes to an offset, to a time, and to the end", async () => {
+  test("reset accepts an offset, a time and latest", async () => {
     await consumed("moved", "movers", 4);
     const to = async (place: string, ...more: string[]) =>
       (await rmq.json("offset", "reset", "movers", "moved", "--to", place, "--yes", ...more)).queues[0].to;
@@ -89,7 +89,7 @@ describe("rmq offset", () => {
     assert.equal(await to("now"), 4);
   });
 
-  test("brokers that know only whole topics are told positions of groups without consumers", async () => {
+  test("without server-side reset, the offsets of offline groups are committed directly", async () => {
     await consumed("older", "elders", 4);
     await rmq.ok("broker", "config", "set", "-b", "broker-a", "useServerSideResetOffset=false");
     try {
@@ -101,13 +101,13 @@ describe("rmq offset", () => {
       const { status, err } = await rmq.run(["offset", "reset", "elders", "older", "--to", "1", "--yes"]);
       await consumer.stop();
       assert.equal(status, 1);
-      assert.match(err, /broker-a \(.*\): consumers are connected, .* stop them first/);
+      assert.match(err, /broker-a \(.*\): this broker can reset connected consumers only .* stop them first/);
     } finally {
       await rmq.ok("broker", "config", "set", "-b", "broker-a", "useServerSideResetOffset=true");
     }
   });
 
-  test("clone gives a group the positions of another", async () => {
+  test("clone copies offsets between groups", async () => {
     await consumed("cloned", "original", 3);
     await rmq.ok("group", "create", "copy");
     const { brokers } = await rmq.json("offset", "clone", "original", "copy", "cloned", "--yes");
@@ -115,7 +115,7 @@ describe("rmq offset", () => {
     assert.equal((await rmq.json("offset", "show", "copy", "cloned")).queues[0].consumerOffset, 3);
   });
 
-  test("clone is refused while consumers would write their own positions back", async () => {
+  test("clone is rejected while the target group has consumers", async () => {
     await consumed("busy", "leader", 3);
     let received = 0;
     const consumer = consumerOf("busy", "follower", (messages) => void (received += messages.length));
@@ -123,18 +123,18 @@ describe("rmq offset", () => {
     await until(() => received === 3);
     assert.match(
       await rmq.fails("offset", "clone", "leader", "follower", "--yes"),
-      /^rmq offset clone: follower is consuming \(.+\) and would write its own positions back: stop it first\.\n$/,
+      /^rmq offset clone: follower has consumers \(.+\) that would overwrite the offsets; stop them first\.\n$/,
     );
     await consumer.stop();
     await rmq.ok("offset", "clone", "leader", "follower", "--yes");
   });
 
-  test("what is wrong is told in a sentence", async () => {
+  test("invalid input gives clear errors", async () => {
     await consumed("wrong", "mistaken", 1);
     const reset = (...args: string[]) => rmq.fails("offset", "reset", "mistaken", "wrong", ...args);
-    assert.match(await reset(), /say where to with --to/);
+    assert.match(await reset(), /--to is required/);
     assert.match(await reset("--to", "tomorrow"), /--to takes earliest, latest, a time, .* not tomorrow/);
-    assert.match(await reset("--to", "1", "--queue", "7"), /wrong has no queue 7 to read/);
+    assert.match(await reset("--to", "1", "--queue", "7"), /wrong has no readable queue 7/);
     const { status, out, err } = await rmq.run([
       "offset",
       "reset",

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Runs command lines of administrators in this process, against a cluster in this process. */
+/** Runs admin commands in this process. */
 import assert from "node:assert/strict";
 import { findCommand } from "../../../src/cli/admin/mqadmin.ts";
 import type { Surroundings } from "../../../src/cli/command/command.ts";
@@ -27,7 +27,7 @@ export class Rmq {
     this.nameServers = nameServers;
   }
 
-  /** Runs to the end. `surroundings` adds a terminal, an operator who answers, an input. */
+  /** `surroundings` can add a terminal, prompt answers or standard input. */
   async run(args: readonly string[], surroundings: Partial<Surroundings> = {}): Promise<Outcome> {
     let [out, err] = ["", ""];
     const status = await run(args, {
@@ -40,7 +40,7 @@ export class Rmq {
     return { status, out, err };
   }
 
-  /** What a command prints that succeeds. */
+  /** The output of a command that must succeed. */
   async ok(...args: string[]): Promise<string> {
     const { status, out, err } = await this.run(args);
     assert.deepEqual([status, err], [0, ""], `rmq ${args.join(" ")}\n${out}`);
@@ -52,21 +52,21 @@ export class Rmq {
     return (await this.ok(...args)).trimEnd().split("\n").slice(1).map((line) => line.trim().split(/\s+/));
   }
 
-  /** The sentence of a command that fails. */
+  /** The error output of a command that must fail. */
   async fails(...args: string[]): Promise<string> {
     const { status, out, err } = await this.run(args);
     assert.deepEqual([status, out], [1, ""], `rmq ${args.join(" ")}\n${out}${err}`);
     return err;
   }
 
-  /** What a command prints with --json; only keys that its help tells may occur. */
+  /** The parsed --json output, which may contain only documented keys. */
   async json(...args: string[]): Promise<Parsed> {
     const parsed = JSON.parse(await this.ok(...args, "--json"));
     await assertDocumented(args, parsed);
     return parsed;
   }
 
-  /** The same for commands that print a document on each line. */
+  /** Like `json`, for JSON Lines. */
   async jsonLines(...args: string[]): Promise<Parsed[]> {
     const lines = (await this.ok(...args, "--json")).trimEnd().split("\n").filter((line) => line !== "");
     const documents = lines.map((line) => JSON.parse(line));
@@ -82,7 +82,7 @@ export async function assertDocumented(args: readonly string[], parsed: Parsed):
   const command = await findCommand(args.slice(0, 3).join(" ")) ??
     await findCommand(args.slice(0, 2).join(" "));
   const unknown = [...keysOf(parsed)].filter((key) => !command.json!.includes(`"${key}"`));
-  assert.deepEqual(unknown, [], `keys that the help of rmq ${args.slice(0, 2).join(" ")} does not tell`);
+  assert.deepEqual(unknown, [], `undocumented keys of rmq ${args.slice(0, 2).join(" ")}`);
 }
 
 function* keysOf(value: Parsed): Generator<string> {
@@ -103,7 +103,7 @@ export function terminal(columns: number, hasColours = false) {
 /** Nothing listens there: ports below 1024 are not given to tests. */
 export const DEAD_ADDRESS = "127.0.0.1:9";
 
-/** Makes a name server believe in a broker, of which nothing but this is there. @returns what ends it */
+/** Registers a fake broker. @returns a function that disconnects it */
 export async function register(nameServer: string, brokerName: string, brokerId: number, address: string) {
   const client = new RemotingClient();
   await NameServerApi.at(client, nameServer).registerBroker(

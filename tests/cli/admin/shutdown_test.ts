@@ -18,7 +18,7 @@ interface Server {
   ended: Promise<number | null>;
 }
 
-/** Starts it and waits until it says that it serves. */
+/** Starts a server and waits until it is ready. */
 function start(...args: string[]): Promise<Server> {
   const child = spawn(process.execPath, [...runtimeArgs, main, ...args], {
     env: { ...process.env, RMQ_LOG_DIR: "none" },
@@ -51,7 +51,7 @@ describe("rmq shutdown", () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  test("a broker is found by the lock of its store, and has ended when the command has", async () => {
+  test("finds a broker by its store lock and waits for it to exit", async () => {
     const store = join(directory, "store");
     const file = join(directory, "broker.conf");
     writeFileSync(file, `storePathRootDir=${store}\nlistenPort=0\nbrokerIP1=127.0.0.1\n`);
@@ -61,18 +61,18 @@ describe("rmq shutdown", () => {
     assert.equal(readFileSync(pidFile, "utf8"), `${child.pid}\n`);
     assert.equal(
       await rmq.ok("shutdown", "broker", "-c", file),
-      `The broker (process ${child.pid}) has ended.\n`,
+      `Stopped the broker (process ${child.pid}).\n`,
     );
     assert.equal(await ended, 0);
     assert.ok(!existsSync(pidFile));
     assert.ok(!existsSync(join(store, "abort")));
     assert.match(
       await rmq.fails("shutdown", "broker", "--store", store),
-      /no broker has the store .*Say which one/,
+      /no broker is using the store .*Select one/,
     );
   });
 
-  test("a name server is found by its table, and by its port where there are several", async () => {
+  test("finds a name server by its KV file, and by port if there are several", async () => {
     const fileOf = (name: string) => {
       const path = join(directory, `${name}.conf`);
       writeFileSync(
@@ -85,19 +85,19 @@ describe("rmq shutdown", () => {
     const second = await start("namesrv", "-c", fileOf("two"));
     children.push(first.child, second.child);
     const refused = await rmq.fails("shutdown", "namesrv", "-c", fileOf("one"));
-    const [, ...ports] = /several name servers run here, on the ports (\d+), (\d+): say which one/.exec(
+    const [, ...ports] = /name servers are running on ports (\d+), (\d+); select one/.exec(
       refused,
     )!;
     for (const port of ports) {
       assert.match(
         await rmq.ok("shutdown", "namesrv", "-c", fileOf("one"), "--port", port),
-        /^The name server \(process \d+\) has ended\.\n$/,
+        /^Stopped the name server \(process \d+\)\.\n$/,
       );
     }
     assert.deepEqual([await first.ended, await second.ended], [0, 0]);
     assert.match(
       await rmq.fails("shutdown", "namesrv", "-c", fileOf("one")),
-      /no name server runs with the table/,
+      /no name server is using \S+kv\.json/,
     );
   });
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The program itself on a terminal that `script` makes, and in a pipe. */
+/** Runs the real program on a pseudo-terminal (from `script`) and in a pipe. */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -83,7 +83,7 @@ describe("on a terminal and in a pipe", () => {
     assert.ok(shell.out.includes("\x1b[?1049lstatus 0\r\nicanon"), shell.out);
   });
 
-  test("what destroys asks, and takes the answer from the terminal", { skip }, async () => {
+  test("destructive commands prompt on the terminal", { skip }, async () => {
     await rmq.ok("topic", "create", "doomed");
     const no = onTerminal("topic delete doomed");
     await until(() => no.out.includes("[y/N] "));
@@ -105,7 +105,7 @@ describe("on a terminal and in a pipe", () => {
     assert.match(plain.out, /TOPIC +TYPE/);
   });
 
-  test("a reader that has enough ends a command without noise", async () => {
+  test("a command exits quietly when its pipe closes", async () => {
     const line = `${program} message tail orders --from 1h | head -n 1; exit "\${PIPESTATUS[0]}"`;
     const shell = new Shell("bash", ["-c", line], { NAMESRV_ADDR: cluster.nameServer.address });
     shells.push(shell);

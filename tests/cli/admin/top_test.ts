@@ -28,7 +28,7 @@ function snapshot(takenMs: number, written: number, consumed: number): Snapshot 
   };
 }
 
-test("rates are what has changed between two looks", () => {
+test("rates are the change between two snapshots", () => {
   const rates = topRates(snapshot(8000, 100, 40), snapshot(10_000, 300, 140), snapshot(0, 60, 40));
   assert.deepEqual(
     [rates.inPerSecond, rates.outPerSecond, rates.lag, rates.measuredMs],
@@ -42,7 +42,7 @@ test("rates are what has changed between two looks", () => {
   assert.deepEqual([billing.outPerSecond, billing.lagPerSecond, billing.behindMs], [10, 14, 9500]);
 });
 
-test("in less time than consumers take to commit, the broker's own count is the rate of a group", () => {
+test("below the commit interval, a group's rate comes from the broker", () => {
   const rates = topRates(snapshot(0, 100, 40), snapshot(2000, 300, 40));
   assert.equal(rates.groups[0].outPerSecond, 77);
 });
@@ -70,7 +70,7 @@ test("the screen never has more lines or columns than the terminal", () => {
   }
 });
 
-test("few groups leave their room to topics", () => {
+test("topics use the rows that groups do not need", () => {
   const now = snapshot(0, 1, 0);
   const topics = new Map(Array.from({ length: 50 }, (_, i) => [`topic-${i}`, now.topics.get("orders")!]));
   const lines = new TopScreen(plain).lines(topRates(now, { ...now, topics }), {
@@ -84,7 +84,7 @@ test("few groups leave their room to topics", () => {
   assert.ok(lines.some((line) => line.startsWith("billing")));
 });
 
-/** `rmq top` on a terminal where it has drawn once; `out` is all that it has written. */
+/** Starts `rmq top` on a fake terminal and waits for the first screen. */
 async function startTop(address: string) {
   const top = { out: "", press: (_key: string) => {} };
   const running = new Rmq(address).run(["top", "--interval", "20ms"], {
@@ -109,7 +109,7 @@ describe("rmq top against a cluster", () => {
 
   after(() => cluster.stop());
 
-  test("not on a terminal it measures once", async () => {
+  test("measures once without a terminal", async () => {
     const { topics, measuredMs } = await rmq.json("top", "--interval", "20ms");
     assert.deepEqual(topics.map((one: { topic: string; messages: number }) => [one.topic, one.messages]), [[
       "busy",
@@ -151,7 +151,7 @@ describe("rmq top against a cluster", () => {
     assert.equal(areKeysRead, false);
   });
 
-  test("it says what it waits for, and ends at once when it is asked to", async () => {
+  test("shows progress while loading and can be interrupted", async () => {
     const shown: string[] = [];
     const silent = createServer();
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
@@ -167,22 +167,22 @@ describe("rmq top against a cluster", () => {
       await until(() => shown.length > 0);
       stop();
       assert.deepEqual(await running, { status: 0, out: "", err: "" });
-      assert.deepEqual(shown, ["asking brokers about their topics and groups", ""]);
+      assert.deepEqual(shown, ["loading topics and groups", ""]);
     } finally {
       silent.close();
     }
   });
 
-  test("a cluster that goes away is told on the screen, and top goes on", async () => {
+  test("reports a lost cluster on screen and keeps running", async () => {
     const other = await startTestCluster();
     const top = await startTop(other.nameServer.address);
     await other.stop();
-    await until(() => top.out.includes("no name server answers at"));
+    await until(() => top.out.includes("cannot reach a name server at"));
     top.press("\x03");
     assert.equal((await top.running).status, 0);
   });
 
-  test("where no broker answers any more, the screen has a line for each and no other", async () => {
+  test("if all brokers fail, shows exactly one error line for each", async () => {
     const other = await startTestCluster();
     const top = await startTop(other.nameServer.address);
     const unregister = await register(other.nameServer.address, "ghost", 0, DEAD_ADDRESS);

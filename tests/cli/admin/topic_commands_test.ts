@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { Rmq, terminal } from "./rmq.ts";
 
@@ -15,17 +16,17 @@ describe("rmq topic", () => {
 
   after(() => cluster.stop());
 
-  test("an empty cluster says that it has no topics of users", async () => {
+  test("list says so if there are no user topics", async () => {
     const other = await startTestCluster();
     try {
       const out = await new Rmq(other.nameServer.address).ok("topic", "list");
-      assert.equal(out, "There is no topic yet. --all shows those that are not of users.\n");
+      assert.equal(out, "No topics. Use --all to include system topics.\n");
     } finally {
       await other.stop();
     }
   });
 
-  test("create makes a topic that clients find at once, and refuses to make it twice", async () => {
+  test("create makes a topic routable at once and rejects an existing one", async () => {
     assert.equal(
       await rmq.ok("topic", "create", "orders", "--queues", "4"),
       "Created orders with 4 queues on broker-a.\n",
@@ -35,7 +36,7 @@ describe("rmq topic", () => {
     ]);
     assert.match(
       await rmq.fails("topic", "create", "orders"),
-      /^rmq topic create: orders exists on broker-a\. Change it with `rmq topic update`, or say --replace\.\n$/,
+      /^rmq topic create: orders already exists on broker-a\. Use `rmq topic update`, or pass --replace\.\n$/,
     );
     await rmq.ok("topic", "create", "orders", "--replace", "--queues", "6");
     const { brokers } = await rmq.json("topic", "route", "orders");
@@ -49,7 +50,7 @@ describe("rmq topic", () => {
       broker: "broker-a",
       readQueues: 8,
       writeQueues: 8,
-      perm: 4,
+      perm: Perm.READ,
       order: true,
       attributes: { "message.type": "FIFO" },
     }]);
@@ -57,7 +58,7 @@ describe("rmq topic", () => {
     assert.deepEqual([brokers, messageType], [made.brokers, "FIFO"]);
   });
 
-  test("update changes what is said and nothing else", async () => {
+  test("update changes only the given settings", async () => {
     await rmq.ok("topic", "create", "changed", "--queues", "4", "--type", "FIFO", "--order");
     await rmq.ok("topic", "update", "changed", "--write-queues", "2");
     const { brokers: [config] } = await rmq.json("topic", "show", "changed");
@@ -75,7 +76,7 @@ describe("rmq topic", () => {
     assert.deepEqual([after.order, after.attributes], [false, {}]);
   });
 
-  test("name servers keep the queues of order topics for as long as they are such", async () => {
+  test("name servers hold a topic's queue list only while it is ordered", async () => {
     const kept = async () => {
       const { steady, loose } = (await rmq.json("kv", "list", "ORDER_TOPIC_CONFIG")).table;
       return [steady, loose];
@@ -83,12 +84,12 @@ describe("rmq topic", () => {
     await rmq.ok("topic", "create", "steady", "--queues", "4", "--order");
     await rmq.ok("topic", "create", "loose");
     assert.deepEqual(await kept(), ["broker-a:4", undefined]);
-    // One broker of the topic is away: its queues stay.
+    // An offline broker keeps its queues.
     await rmq.ok("kv", "put", "ORDER_TOPIC_CONFIG", "steady", "broker-z:4;broker-a:4");
     await rmq.ok("topic", "update", "steady", "--queues", "6");
     await rmq.ok("topic", "update", "loose", "--queues", "6");
     assert.deepEqual(await kept(), ["broker-z:4;broker-a:6", undefined]);
-    // Not even broker-z: producers would send there only.
+    // broker-z must go too, or producers would send only there.
     await rmq.ok("topic", "update", "steady", "--unordered", "-b", "broker-a");
     assert.deepEqual(await kept(), [undefined, undefined]);
     await rmq.ok("topic", "update", "steady", "--order");
@@ -99,7 +100,7 @@ describe("rmq topic", () => {
     assert.deepEqual(await kept(), [undefined, undefined]);
   });
 
-  test("update asks before it takes queues away with messages that are not consumed", async () => {
+  test("update asks before removing queues with unconsumed messages", async () => {
     await rmq.ok("topic", "create", "shrunk", "--queues", "4");
     await rmq.ok("group", "create", "late");
     await rmq.ok("message", "send", "shrunk", "x", "--queue", "1");
@@ -109,11 +110,11 @@ describe("rmq topic", () => {
     await rmq.ok("offset", "reset", "late", "shrunk", "--to", "earliest", "--yes");
     assert.match(
       await rmq.fails("topic", "update", "shrunk", "--queues", "2"),
-      /Leave 2 messages that late did not consume yet in queues of shrunk that nobody reads then\? Nobody can be/,
+      /Remove queues of shrunk that hold 2 messages not yet consumed by late\? No terminal/,
     );
     assert.match(
       await rmq.fails("topic", "create", "shrunk", "--replace", "--queues", "2"),
-      /Leave 2 messages that late did not consume yet in queues of shrunk/,
+      /Remove queues of shrunk that hold 2 messages not yet consumed by late/,
     );
     await rmq.ok("topic", "update", "shrunk", "--write-queues", "2");
     assert.equal((await rmq.json("topic", "show", "shrunk")).brokers[0].readQueues, 4);
@@ -123,7 +124,7 @@ describe("rmq topic", () => {
     await rmq.ok("topic", "update", "shrunk", "--queues", "2");
   });
 
-  test("list shows topics of users by pattern, all with --all, names with --quiet", async () => {
+  test("list shows user topics by pattern, all with --all, names with --quiet", async () => {
     await rmq.ok("topic", "create", "list-one");
     await rmq.ok("topic", "create", "list-ten");
     assert.deepEqual((await rmq.rows("topic", "list", "list-*")).map(([topic]) => topic), [
@@ -168,20 +169,20 @@ describe("rmq topic", () => {
     const no = await rmq.run(["topic", "delete", "doomed"], answer("n"));
     assert.deepEqual([no.status, no.out, no.err], [1, "", "rmq topic delete: nothing was changed.\n"]);
     assert.deepEqual(questions, ["Delete doomed with 1 message on broker-a? [y/N] "]);
-    assert.match(await rmq.fails("topic", "delete", "doomed"), /Nobody can be asked here: say --yes/);
+    assert.match(await rmq.fails("topic", "delete", "doomed"), /No terminal to confirm on; pass --yes/);
     const yes = await rmq.run(["topic", "delete", "doomed"], answer("yes"));
     assert.deepEqual([yes.status, yes.out], [0, "Deleted doomed on broker-a.\n"]);
-    assert.match(await rmq.fails("topic", "route", "doomed"), /name servers know no route of doomed/);
+    assert.match(await rmq.fails("topic", "route", "doomed"), /no route for topic doomed/);
     await rmq.ok("topic", "create", "doomed");
     assert.deepEqual((await rmq.json("topic", "delete", "doomed", "--yes")).deleted, [
       { topic: "doomed", brokers: ["broker-a"] },
     ]);
   });
 
-  test("what is wrong is told in a sentence", async () => {
+  test("invalid input gives clear errors", async () => {
     assert.match(
       await rmq.fails("topic", "show", "nothing"),
-      /there is no topic nothing\. `rmq topic list` shows/,
+      /topic nothing does not exist\. See `rmq topic list`/,
     );
     assert.match(
       await rmq.fails("topic", "update", "orders", "--perm", "9"),
@@ -199,12 +200,15 @@ describe("rmq topic", () => {
     assert.match(await rmq.fails("topic", "create", "a b"), /\(INVALID_PARAMETER, code 29\)/);
     assert.match(
       await rmq.fails("topic", "list", "-c", "Other"),
-      /no cluster Other; there is DefaultCluster/,
+      /unknown cluster Other; available: DefaultCluster/,
     );
-    assert.match(await rmq.fails("topic", "list", "-b", "broker-z"), /no broker broker-z; there is broker-a/);
+    assert.match(
+      await rmq.fails("topic", "list", "-b", "broker-z"),
+      /unknown broker broker-z; available: broker-a/,
+    );
     assert.match(
       await rmq.fails("topic", "lst"),
-      /lst is nothing that it does\. Is `rmq topic list` meant\?/,
+      /unknown command "lst"; did you mean "list"\?/,
     );
   });
 

@@ -20,7 +20,7 @@ test("options may be long or short, with = or without, and in groups", () => {
   );
 });
 
-test("what is not given is undefined, empty or false", () => {
+test("omitted options are undefined, empty or false", () => {
   assert.deepEqual(parseOptions(options, []), {
     configFile: undefined,
     set: [],
@@ -33,18 +33,18 @@ test("the last of a repeated option counts", () => {
   assert.equal(parseOptions(options, ["-c", "a", "--configFile", "b"]).configFile, "b");
 });
 
-test("what can't be understood is told as a sentence", () => {
+test("invalid arguments give clear errors", () => {
   const wrong: [string[], string][] = [
-    [["--colour"], "--colour is no option of this command."],
-    [["--pint"], "--pint is no option of this command. Is --print meant?"],
-    [["-x"], "-x is no option of this command."],
-    [["--toString"], "--toString is no option of this command."],
+    [["--colour"], "unknown option --colour."],
+    [["--pint"], "unknown option --pint; did you mean --print?"],
+    [["-x"], "unknown option -x."],
+    [["--toString"], "unknown option --toString."],
     [["-c"], "-c needs a value: FILE."],
     [["--set"], "--set needs a value: KEY=VALUE."],
     [["-c", "-p"], "-c needs a value: FILE."],
     [["--print=yes"], "--print takes no value."],
-    [["start"], "start is not expected here."],
-    [["--", "start"], "start is not expected here."],
+    [["start"], 'unexpected argument "start".'],
+    [["--", "start"], 'unexpected argument "start".'],
   ];
   for (const [args, message] of wrong) {
     assert.throws(() => parseOptions(options, args), (error: Error) => {
@@ -55,11 +55,11 @@ test("what can't be understood is told as a sentence", () => {
   }
 });
 
-test("a value may be a number below 0", () => {
+test("a value may be a negative number", () => {
   assert.equal(parseOptions(options, ["-c", "-1", "-p"]).configFile, "-1");
 });
 
-test("a value may begin with a dash behind =", () => {
+test("a value may begin with a dash after =", () => {
   assert.equal(parseOptions(options, ["--configFile=-p"]).configFile, "-p");
 });
 

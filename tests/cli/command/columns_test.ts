@@ -24,7 +24,7 @@ test("columns are aligned, numbers to the right, without blanks at the end", () 
   );
 });
 
-test("where it is narrow, optional columns are left out before names become too short", () => {
+test("on a narrow terminal, optional columns are left out before names become too short", () => {
   const name = `orders-${"x".repeat(30)}-production`;
   const long: Table = { ...table, rows: [[name, 1000, "more"]] };
   const at = (columns: number) => layOut(long, columns, plain).trimEnd().split("\n");
@@ -37,13 +37,13 @@ test("where it is narrow, optional columns are left out before names become too 
   }
 });
 
-test("what is cut out of a name is its middle", () => {
+test("names are truncated in the middle", () => {
   assert.equal(cutMiddle("orders-of-europe", 16), "orders-of-europe");
   assert.equal(cutMiddle("orders-of-europe", 10), "orders…ope");
   assert.ok(stringWidth(cutMiddle("订单订单订单订单", 9)) <= 9);
 });
 
-test("wide characters count as what they take", () => {
+test("wide characters count by display width", () => {
   const wide = layOut(
     { columns: [{ head: "K" }, { head: "V" }], rows: [["订单", "x"], ["ab", "y"]] },
     undefined,

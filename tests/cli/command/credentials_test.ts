@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { credentialsOf } from "../../../src/cli/command/credentials.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { Dispatch } from "../../../src/remoting/dispatch.ts";
@@ -38,13 +39,13 @@ describe("credentialsOf()", () => {
     });
   });
 
-  test("wants both, and a file with something in it", () => {
-    assert.throws(() => credentialsOf({ "access-key": "admin" }), /go together/);
-    assert.throws(() => credentialsOf({ "secret-key-file": "x" }), /go together/);
+  test("requires both options and a non-empty file", () => {
+    assert.throws(() => credentialsOf({ "access-key": "admin" }), /must be used together/);
+    assert.throws(() => credentialsOf({ "secret-key-file": "x" }), /must be used together/);
     const missing = join(path, "none");
     assert.throws(
       () => credentialsOf({ "access-key": "admin", "secret-key-file": missing }),
-      { message: `${missing} can't be read: there is no such file` },
+      { message: `cannot read ${missing}: no such file` },
     );
     const empty = fileOf("empty", "\n");
     assert.throws(() => credentialsOf({ "access-key": "admin", "secret-key-file": empty }), /is empty/);
@@ -83,12 +84,12 @@ describe("credentialsOf()", () => {
   });
 });
 
-/** Runs `go` with a name server that refuses all, and gives the fields of what it was asked. */
+/** Runs `go` against a name server that rejects everything. @returns the fields of each request */
 async function asked(go: (rmq: Rmq) => Promise<unknown>): Promise<Request["fields"][]> {
   const fields: Request["fields"][] = [];
   const refuse = (request: Request) => {
     fields.push(request.fields);
-    return { code: 16, remark: "check signature failed" };
+    return { code: ResponseCode.NO_PERMISSION, remark: "check signature failed" };
   };
   const dispatch = new Dispatch(new Map([[RequestCode.GET_BROKER_CLUSTER_INFO, refuse]]));
   const server = await RemotingServer.listen({ host: "127.0.0.1", port: 0, dispatch });
@@ -100,14 +101,14 @@ async function asked(go: (rmq: Rmq) => Promise<unknown>): Promise<Request["field
   return fields;
 }
 
-test("commands sign what they ask, and tell how keys are given where they are refused", async () => {
+test("commands sign requests, and explain how to pass keys when rejected", async () => {
   const file = fileOf("key", "12345678");
   const fields = await asked(async (rmq) => {
     const keys = ["--access-key", "admin", "--secret-key-file", file];
     const sentence = await rmq.fails("broker", "list", ...keys);
     assert.match(
       sentence,
-      /check signature failed \(NO_PERMISSION, code 16\)\. Keys are given with --access-key/,
+      /check signature failed \(NO_PERMISSION, code 16\)\. Pass --access-key/,
     );
     assert.doesNotMatch(sentence, /12345678/);
   });

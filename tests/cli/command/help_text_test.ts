@@ -18,7 +18,7 @@ test("a help text that fits is left as it is", () => {
   assert.equal(fitHelp(HELP, 57), HELP);
 });
 
-test("a help text is broken between words, and what options do stays in its column", () => {
+test("wrapping keeps option descriptions aligned", () => {
   assert.equal(
     fitHelp(HELP, 48),
     `Shows one message, wherever it is; a topic is
@@ -33,7 +33,7 @@ needed for ids that don't say where.
   );
 });
 
-test("without room beside the options, what they do stands below", () => {
+test("on a narrow terminal, descriptions go below their options", () => {
   const below = /^ {2}-t, --topic TOPIC\n {6}The topic that it is in; needed\n {6}for message ids$/m;
   assert.match(fitHelp(HELP, 40), below);
 });

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { brokerState, shortVersion } from "../../../src/client/admin/broker_state.ts";
 import { changeText, chosenSettings, parseSettings } from "../../../src/cli/command/settings.ts";
 import { sentenceOf } from "../../../src/client/admin/sentences.ts";
@@ -27,7 +28,7 @@ test("rates, durations and ages are short", () => {
   assert.deepEqual([formatAge(0, 9), formatAge(1000, 6000), formatAge(7000, 6000)], ["-", "5s", "0s"]);
 });
 
-test("names are sorted as people do it", () => {
+test("names sort in natural order", () => {
   assert.deepEqual(["q10", "q2", "A", "a", "b"].sort(byName), ["a", "A", "b", "q2", "q10"]);
 });
 
@@ -40,7 +41,7 @@ test("a pattern has wildcards, or is part of the name", () => {
   assert.ok(matcher("%RETRY%*")("%RETRY%g"));
 });
 
-test("of a broker's three rates the first counts, and there may be none", () => {
+test("latestRate takes the first of three rates, or 0", () => {
   assert.deepEqual(["1.5 2 3", "  ", undefined, "x"].map(latestRate), [1.5, 0, 0, 0]);
 });
 
@@ -53,31 +54,34 @@ test("runtime information is read in the spellings of 4.9 and 5.x", () => {
   assert.deepEqual([shortVersion("V4_9_7"), shortVersion("")], ["4.9.7", "-"]);
 });
 
-test("settings are read as they are, and changed as properties files are written", () => {
+test("settings are parsed verbatim and written as Java properties", () => {
   const settings = parseSettings("a=1\nb=x=y\nc=\nnoise\n");
   assert.deepEqual([...settings], [["a", "1"], ["b", "x=y"], ["c", ""]]);
   assert.deepEqual([...chosenSettings(settings, ["b", "[?]"])], [["b", "x=y"]]);
   assert.equal(changeText(["a=C:\\x", "b= y", "c=\u00e4\n"]), "a=C:\\\\x\nb=\\ y\nc=\\u00e4\\u000a\n");
 });
 
-test("an error of a peer is a sentence with its code", () => {
-  assert.equal(sentenceOf(new ResponseError(17, " no topic\n")), "no topic (TOPIC_NOT_EXIST, code 17)");
-  assert.equal(sentenceOf(new ResponseError(4711, "")), "it gave no reason (code 4711)");
+test("a response error is described with its code", () => {
+  assert.equal(
+    sentenceOf(new ResponseError(ResponseCode.TOPIC_NOT_EXIST, " no topic\n")),
+    "no topic (TOPIC_NOT_EXIST, code 17)",
+  );
+  assert.equal(sentenceOf(new ResponseError(4711, "")), "no reason given (code 4711)");
   assert.match(
-    sentenceOf(new ResponseError(3, " request type 9 not supported")),
-    /does not know this request/,
+    sentenceOf(new ResponseError(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, " request type 9 not supported")),
+    /request not supported/,
   );
   assert.equal(sentenceOf(new Error("plain")), "plain");
 });
 
-test("topics are of users, of groups, or of brokers", () => {
+test("topics are classified as user, retry, dlq or system", () => {
   const reserved = new Set(["broker-a", "DefaultCluster"]);
   const kinds = ["orders", "%RETRY%g", "%DLQ%g", "broker-a", "rmq_sys_x", "C_REPLY_TOPIC", "TBW102"]
     .map((topic) => kindOfTopic(topic, reserved));
   assert.deepEqual(kinds, ["user", "retry", "dlq", "system", "system", "system", "system"]);
 });
 
-test("of two lags the older time counts, where there is something to consume", () => {
+test("summed lags keep the older time of those with a backlog", () => {
   const at = (brokerOffset: number, lastTimestamp: number) =>
     lagOf({ brokerOffset, consumerOffset: 5, pullOffset: 7, lastTimestamp });
   const both = addLag(addLag(NO_LAG, at(10, 3000)), addLag(at(5, 1000), at(8, 2000)));
@@ -87,7 +91,7 @@ test("of two lags the older time counts, where there is something to consume", (
   assert.equal(behindMs(at(9, 0), 2500), undefined);
 });
 
-test("traces of old and new clients are read, and what is none is left out", () => {
+test("traces of old and new clients are parsed, and unknown records skipped", () => {
   const id = "ID";
   const pub = ["Pub", 1, "r", "g", "t", id, "", "", "h", 5, 3, 0];
   const text = [

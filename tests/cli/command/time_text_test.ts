@@ -13,7 +13,7 @@ test("durations are numbers with units", () => {
   }
 });
 
-test("a time of day is the last one, after midnight the one of the evening before", () => {
+test("a time of day means its most recent occurrence", () => {
   const now = new Date(2026, 10, 1, 0, 10).getTime();
   const evening = new Date(2026, 9, 31, 23, 50).getTime();
   assert.equal(parseTime("23:50", now), evening);
@@ -32,7 +32,7 @@ test("the end of a range is the first such time after its start", () => {
   assert.equal(parseMoment("10:00", now, longAgo), new Date(2026, 9, 20, 10, 0).getTime());
 });
 
-test("what is to come is meant by the next time of day", () => {
+test("a future time of day means its next occurrence", () => {
   const now = new Date(2026, 9, 31, 23, 0).getTime();
   assert.equal(parseTime("04:30", now, now), new Date(2026, 10, 1, 4, 30).getTime());
   assert.equal(parseTime("23:50", now, now), new Date(2026, 9, 31, 23, 50).getTime());

@@ -11,13 +11,13 @@ test("a group is as far behind as the queue that is furthest", () => {
   assert.equal(behind(lag(3, 90_000), lag(1, 40_000), lag(2, 70_000)), 60_000);
 });
 
-test("queues that are consumed to their end don't say how far a group is behind", () => {
+test("queues that have caught up do not affect the age of a backlog", () => {
   assert.equal(behind(lag(0, 10_000), lag(5, 90_000)), 10_000);
   assert.equal(behind(lag(0, 10_000), lag(5, 0)), undefined);
   assert.equal(behind(lag(5, 0), lag(0, 10_000)), undefined);
 });
 
-test("who is not behind is behind by nothing, and has the latest of the times", () => {
+test("a group without lag has no backlog age and keeps the latest time", () => {
   assert.equal(behind(lag(0, 10_000), lag(0, 20_000)), undefined);
   assert.equal(addLag(lag(0, 10_000), lag(0, 20_000)).lastConsumedMs, 20_000);
 });

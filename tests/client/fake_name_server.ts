@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { encodeTopicRoute } from "../../src/protocol/bodies/topic_route.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
@@ -6,31 +7,31 @@ import { Dispatch } from "../../src/remoting/dispatch.ts";
 import type { Handler } from "../../src/remoting/request.ts";
 import { RemotingServer } from "../../src/remoting/server.ts";
 
-/** A server of a port of its own that serves these codes. */
+/** Serves these request codes on a free port. */
 export function serve(handlers: Record<number, Handler> = {}): Promise<RemotingServer> {
   const table = Object.entries(handlers).map(([code, handler]) => [Number(code), handler] as const);
   return RemotingServer.listen({ host: "127.0.0.1", port: 0, dispatch: new Dispatch(new Map(table)) });
 }
 
-/** A name server that tells this route of every topic: addresses of brokers by name, with `queueCount` queues each. */
-export class ToldRoute {
+/** A fake name server with one route for all topics: these brokers, with `queueCount` queues each. */
+export class FakeNameServer {
   askedCount = 0;
-  /** Whether it has heard of the brokers. */
+  /** False simulates a name server without registered brokers. */
   isKnown = true;
-  /** The one topic that is not there. */
+  /** A topic that has no route. */
   missing: string | undefined;
   server!: RemotingServer;
 
-  static async serve(brokers: Readonly<Record<string, string>>, queueCount = 1): Promise<ToldRoute> {
-    const told = new ToldRoute(brokers, queueCount);
-    told.server = await serve({
+  static async serve(brokers: Readonly<Record<string, string>>, queueCount = 1): Promise<FakeNameServer> {
+    const fake = new FakeNameServer(brokers, queueCount);
+    fake.server = await serve({
       [RequestCode.GET_ROUTEINFO_BY_TOPIC]: ({ fields }) => {
-        told.askedCount++;
-        if (!told.isKnown || fields?.topic === told.missing) return { code: ResponseCode.TOPIC_NOT_EXIST };
-        return { code: ResponseCode.SUCCESS, body: told.#body() };
+        fake.askedCount++;
+        if (!fake.isKnown || fields?.topic === fake.missing) return { code: ResponseCode.TOPIC_NOT_EXIST };
+        return { code: ResponseCode.SUCCESS, body: fake.#body() };
       },
     });
-    return told;
+    return fake;
   }
 
   private constructor(public brokers: Readonly<Record<string, string>>, readonly queueCount: number) {}
@@ -43,7 +44,7 @@ export class ToldRoute {
           brokerName,
           readQueueNums: queueCount,
           writeQueueNums: queueCount,
-          perm: 6,
+          perm: Perm.READ | Perm.WRITE,
           topicSysFlag: 0,
         };
       }),
