@@ -23,10 +23,9 @@ const list = adminCommand({
     ["broker list", "List masters (ID 0) and slaves"],
     ["broker list -c DefaultCluster --json", "List one cluster's brokers as JSON"],
   ],
-  json:
-    `{"brokers": [{"cluster", "broker", "id", "address", "version", "startedMs", "inPerSecond", "outPerSecond",
-  "inToday", "outToday", "diskUse", "logMinOffset", "logMaxOffset", "earliestMessageMs", "dispatchBehindBytes"}],
- "failures"}`,
+  json: `{"brokers": [{"cluster", "broker", "id", "address", "version", "startedMs",
+  "inPerSecond", "outPerSecond", "inToday", "outToday", "diskUse", "logMinOffset",
+  "logMaxOffset", "earliestMessageMs", "dispatchBehindBytes"}], "failures"}`,
   async run({ cluster, given, out }) {
     const brokers = await cluster.brokers(given);
     const states = await cluster.each(brokers, async (broker) => brokerState(await runtimeInfo(broker)));

@@ -27,10 +27,10 @@ export const groupClientCommand = adminCommand({
     ["group client billing 10.0.0.7@4242#1 --threads", "Find out where a consumer is stuck"],
   ],
   json: `{"group", "clientId", "properties": {name: text},
- "queues": [{"topic", "broker", "queueId", "commitOffset", "cachedMessages", "isLocked", "isDropped", "lastPullMs",
-  "lastConsumeMs"}],
- "topics": [{"topic", "pullMs", "consumeMs", "pulledPerSecond", "consumedPerSecond", "failedPerSecond", "failed"}],
- "jstack", "failures"}`,
+ "queues": [{"topic", "broker", "queueId", "commitOffset", "cachedMessages", "isLocked",
+  "isDropped", "lastPullMs", "lastConsumeMs"}],
+ "topics": [{"topic", "pullMs", "consumeMs", "pulledPerSecond", "consumedPerSecond",
+  "failedPerSecond", "failed"}], "jstack", "failures"}`,
   async run(context) {
     const { cluster, given, operands, out } = context;
     const [group, wanted] = operands;

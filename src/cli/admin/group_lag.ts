@@ -43,8 +43,8 @@ export const groupLagCommand = adminCommand({
 {"groups": [{"group", "members", "lag", "behindMs", "outPerSecond"}], "lag", "failures"}
 with GROUP:
 {"group", "lag", "inFlight", "outPerSecond", "topics": [{"topic", "lag", "inFlight", "behindMs"}],
- "queues": [{"topic", "broker", "queueId", "brokerOffset", "consumerOffset", "lag", "inFlight", "lastConsumedMs"}],
- "failures"}`,
+ "queues": [{"topic", "broker", "queueId", "brokerOffset", "consumerOffset", "lag",
+  "inFlight", "lastConsumedMs"}], "failures"}`,
   run: (context) => context.operands.length === 0 ? allGroups(context) : oneGroupOnly(context),
 });
 

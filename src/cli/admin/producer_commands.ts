@@ -13,9 +13,8 @@ const list = adminCommand({
   operands: [{ name: "PATTERN", isOptional: true }],
   options: brokerOptions,
   examples: [["producer list", "List all producers by group"]],
-  json:
-    `{"producers": [{"group", "clientId", "address", "language", "version", "lastHeartbeatMs", "brokers": [names]}],
- "failures"}`,
+  json: `{"producers": [{"group", "clientId", "address", "language", "version", "lastHeartbeatMs",
+  "brokers": [names]}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const found = new Map<string, ReturnType<typeof described>>();

@@ -54,9 +54,8 @@ const route = adminCommand({
   summary: "Show the route of a topic: brokers, queues and addresses",
   operands: [topicOperand],
   examples: [["topic route orders", "Query the first name server that responds"]],
-  json:
-    `{"topic", "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "addresses": {id: address}}],
- "orderConfig"}`,
+  json: `{"topic", "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm",
+  "addresses": {id: address}}], "orderConfig"}`,
   async run({ cluster, operands, out }) {
     const [topic] = operands;
     const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));

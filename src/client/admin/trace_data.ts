@@ -30,9 +30,9 @@ const CONSUME_OUTCOMES = ["ok", "timed out", "threw", "returned null", "failed"]
  *
  * ```
  * Pub · time · region · group · topic · messageId · tags · keys · storeHost · bodyLength · took · msgType
- *     · offsetMessageId (not in old ones) · isSuccess · clientHost (not in old ones)
- * SubBefore · time · region · group · requestId · messageId · retryTimes · keys · clientHost (not in old ones)
- * SubAfter · requestId · messageId · took · isSuccess · keys · outcome · time · group (the last not in old ones)
+ *     · offsetMessageId (optional) · isSuccess · clientHost (optional)
+ * SubBefore · time · region · group · requestId · messageId · retryTimes · keys · clientHost (optional)
+ * SubAfter · requestId · messageId · took · isSuccess · keys · outcome · time · group (optional)
  * EndTransaction · time · region · group · topic · messageId · tags · keys · storeHost · msgType · transactionId
  *     · state · fromCheck
  * ```

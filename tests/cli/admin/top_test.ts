@@ -15,7 +15,7 @@ function snapshot(takenMs: number, written: number, consumed: number): Snapshot 
   const group = {
     members: 1,
     consumed,
-    handedOutPerSecond: 77,
+    deliveredPerSecond: 77,
     lag: written - consumed,
     inFlight: 0,
     lastConsumedMs: 500,
