@@ -129,7 +129,7 @@ test("broker -p prints all keys as key=value, after the file, --set and -n", asy
     "flushDiskType=ASYNC_FLUSH",
     "haMasterAddress=",
   ]);
-  assert.match(err, /p\.conf:4: my\.own is no known key/);
+  assert.match(err, /p\.conf:4: my\.own is not a known key/);
   assert.ok(!existsSync(join(directory, "p")), "printing touches no store");
 });
 

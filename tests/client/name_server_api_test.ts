@@ -97,7 +97,7 @@ test("the configuration is read and changed as text", async () => {
 
 test("an unsuccessful response throws with its code and remark", async () => {
   await assert.rejects(api.registerBroker(broker("a"), topics("T1")), {
-    name: "ResponseError",
+    name: "RemotingError",
     code: ResponseCode.SYSTEM_ERROR,
     remark: "register broker failed",
   });
