@@ -92,6 +92,7 @@ async function nameServer(directory: string, name: string): Promise<Server> {
   return new Server(name, port, [
     "namesrv",
     ...set("listenPort", port),
+    ...set("bindAddress", "127.0.0.1"),
     ...set("kvConfigPath", join(directory, name, "kvConfig.json")),
     ...set("configStorePath", join(directory, name, "namesrv.properties")),
   ]);
@@ -103,6 +104,7 @@ async function broker(directory: string, file: string, nameServers: string): Pro
   return new Server(file, port, [
     ...["broker", "-c", join(CONF, `${file}.properties`), "-n", nameServers],
     ...set("listenPort", port),
+    ...set("bindAddress", "127.0.0.1"),
     ...set("storePathRootDir", join(directory, file)),
     ...set("brokerIP1", "127.0.0.1"),
     ...set("brokerIP2", "127.0.0.1"),
