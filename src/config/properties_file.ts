@@ -110,9 +110,9 @@ class LogicalLines {
         this.start = natural.start;
       }
       this.end = natural.end;
-      const goesOn = endsWithOddBackslashes(natural.trimmed);
-      content += goesOn ? natural.trimmed.slice(0, -1) : natural.trimmed;
-      if (!goesOn || this.#isLast(content)) return content;
+      const continues = endsWithOddBackslashes(natural.trimmed);
+      content += continues ? natural.trimmed.slice(0, -1) : natural.trimmed;
+      if (!continues || this.#isLast(content)) return content;
     }
     return undefined;
   }

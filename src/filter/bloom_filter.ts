@@ -2,8 +2,8 @@
 import { murmur3 } from "./murmur3.ts";
 
 /**
- * A set of names in few bits, one set per message: it has the names of the groups whose filters the message
- * fulfils, and may seem to have some others. Bit n is bit n % 8 of byte n / 8. [RMQ BloomFilter, BitsArray]
+ * A per-message Bloom filter of the groups whose expressions the message matches. Bit n is bit n % 8 of byte
+ * n / 8. [RMQ BloomFilter, BitsArray]
  */
 export class BloomFilter {
   /** Bits of a set, a multiple of 8. */
@@ -12,8 +12,8 @@ export class BloomFilter {
   readonly hashCount: number;
 
   /**
-   * @param errorPercent 1 to 99: how often a set may seem to have a name that it lacks
-   * @param nameCount names that a set has at most for that to hold
+   * @param errorPercent false positive rate, 1 to 99
+   * @param nameCount the number of names up to which that rate holds
    */
   constructor(errorPercent: number, nameCount: number) {
     const error = errorPercent / 100;
@@ -24,7 +24,7 @@ export class BloomFilter {
     this.bitCount = Math.ceil(bits / 8) * 8;
   }
 
-  /** The bits that stand for a name. */
+  /** The bit positions of a name. */
   positionsOf(name: string): number[] {
     const hash = murmur3(new TextEncoder().encode(name));
     const low = Number(BigInt.asIntN(32, hash));
@@ -44,7 +44,7 @@ export function addToSet(set: Uint8Array, positions: readonly number[]): void {
   for (const position of positions) set[position >> 3] |= 1 << (position & 7);
 }
 
-/** False: the name of these positions is surely not in the set. */
+/** False means that the name is definitely absent. */
 export function mayBeInSet(set: Uint8Array, positions: readonly number[]): boolean {
   for (const position of positions) if ((set[position >> 3] & (1 << (position & 7))) === 0) return false;
   return true;

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 const C1 = 0x87c37b91114253d5n;
 const C2 = 0x4cf5ad432745937fn;
 
-/** The first 64 bits of MurmurHash3 (x64, 128 bits, seed 0). For names that are hashed once, not for messages. */
+/** The first 64 bits of MurmurHash3 (x64, 128 bits, seed 0). Too slow to call per message. */
 export function murmur3(bytes: Uint8Array): bigint {
   const source = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const whole = bytes.length - bytes.length % 16;

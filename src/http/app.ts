@@ -2,27 +2,26 @@
 import type { HttpBindings } from "@hono/node-server";
 import { type Context, Hono } from "hono";
 
-/** What is shown over HTTP, as those see it who have it. */
+/** What the HTTP endpoints need from the broker or name server. */
 export interface HttpViews {
   /**
-   * Name servers as `host:port`, for clients that look them up instead of being told.
-   * @param localHost the address at which the one who asks reached us
+   * Name servers as `host:port`, for clients that discover them over HTTP.
+   * @param localHost the local address of the request's connection
    */
   nameServers?: (localHost: string) => readonly string[];
-  /** What Prometheus reads. */
   metrics?: { contentType: string; text(): Promise<string> };
-  /** Why this process can't take work now; undefined when it can. Absent: it always can. */
+  /** The reason why the process is not ready, or undefined if it is. By default it is always ready. */
   unreadiness?: () => string | undefined;
 }
 
 export type HttpApp = Hono<{ Bindings: HttpBindings }>;
 
 /**
- * - `GET /healthz` (also `/health` and, as Apache's exporter has it, `/-/healthy`): 200 while this process serves.
- * - `GET /readyz`: 200 while it takes work; 503 with the reason while it doesn't.
- * - `GET /metrics` (also `/`): metrics in the text format of Prometheus.
- * - `GET /rocketmq/nsaddr` and `/rocketmq/nsaddr-<unit>`: the name servers, separated by `;`, nothing else:
- *   clients cut the text at `;` without trimming. [RMQ DefaultTopAddressing]
+ * - `GET /healthz`, `/health` and `/-/healthy` (as in Apache's exporter): 200 while the process runs.
+ * - `GET /readyz`: 200 if ready, otherwise 503 with the reason.
+ * - `GET /metrics` and `/`: metrics in the Prometheus text format.
+ * - `GET /rocketmq/nsaddr` and `/rocketmq/nsaddr-<unit>`: the name servers, separated by `;` without
+ *   whitespace, because clients don't trim. [RMQ DefaultTopAddressing]
  */
 export function httpApp(views: HttpViews): HttpApp {
   const app: HttpApp = new Hono();

@@ -12,7 +12,7 @@ export interface HttpListener {
   stop(): Promise<void>;
 }
 
-/** Serves `app`; port 0 lets the system choose. @throws Error when the port can't be had */
+/** Serves `app`; port 0 picks a free port. @throws Error if the port can't be bound */
 export async function listenHttp(app: HttpApp, host: string, port: number): Promise<HttpListener> {
   const server = createAdaptorServer({ fetch: app.fetch, overrideGlobalObjects: false }) as Server;
   await listenOn(server, { host, port });

@@ -1,19 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-
-export interface NameServerLookupSettings {
-  /** `nsaddrHttpPort`: where the list of name servers is served; 0: nowhere. */
-  readonly nsaddrHttpPort: number;
-  /** `nsaddrHttpAddresses` as `host:port` items; empty: the name server of this process alone. */
-  readonly nsaddrHttpAddresses: readonly string[];
-}
+import type { NameServerSettings } from "../config/name_server_settings.ts";
 
 /**
- * The list for `HttpViews.nameServers`. Where none is given, clients reach the name server of this process at
- * the address at which they reached this one.
- * @param ownPort of the name server of this process
+ * For `HttpViews.nameServers`: the configured list, or else `ownPort` at the address the client connected to.
  */
 export function nameServerList(
-  { nsaddrHttpAddresses }: NameServerLookupSettings,
+  { nsaddrHttpAddresses }: Pick<NameServerSettings, "nsaddrHttpAddresses">,
   ownPort: number,
 ): (localHost: string) => readonly string[] {
   if (nsaddrHttpAddresses.length > 0) return () => nsaddrHttpAddresses;

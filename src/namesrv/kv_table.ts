@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Small texts that administrators keep at a name server, by namespace and key; one file, written whole at
- * each change: `{"configTable":{"<namespace>":{"<key>":"<value>"}}}`. [RMQ KVConfigManager]
+ * The name server's key-value store. Each change rewrites one file:
+ * `{"configTable":{"<namespace>":{"<key>":"<value>"}}}`. [RMQ KVConfigManager]
  *
- * A change is on disk when the call returns; if it can't be written it did not happen. Apache's name servers remove or
- * empty the file before they write it: where one died just then, the backup has the table.
+ * A change is durable on return, and has no effect if the write fails. Apache removes or truncates the file
+ * before writing it, so after a crash the table may exist only in the backup.
  */
 import { getLogger } from "@logtape/logtape";
 import { readFileSync } from "node:fs";
@@ -20,13 +20,13 @@ export class KvTable {
   readonly #path: string;
   #revision = 0;
 
-  /** Reads the file; there may be none. @throws Error naming a file that can't be read */
+  /** Loads the file if it exists. @throws Error if it is unreadable */
   constructor(path: string) {
     this.#path = path;
     this.#namespaces = load(path);
   }
 
-  /** Grows with every change. */
+  /** Increases with every change. */
   get revision(): number {
     return this.#revision;
   }
@@ -35,7 +35,7 @@ export class KvTable {
     return this.#namespaces.get(namespace)?.get(key);
   }
 
-  /** Undefined where nothing was ever put there; a namespace stays when its last key is deleted. */
+  /** Undefined for a namespace that was never used. A namespace outlives its last key. */
   list(namespace: string): ReadonlyMap<string, string> | undefined {
     return this.#namespaces.get(namespace);
   }
@@ -64,8 +64,7 @@ function load(path: string): Map<string, Map<string, string>> {
   if (backup === undefined || backup.length === 0) return new Map();
   const namespaces = decode(path, backup);
   logger.warn(
-    "{path} is {state}: its backup is used, so the last change may be missing. Look with `rmq kv` whether the order of " +
-      "topics is as it should be",
+    "{path} is {state}; using its backup, which may lack the last change. Check it with `rmq kv`",
     { path, state: content === undefined ? "missing" : "empty" },
   );
   return namespaces;

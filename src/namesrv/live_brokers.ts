@@ -3,12 +3,11 @@ import type { Clock } from "../base/clock.ts";
 import type { DataVersion } from "../protocol/bodies/data_version.ts";
 import type { Connection } from "../remoting/connection.ts";
 
-/** A broker that gives signs of life. */
 export interface LiveBroker {
   readonly cluster: string;
   readonly brokerName: string;
   readonly address: string;
-  /** Absent where the broker gives none. */
+  /** Undefined if the broker sent none. */
   readonly dataVersion: DataVersion | undefined;
   readonly haServerAddr: string | undefined;
   readonly timeoutMs: number;
@@ -20,17 +19,17 @@ interface Entry extends LiveBroker {
 }
 
 /**
- * Who is alive. A broker is given up when its connection closes, or when it gave no sign of life for as long
- * as it said itself. Its later connection replaces the earlier one, whose end then means nothing.
+ * Tracks broker liveness. A broker expires when its connection closes or its own heartbeat timeout passes.
+ * Only its latest connection counts.
  */
 export class LiveBrokers {
   readonly #entries = new Map<string, Entry>();
-  /** Connection to the keys of the brokers that came by it last. */
+  /** The keys of the brokers that last registered over each connection. */
   readonly #keysByConnection = new Map<Connection, Set<string>>();
   readonly #clock: Clock;
   readonly #onGone: (broker: LiveBroker, reason: string) => void;
 
-  /** @param onGone called after a broker was given up and removed, with the reason for the log */
+  /** @param onGone called after an expired broker is removed, with a reason for the log */
   constructor(clock: Clock, onGone: (broker: LiveBroker, reason: string) => void) {
     this.#clock = clock;
     this.#onGone = onGone;
@@ -55,13 +54,13 @@ export class LiveBrokers {
     broker.connection.onClose(() => this.#onClose(broker.connection));
   }
 
-  /** Notes a sign of life of a broker that is known. */
+  /** Records a heartbeat. Ignores unknown brokers. */
   touch(brokerName: string, address: string): void {
     const entry = this.#entries.get(brokerKey(brokerName, address));
     if (entry !== undefined) entry.lastSeenMs = this.#clock.monotonicMs();
   }
 
-  /** Forgets a broker without giving it up. */
+  /** Does not call `onGone`. */
   remove(brokerName: string, address: string): void {
     const key = brokerKey(brokerName, address);
     const entry = this.#entries.get(key);
@@ -70,28 +69,28 @@ export class LiveBrokers {
     this.#release(key, entry);
   }
 
-  /** Forgets everybody, without giving them up. */
+  /** Does not call `onGone`. */
   clear(): void {
     this.#entries.clear();
     this.#keysByConnection.clear();
   }
 
   /**
-   * Gives up those that were silent for too long, and closes connections that no other broker uses.
-   * @param deafMs for how long nobody was listened to since the last call
+   * Expires silent brokers, and closes their connections unless another broker uses them.
+   * @param stalledMs how long this process was stalled since the last call
    */
-  expire(deafMs = 0): void {
+  expire(stalledMs = 0): void {
     const nowMs = this.#clock.monotonicMs();
     for (const [key, entry] of [...this.#entries]) {
-      entry.lastSeenMs = Math.min(nowMs, entry.lastSeenMs + deafMs);
+      entry.lastSeenMs = Math.min(nowMs, entry.lastSeenMs + stalledMs);
       if (entry.lastSeenMs + entry.timeoutMs >= nowMs || !this.#entries.delete(key)) continue;
       this.#release(key, entry);
-      this.#onGone(entry, `no sign of life for more than ${entry.timeoutMs} ms`);
+      this.#onGone(entry, `no heartbeat for more than ${entry.timeoutMs} ms`);
       if (!this.#keysByConnection.get(entry.connection)?.size) entry.connection.close();
     }
   }
 
-  /** The connection stays known while it is open, so that it is listened to only once. */
+  /** Keeps an open connection in the map, so that it gets only one close listener. */
   #release(key: string, entry: Entry): void {
     this.#keysByConnection.get(entry.connection)?.delete(key);
   }
@@ -107,7 +106,7 @@ export class LiveBrokers {
   }
 }
 
-/** An address alone does not name a broker: another one may have got it while the end of the first was not noticed. */
+/** An address alone is not unique: a new broker may reuse it before the old one expires. */
 export function brokerKey(brokerName: string, address: string): string {
   return `${address}\0${brokerName}`;
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type Clock, type Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/clock.ts";
 import { systemClock } from "../base/system_clock.ts";
+import type { NameServerSettings } from "../config/name_server_settings.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { RemotingClient } from "../remoting/client.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
@@ -9,34 +10,18 @@ import { brokerHandlers } from "./handlers/brokers.ts";
 import { clusterHandlers } from "./handlers/cluster.ts";
 import { configHandlers, type LiveConfig } from "./handlers/config.ts";
 import { kvHandlers } from "./handlers/kv.ts";
-import { routeHandlers, type RouteSettings } from "./handlers/routes.ts";
-import { topicHandlers, type TopicListSettings } from "./handlers/topics.ts";
+import { routeHandlers } from "./handlers/routes.ts";
+import { topicHandlers } from "./handlers/topics.ts";
 import { KvTable } from "./kv_table.ts";
-import { tellMinBrokerId } from "./min_id_notice.ts";
+import { notifyMinBrokerId } from "./min_id_notice.ts";
 import { RouteTable } from "./route_table.ts";
 
-/** Periods begin together, and the processor has other work. */
+/** A timer up to this late is normal scheduling delay, not a stall. */
 const USUAL_DELAY_MS = 1000;
-
-export interface NameServerSettings extends RouteSettings, TopicListSettings {
-  /** Read at the start only, like the four after it. */
-  readonly bindAddress: string;
-  /** 0 lets the system choose. */
-  readonly listenPort: number;
-  readonly connectionMaxIdleMs: number;
-  readonly brokerScanIntervalMs: number;
-  readonly kvTableFile: string;
-  /** Answers to registrations carry the order configuration. */
-  readonly orderConfigToBrokers: boolean;
-  /** A registration removes the broker's topics that it does not name. */
-  readonly deleteTopicsByRegistration: boolean;
-  /** Brokers are told when the smallest id of their group changes. */
-  readonly notifyMinBrokerIdChanged: boolean;
-}
 
 export interface NameServerOptions {
   clock?: Clock;
-  /** Absent: requests to see or change the configuration are not supported. */
+  /** Without it, requests to read or change the configuration are not supported. */
   config?: LiveConfig | undefined;
 }
 
@@ -44,18 +29,17 @@ export interface NameServer {
   /** `host:port` that it listens on. */
   readonly address: string;
   readonly port: number;
-  /** Other settings from now on, but for those that are read at the start. */
+  /** Applies the settings of live keys. */
   applySettings(settings: NameServerSettings): void;
   /** Closes the port and all connections. */
   stop(): Promise<void>;
 }
 
-/** Everything that a name server answers from. */
+/** The state that handlers use. */
 export interface NameServerParts {
   routes: RouteTable;
   kv: KvTable;
   clock: Clock;
-  /** The settings of the moment. */
   settings: () => NameServerSettings;
   config?: LiveConfig | undefined;
 }
@@ -72,8 +56,7 @@ export function nameServerDispatch({ routes, kv, clock, settings, config }: Name
 }
 
 /**
- * Tells `callback` how late it is called: for so long this process was held up (by its disk, or whoever paused it), and
- * what brokers have said meanwhile is yet to be read.
+ * Like `clock.every`, but passes on how long the process was stalled. Heartbeats from then are still unread.
  */
 function everyWithDelay(clock: Clock, periodMs: number, callback: (lateMs: number) => void): Timer {
   let lastMs = clock.monotonicMs();
@@ -85,7 +68,7 @@ function everyWithDelay(clock: Clock, periodMs: number, callback: (lateMs: numbe
   });
 }
 
-/** @throws Error when the key-value file can't be read or the port can't be had */
+/** @throws Error if the key-value file is unreadable or the port can't be bound */
 export async function startNameServer(
   initial: NameServerSettings,
   { clock = systemClock, config }: NameServerOptions = {},
@@ -96,7 +79,7 @@ export async function startNameServer(
     clock,
     deleteTopicsByRegistration: () => settings.deleteTopicsByRegistration,
     onMinBrokerIdChange: (change) => {
-      if (settings.notifyMinBrokerIdChanged) tellMinBrokerId(client, change);
+      if (settings.notifyMinBrokerIdChanged) notifyMinBrokerId(client, change);
     },
   });
   const kv = new KvTable(settings.kvTableFile);

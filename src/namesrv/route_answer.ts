@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What is changed in a route for the one who asks; the tables stay as they are. */
+/** Per-request views of a route. The route table is not modified. */
 import { isWritable } from "../protocol/bodies/topic_config.ts";
 import { type BrokerData, MASTER_ID, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
 
-/** Under this topic a broker asks who its fellows are, so it must see them as they are. */
+/** Brokers discover their replica set through this topic, so it must show the real ids. */
 const MEMBER_TOPIC_PREFIX = "rmq_sys_SYNC_BROKER_MEMBER_";
 
 /**
- * Shows the slave with the smallest id as master where a group that allows it has lost its master and its
- * topic can't be written to any more: then clients can still commit offsets and pull from it.
+ * Shows the slave with the lowest id as master if its group allows that, has no master, and the topic is
+ * read-only. Clients can then still pull and commit offsets.
  */
 export function withActingMasters(topic: string, route: TopicRouteData): TopicRouteData {
   if (topic.startsWith(MEMBER_TOPIC_PREFIX)) return route;
@@ -32,7 +32,7 @@ function withActingMaster(group: BrokerData): BrokerData {
   return { ...group, brokerAddrs: new Map([[MASTER_ID, address], ...brokerAddrs]) };
 }
 
-/** Leaves out groups of other zones, but not those without a master: their messages are readable nowhere else. */
+/** Drops groups in other zones, except those without a master: their messages are readable nowhere else. */
 export function withinZone(route: TopicRouteData, zoneName: string): TopicRouteData {
   const isNear = (group: BrokerData) =>
     !group.brokerAddrs.has(MASTER_ID) || group.zoneName?.toLowerCase() === zoneName.toLowerCase();

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Which brokers there are and which topics they serve: all in memory, told by the brokers themselves. Name
- * servers don't talk to each other; a name server that starts learns everything within one period of the
- * brokers' registration. [RMQ RouteInfoManager]
+ * The in-memory table of brokers and their topics, built from registrations. Name servers don't talk to each
+ * other; a new one is complete after one registration period. [RMQ RouteInfoManager]
  *
- * Invariants: no group without an address, no cluster without a group, no topic without a broker. Whatever
- * can change an answer raises `revision`.
+ * Invariants: every group has an address, every cluster a group, and every topic a broker. Any change that
+ * can affect a response increases `revision`.
  */
 import { getLogger } from "@logtape/logtape";
 import { isDeepStrictEqual } from "node:util";
@@ -26,7 +25,6 @@ import { brokerKey, type LiveBroker, LiveBrokers } from "./live_brokers.ts";
 
 const logger = getLogger(["rmq", "namesrv"]);
 
-/** A broker as it introduces itself. */
 export interface Registration {
   readonly cluster: string;
   readonly brokerName: string;
@@ -34,56 +32,56 @@ export interface Registration {
   readonly address: string;
   readonly haServerAddr?: string | undefined;
   readonly zoneName?: string | undefined;
-  /** Absent: two minutes. */
+  /** Defaults to two minutes. */
   readonly heartbeatTimeoutMs?: number | undefined;
-  /** Absent where the broker is older than 5.0. */
+  /** Not sent by brokers older than 5.0. */
   readonly enableActingMaster?: boolean | undefined;
   readonly body: RegisterBrokerBody;
 }
 
-/** What a slave is told of its master while that is alive; empty otherwise. */
+/** The master's addresses, returned to a slave. Empty if the master is offline. */
 export interface Registered {
   readonly masterAddr?: string | undefined;
   readonly haServerAddr?: string | undefined;
 }
 
-/** Another member of a group has the smallest id now. */
+/** The lowest broker id of a group has changed. */
 export interface MinBrokerIdChange {
   readonly brokerName: string;
   readonly minBrokerId: number;
   readonly minBrokerAddr: string;
-  /** The member that left; absent where one joined. */
+  /** The member that left, if any. */
   readonly offlineBrokerAddr?: string;
-  /** Where the member that joined is replicated from. */
+  /** The replication address of the member that joined, if any. */
   readonly haBrokerAddr?: string | undefined;
-  /** Members that should hear of it. */
+  /** Addresses to notify. */
   readonly receivers: readonly string[];
 }
 
 export interface RouteTableOptions {
   clock: Clock;
-  /** `deleteTopicWithBrokerRegistration`, asked at each registration. */
+  /** `deleteTopicWithBrokerRegistration`, read at each registration. */
   deleteTopicsByRegistration?: () => boolean;
   onMinBrokerIdChange?: (change: MinBrokerIdChange) => void;
 }
 
 interface Group {
-  /** That of the first member. */
+  /** The cluster of the first member. */
   readonly cluster: string;
   readonly brokerName: string;
   readonly brokerAddrs: Map<number, string>;
-  /** Topics that administrators keep producers from, until they let them back or the master comes anew. */
+  /** Topics made read-only by `wipeWritePerm`, until `addWritePerm` or until the master rejoins. */
   readonly drainedTopics: Set<string>;
   zoneName: string | undefined;
   enableActingMaster: boolean;
 }
 
-/** A topic's queues at a broker, as clients are told of them. */
+/** A topic's queues on one broker. */
 interface ListedQueues extends QueueData {
-  /** What the broker has said that clients may do, whatever was changed here since. */
-  readonly toldPerm: number;
-  /** Of all topics of the broker when it told of this one: changes come in parts that have one version. */
-  readonly toldVersion: DataVersion | undefined;
+  /** The permission that the broker registered, before any change made here. */
+  readonly registeredPerm: number;
+  /** The broker's data version when it registered this topic. Parts of a split registration share one. */
+  readonly registeredVersion: DataVersion | undefined;
 }
 
 const DEFAULT_BROKER_TIMEOUT_MS = 120_000;
@@ -94,7 +92,7 @@ export class RouteTable {
   readonly #brokerNamesByCluster = new Map<string, Set<string>>();
   /** topic → brokerName → queues */
   readonly #topics = new Map<string, Map<string, ListedQueues>>();
-  /** topic → brokerName → mapping, of static topics. Kept as long as the topic, also for brokers that are away. */
+  /** topic → brokerName → static topic mapping. Kept as long as the topic, even for offline brokers. */
   readonly #mappings = new Map<string, Map<string, TopicQueueMappingInfo>>();
   /** `brokerKey` → filter servers */
   readonly #filterServers = new Map<string, readonly string[]>();
@@ -108,15 +106,15 @@ export class RouteTable {
     this.#onMinBrokerIdChange = options.onMinBrokerIdChange ?? (() => {});
   }
 
-  /** Grows with every change that an answer could show. */
+  /** Increases with every change that can affect a response. */
   get revision(): number {
     return this.#revision;
   }
 
   /**
-   * Takes a broker in, or notes what changed at one that is known.
-   * @returns undefined where it is refused: a member that is new here must name all its topics, and one topic
-   *   alone looks like the report of a single change that came before the full one
+   * Adds or updates a broker.
+   * @returns undefined if rejected. A new member must list all its topics; a single topic looks like an
+   * incremental update that overtook the full registration.
    */
   register(registration: Registration, connection: Connection): Registered | undefined {
     const { cluster, brokerName, brokerId, address, haServerAddr, body } = registration;
@@ -130,14 +128,9 @@ export class RouteTable {
     this.#removeAddress(group, address, brokerId);
     if (holder !== undefined && holder !== address && this.#isNewer(brokerName, holder, body.dataVersion)) {
       logger.warn(
-        "{brokerName}/{brokerId} at {address} is refused: {holder} has the same name and id, and a newer state. " +
-          "Where both are to run, give one another brokerName or brokerId",
-        {
-          brokerName,
-          brokerId,
-          address,
-          holder,
-        },
+        "{brokerName}/{brokerId} at {address} is rejected: {holder} has the same name and id and a newer " +
+          "state. To run both, change the brokerName or brokerId of one",
+        { brokerName, brokerId, address, holder },
       );
       this.#live.remove(brokerName, address);
       return {};
@@ -147,8 +140,8 @@ export class RouteTable {
         logger.info("{brokerName}/{brokerId} is at {address}", { brokerName, brokerId, address });
       } else {
         logger.warn(
-          "{brokerName}/{brokerId} is at {address} now, and at {holder}: clients see one of them only. Where both are " +
-            "to run, give one another {what}",
+          "{brokerName}/{brokerId} is at {address}, and at {holder}: clients see only one. To run both, " +
+            "give one of them another {what}",
           { brokerName, brokerId, address, holder, what: brokerId === MASTER_ID ? "brokerName" : "brokerId" },
         );
       }
@@ -169,13 +162,13 @@ export class RouteTable {
     return brokerId === MASTER_ID ? {} : this.#masterOf(group, cluster);
   }
 
-  /** Removes a broker from its group, and its group from the topics when nobody is left in it. */
+  /** Removes a broker. Removing a group's last member also removes its queues. */
   unregister(brokerName: string, address: string): void {
     this.#live.remove(brokerName, address);
     this.#leave(brokerName, address);
   }
 
-  /** Notes a sign of life. */
+  /** Records a heartbeat. */
   touch(brokerName: string, address: string): void {
     this.#live.touch(brokerName, address);
   }
@@ -185,12 +178,12 @@ export class RouteTable {
     return this.#live.get(brokerName, address)?.dataVersion;
   }
 
-  /** Gives up brokers that were silent for too long; see `LiveBrokers.expire`. */
-  expire(deafMs?: number): void {
-    this.#live.expire(deafMs);
+  /** See `LiveBrokers.expire`. */
+  expire(stalledMs?: number): void {
+    this.#live.expire(stalledMs);
   }
 
-  /** Forgets everything, without giving anybody up: what is closed afterwards means nothing. */
+  /** Empties the table, so that connections closed afterwards cause no warnings or notifications. */
   clear(): void {
     this.#live.clear();
     this.#filterServers.clear();
@@ -201,7 +194,7 @@ export class RouteTable {
     this.#revision++;
   }
 
-  /** Where a topic is; undefined if nowhere. To be read before the table changes again. */
+  /** Undefined for an unknown topic. The result is valid until the table changes. */
   route(topic: string): TopicRouteData | undefined {
     const queues = this.#topics.get(topic);
     if (queues === undefined) return undefined;
@@ -223,7 +216,7 @@ export class RouteTable {
     };
   }
 
-  /** All brokers and clusters. To be read before the table changes again. */
+  /** All brokers and clusters. The result is valid until the table changes. */
   clusterInfo(): ClusterInfo {
     return { brokerAddrTable: this.#groups, clusterAddrTable: this.#brokerNamesByCluster };
   }
@@ -243,7 +236,7 @@ export class RouteTable {
     return this.#topicsWhere((queues) => [...queues.keys()].some((brokerName) => names.has(brokerName)));
   }
 
-  /** Topics whose first broker has system flags of which `predicate` holds. */
+  /** Topics whose system flags on their first broker satisfy `predicate`. */
   topicsByFlags(predicate: (topicSysFlag: number) => boolean): string[] {
     return this.#topicsWhere((queues) => {
       const [first] = queues.values();
@@ -251,17 +244,14 @@ export class RouteTable {
     });
   }
 
-  /**
-   * Lists a topic at the brokers named, as one that came up there; what else they have is untouched.
-   * @returns false where one of the brokers is unknown: then nothing is listed
-   */
+  /** Adds one topic to the given brokers. Returns false and changes nothing if any of them is unknown. */
   addTopic(topic: string, queueDatas: readonly QueueData[]): boolean {
     if (!queueDatas.every(({ brokerName }) => this.#groups.has(brokerName))) return false;
     for (const queueData of queueDatas) this.#setQueues(topic, queueData);
     return true;
   }
 
-  /** Forgets a topic, everywhere or at the brokers of one cluster, until a broker registers it again. */
+  /** Removes a topic from one cluster or from all, until a broker registers it again. */
   removeTopic(topic: string, cluster?: string): void {
     const brokerNames = cluster === undefined
       ? [...this.#topics.get(topic)?.keys() ?? []]
@@ -270,8 +260,7 @@ export class RouteTable {
   }
 
   /**
-   * Takes writing from all topics of one broker group, until it is given back or the master comes anew.
-   * @returns the number of topics it has
+   * Makes a group's topics read-only until `addWritePerm` or until the master rejoins. Returns their count.
    */
   wipeWritePerm(brokerName: string): number {
     const drained = this.#groups.get(brokerName)?.drainedTopics;
@@ -282,13 +271,15 @@ export class RouteTable {
   }
 
   /**
-   * Gives back reading and writing, where the broker allows them: Apache lets topics be written, too, that are read-only
-   * there, and nothing but a restart tells it otherwise.
-   * @returns the number of topics it has
+   * Restores the permissions that the broker registered and returns the topic count. Apache instead makes
+   * even read-only topics writable, until a restart.
    */
   addWritePerm(brokerName: string): number {
     this.#groups.get(brokerName)?.drainedTopics.clear();
-    return this.#changeQueues(brokerName, ({ toldPerm }) => ({ perm: toldPerm & (Perm.READ | Perm.WRITE) }));
+    return this.#changeQueues(
+      brokerName,
+      ({ registeredPerm }) => ({ perm: registeredPerm & (Perm.READ | Perm.WRITE) }),
+    );
   }
 
   #changeQueues(
@@ -335,22 +326,25 @@ export class RouteTable {
     this.#revision++;
   }
 
-  /** Whether the broker at `address` is alive with a later master's state than the one who asks. */
+  /** True if the broker at `address` is alive and has a higher state version. */
   #isNewer(brokerName: string, address: string, than: DataVersion = DataVersion.ZERO): boolean {
     const version = this.dataVersionOf(brokerName, address);
     return version !== undefined && version.stateVersion > than.stateVersion;
   }
 
-  /** Only the master's topics count, or in its place those of the slave with the smallest id, without writing. */
+  /** Accepts topics only from the master or, in its absence, from the slave with the lowest id. */
   #takeTopics(registration: Registration, group: Group, holder: string | undefined): void {
     const { brokerName, brokerId, address, enableActingMaster, body } = registration;
     const isPrimeSlave = enableActingMaster !== undefined && brokerId !== MASTER_ID &&
       brokerId === smallestId(group);
     if (brokerId !== MASTER_ID && !isPrimeSlave) return;
     if (brokerId === MASTER_ID && holder !== address) {
-      // For all topics at once: where they come in several parts, only the first one is from a newcomer.
+      // Reset all topics now: only the first part of a split registration looks like a new master.
       group.drainedTopics.clear();
-      this.#changeQueues(brokerName, ({ toldPerm }) => ({ perm: toldPerm, toldVersion: undefined }));
+      this.#changeQueues(
+        brokerName,
+        ({ registeredPerm }) => ({ perm: registeredPerm, registeredVersion: undefined }),
+      );
     }
     const mappings = body.topicQueueMappingInfoMap;
     if (this.#deleteTopicsByRegistration() && mappings.size === 0) {
@@ -359,7 +353,7 @@ export class RouteTable {
     const lacksMaster = isPrimeSlave && group.enableActingMaster;
     for (const config of body.topicConfigTable.values()) {
       const known = this.#topics.get(config.topicName)?.get(brokerName);
-      if (holder === address && body.dataVersion?.equals(known?.toldVersion)) continue;
+      if (holder === address && body.dataVersion?.equals(known?.registeredVersion)) continue;
       this.#setQueues(config.topicName, queueDataOf(brokerName, config), body.dataVersion, lacksMaster);
     }
     for (const [topic, info] of mappings) this.#setMapping(topic, info);
@@ -380,14 +374,14 @@ export class RouteTable {
     }
   }
 
-  /** What is drained stays so, whatever its broker says meanwhile. */
-  #setQueues(topic: string, queueData: QueueData, toldVersion?: DataVersion, isReadOnly = false): void {
+  /** A drained topic stays read-only whatever its broker registers. */
+  #setQueues(topic: string, queueData: QueueData, registeredVersion?: DataVersion, isReadOnly = false): void {
     let queues = this.#topics.get(topic);
     if (queues === undefined) this.#topics.set(topic, queues = new Map());
-    const { brokerName, perm: toldPerm } = queueData;
-    const isKeptFrom = isReadOnly || this.#groups.get(brokerName)?.drainedTopics.has(topic);
-    const perm = isKeptFrom ? withoutWrite(toldPerm) : toldPerm;
-    queues.set(brokerName, { ...queueData, perm, toldPerm, toldVersion });
+    const { brokerName, perm: registeredPerm } = queueData;
+    const blocksWrites = isReadOnly || this.#groups.get(brokerName)?.drainedTopics.has(topic);
+    const perm = blocksWrites ? withoutWrite(registeredPerm) : registeredPerm;
+    queues.set(brokerName, { ...queueData, perm, registeredPerm, registeredVersion });
     this.#revision++;
   }
 
@@ -411,7 +405,7 @@ export class RouteTable {
   }
 
   #onGone({ brokerName, address }: LiveBroker, reason: string): void {
-    logger.warn("{brokerName} at {address} is given up: {reason}", { brokerName, address, reason });
+    logger.warn("{brokerName} at {address} was removed: {reason}", { brokerName, address, reason });
     this.#leave(brokerName, address);
   }
 
@@ -432,12 +426,16 @@ export class RouteTable {
     if (!group.brokerAddrs.has(minIdBefore)) this.#reportMinId(group, { offlineBrokerAddr: address });
   }
 
-  /** Takes an address out of a group, but for the id it may keep; false where it was not in it. */
+  /** Removes an address from a group, except under `exceptId`. Returns false if nothing was removed. */
   #removeAddress(group: Group, address: string, exceptId?: number): boolean {
     let isRemoved = false;
     for (const [id, member] of [...group.brokerAddrs]) {
       if (member !== address || id === exceptId) continue;
-      logger.info("{brokerName}/{id} at {address} is gone", { brokerName: group.brokerName, id, address });
+      logger.info("{brokerName}/{id} at {address} left its group", {
+        brokerName: group.brokerName,
+        id,
+        address,
+      });
       isRemoved = group.brokerAddrs.delete(id);
       this.#revision++;
     }
@@ -459,7 +457,7 @@ export class RouteTable {
     return master?.cluster === cluster ? { masterAddr, haServerAddr: master.haServerAddr } : {};
   }
 
-  /** Those who were there before hear of a newcomer, all who remain of one that left. */
+  /** A join is reported to the existing members, a departure to all remaining ones. */
   #reportMinId(group: Group, cause: { offlineBrokerAddr?: string; haBrokerAddr?: string | undefined }): void {
     const minBrokerId = smallestId(group);
     const everybody = cause.offlineBrokerAddr !== undefined || group.brokerAddrs.size === 1;

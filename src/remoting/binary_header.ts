@@ -3,7 +3,7 @@
  * The binary ("ROCKETMQ") form of a frame's header, all numbers big-endian. [RMQ RocketMQSerializable]
  *
  * ```
- * 0   int16  code: what does not fit loses its upper bits, as in Java
+ * 0   int16  code, truncated as in Java
  * 2   int8   language
  * 3   int16  version
  * 5   int32  opaque
@@ -22,12 +22,12 @@ import { type Command, SerializeType } from "./command.ts";
 import { FrameError } from "./errors.ts";
 
 const REMARK_AT = 13;
-const SHORTEST = 21;
+const MIN_HEADER_BYTES = 21;
 const MAX_NAME_BYTES = 0x7fff;
 
 /**
- * Reads the header in `bytes[start..end)`. Bytes behind the fields are ignored, as Java does.
- * @throws FrameError when a length points outside
+ * Reads the header in `bytes[start..end)`. Trailing bytes are ignored, as in Java.
+ * @throws FrameError if a length exceeds the header
  */
 export function readBinaryHeader(
   bytes: Buffer,
@@ -35,7 +35,9 @@ export function readBinaryHeader(
   end: number,
   body: Uint8Array | null,
 ): Command {
-  if (end - start < SHORTEST) throw new FrameError(`a binary header of ${end - start} bytes`);
+  if (end - start < MIN_HEADER_BYTES) {
+    throw new FrameError(`a binary header of ${end - start} bytes is too short`);
+  }
   const language = bytes[start + 2];
   const remarkAt = start + REMARK_AT + 4;
   const fieldsAt = remarkAt + lengthAt(bytes, start + REMARK_AT, end - 4);
@@ -62,7 +64,7 @@ export function writeBinaryHeader(
   remark: string | null | undefined,
   fields: Fields | null | undefined,
 ): void {
-  writer.reserve(SHORTEST);
+  writer.reserve(MIN_HEADER_BYTES);
   writer.int16(code << 16 >> 16);
   writer.bytes[writer.at++] = 0;
   writer.int16(CURRENT_VERSION);
@@ -82,7 +84,7 @@ export function writeBinaryHeader(
   writer.bytes.writeInt32BE(writer.at - at, at - 4);
 }
 
-/** A length in `lengthBytes` bytes and the text. The buffer may move meanwhile, the frame's start tells where. */
+/** Writes length-prefixed text. Positions are relative to the frame, which may move to another buffer. */
 function writeText(writer: ByteWriter, text: string, lengthBytes: 2 | 4): void {
   writer.reserve(lengthBytes);
   writer.at += lengthBytes;
@@ -93,10 +95,10 @@ function writeText(writer: ByteWriter, text: string, lengthBytes: 2 | 4): void {
   else writer.bytes.writeInt32BE(writer.at - at, at - 4);
 }
 
-/** A name or value of no length counts as absent. */
+/** Skips fields with an empty name or value. */
 function readFields(bytes: Buffer, start: number, end: number): Fields {
   const fields: Fields = {};
-  // One call for all, of which the parts are taken: a call per part costs three times as much.
+  // Decode once and slice: decoding each part costs three times as much.
   const latin1 = bytes.toString("latin1", start, end);
   let at = start;
   while (at < end) {
@@ -129,7 +131,7 @@ function addField(fields: Fields, name: string, value: string): void {
   else fields[name] = value;
 }
 
-/** The length at `at`, whose text must end within `end`. */
+/** Reads the length prefix at `at` and checks it against `end`. */
 function lengthAt(bytes: Buffer, at: number, end: number): number {
   if (at + 4 > end) throw new FrameError("a length lies outside the header");
   const length = bytes.readInt32BE(at);

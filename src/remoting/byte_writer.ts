@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Outgoing bytes of a connection: frames are encoded one behind the other into buffers from a shared pool,
- * and large bodies are put between them as they are. All that gathered leaves as one `Batch`.
+ * A connection's output. Frames are encoded back to back into pooled buffers, and large bodies are inserted
+ * without copying. Everything accumulated is sent as one `Batch`.
  */
 import { Buffer } from "node:buffer";
 
 const BUFFER_BYTES = 65_536;
-/** Of a connection that sends little at a time: thousands of them may send in one turn. */
+/** For connections that send little, since thousands may send in one turn. */
 const SMALL_BUFFER_BYTES = 1024;
 const NO_BYTES = Buffer.alloc(0);
 
-/** Buffers of one size that wait to be used again. */
+/** Reusable buffers of one size. */
 class Pool {
   readonly #buffers: Buffer[] = [];
 
@@ -28,7 +28,7 @@ class Pool {
 const large = new Pool(BUFFER_BYTES, 64);
 const small = new Pool(SMALL_BUFFER_BYTES, 2048);
 
-/** What goes out with one write: the pieces in order. */
+/** The pieces of one write, in order. */
 export class Batch {
   constructor(
     readonly pieces: readonly Uint8Array[],
@@ -36,7 +36,7 @@ export class Batch {
     readonly buffers: readonly Buffer[],
   ) {}
 
-  /** Gives the buffers back, once the kernel has taken all pieces; they must not be used afterwards. */
+  /** Returns the buffers to their pools. Call only after the kernel has accepted every piece. */
   recycle(): void {
     for (const buffer of this.buffers) {
       if (buffer.length === SMALL_BUFFER_BYTES) small.giveBack(buffer);
@@ -45,41 +45,40 @@ export class Batch {
   }
 }
 
-/** 1 for the characters that stand for themselves in a JSON string and take one byte. */
+/** 1 for ASCII characters that need no escape in JSON. */
 const IS_PLAIN = new Uint8Array(128).map((_, char) => char >= 0x20 && char !== 0x22 && char !== 0x5c ? 1 : 0);
 
 const HEX_DIGITS = Buffer.from("0123456789ABCDEF");
 
 export class ByteWriter {
-  /** The buffer now written to, at `at`. Both change when `reserve` is called. */
+  /** The current buffer and write position. `reserve` may change both. */
   bytes: Buffer = NO_BYTES;
   at = 0;
-  /** Where the frame being written began: it moves as a whole when a buffer is full. */
+  /** Start of the current frame, which moves as a whole when the buffer is full. */
   #frameStart = 0;
-  /** What of `bytes` lies before this is in `#pieces`. */
+  /** The part of `bytes` before this position is already in `#pieces`. */
   #sealed = 0;
   #pieces: Uint8Array[] = [];
   #buffers: Buffer[] = [];
   #piecesByteCount = 0;
-  /** The last batch would have found room in a small buffer. */
+  /** The last batch would have fit in a small buffer. */
   #sendsLittle = true;
 
-  /** Bytes that `take` would give. */
+  /** The size of the batch that `take` would return. */
   get byteCount(): number {
     return this.#piecesByteCount + this.at - this.#sealed;
   }
 
-  /** Begins a frame; `frameStart` tells where it is. */
   beginFrame(): void {
     this.#frameStart = this.at;
   }
 
-  /** Where the frame being written begins in `bytes`, as long as nothing was appended to it by `appendPiece`. */
+  /** Start of the current frame in `bytes`. Invalid after `appendPiece`. */
   get frameStart(): number {
     return this.#frameStart;
   }
 
-  /** Forgets what was written since `beginFrame`. */
+  /** Discards everything written since `beginFrame`. */
   dropFrame(): void {
     this.at = this.#frameStart;
   }
@@ -97,18 +96,15 @@ export class ByteWriter {
     this.#frameStart = this.at;
   }
 
-  /** Everything written, to be sent; the writer begins anew. */
+  /** Returns everything written and resets the writer. */
   take(): Batch {
     this.#seal();
     if (this.bytes.length > 0) this.#buffers.push(this.bytes);
     const batch = new Batch(this.#pieces, this.#piecesByteCount, this.#buffers);
     this.#sendsLittle = batch.byteCount <= SMALL_BUFFER_BYTES;
     this.bytes = NO_BYTES;
-    this.at =
-      this.#frameStart =
-      this.#sealed =
-      this.#piecesByteCount =
-        0;
+    this.at = this.#frameStart = 0;
+    this.#sealed = this.#piecesByteCount = 0;
     this.#pieces = [];
     this.#buffers = [];
     return batch;
@@ -131,7 +127,7 @@ export class ByteWriter {
     this.at += source.length;
   }
 
-  /** Copies a few bytes of `source`, for which there must be room. */
+  /** Copies a few bytes. The caller must have reserved the space. */
   short(source: Uint8Array, start: number, end: number): void {
     const bytes = this.bytes;
     let at = this.at;
@@ -157,7 +153,7 @@ export class ByteWriter {
     this.at = end;
   }
 
-  /** An integer from 0 up, as sixteen hexadecimal digits in capitals. */
+  /** A non-negative integer as 16 uppercase hex digits. */
   hex64(value: number): void {
     this.reserve(16);
     this.#hex32(Math.floor(value / 0x100000000));
@@ -171,7 +167,6 @@ export class ByteWriter {
     this.at = at;
   }
 
-  /** UTF-8 text. */
   utf8(text: string): void {
     this.reserve(text.length);
     if (this.#plain(text)) return;
@@ -192,7 +187,9 @@ export class ByteWriter {
     this.utf8(JSON.stringify(text));
   }
 
-  /** Writes text of plain characters, for which there is room; false, and nothing written, when there are others. */
+  /**
+   * Writes ASCII text that needs no escapes into reserved space. Otherwise writes nothing and returns false.
+   */
   #plain(text: string): boolean {
     const bytes = this.bytes;
     let at = this.at;
@@ -205,7 +202,7 @@ export class ByteWriter {
     return true;
   }
 
-  /** Continues in another buffer, with what the current frame has so far. */
+  /** Moves the partial frame to a buffer with space for `count` more bytes. */
   #moveFrame(count: number): void {
     const begunBytes = this.at - this.#frameStart;
     const buffer = this.#bufferFor(begunBytes + count);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { connect, type Socket } from "node:net";
-import { type Clock } from "../base/clock.ts";
+import type { Clock } from "../base/clock.ts";
 import { systemClock } from "../base/system_clock.ts";
 import type { Command, OutgoingRequest } from "./command.ts";
 import type { Connection } from "./connection.ts";
@@ -12,13 +12,12 @@ import { type ConnectionLimits, SocketConnection } from "./socket_connection.ts"
 import { timeout } from "./timeout.ts";
 
 export interface RemotingClientOptions {
-  /** Serves what peers ask of us (a consumer is told of changes in its group, …); without it they get code 3. */
+  /** Serves requests from peers, such as rebalance notifications. By default none is supported. */
   dispatch?: Dispatch;
   clock?: Clock;
-  /** How long a connection may take to come about. */
   connectTimeoutMs?: number;
   limits?: Partial<ConnectionLimits>;
-  /** Who asks, for peers with access control. */
+  /** For peers with access control. */
   credentials?: Credentials | undefined;
   /** Called with every new connection before it is used. */
   onConnect?: (connection: Connection, address: string) => void;
@@ -26,7 +25,7 @@ export interface RemotingClientOptions {
 
 export const CONNECT_TIMEOUT_MS = 3000;
 
-/** Calls peers by address (`host:port`), over one connection each, which is opened when it is needed. */
+/** Sends requests by `host:port`, over one lazily opened connection per peer. */
 export class RemotingClient {
   readonly #options: RemotingClientOptions;
   readonly #dispatch: Dispatch;
@@ -44,9 +43,9 @@ export class RemotingClient {
   }
 
   /**
-   * Asks the peer at `address`. Answers of any code resolve. Rejects with RemotingIoError when the peer can't
-   * be reached, the connection breaks, or `timeoutMs` pass without an answer; at least half of it is the answer's, for this
-   * process may have been busy while it connected.
+   * Resolves with the response, whatever its code. Rejects with RemotingIoError on a connection failure or
+   * timeout. At least half of `timeoutMs` is left for the response, because this process may have been busy
+   * while connecting.
    */
   async request(address: string, request: OutgoingRequest, timeoutMs: number): Promise<Command> {
     const open = this.#open.get(address);
@@ -57,12 +56,12 @@ export class RemotingClient {
     return connection.request(request, Math.max(timeoutMs / 2, leftMs));
   }
 
-  /** Sends a request that wants no answer; rejects with RemotingIoError when the peer can't be reached. */
+  /** Sends a one-way request. Rejects with RemotingIoError if the peer is unreachable. */
   async notify(address: string, request: OutgoingRequest): Promise<void> {
     (await this.connection(address)).notify(request);
   }
 
-  /** The connection to `address`, made now if there is none. Rejects with RemotingIoError. */
+  /** Returns the connection to `address`, opening it if needed. Rejects with RemotingIoError. */
   connection(address: string): Promise<SocketConnection> {
     if (this.#closed) return Promise.reject(new RemotingIoError("the client is closed"));
     const open = this.#open.get(address);
@@ -70,7 +69,7 @@ export class RemotingClient {
     return this.#opening.get(address)?.made ?? this.#connect(address);
   }
 
-  /** Closes all connections; calls under way are rejected. */
+  /** Closes all connections and rejects requests in flight. */
   close(): void {
     this.#closed = true;
     for (const { socket } of this.#opening.values()) socket.destroy(new Error("the client was closed"));
@@ -104,7 +103,7 @@ export class RemotingClient {
         onError(new Error(`no connection within ${timeoutMs} ms`));
       });
       socket.once("error", onError);
-      // A socket may fail more than once, and an error that nobody listens to ends the process.
+      // A socket may fail more than once, and an unhandled error event ends the process.
       socket.on("error", () => {});
       socket.once("connect", () => {
         timer.cancel();
@@ -129,7 +128,7 @@ export class RemotingClient {
     return connection;
   }
 
-  /** `made`, or a failure when it takes too long; others may wait on for it. */
+  /** Waits for a connection. A timeout leaves the attempt running for other callers. */
   #within(timeoutMs: number, address: string, made: Promise<Connection>): Promise<Connection> {
     return new Promise((resolve, reject) => {
       const timer = timeout(this.#clock, timeoutMs, () => {

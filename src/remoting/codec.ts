@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Frames to commands and back, whichever way their header is encoded. */
+/** Encodes and decodes frames, with JSON or binary headers. */
 import { Buffer } from "node:buffer";
 import { LANGUAGES } from "../protocol/language.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
@@ -17,15 +17,12 @@ import { FRAME_PREFIX_BYTES, MAX_FRAME_BYTES } from "./frame.ts";
 import { readJsonHeader, writeJsonHeader } from "./json_header.ts";
 import { FrameError } from "./errors.ts";
 
-/**
- * Bodies up to this length are copied behind their header: that costs less than one more system call, as
- * long as the piece is not much larger than this.
- */
+/** Bodies up to this size are copied after their header, which is cheaper than another system call. */
 const COPIED_BODY_BYTES = 32_768;
 const NO_PIECES: readonly Uint8Array[] = [];
 const CPP = LANGUAGES.indexOf("CPP");
 
-/** Reads the frame `bytes[start..end)`, from its length field on. @throws FrameError */
+/** Decodes the frame `bytes[start..end)`, which includes the length field. @throws FrameError */
 export function readFrame(bytes: Buffer, start: number, end: number): Command {
   const word = bytes.readInt32BE(start + 4);
   const headerStart = start + FRAME_PREFIX_BYTES;
@@ -40,13 +37,13 @@ export function readFrame(bytes: Buffer, start: number, end: number): Command {
     case SerializeType.ROCKETMQ:
       return readBinaryHeader(bytes, headerStart, headerEnd, body);
     default:
-      throw new FrameError(`no header encoding has the number ${word >>> 24}`);
+      throw new FrameError(`unknown header encoding ${word >>> 24}`);
   }
 }
 
 /**
- * Writes the answer to `request`, in the encoding of the request: a peer can read what it writes. C++
- * clients read only JSON, whatever they send. An answer that is longer than peers take becomes an error.
+ * Writes a response in the request's encoding, except that C++ clients can only read JSON. An oversized
+ * response is replaced by an error.
  */
 export function writeResponse(writer: ByteWriter, request: Command, response: Response): void {
   const { code, remark, fields, body } = response;
@@ -56,11 +53,11 @@ export function writeResponse(writer: ByteWriter, request: Command, response: Re
     if (response.onBodyCopied !== undefined && piecesOf(body).every(isCopied)) response.onBodyCopied();
     return;
   }
-  const error = `the answer has ${bytes} bytes, more than a frame can hold`;
+  const error = `the response has ${bytes} bytes, more than a frame can hold`;
   writeFrame(writer, isBinary, ResponseCode.SYSTEM_ERROR, FLAG_RESPONSE, request.opaque, error);
 }
 
-/** Writes a request of our own. @throws FrameError when it is longer than peers take */
+/** @throws FrameError if the request exceeds `MAX_FRAME_BYTES` */
 export function writeRequest(
   writer: ByteWriter,
   request: OutgoingRequest,

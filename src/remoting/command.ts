@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What one frame says, in either direction. [RMQ RemotingCommand] */
+/** The contents of a request or response frame. [RMQ RemotingCommand] */
 import type { Fields } from "../protocol/header.ts";
 
 export const FLAG_RESPONSE = 1;
@@ -12,32 +12,30 @@ export type SerializeType = typeof SerializeType[keyof typeof SerializeType];
 /** A decoded frame. */
 export interface Command {
   code: number;
-  /** Index into `LANGUAGES`; -1 where the peer named none that we know. */
+  /** Index into `LANGUAGES`; -1 if unknown. */
   language: number;
   version: number;
-  /** Correlates a response with its request; each direction of a connection counts for itself. */
+  /** Correlates a response with its request. Each direction has its own sequence. */
   opaque: number;
   /** `FLAG_RESPONSE`, `FLAG_ONEWAY`. */
   flag: number;
   remark: string | null;
   fields: Fields | null;
-  /** A view into received bytes: stays valid, must not be changed. Null where the frame has no body bytes. */
+  /** A read-only view of the received bytes that stays valid. Null if the body is empty. */
   body: Uint8Array | null;
   serializeType: SerializeType;
 }
 
-/** What a handler answers. */
 export interface Response {
   code: number;
   remark?: string | undefined;
   fields?: Fields | undefined;
-  /** Several pieces are sent one after the other, without being joined first; they must not change any more. */
+  /** Pieces are sent in order without being joined, so they must not be modified afterwards. */
   body?: Uint8Array | readonly Uint8Array[] | undefined;
-  /** Called when the body's bytes have been copied, and may change again. Never where they go out as they are. */
+  /** Called once the body is copied and its memory can be reused. Not called if it is sent without a copy. */
   onBodyCopied?: (() => void) | undefined;
 }
 
-/** What we ask of a peer. */
 export interface OutgoingRequest {
   code: number;
   fields?: Fields | undefined;

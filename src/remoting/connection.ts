@@ -2,8 +2,8 @@
 import type { Command, OutgoingRequest, Response } from "./command.ts";
 
 /**
- * Who has more than this to read is given no further messages, but asks again when it has read them. Many requests may be
- * served before the first answer has left, and a connection is closed when too much waits for its peer.
+ * A consumer with more unsent bytes than this gets no more messages and has to retry. Many requests can be
+ * served before the first response is sent, and a connection with too large a backlog is closed.
  */
 export const MANY_UNSENT_BYTES = 32 << 20;
 
@@ -16,7 +16,7 @@ export interface HostAddress {
   readonly ip: Uint8Array;
 }
 
-/** What handlers see of a peer: no sockets, so that they are tested without any. */
+/** A handler's view of a peer. It hides the socket so that tests need none. */
 export interface Connection {
   /** Unique in this process. */
   readonly id: number;
@@ -25,15 +25,15 @@ export interface Connection {
   readonly closed: boolean;
   /** Bytes that wait for the peer to read them. */
   readonly unsentBytes: number;
-  /** Sends the answer to a request. Does nothing once closed. */
+  /** Does nothing once closed. */
   respond(request: Command, response: Response): void;
-  /** Calls the peer. @throws RemotingIoError when it can't be sent, the connection closes or `timeoutMs` pass. */
+  /** @throws RemotingIoError if sending fails, the connection closes or the request times out */
   request(request: OutgoingRequest, timeoutMs: number): Promise<Command>;
-  /** Sends a request that wants no answer. Does nothing once closed. */
+  /** Sends a one-way request. Does nothing once closed. */
   notify(request: OutgoingRequest): void;
-  /** Closes at once; what was answered before is still sent. */
+  /** Closes immediately; responses already written are still sent. */
   close(): void;
-  /** Calls `listener` once, when the connection is closed by either side (at once if it is already). */
+  /** Calls `listener` once when either side closes the connection, or immediately if it is closed. */
   onClose(listener: () => void): void;
 }
 

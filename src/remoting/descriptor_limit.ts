@@ -4,8 +4,8 @@ import { readFileSync } from "node:fs";
 let known: number | undefined;
 
 /**
- * How many files and sockets this process may have open (`ulimit -n`); Infinity where the system does not
- * tell. A process that runs out of them can't accept connections, and Deno never accepts again.
+ * The file descriptor limit (`ulimit -n`), or Infinity if unknown. A process at the limit can't accept
+ * connections, and Deno never resumes accepting.
  */
 export function descriptorLimit(): number {
   return known ??= readLimit();

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import { RequestObserver } from "./request.ts";
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { MalformedError } from "../protocol/header.ts";
@@ -7,15 +6,15 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import type { Response } from "./command.ts";
 import { formatAddress } from "./connection.ts";
 import { ResponseError } from "../protocol/response_error.ts";
-import { type Handler, type HandlerTable, LATER, type Request } from "./request.ts";
+import { type Handler, type HandlerTable, LATER, type Request, type RequestObserver } from "./request.ts";
 import { type FastPath, type FastPeer, serveFast } from "./fast_path.ts";
 import type { SlowRequests } from "./slow_requests.ts";
 
 const logger = getLogger(["rmq", "remoting"]);
 
 /**
- * Finds the handler of a request and turns its outcome into an answer: the one place where errors become
- * codes. Two ports that serve different sets of codes are two of these:
+ * Routes requests to handlers and maps errors to response codes. Ports that serve different sets of codes
+ * each have their own instance:
  *
  * ```ts
  * const main = new Dispatch(sends, pulls, admin);
@@ -43,7 +42,7 @@ export class Dispatch {
     return [...this.#handlers.keys()];
   }
 
-  /** The same without these codes, which are then answered as unknown ones are. */
+  /** A copy that treats these codes as unknown. */
   without(...codes: readonly number[]): Dispatch {
     const dispatch = new Dispatch(new Map([...this.#handlers].filter(([code]) => !codes.includes(code))));
     dispatch.#observer = this.#observer;
@@ -52,30 +51,30 @@ export class Dispatch {
     return dispatch;
   }
 
-  /** Tells `observer` of each request that is answered from now on. */
+  /** Reports every completed request to `observer`. */
   observe(observer: RequestObserver): void {
     this.#observer = observer;
   }
 
-  /** Tells `slow` of each request that comes from now on and takes long; fast paths tell by themselves. */
+  /** Reports slow requests to `slow`. Fast paths do their own reporting. */
   watch(slow: SlowRequests): void {
     this.#slow = slow;
   }
 
-  /** From now on requests that are plain enough take one of these ways, past their handlers. */
-  useFastPaths(...ways: readonly FastPath[]): void {
-    this.#fastPaths = ways;
+  /** Lets eligible requests bypass their handlers. */
+  useFastPaths(...paths: readonly FastPath[]): void {
+    this.#fastPaths = paths;
   }
 
   /** Serves the frame `bytes[start..end)` if there is a fast path for it; never throws. */
   handleFast(bytes: Buffer, start: number, end: number, peer: FastPeer): boolean {
-    const ways = this.#fastPaths;
-    if (ways.length === 0 || !serveFast(ways, bytes, start, end, peer, this.#observer)) return false;
+    const paths = this.#fastPaths;
+    if (paths.length === 0 || !serveFast(paths, bytes, start, end, peer, this.#observer)) return false;
     this.#slow?.onRequest();
     return true;
   }
 
-  /** Serves `request`; never throws. Handlers that don't wait have answered when this returns. */
+  /** Never throws. A synchronous handler has responded by the time this returns. */
   handle(request: Request): void {
     if (this.#observer !== undefined) request.observe(this.#observer);
     if (this.#slow !== undefined) request.watch(this.#slow);
@@ -101,8 +100,8 @@ export class Dispatch {
 }
 
 /**
- * What a client is told of an error thrown while serving `request`. Handlers that answer `LATER` use it
- * for errors that come after they returned. What nobody foresaw is logged with its stack.
+ * Maps an error to a response, and logs unexpected errors with their stack. Handlers that return `LATER` call
+ * it for errors that occur afterwards.
  */
 export function errorResponse(error: unknown, request: Request): Response {
   if (error instanceof ResponseError) {
@@ -110,7 +109,7 @@ export function errorResponse(error: unknown, request: Request): Response {
     return fields === undefined ? { code, remark } : { code, remark, fields };
   }
   if (error instanceof MalformedError) return { code: ResponseCode.SYSTEM_ERROR, remark: error.message };
-  logger.error("request {code} of {peer} failed: {error}", {
+  logger.error("request {code} from {peer} failed: {error}", {
     code: request.command.code,
     peer: formatAddress(request.connection.remote),
     error,
@@ -119,7 +118,7 @@ export function errorResponse(error: unknown, request: Request): Response {
 }
 
 function notSupported(code: number): Response {
-  // The leading blank is Apache's. [RMQ NettyRemotingAbstract]
+  // The leading space is Apache's. [RMQ NettyRemotingAbstract]
   return { code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark: ` request type ${code} not supported` };
 }
 

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A way past `Command` and `Request` for the plainest of the requests that come by the hundred thousand: they are
- * served from the bytes that came in, and answered in bytes. Whatever is not plain takes the ordinary way, so there
- * is nothing that only this one can do.
+ * Serves the most frequent requests straight from the received bytes, without a `Command` or `Request`. It is
+ * only an optimisation: anything unusual falls back to the regular handler.
  */
 import { Buffer } from "node:buffer";
 import type { ReceivedBytes } from "../base/received_bytes.ts";
@@ -14,40 +13,43 @@ import type { RequestObserver } from "./request.ts";
 import { FRAME_PREFIX_BYTES } from "./frame.ts";
 import { JsonHeaderScan } from "./json_header_scan.ts";
 
-/** Bytes that somebody reads; they may be gone after `release`. */
+/** A reference to received bytes, which may be freed after `release`. */
 export type ReadBytes = Pick<ReceivedBytes, "release">;
 
-/** A connection as it is seen from here. */
+/** The fast path's view of a connection. */
 export interface FastPeer extends Connection {
-  /** Counts one more request as under way. @returns what it is read from: to be released when nothing more is read */
+  /** Counts a request as in flight. @returns its bytes, which the caller must release */
   beginFast(bodyBytes: number): ReadBytes;
-  /** Counts it no more. Its answer is to be written now, or never: undefined where the connection has closed. */
+  /**
+   * Completes a request. The caller must write the response immediately. Undefined if the connection is
+   * closed.
+   */
   endFast(bodyBytes: number): ByteWriter | undefined;
 }
 
 export interface FastPath {
   readonly requestCode: number;
-  /** Serves a request that wants an answer, or leaves it to its handler (false): then nothing has been done. */
+  /** Serves a two-path request, or returns false without side effects to leave it to the handler. */
   serve(request: FastRequest): boolean;
 }
 
-/** A request that comes this way. One object serves for all of them: it is to be read before `serve` returns. */
+/** One object is reused for all requests, so read it before `serve` returns. */
 export interface FastRequest {
   readonly code: number;
-  /** Its header is `bytes[headerStart..headerEnd)`, JSON. It stays valid until what `beginFast` gave is released. */
+  /** Holds the JSON header at `headerStart..headerEnd`. Valid until the result of `beginFast` is released. */
   readonly bytes: Buffer;
-  /** The same bytes, until `serve` returns. */
+  /** A view of `bytes`, valid until `serve` returns. */
   readonly view: DataView;
   readonly headerStart: number;
   readonly headerEnd: number;
-  /** Its body goes from there to here, and is not empty. */
+  /** The body is `bytes[headerEnd..bodyEnd)` and is not empty. */
   readonly bodyEnd: number;
   readonly peer: FastPeer;
   readonly observer: RequestObserver | undefined;
 }
 
 const scan = new JsonHeaderScan();
-/** Copying so few bytes costs less than a view of their own, for which the runtime moves them in memory. */
+/** Up to this size, copying is cheaper than a new DataView, which makes the runtime relocate the bytes. */
 const COPIED_BYTES = 4096;
 const copied = Buffer.alloc(COPIED_BYTES);
 const viewOfCopied = new DataView(copied.buffer, copied.byteOffset, COPIED_BYTES);
@@ -62,7 +64,7 @@ const request: { -readonly [K in keyof FastRequest]: FastRequest[K] | undefined 
   observer: undefined,
 };
 
-/** The header of a request, which is valid until the next is read; undefined where it is not plain enough. */
+/** Scans the header; undefined if it is not eligible. The result is valid until the next call. */
 export function scanHeader(
   { code, bytes, headerStart, headerEnd }: FastRequest,
 ): JsonHeaderScan | undefined {
@@ -73,7 +75,7 @@ export function scanHeader(
 const FIRST_WORD = 0x7b22636f;
 const SECOND_WORD = 0x6465223a;
 
-/** The code that a frame's JSON header begins with, as those of all clients do; -1 where there is none. */
+/** The code at the start of a JSON header, where all clients put it; -1 if absent. */
 function leadingCode(bytes: Buffer, at: number, end: number): number {
   if (end - at < 16 || bytes.readInt32BE(at) !== FIRST_WORD || bytes.readInt32BE(at + 4) !== SECOND_WORD) {
     return -1;
@@ -87,18 +89,15 @@ function leadingCode(bytes: Buffer, at: number, end: number): number {
   return code;
 }
 
-/**
- * The fields of a request again, whose header begins at `headerStart`: for what happens so seldom that nothing is kept
- * for it. Null where there are none.
- */
+/** Parses a request's fields again, for cases too rare to keep them for. */
 export function fieldsAt(bytes: Buffer, headerStart: number): Fields | null {
   const end = headerStart + (bytes.readInt32BE(headerStart - 4) & 0xffffff);
   return (JSON.parse(bytes.toString("utf8", headerStart, end)) as { extFields?: Fields }).extFields ?? null;
 }
 
-/** Serves the frame `bytes[start..end)` by one of `ways`, if it is plain enough. */
+/** Serves the frame `bytes[start..end)` if one of `paths` accepts it. */
 export function serveFast(
-  ways: readonly FastPath[],
+  paths: readonly FastPath[],
   bytes: Buffer,
   start: number,
   end: number,
@@ -110,8 +109,8 @@ export function serveFast(
   const headerEnd = headerStart + (word & 0xffffff);
   if (word >>> 24 !== SerializeType.JSON || headerEnd >= end) return false;
   const code = leadingCode(bytes, headerStart, headerEnd);
-  for (const way of ways) {
-    if (way.requestCode !== code) continue;
+  for (const path of paths) {
+    if (path.requestCode !== code) continue;
     if (request.bytes !== bytes) {
       request.bytes = bytes;
       request.view = viewOf(bytes);
@@ -122,12 +121,12 @@ export function serveFast(
     request.bodyEnd = end;
     request.peer = peer;
     request.observer = observer;
-    return way.serve(request as FastRequest);
+    return path.serve(request as FastRequest);
   }
   return false;
 }
 
-/** What reads words of these bytes, until it is asked for others. */
+/** The view is valid until the next call. */
 function viewOf(bytes: Buffer): DataView {
   if (bytes.length > COPIED_BYTES) return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   bytes.copy(copied);

@@ -13,7 +13,7 @@
 import { Buffer } from "node:buffer";
 import { FrameError } from "./errors.ts";
 
-/** Longest frame that peers take, the length field included. [RMQ com.rocketmq.remoting.frameMaxLength] */
+/** The largest frame that peers accept, with its length field. [RMQ com.rocketmq.remoting.frameMaxLength] */
 export const MAX_FRAME_BYTES = 16_777_216;
 
 /** Bytes of a frame before its header. */
@@ -24,44 +24,44 @@ const FIRST_GATHER_BYTES = 4096;
 const NO_BYTES = Buffer.alloc(0);
 
 /**
- * Frames out of chunks as a socket delivers them. `push` a chunk, then call `next` until it is false:
+ * `push` a chunk, then call `next` until it returns false.
  *
- * A frame that lies inside one chunk is a range of that chunk. One that spans chunks is gathered in a buffer
- * of its own, which grows with what has really come, whatever length was announced.
+ * A frame inside one chunk is returned as a range of that chunk. A frame that spans chunks is gathered in its
+ * own buffer, which grows with the bytes received rather than the announced length.
  */
 export class FrameCutter {
-  /** After `next()` was true, the frame is `bytes[start..end)`, from its length field on. */
+  /** After `next()` returns true, the frame is `bytes[start..end)`, including its length field. */
   bytes: Buffer = NO_BYTES;
   start = 0;
   end = 0;
-  /** Whether nothing else is in these bytes, nor ever will be. */
+  /** True if `bytes` belongs to this frame alone. */
   isGathered = false;
   #chunk: Buffer = NO_BYTES;
   #at = 0;
-  /** A length field that is not whole yet. */
-  #stub: Buffer = NO_BYTES;
+  /** An incomplete length field. */
+  #partialLength: Buffer = NO_BYTES;
   #gathered: Buffer | null = null;
   #gatheredBytes = 0;
   #gatheredFrameBytes = 0;
   #isFirst = true;
 
-  /** Adds bytes, which must not change afterwards. Only when `next()` has become false. */
+  /** Adds a chunk, which must not be modified afterwards. Call only after `next()` has returned false. */
   push(chunk: Uint8Array): void {
     const bytes = chunk instanceof Buffer ? chunk : Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
-    this.#chunk = this.#stub.length > 0 ? Buffer.concat([this.#stub, bytes]) : bytes;
-    this.#stub = NO_BYTES;
+    this.#chunk = this.#partialLength.length > 0 ? Buffer.concat([this.#partialLength, bytes]) : bytes;
+    this.#partialLength = NO_BYTES;
     this.#at = 0;
   }
 
   /**
    * Moves to the next whole frame; false when more bytes are needed.
-   * @throws FrameError when the stream can't be a sequence of frames; the cutter is of no use afterwards
+   * @throws FrameError if the stream is malformed; the cutter is unusable afterwards
    */
   next(): boolean {
     if (this.#gathered !== null) return this.#nextGathered();
     const left = this.#chunk.length - this.#at;
     if (left < LENGTH_BYTES) {
-      if (left > 0) this.#stub = Buffer.from(this.#chunk.subarray(this.#at));
+      if (left > 0) this.#partialLength = Buffer.from(this.#chunk.subarray(this.#at));
       this.#dropChunk();
       return false;
     }
@@ -79,9 +79,9 @@ export class FrameCutter {
     return true;
   }
 
-  /** Bytes allotted to an unfinished frame. */
+  /** Bytes allocated for an incomplete frame. */
   get reservedBytes(): number {
-    return this.#gathered === null ? this.#stub.length : this.#gathered.length;
+    return this.#gathered === null ? this.#partialLength.length : this.#gathered.length;
   }
 
   #nextGathered(): boolean {
@@ -96,7 +96,7 @@ export class FrameCutter {
     return true;
   }
 
-  /** Moves `count` bytes from the chunk to what is gathered, whose room follows what has come. */
+  /** Moves `count` bytes from the chunk to the gather buffer, growing it as needed. */
   #take(count: number): void {
     const bytes = this.#gatheredBytes + count;
     if (bytes > this.#gathered!.length) {
@@ -140,5 +140,5 @@ function foreignBytes(word: number, isFirst: boolean): FrameError {
     if (word >>> 16 === 0x1603) return new FrameError("TLS is not supported");
     for (const [firstWord, text] of FOREIGN) if (firstWord === word) return new FrameError(text);
   }
-  return new FrameError(`a frame can't have the length ${word}`);
+  return new FrameError(`invalid frame length ${word}`);
 }

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Headers of one sender differ in the same few values, mostly of the same lengths. Such a header is compared with one
- * before it by words, of which those values are masked out: a tenth of the price of reading it.
+ * Successive headers from one sender differ in a few values, usually of the same length. Comparing a header
+ * word by word with an earlier one, with those values masked, costs a tenth of parsing it.
  */
 import { wordsOf } from "../protocol/message/words.ts";
 
-/** Where a value lies in a header, from the header's first byte on. */
+/** The byte range of a value, relative to the start of the header. */
 export interface ValuePlace {
   readonly start: number;
   readonly end: number;
@@ -29,7 +29,7 @@ export class HeaderPattern {
     this.#masks = wordsOf(masks);
   }
 
-  /** Whether `view[start..end)` is the same header but for those values, whatever stands in their places. */
+  /** True if `view[start..end)` equals the pattern outside the masked values. */
   fits(view: DataView, start: number, end: number): boolean {
     if (end - start !== this.#bytes) return false;
     const words = this.#words;

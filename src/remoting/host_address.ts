@@ -10,14 +10,14 @@ export function hostAddress(host: string, port: number): HostAddress {
   return { host: ip.length === 4 ? ip.join(".") : host, port, ip };
 }
 
-/** Of the addresses that a name has: the first of IPv4, which every client can read, or else the first. */
+/** Picks from DNS results: the first IPv4 address, which every client supports, or else the first. */
 export function preferred(found: readonly { address: string }[]): string {
   return (found.find(({ address }) => isIPv4(address)) ?? found[0]).address;
 }
 
 /**
  * The 4 or 16 bytes of an IP address. Mapped IPv4 (`::ffff:10.0.0.1`) gives 4 bytes as the JVM does:
- * messages born at a 16-byte address can't be read by clients that know only IPv4.
+ * IPv4-only clients can't decode messages whose born host has 16 bytes.
  */
 export function parseIp(text: string): Uint8Array | undefined {
   if (isIPv4(text)) return Uint8Array.from(text.split("."), Number);
@@ -29,7 +29,7 @@ export function parseIp(text: string): Uint8Array | undefined {
 }
 
 /**
- * `host:port` taken apart at the last colon, brackets around an IPv6 host removed.
+ * Splits `host:port` at the last colon and removes the brackets of an IPv6 host.
  * @throws Error when there is no host or no valid port
  */
 export function parseAddress(address: string): { host: string; port: number } {

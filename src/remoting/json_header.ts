@@ -7,9 +7,9 @@
  *  "serializeTypeCurrentRPC":"JSON","version":493}
  * ```
  *
- * Reading is lenient, because C++ clients put numbers into `extFields` and fastjson takes much that is not
- * JSON. Writing is strict, because Go and C++ clients drop values that are not strings. The built-in
- * parser is used for reading: on Bun it takes less time than any scanner written in the language itself.
+ * Reading is lenient, because C++ clients put numbers into `extFields` and fastjson accepts invalid JSON.
+ * Writing is strict, because Go and C++ clients drop values that are not strings. Reading uses the built-in
+ * parser, which on Bun is faster than one written in JavaScript.
  */
 import { Buffer } from "node:buffer";
 import { type Fields, MalformedError } from "../protocol/header.ts";
@@ -20,10 +20,7 @@ import type { ByteWriter } from "./byte_writer.ts";
 import { type Command, SerializeType } from "./command.ts";
 import { FrameError } from "./errors.ts";
 
-/**
- * Reads the header in `bytes[start..end)`.
- * @throws FrameError when it is no object or a field can't be what it should be
- */
+/** Reads the header in `bytes[start..end)`. @throws FrameError if it is malformed */
 export function readJsonHeader(bytes: Buffer, start: number, end: number, body: Uint8Array | null): Command {
   const header = parseObject(bytes.toString("utf8", start, end));
   return {
@@ -44,15 +41,12 @@ const FIELDS = Buffer.from(',"extFields":{');
 const COMMA = 0x2c;
 const COLON = 0x3a;
 const FLAG = Buffer.from('},"flag":');
-// We answer as the Java broker does, whose language every client knows.
+// Report JAVA, the one language code that every client knows.
 const OPAQUE = Buffer.from(',"language":"JAVA","opaque":');
 const REMARK = Buffer.from(',"remark":');
 const END = Buffer.from(`,"serializeTypeCurrentRPC":"JSON","version":${CURRENT_VERSION}}`);
 
-/**
- * Writes a header. `extFields` is always there, even when empty, because Java clients use that of an
- * answered send without looking.
- */
+/** Always writes `extFields`, because Java clients read it from a send response without a null check. */
 export function writeJsonHeader(
   writer: ByteWriter,
   code: number,
@@ -108,7 +102,7 @@ function parseObject(text: string): { [key: string]: Json | undefined } {
   return value;
 }
 
-/** Absent and null count as 0, numeric strings as their number; longer numbers lose their upper bits as in Java. */
+/** As in Java: absent and null are 0, numeric strings are parsed, and values are truncated to 32 bits. */
 function intOf(value: Json | undefined): number {
   if (typeof value === "number") return value | 0;
   if (value === undefined || value === null || value === "") return 0;
@@ -130,7 +124,7 @@ function textOf(value: Json | undefined): string | null {
 
 const LANGUAGE_INDEX = new Map<string, number>(LANGUAGES.map((name, index) => [name, index]));
 
-/** Java writes the name in capitals; others may write it otherwise, or the number. Who says nothing is Java. */
+/** Accepts a name in any case, or an ordinal. The default is Java. */
 function languageOf(value: Json | undefined): number {
   if (value === undefined || value === null) return 0;
   if (typeof value === "string") return LANGUAGE_INDEX.get(value.toUpperCase()) ?? -1;
@@ -144,11 +138,8 @@ function fieldsOf(value: Json | undefined): Fields | null {
   return value as Fields;
 }
 
-/** The same with every value a string; those that are null are left out. */
+/** Converts values to strings and drops nulls. */
 function stringFields(values: { [name: string]: Json }): Fields {
-  return Object.fromEntries(
-    Object.entries(values).filter(([, value]) => value !== null).map((
-      [name, value],
-    ) => [name, textOf(value)!]),
-  );
+  const entries = Object.entries(values).filter(([, value]) => value !== null);
+  return Object.fromEntries(entries.map(([name, value]) => [name, textOf(value)!]));
 }

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Reads a JSON header where it lies, without making a string of anything: for requests of which there are a
- * hundred thousand a second, strings are what costs most (each is an allocation outside of the heap).
+ * Scans a JSON header in place without creating strings. At 100,000 requests a second strings are the main
+ * cost, since each is an off-heap allocation.
  *
- * What it takes is a part of what `readJsonHeader` takes: the members that stock clients write, no blanks, ASCII,
- * strings as the values of fields. It says false of everything else, also of what is no JSON at all, and leaves that
- * to the other one. Of the fields it keeps those that are named by one letter, as in the headers of version 2.
+ * Accepts a subset of what `readJsonHeader` does: the members that stock clients write, ASCII without
+ * whitespace, and string field values. Everything else, including invalid JSON, is left to `readJsonHeader`.
+ * Only fields with one-letter names, as in V2 headers, are recorded.
  */
 import { Buffer } from "node:buffer";
 import { hexDigit, isText, naturalIn, startsAt } from "../base/ascii.ts";
 
-/** What a byte means inside a string: 0 itself, 1 the end, 2 an escape; 3: not for this reader. */
+/** Byte classes inside a string: 0 literal, 1 closing quote, 2 escape, 3 unsupported. */
 const IN_STRING = new Uint8Array(256).map((_, byte) =>
   byte === 0x22 ? 1 : byte === 0x5c ? 2 : byte < 0x20 || byte >= 0x80 ? 3 : 0
 );
@@ -39,7 +39,7 @@ export class JsonHeaderScan {
   /** Where the digits of `opaque` end. */
   opaqueEnd = 0;
   version = 0;
-  /** The header's bytes, while it is looked at. */
+  /** The buffer that holds the current header. */
   bytes: Buffer = Buffer.alloc(0);
   readonly #starts = new Int32Array(26);
   readonly #ends = new Int32Array(26);
@@ -48,19 +48,15 @@ export class JsonHeaderScan {
   #at = 0;
   #number = 0;
 
-  /** Reads `bytes[start..end)`. False: it is not of the kind that this reads, and nothing is known of it. */
+  /** Scans `bytes[start..end)`. Returns false for an unsupported header, leaving the state undefined. */
   read(bytes: Buffer, start: number, end: number): boolean {
     this.bytes = bytes;
-    this.code =
-      this.flag =
-      this.opaque =
-      this.version =
-      this.#present =
-        0;
+    this.code = this.flag = this.opaque = 0;
+    this.version = this.#present = 0;
     this.#hasFields = false;
     this.#at = start;
     if (end - start < 2 || bytes[end - 1] !== CLOSE || bytes[start] !== OPEN) return false;
-    // Every loop below ends at the last byte, which is no part of any value.
+    // Every loop below stops at the last byte, which is never part of a value.
     const last = end - 1;
     do {
       this.#at++;
@@ -69,22 +65,22 @@ export class JsonHeaderScan {
     return this.#at === last;
   }
 
-  /** Whether there is the field of this letter (`"a"` is 0). */
+  /** True if the field is present. Letter 0 is `"a"`. */
   has(letter: number): boolean {
     return (this.#present >>> letter & 1) !== 0;
   }
 
-  /** Where a field's value begins, behind its quote. Only of fields that are there. */
+  /** Start of a field's value, after the quote. The field must be present. */
   start(letter: number): number {
     return this.#starts[letter];
   }
 
-  /** Where its value ends, before its quote. */
+  /** End of a field's value, before the quote. */
   end(letter: number): number {
     return this.#ends[letter];
   }
 
-  /** A field that is an integer from 0 up, of at most 15 digits; -1: it is not there, or is not that. */
+  /** A field as a non-negative integer of up to 15 digits; -1 if absent or invalid. */
   natural(letter: number): number {
     return this.has(letter) ? naturalIn(this.bytes, this.#starts[letter], this.#ends[letter]) : -1;
   }
@@ -95,7 +91,7 @@ export class JsonHeaderScan {
   }
 
   #member(bytes: Buffer, last: number): boolean {
-    // The letter behind the quote tells which name it can be.
+    // The first letter identifies the member.
     switch (bytes[this.#at + 1]) {
       case 0x63:
         if (!this.#natural(bytes, CODE, last)) return false;
@@ -125,7 +121,7 @@ export class JsonHeaderScan {
     }
   }
 
-  /** A number of a Java int that is not negative, behind `name`. */
+  /** Reads `name` followed by a non-negative int32. */
   #natural(bytes: Buffer, name: Uint8Array, last: number): boolean {
     let at = this.#at;
     if (!startsAt(bytes, at, name)) return false;
@@ -143,7 +139,7 @@ export class JsonHeaderScan {
     return true;
   }
 
-  /** A plain string behind `name`, which ends with its quote; of no interest. */
+  /** Skips `name`, which includes the opening quote, and a string without escapes. */
   #text(bytes: Buffer, name: Uint8Array, last: number): boolean {
     let at = this.#at;
     if (!startsAt(bytes, at, name)) return false;
@@ -156,7 +152,7 @@ export class JsonHeaderScan {
 
   #fields(bytes: Buffer, last: number): boolean {
     let at = this.#at;
-    // Of members with one name the last counts.
+    // Leave a duplicate member, where the last wins, to the full parser.
     if (this.#hasFields || !startsAt(bytes, at, FIELDS)) return false;
     this.#hasFields = true;
     at += FIELDS.length;
@@ -191,7 +187,7 @@ export class JsonHeaderScan {
   }
 }
 
-/** How many characters an escape has behind its backslash; 0 where it is none. */
+/** Length of an escape after its backslash; 0 if invalid. */
 function escapeLength(bytes: Buffer, at: number): number {
   if (bytes[at] !== LETTER_U) return ESCAPES.includes(bytes[at]) ? 1 : 0;
   for (let i = 1; i <= 4; i++) if (hexDigit(bytes[at + i]) < 0) return 0;

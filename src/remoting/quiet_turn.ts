@@ -1,42 +1,42 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * When to answer clients in Go. They mark no request as one-way, take no notice of what is answered to those that are
- * meant so, and close without having read it: then TCP throws away what they have not sent yet, messages and consumers'
- * positions. So their answers wait for a turn that brings nothing new, which costs them some microseconds.
+ * Delays responses to Go clients. They never flag a request as one-way, and close the socket without reading
+ * the responses. The resulting TCP reset discards their unsent messages and offsets. Responses therefore wait
+ * for an event loop turn without new input, which costs a few microseconds.
  */
 import type { Clock } from "../base/clock.ts";
 
-/** Who never stops sending is answered all the same. */
+/** Maximum delay, so that a peer that never stops sending still gets responses. */
 const MAX_WAIT_MS = 2;
-/** The same for those who have sent more than is served in one turn: they may have left already. */
-const MAX_WAIT_IN_PARTS_MS = 250;
-/** Nothing must have come from them for so long: a socket that was paused takes some turns to bring more. */
+/** Maximum delay for a peer with a backlog of more than one turn; it may have closed already. */
+const MAX_BACKLOG_WAIT_MS = 250;
+/** Silence required after a backlog, since a paused socket takes a few turns to deliver more. */
 const QUIET_MS = 2;
-/** Who still sent when that wait was over has not left: for so long it is answered as all others are. */
+/** A peer still sending after the long delay has not closed, and is exempt from that delay for this long. */
 const STAYING_MS = 10_000;
 
 export class QuietTurn {
   readonly #clock: Clock;
   #chunks = 0;
-  /** -1: nothing waits. */
+  /** -1 if no response is waiting. */
   #waitsSinceMs = -1;
   #newAtMs = 0;
-  #isInParts = false;
-  /** When it was found to stay. */
+  #hasBacklog = false;
+  /** When the peer last outlasted the long delay. */
   #stayedAtMs = -Infinity;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** More has come than is served in this turn. */
-  goesOn(): void {
-    this.#isInParts = this.#clock.monotonicMs() - this.#stayedAtMs >= STAYING_MS;
+  /** Call when more input has arrived than this turn can serve. */
+  onBacklog(): void {
+    this.#hasBacklog = this.#clock.monotonicMs() - this.#stayedAtMs >= STAYING_MS;
   }
 
   /**
-   * To be asked at the end of turns while there is something to send.
-   * @param receivedChunks how many have come since the connection began
+   * Call at the end of each turn while output is pending.
+   * @param receivedChunks the connection's total so far
    */
   isOver(receivedChunks: number): boolean {
     const nowMs = this.#clock.monotonicMs();
@@ -45,12 +45,12 @@ export class QuietTurn {
     this.#chunks = receivedChunks;
     if (!isQuiet) this.#newAtMs = nowMs;
     const waitedMs = nowMs - this.#waitsSinceMs;
-    const isOver = this.#isInParts
-      ? nowMs - this.#newAtMs >= QUIET_MS || waitedMs >= MAX_WAIT_IN_PARTS_MS
+    const isOver = this.#hasBacklog
+      ? nowMs - this.#newAtMs >= QUIET_MS || waitedMs >= MAX_BACKLOG_WAIT_MS
       : isQuiet || waitedMs >= MAX_WAIT_MS;
     if (!isOver) return false;
-    if (this.#isInParts && waitedMs >= MAX_WAIT_IN_PARTS_MS) this.#stayedAtMs = nowMs;
-    this.#isInParts = false;
+    if (this.#hasBacklog && waitedMs >= MAX_BACKLOG_WAIT_MS) this.#stayedAtMs = nowMs;
+    this.#hasBacklog = false;
     this.#waitsSinceMs = -1;
     return true;
   }

@@ -2,22 +2,21 @@
 import type { Fields } from "../protocol/header.ts";
 import { type Command, FLAG_ONEWAY, type Response } from "./command.ts";
 import type { Connection } from "./connection.ts";
-
 import type { SlowRequests } from "./slow_requests.ts";
 
-/** Returned by a handler that answers by `request.respond` later. */
+/** Returned by a handler that calls `request.respond` later. */
 export const LATER: unique symbol = Symbol("answered later");
 
 /**
- * Serves one request code. Handlers run in the order in which requests came in on a connection; answers may
- * leave in any order. What a handler throws is turned into an answer by `Dispatch`.
+ * Serves one request code. Handlers run in a connection's arrival order; responses may be sent in any order.
+ * `Dispatch` turns a thrown error into a response.
  */
 export type Handler = (request: Request) => Response | Promise<Response> | typeof LATER;
 
 /** Request code to handler. */
 export type HandlerTable = ReadonlyMap<number, Handler>;
 
-/** A request on its way through the rooms. */
+/** An incoming request and its connection. */
 export class Request {
   #answered = false;
   #onAnswered: ((request: Request) => void) | undefined;
@@ -26,7 +25,7 @@ export class Request {
   #slow: SlowRequests | undefined;
   #startTick = 0;
 
-  /** `onAnswered` is called once, when this is answered or released. */
+  /** `onAnswered` is called once, by `respond` or `release`. */
   constructor(
     readonly command: Command,
     readonly connection: Connection,
@@ -55,48 +54,43 @@ export class Request {
     return this.#answered;
   }
 
-  /** Answers, once; a one-way request is only marked as done. Further calls do nothing. */
+  /** Sends the response, or only completes a one-way request. Further calls do nothing. */
   respond(response: Response): void {
     if (this.#answered) return;
     this.#answered = true;
-    if (this.#observer !== undefined) this.#tell(this.#observer, response);
+    if (this.#observer !== undefined) this.#report(this.#observer, response);
     const slow = this.#slow;
-    if (slow !== undefined && slow.tick !== this.#startTick) this.#tellIfSlow(slow, response);
+    if (slow !== undefined && slow.tick !== this.#startTick) this.#reportIfSlow(slow, response);
     this.release();
     if (!this.isOneway) this.connection.respond(this.command, response);
   }
 
-  /** Has `observer` told when this is answered. */
+  /** Reports to `observer` when the request completes. */
   observe(observer: RequestObserver): void {
     this.#observer = observer;
     this.#startMs = performance.now();
   }
 
-  /** Has `slow` told when this is answered after it took long. */
+  /** Reports to `slow` if the response is late. */
   watch(slow: SlowRequests): void {
     this.#slow = slow;
     slow.onRequest();
     this.#startTick = slow.tick;
   }
 
-  /** This waits for an event rather than for us from now on, so it is not slow. */
+  /** Stops slow-request tracking, for a request that waits for an event. */
   unwatch(): void {
     this.#slow = undefined;
   }
 
-  #tellIfSlow(slow: SlowRequests, { code: responseCode }: Response): void {
+  #reportIfSlow(slow: SlowRequests, { code: responseCode }: Response): void {
     const ms = slow.sinceTick(this.#startTick);
     if (ms < slow.slowMs) return;
-    slow.tell({
-      requestCode: this.code,
-      fields: this.fields,
-      peer: this.connection.remote,
-      responseCode,
-      ms,
-    });
+    const { code: requestCode, fields } = this.command;
+    slow.tell({ requestCode, fields, peer: this.connection.remote, responseCode, ms });
   }
 
-  #tell(observer: RequestObserver, { code: responseCode }: Response): void {
+  #report(observer: RequestObserver, { code: responseCode }: Response): void {
     observer({
       requestCode: this.code,
       responseCode,
@@ -106,10 +100,7 @@ export class Request {
     });
   }
 
-  /**
-   * Takes this request out of the count of requests under way, beyond which a connection is not read: for
-   * long polls, which wait for an event rather than for us.
-   */
+  /** Stops counting the request against the connection's in-flight limit. Used for long polls. */
   release(): void {
     this.#slow = undefined;
     const onAnswered = this.#onAnswered;
@@ -118,12 +109,12 @@ export class Request {
   }
 }
 
-/** What became of a request. */
+/** The outcome of a request. */
 export interface Served {
   requestCode: number;
   responseCode: number;
   isOneway: boolean;
-  /** It waited for an event, not for us: a long poll. */
+  /** True for a long poll. */
   wasHeld: boolean;
   ms: number;
 }

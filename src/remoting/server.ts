@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import { type Clock, type Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/clock.ts";
 import { systemClock } from "../base/system_clock.ts";
 import { listenOn } from "../base/hosts.ts";
 import { descriptorLimit } from "./descriptor_limit.ts";
@@ -12,34 +12,34 @@ const logger = getLogger(["rmq", "remoting"]);
 
 export interface RemotingServerOptions {
   host: string;
-  /** 0 lets the system choose; `RemotingServer.port` tells. */
+  /** 0 picks a free port; see `RemotingServer.port`. */
   port: number;
   dispatch: Dispatch;
   clock?: Clock;
-  /** A connection on which nothing was read or written for so long is closed, within a twelfth more. */
+  /** Idle connections are closed after this time, or up to a twelfth later. */
   idleTimeoutMs?: number;
   limits?: Partial<ConnectionLimits>;
-  /** Further ones are closed at once; three quarters of the process's descriptors unless told. */
+  /** Further connections are closed immediately. Defaults to three quarters of the descriptor limit. */
   maxConnections?: number;
 }
 
 const IDLE_TIMEOUT_MS = 120_000;
 const SWEEPS_PER_IDLE_TIMEOUT = 12;
-/** As many as Linux lets wait by default: clients of a broker that was restarted come all at once. */
+/** Linux's default maximum, because all clients reconnect at once after a restart. */
 const BACKLOG = 4096;
 
-/** Listens on one port and serves every connection by one `Dispatch`. */
+/** Listens on one port and passes every request to one `Dispatch`. */
 export class RemotingServer {
   readonly #server: Server;
   readonly #options: RemotingServerOptions;
   readonly #clock: Clock;
   readonly #connections = new Set<SocketConnection>();
   readonly #maxConnections: number;
-  #isRefusing = false;
+  #isRejecting = false;
   #sweep: Timer | undefined;
   #closing: Promise<void> | undefined;
 
-  /** @throws the system's error (`EADDRINUSE`, …) when the port can't be had */
+  /** @throws the system error, such as `EADDRINUSE`, if the port can't be bound */
   static async listen(options: RemotingServerOptions): Promise<RemotingServer> {
     const server = new RemotingServer(options);
     await server.#listen();
@@ -54,17 +54,16 @@ export class RemotingServer {
     this.#server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => this.#onSocket(socket));
   }
 
-  /** The port in use. */
   get port(): number {
     return (this.#server.address() as AddressInfo).port;
   }
 
-  /** The connections that are open, in the order in which they were made. */
+  /** Open connections, oldest first. */
   get connections(): ReadonlySet<SocketConnection> {
     return this.#connections;
   }
 
-  /** Accepts no more, answers what is under way, closes all connections. Resolves when the last is gone. */
+  /** Stops accepting, completes requests in flight, and resolves when every connection is closed. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -73,15 +72,12 @@ export class RemotingServer {
   async #listen(): Promise<void> {
     const { host, port, idleTimeoutMs = IDLE_TIMEOUT_MS } = this.#options;
     await listenOn(this.#server, { host, port, backlog: BACKLOG });
-    // Out of file descriptors, mostly: connections that are there go on.
-    this.#server.on(
-      "error",
-      (error) =>
-        logger.error(
-          "can't accept a connection: {error}. Those that are there go on; raise ulimit -n if they are many",
-          { error },
-        ),
-    );
+    // Usually the process is out of file descriptors. Existing connections are unaffected.
+    this.#server.on("error", (error) => {
+      logger.error("can't accept a connection: {error}; if there are many clients, raise ulimit -n", {
+        error,
+      });
+    });
     this.#sweep = this.#clock.every(idleTimeoutMs / SWEEPS_PER_IDLE_TIMEOUT, () => {
       for (const connection of this.#connections) connection.closeIfIdle(idleTimeoutMs);
     });
@@ -89,10 +85,10 @@ export class RemotingServer {
 
   #onSocket(socket: Socket): void {
     if (this.#connections.size >= this.#maxConnections) {
-      this.#refuse(socket);
+      this.#reject(socket);
       return;
     }
-    this.#isRefusing = false;
+    this.#isRejecting = false;
     const connection = new SocketConnection(socket, {
       dispatch: this.#options.dispatch,
       clock: this.#clock,
@@ -103,15 +99,14 @@ export class RemotingServer {
     if (this.#closing) connection.close();
   }
 
-  #refuse(socket: Socket): void {
+  #reject(socket: Socket): void {
     socket.on("error", () => {});
     socket.destroy();
-    if (!this.#isRefusing) {
-      logger.error("there are {count} connections already: further ones are refused, raise ulimit -n", {
-        count: this.#connections.size,
-      });
+    if (!this.#isRejecting) {
+      const count = this.#connections.size;
+      logger.error("rejecting new connections: {count} are open; raise ulimit -n", { count });
     }
-    this.#isRefusing = true;
+    this.#isRejecting = true;
   }
 
   #close(): Promise<void> {

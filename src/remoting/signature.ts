@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** How clients sign requests for brokers with access control (ACL 1.0 and 2.0). [RMQ AclClientRPCHook, AclSigner] */
+/** Request signing for ACL 1.0 and 2.0. [RMQ AclClientRPCHook, AclSigner] */
 import { createHmac } from "node:crypto";
 import type { OutgoingRequest } from "./command.ts";
 
@@ -8,14 +8,14 @@ export interface Credentials {
   readonly secretKey: string;
 }
 
-/** Adds to a request who sends it, and the proof. */
+/** Adds the access key and signature to a request. */
 export type Signer = (request: OutgoingRequest) => OutgoingRequest;
 
 export function signerOf({ accessKey, secretKey }: Credentials): Signer {
   return (request) => {
     const fields: Record<string, string> = { ...request.fields, AccessKey: accessKey };
     const hmac = createHmac("sha1", secretKey);
-    // Values only, in the order of their keys by UTF-16 units, as Java's TreeMap has them.
+    // Sign the values only, sorted by key in UTF-16 order like Java's TreeMap.
     for (const key of Object.keys(fields).sort()) hmac.update(fields[key]);
     if (request.body !== undefined) hmac.update(request.body);
     return { ...request, fields: { ...fields, Signature: hmac.digest("base64") } };

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The connection of a TCP socket, on either side. Bytes come in as chunks and are served frame by frame in
- * their order; what is sent gathers until the end of the turn and leaves with one write.
+ * A client or server connection over TCP. Incoming frames are served in order; output accumulates until the
+ * end of the event loop turn and is sent with one write.
  *
- * Memory is bounded in both directions: a socket is not read while too many requests of its peer are under
- * way or too many answers wait for the peer to read them, and it is closed when answers pile up all the same.
- * Nothing that came in is dropped, so a fast sender is slowed down by TCP itself.
+ * Memory is bounded in both directions. Reading pauses while too many requests are in flight or too much
+ * output is unsent, and the connection is closed if output keeps growing. Input is never dropped, so TCP
+ * backpressure slows a fast sender.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Socket } from "node:net";
@@ -37,44 +37,41 @@ export interface ConnectionLimits {
   /** A connection with more unsent bytes than this is closed. */
   unsentMaxBytes: number;
   /** Reading stops at this many unanswered requests, until half of them are answered or released. */
-  underWayRequests: number;
+  inFlightRequests: number;
   /** Reading stops at this many bytes in bodies of unanswered requests, until half of them are gone. */
-  underWayBodyBytes: number;
+  inFlightBodyBytes: number;
 }
 
 export const DEFAULT_LIMITS: ConnectionLimits = {
   unsentPauseBytes: 1 << 20,
   unsentMaxBytes: 64 << 20,
-  underWayRequests: 8192,
-  underWayBodyBytes: 64 << 20,
+  inFlightRequests: 8192,
+  inFlightBodyBytes: 64 << 20,
 };
 
 export interface SocketConnectionOptions {
-  /** Serves what the peer asks. */
+  /** Serves the peer's requests. */
   dispatch: Dispatch;
   clock: Clock;
   limits?: Partial<ConnectionLimits> | undefined;
   /**
-   * Close when a call times out and nothing at all has come since it was sent: then the peer's machine is
-   * gone, and a new connection finds out faster than TCP does.
+   * Close if a request times out and nothing has arrived since it was sent. The peer's machine is probably
+   * down, and reconnecting detects that faster than TCP does.
    */
   closeWhenSilent?: boolean;
-  /** Signs what is asked of the peer. */
+  /** Signs outgoing requests. */
   sign?: Signer | undefined;
 }
 
-/**
- * Who sends without waiting for answers is served for so long at once, and then everybody else: some megabytes of each
- * such peer may be there in one turn, which are thousands of requests.
- */
+/** Time slice per connection. A pipelining peer can deliver thousands of requests in one turn. */
 const MAX_SERVING_MS = 2;
-/** The clock is looked at after so many requests, and not for fewer: it costs as much as a small message. */
-const REQUESTS_PER_LOOK = 16;
-/** What is sent in turn waits while so many calls have no answer: Apache's brokers refuse what waits for 200 ms. */
+/** Reading the clock costs as much as serving a small message. */
+const REQUESTS_PER_CLOCK_READ = 16;
+/** In-flight limit of `inTurn`. Apache's brokers reject requests that have queued for 200 ms. */
 const MAX_UNANSWERED = 1000;
-/** How long a closed connection waits for its peer to take the last bytes. */
+/** How long a closed connection waits for its peer to read the last bytes. */
 const LINGER_MS = 5000;
-/** How long a connection that finishes waits for answers; those that wait for a slave come before (slaveTimeout). */
+/** How long `finish` waits for responses. Longer than the default `slaveTimeout`. */
 const FINISH_MS = 5000;
 const GO = LANGUAGES.indexOf("GO");
 
@@ -100,38 +97,40 @@ export class SocketConnection implements FastPeer {
   readonly #writer = new ByteWriter();
   readonly #calls = new Map<number, Call>();
   #closed = false;
-  /** Closes as soon as nothing is under way. */
+  /** Close as soon as no request is in flight. */
   #isFinishing = false;
   #closeListeners: (() => void)[] = [];
   #lastOpaque = 0;
   #receivedChunks = 0;
-  /** What the frame that is served lies in. */
+  /** The bytes that hold the current frame. */
   #received = ReceivedBytes.LEFT_ALONE;
   /** Chunks that came while reading was paused. */
   #waitingChunks: Uint8Array[] = [];
   #isPaused = false;
-  /** Whether it was paused for want of room, and not to let others go first. */
+  /** True if paused by a limit rather than by the end of a time slice. */
   #wasFull = false;
   /** The peer ended its side while reading was paused. */
   #hasEnded = false;
-  /** There is no peer any more, only what it has sent. */
+  /** The socket is closed, but buffered input may remain. */
   #isGone = false;
   #isFlushPending = false;
-  /** What is sent waits for it, if the peer needs that. */
+  /** Set for Go clients, whose responses are delayed. */
   #quietTurn: QuietTurn | undefined;
   #isResumePending = false;
-  /** What is being written: the pieces before `#nextPiece` were handed to the socket. */
+  /** The batch being written. Pieces before `#nextPiece` have been passed to the socket. */
   #batch: Batch | null = null;
   #nextPiece = 0;
   #takenPieces = 0;
-  /** Of those who wait for the peer to take what was sent before. */
+  /** Queued `inTurn` calls. */
   #waitingSends: (() => void)[] = [];
-  #underWayRequests = 0;
-  #underWayBodyBytes = 0;
+  #inFlightRequests = 0;
+  #inFlightBodyBytes = 0;
   #isActive = true;
   #activeAtMs: number;
 
-  /** `socket` must be connected, and made with `allowHalfOpen`, or the last answers are lost when the peer ends. */
+  /**
+   * `socket` must be connected and use `allowHalfOpen`, or the last responses are lost when the peer ends.
+   */
   constructor(socket: Socket, options: SocketConnectionOptions) {
     this.#socket = socket;
     this.#dispatch = options.dispatch;
@@ -140,7 +139,7 @@ export class SocketConnection implements FastPeer {
     this.#closeWhenSilent = options.closeWhenSilent ?? false;
     this.#sign = options.sign;
     this.#activeAtMs = options.clock.monotonicMs();
-    // A socket that was closed in the meantime has no addresses any more.
+    // A socket that has already closed has no addresses.
     this.remote = hostAddress(socket.remoteAddress ?? "0.0.0.0", socket.remotePort ?? 0);
     this.local = hostAddress(socket.localAddress ?? "0.0.0.0", socket.localPort ?? 0);
     socket.setNoDelay(true);
@@ -164,7 +163,7 @@ export class SocketConnection implements FastPeer {
     try {
       writeResponse(this.#writer, request, response);
     } catch (error) {
-      logger.error("the answer to request {code} can't be encoded: {error}", { code: request.code, error });
+      logger.error("the response to request {code} can't be encoded: {error}", { code: request.code, error });
       this.#writer.dropFrame();
       writeResponse(this.#writer, request, { code: ResponseCode.SYSTEM_ERROR, remark: String(error) });
     }
@@ -194,9 +193,9 @@ export class SocketConnection implements FastPeer {
   }
 
   /**
-   * Runs `send` when the peer has taken most of what was sent before, and answered most of it, one caller's after the
-   * other's: for those who send as much as they are given. A connection on which too much waits is closed, and brokers
-   * refuse what has waited for them too long. Rejects with RemotingIoError when the connection is closed before.
+   * Flow control for bulk senders: runs `send`, in call order, once unsent bytes and requests in flight are
+   * low. Without it the connection could overflow, or the broker reject requests that queued too long.
+   * Rejects with RemotingIoError if the connection closes first.
    */
   inTurn<T>(send: () => T | Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -229,14 +228,14 @@ export class SocketConnection implements FastPeer {
   }
 
   /**
-   * Serves what has come, but nothing new, and closes when everything is answered: who has no answer sends its message
-   * again, and who wants none never does.
+   * Serves the requests already received, then closes. Closing earlier would make producers resend stored
+   * messages, and would lose one-way requests.
    */
   finish(): void {
     if (this.#isFinishing) return;
     while (!this.#closed && this.#isPaused && this.#hasRoom()) this.#resume();
     if (this.#closed) return;
-    if (this.#underWayRequests === 0) return this.close();
+    if (this.#inFlightRequests === 0) return this.close();
     this.#isFinishing = true;
     const timer = this.#clock.after(FINISH_MS, () => this.close());
     this.onClose(() => timer.cancel());
@@ -246,7 +245,7 @@ export class SocketConnection implements FastPeer {
     if (this.#closed) return;
     this.#writeRest();
     this.#socket.end();
-    // Reads on, so that the end of the peer's side is seen; what comes is thrown away.
+    // Keep reading, and discarding, to see the peer's FIN.
     this.#socket.resume();
     const timer = this.#clock.after(LINGER_MS, () => this.#socket.destroy());
     this.#socket.once("close", () => timer.cancel());
@@ -258,7 +257,7 @@ export class SocketConnection implements FastPeer {
     else this.#closeListeners.push(listener);
   }
 
-  /** Called now and then: closes when nothing was read or written for `idleTimeoutMs`. */
+  /** Called periodically. Closes after `idleTimeoutMs` without reads or writes. */
   closeIfIdle(idleTimeoutMs: number): void {
     const nowMs = this.#clock.monotonicMs();
     if (this.#isActive) {
@@ -289,7 +288,7 @@ export class SocketConnection implements FastPeer {
     this.#serveChunk(chunk);
   }
 
-  /** The peer sends no more; what it sent is served all the same. */
+  /** The peer has stopped sending. Buffered requests are still served. */
   #onEnd(): void {
     if (this.#isPaused) this.#hasEnded = true;
     else this.close();
@@ -301,7 +300,7 @@ export class SocketConnection implements FastPeer {
     this.#serveFrames();
   }
 
-  /** Serves the rest of the chunk, or as much of it as may be. */
+  /** Serves the rest of the chunk, until a limit is reached or the time slice ends. */
   #serveFrames(): void {
     let endMs: number | undefined;
     try {
@@ -320,7 +319,7 @@ export class SocketConnection implements FastPeer {
         if (this.#isGone) continue;
         this.#wasFull = this.#isFull();
         let isLong = false;
-        if (count % REQUESTS_PER_LOOK === 0) {
+        if (count % REQUESTS_PER_CLOCK_READ === 0) {
           const nowMs = this.#clock.monotonicMs();
           endMs ??= nowMs + MAX_SERVING_MS;
           isLong = nowMs >= endMs;
@@ -329,7 +328,7 @@ export class SocketConnection implements FastPeer {
           this.#isPaused = true;
           this.#socket.pause();
           if (!this.#wasFull) {
-            this.#quietTurn?.goesOn();
+            this.#quietTurn?.onBacklog();
             this.#resumeLater();
           }
           return;
@@ -337,7 +336,7 @@ export class SocketConnection implements FastPeer {
       }
       this.#received.release();
     } catch (error) {
-      // Any peer can bring forth the first, as often as it likes: it is worth one line.
+      // Any peer can cause a FrameError at will, so log one line without a stack.
       if (error instanceof FrameError) {
         logger.warn("closing {peer}: {reason}", { peer: this.#peer, reason: error.message });
       } else logger.error("closing {peer}: {error}", { peer: this.#peer, error });
@@ -353,24 +352,24 @@ export class SocketConnection implements FastPeer {
     }
     if (this.#isFinishing) return;
     if (command.language === GO) this.#quietTurn ??= new QuietTurn(this.#clock);
-    this.#underWayRequests++;
-    this.#underWayBodyBytes += command.body?.length ?? 0;
+    this.#inFlightRequests++;
+    this.#inFlightBodyBytes += command.body?.length ?? 0;
     this.#dispatch.handle(new Request(command, this, this.#onAnswered));
   }
 
   readonly #onAnswered = (request: Request): void => this.#onDone(request.body?.length ?? 0);
 
   #onDone(bodyBytes: number): void {
-    this.#underWayRequests--;
-    this.#underWayBodyBytes -= bodyBytes;
+    this.#inFlightRequests--;
+    this.#inFlightBodyBytes -= bodyBytes;
     if (this.#isPaused) this.#resumeLater();
-    // Later, because the last answer is written behind this.
-    if (this.#isFinishing && this.#underWayRequests === 0) setImmediate(() => this.close());
+    // Deferred, because the last response is written after this call.
+    if (this.#isFinishing && this.#inFlightRequests === 0) setImmediate(() => this.close());
   }
 
   beginFast(bodyBytes: number): ReceivedBytes {
-    this.#underWayRequests++;
-    this.#underWayBodyBytes += bodyBytes;
+    this.#inFlightRequests++;
+    this.#inFlightBodyBytes += bodyBytes;
     this.#received.retain();
     return this.#received;
   }
@@ -383,8 +382,8 @@ export class SocketConnection implements FastPeer {
   }
 
   #isFull(): boolean {
-    return this.#underWayRequests >= this.#limits.underWayRequests ||
-      this.#underWayBodyBytes >= this.#limits.underWayBodyBytes ||
+    return this.#inFlightRequests >= this.#limits.inFlightRequests ||
+      this.#inFlightBodyBytes >= this.#limits.inFlightBodyBytes ||
       this.unsentBytes >= this.#limits.unsentPauseBytes;
   }
 
@@ -394,12 +393,12 @@ export class SocketConnection implements FastPeer {
 
   #hasRoom(): boolean {
     if (!this.#wasFull) return !this.#isFull();
-    return this.#underWayRequests <= this.#limits.underWayRequests / 2 &&
-      this.#underWayBodyBytes <= this.#limits.underWayBodyBytes / 2 &&
+    return this.#inFlightRequests <= this.#limits.inFlightRequests / 2 &&
+      this.#inFlightBodyBytes <= this.#limits.inFlightBodyBytes / 2 &&
       this.#isLittleUnsent;
   }
 
-  /** Not at once: whoever made room may be in the middle of serving another connection's request. */
+  /** Deferred, because the caller may be in the middle of another connection's request. */
   #resumeLater(): void {
     if (this.#isResumePending || !this.#hasRoom()) return;
     this.#isResumePending = true;
@@ -416,10 +415,10 @@ export class SocketConnection implements FastPeer {
     this.#sendWaiting();
   };
 
-  /** Serves what came before and while reading was paused. */
+  /** Serves the input buffered during a pause. */
   #serveWaiting(): void {
     this.#isPaused = false;
-    // As good as new to those who wait for a quiet turn.
+    // `QuietTurn` must see this as new input.
     this.#receivedChunks++;
     this.#serveFrames();
     while (!this.#isPaused && !this.#closed && this.#waitingChunks.length > 0) {
@@ -434,8 +433,7 @@ export class SocketConnection implements FastPeer {
   }
 
   /**
-   * While the kernel has not taken all of one batch, the next one gathers: pieces queued in the socket would
-   * be joined there by copying.
+   * Writes one batch at a time while the next accumulates. The socket would copy queued pieces to join them.
    */
   readonly #flush = (): void => {
     if (this.#closed) return;
@@ -476,7 +474,7 @@ export class SocketConnection implements FastPeer {
     if (this.#isPaused) this.#resumeLater();
   };
 
-  /** Hands everything to the socket, whether the kernel takes it now or not. */
+  /** Passes all output to the socket, ignoring backpressure. */
   #writeRest(): void {
     for (const batch of [this.#batch, this.#writer.take()]) {
       const pieces = batch?.pieces.slice(this.#nextPiece) ?? [];
@@ -486,14 +484,8 @@ export class SocketConnection implements FastPeer {
   }
 
   #destroyUnread(): void {
-    const bytes = this.unsentBytes;
-    logger.warn(
-      "closing {peer}: it does not read, and {bytes} bytes wait for it. Look what this client is busy with",
-      {
-        peer: this.#peer,
-        bytes,
-      },
-    );
+    const details = { peer: this.#peer, bytes: this.unsentBytes };
+    logger.warn("closing {peer}: {bytes} bytes are unsent; check why the client is not reading", details);
     this.#socket.destroy();
     this.#becomeClosed();
   }
@@ -507,7 +499,7 @@ export class SocketConnection implements FastPeer {
     if (call === undefined) return undefined;
     this.#calls.delete(opaque);
     call.timer.cancel();
-    // Many at once: to take away the first of a long list costs as much as to take away hundreds.
+    // Release sends in bulk: removing one from the front of a long array costs as much as removing hundreds.
     if (this.#waitingSends.length > 0 && this.#calls.size <= MAX_UNANSWERED / 2) this.#sendWaiting();
     return call;
   }
@@ -535,7 +527,7 @@ export class SocketConnection implements FastPeer {
       try {
         listener();
       } catch (error) {
-        logger.error("a listener to the closing of {peer} failed: {error}", { peer: this.#peer, error });
+        logger.error("a close listener of {peer} failed: {error}", { peer: this.#peer, error });
       }
     }
   }

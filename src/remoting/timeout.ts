@@ -2,8 +2,8 @@
 import type { Clock, Timer } from "../base/clock.ts";
 
 /**
- * Calls `callback` when a peer has let `timeoutMs` pass. A process that was busy for that long looks at its timers
- * before it looks at its sockets: so the second half begins when it has time again, to read what is there.
+ * A timeout in two halves. A process that was busy runs its timers before it reads its sockets; the second
+ * half gives it time to read a response that has already arrived.
  */
 export function timeout(clock: Clock, timeoutMs: number, callback: () => void): Timer {
   const halfMs = timeoutMs / 2;

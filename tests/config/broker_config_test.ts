@@ -64,7 +64,7 @@ test("ports follow listenPort, and 0 leaves them to the system", () => {
   assert.deepEqual(ports(settings("listenPort=65535")), [65535, 65533, 0]);
 });
 
-test("limits that Apache keeps silently are kept", () => {
+test("values are clamped as in Apache", () => {
   assert.equal(settings("registerNameServerPeriod=1").registerIntervalMs, 10_000);
   assert.equal(settings("registerNameServerPeriod=600000").registerIntervalMs, 60_000);
   assert.equal(settings("diskMaxUsedSpaceRatio=100").diskMaxUsedPercent, 95);
@@ -86,7 +86,7 @@ test("metrics go to a port, into the log, or nowhere, by name or number", () => 
   }
 });
 
-test("0 idle seconds mean that connections may be idle for ever", () => {
+test("0 idle seconds mean that connections may be idle forever", () => {
   assert.equal(settings("serverChannelMaxIdleTimeSeconds=0").connectionMaxIdleMs, Infinity);
 });
 
@@ -116,7 +116,7 @@ test("the environment replaces defaults, and the file wins over it", () => {
   );
 });
 
-test("a wrong NAMESRV_ADDR is named as what it is", () => {
+test("an error in NAMESRV_ADDR names the variable", () => {
   const machine = { ...testMachine, environment: { NAMESRV_ADDR: "nowhere" } };
   assert.throws(
     () => loadBrokerConfiguration({ machine }),
@@ -155,7 +155,7 @@ test("presets lose to the file, the file to --set, --set to the command line", (
     assert.equal(configuration.entries.get("brokerConfigPath"), file);
   }));
 
-test("all bad keys are told at once, in the file's order, with line, key and what is allowed", () =>
+test("all bad keys are reported at once, in the file's order, with line, key and what is allowed", () =>
   withDirectory((directory) => {
     const file = join(directory, "broker.conf");
     writeFileSync(
@@ -221,7 +221,7 @@ const REFUSED = [
   "tls.server.mode=enforcing",
 ];
 
-test("keys that would break a promise are refused with a reason", () => {
+test("keys that are unsafe to ignore are rejected with a reason", () => {
   for (const pair of REFUSED) {
     const { problems } = refusal(pair);
     assert.equal(problems.length, 1, pair);
@@ -234,7 +234,7 @@ test("keys that would break a promise are refused with a reason", () => {
   );
 });
 
-test("a slave has an id above 0, and a master has not", () => {
+test("only a slave has an id above 0", () => {
   const { settings } = load("brokerRole=SLAVE", "brokerId=3", "haMasterAddress=10.0.0.1:10912");
   assert.deepEqual(
     [settings.brokerRole, settings.brokerId, settings.haMasterAddress],
@@ -245,7 +245,7 @@ test("a slave has an id above 0, and a master has not", () => {
   assert.match(refusal("haMasterAddress=somewhere").problems[0].message, /expected host:port/);
 });
 
-test("every key that the tables call fixed is refused when it is changed", () => {
+test("every key that the tables call fixed is rejected when it is changed", () => {
   const other: Record<string, string> = {
     true: "false",
     false: "true",
@@ -258,7 +258,7 @@ test("every key that the tables call fixed is refused when it is changed", () =>
   for (const [name, { fallback }] of fixed) refusal(`${name}=${other[fallback as string] ?? "something"}`);
 });
 
-test("a refused file leaves the disk alone", () =>
+test("a rejected file leaves the disk alone", () =>
   withDirectory((directory) => {
     const store = join(directory, "store");
     refusal(`storePathRootDir=${store}`, "brokerRole=SLAVE");
@@ -286,7 +286,7 @@ test("an unknown key is a warning with the nearest known name", () => {
   ]);
 });
 
-test("a key that stands twice in a file with different values is a warning, and the last one counts", () =>
+test("a key set twice to different values causes a warning, and the last wins", () =>
   withDirectory((directory) => {
     const file = join(directory, "broker.conf");
     writeFileSync(file, "flushDiskType=SYNC_FLUSH\nbrokerId=0\nflushDiskType=ASYNC_FLUSH\nbrokerId=0\n");
@@ -297,7 +297,7 @@ test("a key that stands twice in a file with different values is a warning, and 
     ]);
   }));
 
-test("a path that begins with ~ or a variable is a warning, for only shells know what it means", () => {
+test("a path that starts with ~ or a variable causes a warning", () => {
   for (const name of ["~", "$HOME", "${user.home}"]) {
     assert.deepEqual(load(`storePathRootDir=${name}/store`).warnings, [
       `--set: storePathRootDir=${name}/store: ${name} is not expanded; use the full path.`,
@@ -334,7 +334,7 @@ test("without a named file the one in the store is read", () =>
     assert.equal(other.configuration.settings.fileReservedHours, 72);
   }));
 
-test("a file in the store that names another store is refused", () =>
+test("a file in the store that names another store is rejected", () =>
   withDirectory((directory) => {
     mkdirSync(join(directory, "config"));
     writeFileSync(join(directory, "config", "broker.properties"), "\nstorePathRootDir=/elsewhere\n");
@@ -345,7 +345,7 @@ test("a file in the store that names another store is refused", () =>
     );
   }));
 
-test("a file that can't be read, or is no properties file, is told as a sentence", () =>
+test("an unreadable or malformed file gives a clear error", () =>
   withDirectory((directory) => {
     const file = join(directory, "broker.conf");
     assert.throws(() => loadBrokerConfiguration({ file, machine: testMachine }), /can't be read: ENOENT/);

@@ -33,7 +33,7 @@ test("conf/ has the files that readers of RocketMQ's documents look for", () => 
   ]);
 });
 
-test("every file is taken without a warning", () => {
+test("every file loads without a warning", () => {
   for (const path of brokerFiles) {
     const { settings, warnings } = load(path);
     assert.deepEqual(warnings, [], path);
@@ -56,7 +56,7 @@ test("files of slaves, and of masters that wait for slaves, say so", () => {
   assert.deepEqual(rolesIn("2m-2s-sync"), ["SLAVE 1", "SYNC_MASTER 0", "SLAVE 1", "SYNC_MASTER 0"]);
 });
 
-test("the name server's file is taken without a warning", () => {
+test("the name server's file loads without a warning", () => {
   const { configuration } = loadNameServerConfiguration({
     file: join(CONF, "namesrv.conf"),
     machine: testMachine,

@@ -25,7 +25,7 @@ function withConfiguration(
   });
 }
 
-test("a live key counts at once and is written to the file, whose comments stay", () =>
+test("a live key applies immediately and is saved with the file's comments intact", () =>
   withConfiguration((configuration, file) => {
     const before = configuration.settings;
     const heard: unknown[] = [];
@@ -39,7 +39,7 @@ test("a live key counts at once and is written to the file, whose comments stay"
     assert.equal(readFileSync(`${file}.bak`, "latin1"), FILE);
   }));
 
-test("a key is changed where it stands, also behind the mark that editors of Windows begin a file with", () =>
+test("a key is changed in place, even after a byte order mark", () =>
   withDirectory((directory) => {
     const file = join(directory, "broker.conf");
     writeFileSync(file, "\ufeffbrokerPermission=6\r\nbrokerName=broker-a\r\n");
@@ -48,7 +48,7 @@ test("a key is changed where it stands, also behind the mark that editors of Win
     assert.equal(readFileSync(file, "latin1"), "brokerPermission=4\r\nbrokerName=broker-a\r\n");
   }));
 
-test("another key is shown and written, but counts from the next start", () =>
+test("other keys are shown and saved, but apply at the next start", () =>
   withConfiguration((configuration, file) => {
     const change = configuration.update(parseChanges("flushIntervalCommitLog=24\nbrokerName=broker-b"));
     assert.deepEqual(change.applied, []);
@@ -93,7 +93,7 @@ test("a value that is there already changes nothing", () =>
     assert.ok(!existsSync(`${file}.bak`));
   }));
 
-test("one bad or refused value rejects the whole change", () =>
+test("one bad or rejected value rejects the whole change", () =>
   withConfiguration((configuration, file) => {
     const { settings } = configuration;
     for (
@@ -169,7 +169,7 @@ test("a linked file stays a link", () =>
     assert.equal(readFileSync(link, "latin1"), readFileSync(target, "latin1"));
   }));
 
-test("where the file can't be written, only keys that count at once can be changed", () =>
+test("only live keys can be changed if the file is unwritable", () =>
   withDirectory((directory) => {
     const file = join(directory, "mount", "broker.conf");
     mkdirSync(join(directory, "mount"));
@@ -196,7 +196,7 @@ test("where the file can't be written, only keys that count at once can be chang
     assert.equal(readFileSync(file, "latin1"), `${FILE}brokerPermission=4\n`);
   }));
 
-test("what is asked for again is written again where somebody has changed the file meanwhile", () =>
+test("a repeated change is saved again if the file was edited in between", () =>
   withConfiguration((configuration, file) => {
     const ask = () => configuration.update(parseChanges("flushIntervalCommitLog=24\nbrokerPermission=4"));
     ask();
@@ -206,14 +206,14 @@ test("what is asked for again is written again where somebody has changed the fi
     assert.equal(readFileSync(file, "latin1"), written);
   }));
 
-test("secrets are printed to the operator and told to nobody else", () =>
+test("secrets are printed for the operator but hidden from clients", () =>
   withConfiguration((configuration) => {
     assert.match(configuration.print("all"), /^objectStoreSecretKey=hush$/m);
     assert.ok(!configuration.publicEntries().has("objectStoreSecretKey"));
     assert.ok(configuration.publicEntries().has("brokerName"));
   }, "objectStoreSecretKey=hush"));
 
-test("print() gives lines that are a file again, with keys that are not set left empty", () =>
+test("print() produces a valid file, with unset keys empty", () =>
   withConfiguration(
     (configuration) => {
       const lines = configuration.print("all").split("\n");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The tables against what Apache 5.4.0 tells of its own configuration classes by reflection. */
+/** Compares the tables with a reflection dump of Apache 5.4.0's configuration classes. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -35,8 +35,8 @@ function defaultText({ fallback }: Key): string | undefined {
 }
 
 /**
- * Where a default is another on purpose: field defaults that Apache replaces at its start, paths it derives, a
- * number of which it matters whether anybody has set it, and what a crash must not forget.
+ * Defaults that differ on purpose: values that Apache replaces or derives at startup, one where unset has its
+ * own meaning, and one that would lose state in a crash.
  */
 const OTHER_DEFAULT = new Set([
   "listenPort",
@@ -91,12 +91,12 @@ for (
     nameServerAreas,
   ]] as const
 ) {
-  test(`every key of ${role} stands in exactly one area of the documentation`, () => {
+  test(`every key of ${role} is in exactly one area`, () => {
     const documented = areas.flatMap(({ keys }) => Object.keys(keys));
     assert.deepEqual(documented.toSorted(), Object.keys(table).toSorted());
   });
 
-  test(`every key of ${role} has a meaning of one line and a default that it takes itself`, () => {
+  test(`every key of ${role} has a valid default and, unless ignored, a description`, () => {
     for (const [name, key] of Object.entries(table as KeyTable)) {
       if (key.support !== "ignored") assert.match(key.meaning!, /^[A-Z0-9].*\.$/, name);
       const text = defaultText(key);
@@ -107,7 +107,7 @@ for (
     }
   });
 
-  test(`only keys of ${role} that are acted on can take effect at once`, () => {
+  test(`only supported keys of ${role} are live`, () => {
     const wrong = Object.entries(table as KeyTable).filter(([, key]) =>
       key.live && key.support !== "supported"
     );

@@ -52,7 +52,7 @@ test("an int is what Java's parseInt takes, within its bounds", () => {
   }
 });
 
-test("a long takes 64 bits, and hands on what a number can hold", () => {
+test("a long accepts 64 bits and is capped at the largest safe integer", () => {
   const max = Number.MAX_SAFE_INTEGER;
   assert.deepEqual(read(long("ms"), "10000000000", "9223372036854775807"), [10_000_000_000, max]);
   assert.deepEqual(read(long("ms"), "9223372036854775808", "-1", ""), [undefined, undefined, undefined]);
@@ -113,7 +113,7 @@ test("a list of names", () => {
   assert.deepEqual(read(nameList(), "a;b ; c;", ""), [["a", "b", "c"], []]);
 });
 
-test("a complaint says what is allowed, and names blanks that nobody sees", () => {
+test("an error lists the allowed values and mentions invisible whitespace", () => {
   assert.equal(complaint(int("ms", 1, 9), "x"), "must be a whole number of milliseconds from 1 to 9");
   assert.equal(complaint(flag(), "true "), "must be true or false, without blanks around it");
   assert.equal(complaint(oneOf("A", "B", "C"), "D"), "must be A, B or C");

@@ -21,14 +21,14 @@ test("with such addresses only it is the last", () => {
   assert.equal(chooseLocalAddress(interfaces, noBridge), "192.168.2.5");
 });
 
-test("a machine that has only IPv6 is told of by the first address that is known beyond its link", () => {
+test("an IPv6-only machine uses its first address that is not link-local", () => {
   const ipv6 = (address: string) => ({ address, family: "IPv6", internal: false });
   const interfaces = { lo: loopback, eth0: [ipv6("fe80::1"), ipv6("fd00::1"), ipv6("fd00::2")] };
   assert.equal(chooseLocalAddress(interfaces, noBridge), "fd00::1");
   assert.equal(chooseLocalAddress({ ...interfaces, eth1: [ipv4("10.1.2.3")] }, noBridge), "10.1.2.3");
 });
 
-test("bridges, addresses of a link and loopback don't count", () => {
+test("bridges, link-local and loopback addresses are skipped", () => {
   const ipv6 = { address: "fe80::1", family: "IPv6", internal: false };
   const interfaces = { lo: loopback, docker0: [ipv4("172.17.0.1")], eth0: [ipv6], absent: undefined };
   assert.equal(chooseLocalAddress(interfaces, (name) => name === "docker0"), "127.0.0.1");

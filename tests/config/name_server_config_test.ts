@@ -59,7 +59,7 @@ test("the file that an earlier run wrote is read where none is named", () =>
     assert.equal(load(`configStorePath=${file}`).settings.orderConfigInRoutes, true);
   }));
 
-test("a controller and another environment are refused, a broker's keys are a mix-up", () => {
+test("a controller and another environment are rejected, a broker's keys are a mix-up", () => {
   assert.throws(() => load("enableControllerInNamesrv=true"), /is rejected: failover by a controller/);
   assert.throws(() => load("clusterTest=true"), /is rejected: asking another environment/);
   assert.throws(() => load("tls.server.mode=enforcing"), /is rejected: TLS/);

@@ -48,7 +48,7 @@ const lively = fc.string({
   maxLength: 12,
 });
 
-test("what writeProperties() writes is read as the same", () => {
+test("writeProperties() round-trips", () => {
   fc.assert(fc.property(fc.dictionary(lively, lively), (properties) => {
     const text = writeProperties(Object.entries(properties));
     assert.deepEqual(read(text), { ...properties });
@@ -71,7 +71,7 @@ test("writeProperties() sorts, and escapes no more than needed", () => {
   assert.equal(text, "a=\\ 127.0.0.1:9876;x=y \nb=C:\\\\a\nk\\ y=\\u00e9\n");
 });
 
-test("parseProperties() tells the line on which a key starts", () => {
+test("parseProperties() reports the line on which a key starts", () => {
   const properties = parseProperties("# one\n\na=1\\\n  2\\\n\nb=3\r\nc=4");
   assert.deepEqual(properties.map(({ key, value, line }) => [key, value, line]), [
     ["a", "12", 3],
@@ -97,11 +97,11 @@ test("editProperties() keeps comments, order and line ends", () => {
   assert.equal(edited, "# head\r\na = 1\r\n\r\n# about b\r\nb=x\r\nc=4\r\ny=newer\nz=new\n");
 });
 
-test("editProperties() changes the line that counts when a key stands twice", () => {
+test("editProperties() changes the last of duplicate keys", () => {
   assert.equal(editProperties("a=1\na=2\n", new Map([["a", "3"]])), "a=1\na=3\n");
 });
 
-test("after editProperties() a text says the changes, and everything else as before", () => {
+test("editProperties() applies the changes and keeps every other key", () => {
   // A lone backslash at the very end is an empty key only as long as nothing follows it.
   const texts = fromJava.filter(({ text, properties }) =>
     properties && !/(^|[\r\n])[ \t\f]*\\[\r\n]?$/.test(text)

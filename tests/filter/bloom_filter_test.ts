@@ -44,7 +44,7 @@ describe("BloomFilter", () => {
     assert.equal(Buffer.from(set).toString("hex"), "0000200000000000008000000000");
   });
 
-  test("never denies a name that is in the set, and seldom affirms another", () => {
+  test("has no false negatives and few false positives", () => {
     const filter = new BloomFilter(20, 32);
     const names = fc.uniqueArray(fc.string(), { minLength: 1, maxLength: 32 });
     fc.assert(fc.property(names, (names) => {

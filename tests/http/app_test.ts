@@ -28,7 +28,7 @@ test("GET /rocketmq/nsaddr-<unit>?nofix=1 answers clients of a unit the same", a
   assert.equal(await response.text(), "10.0.0.1:9876");
 });
 
-test("the view is told at which address the client came in, mapped IPv4 as plain IPv4", async () => {
+test("the view receives the local address, with mapped IPv4 as plain IPv4", async () => {
   const app = httpApp({ nameServers: (localHost) => [`${localHost}:9876`] });
   const plain = await app.request("/rocketmq/nsaddr", {}, reachedAt("10.1.2.3"));
   assert.equal(await plain.text(), "10.1.2.3:9876");

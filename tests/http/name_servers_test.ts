@@ -8,7 +8,7 @@ test("the list that is configured is given as it is", () => {
   assert.deepEqual(list("10.0.0.1"), ["a:1", "b:2"]);
 });
 
-test("without one, this process's name server is where the client came in", () => {
+test("the default is the address that the client connected to", () => {
   const list = nameServerList({ nsaddrHttpPort: 8080, nsaddrHttpAddresses: [] }, 9876);
   assert.deepEqual(list("10.0.0.1"), ["10.0.0.1:9876"]);
   assert.deepEqual(list("fd00::1"), ["[fd00::1]:9876"]);

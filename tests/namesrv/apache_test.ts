@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
-import type { NameServerSettings } from "../../src/namesrv/name_server.ts";
+import type { NameServerSettings } from "../../src/config/name_server_settings.ts";
 import { type Json, parseJson } from "../../src/protocol/java_json.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";

@@ -87,7 +87,7 @@ test("an empty file without backup is an empty table", () => {
   assert.equal(new KvTable(path).list("N"), undefined);
 });
 
-test("where Apache died while it wrote the file, the backup has the table, and stays until there is a better one", () => {
+test("after Apache crashed during a write, the backup is used and preserved", () => {
   for (const leftBehind of [undefined, ""]) {
     rmSync(path, { force: true });
     write('{"configTable":{"N":{"k":"1"}}}');
@@ -101,7 +101,7 @@ test("where Apache died while it wrote the file, the backup has the table, and s
   }
 });
 
-test("a file with names that objects have of themselves is read and written", () => {
+test("names of Object's members work as keys", () => {
   write('{"configTable":{"__proto__":{"constructor":"1"}}}');
   const table = new KvTable(path);
   assert.equal(table.get("__proto__", "constructor"), "1");

@@ -26,7 +26,7 @@ function setUp() {
   return { clock, gone, live, put };
 }
 
-test("a broker is given up after its time without a sign of life, and its connection closed", () => {
+test("a broker expires after its heartbeat timeout and its connection is closed", () => {
   const { clock, gone, live, put } = setUp();
   const connection = new MemoryConnection();
   put("h:1", connection);
@@ -40,7 +40,7 @@ test("a broker is given up after its time without a sign of life, and its connec
   assert.equal(live.get("a", "h:1"), undefined);
 });
 
-test("each broker has a time of its own", () => {
+test("each broker has its own timeout", () => {
   const { clock, gone, live, put } = setUp();
   put("h:1", new MemoryConnection());
   put("h:2", new MemoryConnection(), "b", 10_000);
@@ -49,7 +49,7 @@ test("each broker has a time of its own", () => {
   assert.deepEqual(gone, ["h:2 b"]);
 });
 
-test("touch() is a sign of life, and makes nobody known", () => {
+test("touch() records a heartbeat but does not add a broker", () => {
   const { clock, gone, live, put } = setUp();
   put("h:1", new MemoryConnection());
   clock.advance(TIMEOUT_MS);
@@ -61,7 +61,7 @@ test("touch() is a sign of life, and makes nobody known", () => {
   assert.equal(live.get("a", "h:2"), undefined);
 });
 
-test("the end of its connection gives a broker up at once", () => {
+test("a broker expires as soon as its connection closes", () => {
   const { gone, put } = setUp();
   const connection = new MemoryConnection();
   put("h:1", connection);
@@ -79,7 +79,7 @@ test("all brokers that share a connection go with it", () => {
   assert.deepEqual(gone, ["h:1 a", "h:2 b"]);
 });
 
-test("the end of a connection that was replaced means nothing", () => {
+test("closing a replaced connection has no effect", () => {
   const { gone, live, put } = setUp();
   const first = new MemoryConnection();
   put("h:1", first);
@@ -100,7 +100,7 @@ test("a silent broker's connection stays open while another broker uses it", () 
   assert.equal(connection.closed, false);
 });
 
-test("a broker whose connection had ended before it was put is given up at once", () => {
+test("a broker added with a closed connection expires immediately", () => {
   const { gone, live, put } = setUp();
   const connection = new MemoryConnection();
   connection.close();
@@ -109,7 +109,7 @@ test("a broker whose connection had ended before it was put is given up at once"
   assert.equal(live.get("a", "h:1"), undefined);
 });
 
-test("who was removed is not given up later", () => {
+test("a removed broker does not expire later", () => {
   const { clock, gone, live, put } = setUp();
   const connection = new MemoryConnection();
   put("h:1", connection, "a");
@@ -125,7 +125,7 @@ test("who was removed is not given up later", () => {
   assert.deepEqual(gone, []);
 });
 
-test("clear() forgets without giving up", () => {
+test("clear() does not report expiries", () => {
   const { gone, live, put } = setUp();
   const connection = new MemoryConnection();
   put("h:1", connection);

@@ -2,10 +2,11 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { NameServerSettings } from "../../src/config/name_server_settings.ts";
 import { type BrokerIntroduction, NameServerApi } from "../../src/client/name_server_api.ts";
 import type { LiveConfig } from "../../src/namesrv/handlers/config.ts";
 import { KvTable } from "../../src/namesrv/kv_table.ts";
-import { nameServerDispatch, type NameServerSettings } from "../../src/namesrv/name_server.ts";
+import { nameServerDispatch } from "../../src/namesrv/name_server.ts";
 import { type MinBrokerIdChange, RouteTable } from "../../src/namesrv/route_table.ts";
 import { DataVersion } from "../../src/protocol/bodies/data_version.ts";
 import type { RegisterBrokerBody } from "../../src/protocol/bodies/register_broker.ts";
@@ -16,12 +17,15 @@ import type { Dispatch } from "../../src/remoting/dispatch.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { bodyBytes, MemoryConnection } from "../harness/memory_connection.ts";
 
-/** Apache's defaults; port and file are for the test to say. */
+/** Apache's defaults; each test sets its port and file. */
 export const DEFAULT_SETTINGS: NameServerSettings = {
   bindAddress: "127.0.0.1",
   listenPort: 0,
   connectionMaxIdleMs: 120_000,
   kvTableFile: "",
+  configFile: "",
+  nsaddrHttpPort: 0,
+  nsaddrHttpAddresses: [],
   orderConfigInRoutes: false,
   orderConfigToBrokers: true,
   brokerScanIntervalMs: 5000,
@@ -33,7 +37,7 @@ export const DEFAULT_SETTINGS: NameServerSettings = {
   notifyMinBrokerIdChanged: false,
 };
 
-/** What the broker with this name and id says of itself. */
+/** The registration header of a broker. */
 export function broker(brokerName: string, brokerId = 0): BrokerIntroduction {
   return {
     ...identity(brokerName, brokerId),
@@ -110,7 +114,7 @@ export class MemoryNameServer {
     this.dispatch = nameServerDispatch({ routes, kv, clock, settings: () => this.settings, config });
   }
 
-  /** What a peer at the other end of `connection` asks with. */
+  /** A client that sends over `connection`. */
   api(connection = new MemoryConnection(), version?: number): NameServerApi {
     return new NameServerApi({
       request: async (request) => {

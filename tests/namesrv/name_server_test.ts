@@ -5,15 +5,16 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
+import type { NameServerSettings } from "../../src/config/name_server_settings.ts";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { NameServerApi } from "../../src/client/name_server_api.ts";
-import { type NameServer, type NameServerSettings, startNameServer } from "../../src/namesrv/name_server.ts";
+import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
 import { minBrokerIdChange } from "../../src/protocol/headers/register_broker.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import type { Command } from "../../src/remoting/command.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
-import { LATER } from "../../src/remoting/request.ts";
 import { RemotingServer } from "../../src/remoting/server.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { broker, DEFAULT_SETTINGS, topics } from "./memory_name_server.ts";
@@ -88,7 +89,7 @@ test("silent brokers are looked for at every period", async () => {
   await until(async () => await other.api.topicRoute("T1") === undefined);
 });
 
-test("brokers are not given up for the time in which the name server itself was held up", async () => {
+test("a stall of the name server does not expire brokers", async () => {
   const clock = new ManualClock();
   await start({ brokerScanIntervalMs: 5000, connectionMaxIdleMs: 1_000_000 }, clock);
   const { api } = connect();
@@ -101,17 +102,19 @@ test("brokers are not given up for the time in which the name server itself was 
   await until(async () => await other.api.topicRoute("T1") === undefined);
 });
 
-test("members of a group are told of the smallest id while the setting says so", async () => {
+test("members are notified of the lowest id if enabled", async () => {
   const heard: Command[] = [];
   let onHeard = () => {};
   const dispatch = new Dispatch(
     new Map([[RequestCode.NOTIFY_MIN_BROKER_ID_CHANGE, (request) => {
       heard.push(request.command);
       onHeard();
-      return request.isOneway ? LATER : { code: 0 };
+      return { code: ResponseCode.SUCCESS };
     }]]),
   );
   const slave = await RemotingServer.listen({ host: "127.0.0.1", port: 0, dispatch });
+  // The other slave is notified too, so it needs a real address.
+  const other = await RemotingServer.listen({ host: "127.0.0.1", port: 0, dispatch: new Dispatch() });
   const slaveAddr = `127.0.0.1:${slave.port}`;
   const isHeard = new Promise<void>((resolve) => onHeard = resolve);
   const nameServer = await start();
@@ -119,7 +122,7 @@ test("members of a group are told of the smallest id while the setting says so",
 
   const { api } = connect();
   await api.registerBroker({ ...broker("a", 2), brokerAddr: slaveAddr }, topics("T1", "T2"));
-  await api.registerBroker(broker("a", 1), topics("T1", "T2"));
+  await api.registerBroker({ ...broker("a", 1), brokerAddr: `127.0.0.1:${other.port}` }, topics("T1", "T2"));
   nameServer.applySettings({ ...settings, notifyMinBrokerIdChanged: true });
   await api.registerBroker(broker("a", 0), topics("T1", "T2"));
   await isHeard;
@@ -130,15 +133,15 @@ test("members of a group are told of the smallest id while the setting says so",
     offlineBrokerAddr: undefined,
     haBrokerAddr: "a0:2",
   });
-  await slave.close();
+  await Promise.all([slave.close(), other.close()]);
 });
 
-test("settings take effect for the next one who asks", async () => {
+test("new settings apply to the next request", async () => {
   const nameServer = await start();
   const { api } = connect();
   assert.deepEqual(await api.topics(), []);
   nameServer.applySettings({ ...DEFAULT_SETTINGS, allTopicList: false });
-  await assert.rejects(api.topics(), { code: 1, remark: "disable" });
+  await assert.rejects(api.topics(), { code: ResponseCode.SYSTEM_ERROR, remark: "disable" });
 });
 
 test("the key-value table outlives the process", async () => {
@@ -160,7 +163,7 @@ test("after stop() nobody is connected and nobody can connect", async () => {
   await assert.rejects(api.topics(), RemotingIoError);
 });
 
-test("a port that is taken is an error of the start", async () => {
+test("startup fails if the port is in use", async () => {
   const { port } = await start();
   const settings = { ...DEFAULT_SETTINGS, kvTableFile: join(directory, "other.json"), listenPort: port };
   await assert.rejects(startNameServer(settings), { code: "EADDRINUSE" });

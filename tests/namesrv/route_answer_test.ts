@@ -28,14 +28,14 @@ function route(...groups: [BrokerData, perm: number][]): TopicRouteData {
   };
 }
 
-test("the smallest id stands in for a master that is away, in the answer only", () => {
+test("the lowest id acts as master in the response only", () => {
   const asked = route([group("a", [2, 1, 3]), 4]);
   const [answer] = withActingMasters("T", asked).brokerDatas;
   assert.deepEqual([...answer.brokerAddrs], [[0, "a1:1"], [2, "a2:1"], [3, "a3:1"]]);
   assert.deepEqual([...asked.brokerDatas[0].brokerAddrs.keys()], [2, 1, 3]);
 });
 
-test("nobody stands in where there is a master, where it is not allowed, or where writing is", () => {
+test("there is no acting master if a master is online, it is disabled, or the topic is writable", () => {
   const asked = route(
     [group("a", [0, 1]), 4],
     [group("b", [1], { enableActingMaster: false }), 4],
@@ -44,7 +44,7 @@ test("nobody stands in where there is a master, where it is not allowed, or wher
   assert.deepEqual(withActingMasters("T", asked), asked);
 });
 
-test("brokers that ask for their fellows see who is there", () => {
+test("the member topic shows the real ids", () => {
   const asked = route([group("a", [1]), 4]);
   assert.equal(withActingMasters("rmq_sys_SYNC_BROKER_MEMBER_a", asked), asked);
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MinBrokerIdChange, type Registration, RouteTable } from "../../src/namesrv/route_table.ts";
 import { DataVersion } from "../../src/protocol/bodies/data_version.ts";
-import { topicConfig } from "../../src/protocol/bodies/topic_config.ts";
+import { Perm, topicConfig } from "../../src/protocol/bodies/topic_config.ts";
 import type { TopicQueueMappingInfo } from "../../src/protocol/bodies/topic_queue_mapping.ts";
 import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
@@ -72,7 +72,7 @@ test("a silent broker leaves the routes after its own time, 120 seconds unless i
   assert.equal(table.clusterInfo().clusterAddrTable.size, 0);
 });
 
-test("a registration with nothing new is a sign of life, and no change", () => {
+test("a registration with nothing new is a heartbeat, and no change", () => {
   const fixture = new Fixture();
   const { clock, table } = fixture;
   const connection = new MemoryConnection();
@@ -86,7 +86,7 @@ test("a registration with nothing new is a sign of life, and no change", () => {
   assert.equal(table.revision, revision);
 });
 
-test("whatever changes an answer raises the revision", () => {
+test("whatever changes a response raises the revision", () => {
   const fixture = new Fixture();
   const { table } = fixture;
   let before = -1;
@@ -116,7 +116,13 @@ test("whatever changes an answer raises the revision", () => {
   raised("permissions");
   table.removeTopic("T3");
   raised("a topic less");
-  table.addTopic("T4", [{ brokerName: "a", perm: 6, readQueueNums: 1, writeQueueNums: 1, topicSysFlag: 0 }]);
+  table.addTopic("T4", [{
+    brokerName: "a",
+    perm: Perm.READ | Perm.WRITE,
+    readQueueNums: 1,
+    writeQueueNums: 1,
+    topicSysFlag: 0,
+  }]);
   raised("a single topic");
   table.unregister("a", "other:1");
   raised("a slave less");
@@ -124,7 +130,7 @@ test("whatever changes an answer raises the revision", () => {
   raised("the end of a connection");
 });
 
-test("a refused first registration leaves no trace", () => {
+test("a rejected first registration leaves no trace", () => {
   const fixture = new Fixture();
   const { table } = fixture;
   assert.equal(fixture.register("a", 0, { topics: ["T1"] }), undefined);
@@ -148,22 +154,22 @@ test("changed topics that come in several parts under one version are all taken"
     totalQueues: 1,
   };
   fixture.register("a", 0, { topics: ["T1", "T2", "T3", "T4"] });
-  const readOnly = { perm: 4, version: new DataVersion(0, 1, 2) };
+  const readOnly = { perm: Perm.READ, version: new DataVersion(0, 1, 2) };
   fixture.register("a", 0, { ...readOnly, topics: ["T1", "T2"] });
   fixture.register("a", 0, { ...readOnly, topics: ["T3", "T4"], mappings: [info] });
   assert.deepEqual(["T1", "T2", "T3", "T4"].map((topic) => fixture.perm(topic, "a")), [4, 4, 4, 4]);
   assert.deepEqual([...fixture.table.route("T3")!.topicQueueMappingByBroker!.values()], [info]);
 });
 
-test("a master that comes anew is listened to in all parts, also under the version it had", () => {
+test("all parts of a rejoining master's registration apply, even with its old version", () => {
   const fixture = new Fixture();
   const before = new MemoryConnection();
   fixture.register("a", 0, { topics: ["T1", "T2", "T3", "T4"], connection: before });
   fixture.register("a", 1);
   before.close();
   // its brokerPermission was changed in its file
-  fixture.register("a", 0, { perm: 4, topics: ["T1", "T2"] });
-  fixture.register("a", 0, { perm: 4, topics: ["T3", "T4"] });
+  fixture.register("a", 0, { perm: Perm.READ, topics: ["T1", "T2"] });
+  fixture.register("a", 0, { perm: Perm.READ, topics: ["T3", "T4"] });
   assert.deepEqual(["T1", "T2", "T3", "T4"].map((topic) => fixture.perm(topic, "a")), [4, 4, 4, 4]);
 });
 
@@ -182,7 +188,7 @@ test("a broker without a version counts as changed each time", () => {
   assert.equal(fixture.changes.length, 0);
 });
 
-test("a broker that has another one's name and id is told of, but not one that comes back elsewhere", async () => {
+test("a duplicate name and id causes a warning, but rejoining at a new address does not", async () => {
   for (const [brokerId, remedy] of [[0, "another brokerName"], [1, "another brokerId"]] as const) {
     const fixture = new Fixture();
     const before = new MemoryConnection();
@@ -191,7 +197,7 @@ test("a broker that has another one's name and id is told of, but not one that c
     const comeBack = await logged(() => fixture.register("a", brokerId, { address: "elsewhere:1" }));
     assert.deepEqual(comeBack, []);
     const [line] = await logged(() => fixture.register("a", brokerId, { address: "another:1" }));
-    assert.ok(line.startsWith(`a/${brokerId} is at another:1 now, and at elsewhere:1`));
+    assert.ok(line.startsWith(`a/${brokerId} is at another:1, and at elsewhere:1`));
     assert.ok(line.endsWith(remedy), line);
   }
 });
@@ -218,7 +224,7 @@ test("a broker that comes back over another connection is not lost when the old 
   assert.deepEqual(namesOf(table, "T1"), ["a"]);
 });
 
-test("a broker goes with its own connection, also where another one has its address now", () => {
+test("a broker is removed with its own connection, even if its address was reused", () => {
   const fixture = new Fixture();
   const { table } = fixture;
   const first = new MemoryConnection();
@@ -284,7 +290,7 @@ test("addTopic() lists nothing where one of the brokers is unknown", () => {
   const fixture = new Fixture();
   const { table } = fixture;
   fixture.register("a", 0);
-  const queues = { perm: 6, readQueueNums: 1, writeQueueNums: 1, topicSysFlag: 0 };
+  const queues = { perm: Perm.READ | Perm.WRITE, readQueueNums: 1, writeQueueNums: 1, topicSysFlag: 0 };
   assert.equal(table.addTopic("T1", [{ brokerName: "a", ...queues }, { brokerName: "b", ...queues }]), false);
   assert.equal(table.route("T1")!.queueDatas[0].readQueueNums, 16);
   assert.equal(table.addTopic("T1", [{ brokerName: "a", ...queues }]), true);
@@ -306,7 +312,7 @@ test("a new smallest id is reported to those who were there before", () => {
   }]);
 });
 
-test("a single member that takes a smaller id is told itself", () => {
+test("a sole member that lowers its id is notified", () => {
   const fixture = new Fixture();
   fixture.register("a", 1, { address: "h:1" });
   fixture.register("a", 0, { address: "h:1" });
@@ -316,7 +322,7 @@ test("a single member that takes a smaller id is told itself", () => {
   ]]]);
 });
 
-test("the leaving of the smallest id is reported to all who remain, where a slave may act as master", () => {
+test("with acting masters, the remaining members are notified when the lowest id leaves", () => {
   for (const enableActingMaster of [true, false]) {
     const fixture = new Fixture();
     for (const id of [0, 1, 2]) fixture.register("a", id, { enableActingMaster });
@@ -352,7 +358,7 @@ test("a group that has lost its master can't be written to where a slave may act
   }
 });
 
-test("who leaves a group it is not in changes nothing", () => {
+test("unregistering a non-member changes nothing", () => {
   const fixture = new Fixture();
   fixture.register("a", 1, { enableActingMaster: true });
   fixture.table.addWritePerm("a");
@@ -362,7 +368,7 @@ test("who leaves a group it is not in changes nothing", () => {
   assert.equal(fixture.table.revision, revision);
 });
 
-test("a drained broker stays so whatever it registers, until it comes anew or its topics are given back", () => {
+test("a broker stays drained until it rejoins or write permission is restored", () => {
   const fixture = new Fixture();
   const { table } = fixture;
   const connection = new MemoryConnection();
@@ -374,7 +380,13 @@ test("a drained broker stays so whatever it registers, until it comes anew or it
   register(2); // another topic was deleted
   assert.deepEqual(perms(), [4, 4]);
   register(3, ["T1"]); // it has other queues
-  table.addTopic("T2", [{ brokerName: "a", perm: 6, readQueueNums: 1, writeQueueNums: 1, topicSysFlag: 0 }]);
+  table.addTopic("T2", [{
+    brokerName: "a",
+    perm: Perm.READ | Perm.WRITE,
+    readQueueNums: 1,
+    writeQueueNums: 1,
+    topicSysFlag: 0,
+  }]);
   assert.deepEqual(perms(), [4, 4]);
   assert.equal(table.route("T2")!.queueDatas[0].readQueueNums, 1);
   table.addWritePerm("a");

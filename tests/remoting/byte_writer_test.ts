@@ -62,7 +62,7 @@ describe("ByteWriter", () => {
     assert.deepEqual([200, 200, 5000, 200, 200].map(roomFor), [1024, 1024, 65_536, 65_536, 1024]);
   });
 
-  test("does not touch taken bytes while it goes on writing", () => {
+  test("does not touch taken bytes while it continues writing", () => {
     const writer = new ByteWriter();
     writer.utf8("first");
     const first = writer.take();

@@ -50,7 +50,7 @@ async function rawServer(onSocket: (socket: Socket) => void): Promise<{ server: 
 }
 
 describe("RemotingClient", () => {
-  test("sends code, fields and body, and resolves with the answer whatever its code", async () => {
+  test("sends code, fields and body, and resolves with the response whatever its code", async () => {
     const { address } = await serve({
       10: (request) => ({
         code: 17,
@@ -94,7 +94,7 @@ describe("RemotingClient", () => {
     assert.notEqual(await client.connection(address), first);
   });
 
-  test("rejects with RemotingIoError when nobody listens, and tries anew at the next call", async () => {
+  test("rejects with RemotingIoError on a closed port, and reconnects at the next call", async () => {
     const { server, address } = await serve({});
     const { port } = server;
     await server.close();
@@ -106,18 +106,18 @@ describe("RemotingClient", () => {
     assert.equal((await client.request(address, { code: 10 }, TIMEOUT_MS)).code, 3);
   });
 
-  test("rejects addresses that are none", async () => {
+  test("rejects invalid addresses", async () => {
     for (const address of ["", "nowhere", "127.0.0.1:x"]) {
       await assert.rejects(makeClient().request(address, { code: 10 }, TIMEOUT_MS), RemotingIoError);
     }
   });
 
-  test("rejects what is under way when the peer closes", async () => {
+  test("rejects what is in flight when the peer closes", async () => {
     const { address } = await rawServer((socket) => socket.once("data", () => socket.destroy()));
     await assert.rejects(makeClient().request(address, { code: 10 }, TIMEOUT_MS), RemotingIoError);
   });
 
-  test("rejects what is under way when the client is closed, and all later calls", async () => {
+  test("rejects what is in flight when the client is closed, and all later calls", async () => {
     const { address } = await serve({ 10: () => LATER });
     const client = makeClient();
     await client.connection(address);
@@ -150,7 +150,7 @@ describe("RemotingClient", () => {
     assert.equal(connection.closed, true);
   });
 
-  test("takes connections and answers that came while this process was busy", async () => {
+  test("accepts connections and answers that came while this process was busy", async () => {
     const waiting: Request[] = [];
     const { address } = await serve({ 10: (request) => (waiting.push(request), LATER) });
     const clock = new ManualClock();
@@ -172,7 +172,7 @@ describe("RemotingClient", () => {
     assert.deepEqual((await Promise.all(answers)).map(({ code }) => code), [0, 0]);
   });
 
-  test("sends in turn what is more than may wait for a peer", async () => {
+  test("inTurn() sends more than the limit on unsent bytes", async () => {
     const bodies: number[] = [];
     const { address } = await serve({
       10: (request) => {
@@ -191,7 +191,7 @@ describe("RemotingClient", () => {
     await assert.rejects(connection.inTurn(() => send(1)), /closed/);
   });
 
-  test("what waits for its turn fails when the connection is closed, also if it wants no answer", async () => {
+  test("queued sends, including one-way ones, fail when the connection closes", async () => {
     const { address } = await serve({ 10: () => LATER });
     const connection = await makeClient({ limits: { unsentPauseBytes: 10_000 } }).connection(address);
     const body = new Uint8Array(20_000);
@@ -201,7 +201,7 @@ describe("RemotingClient", () => {
     await assert.rejects(second, RemotingIoError);
   });
 
-  test("sends in turn as many as a peer can answer soon", async () => {
+  test("inTurn() limits the requests in flight", async () => {
     const waiting: Request[] = [];
     const { address } = await serve({ 10: (request) => (waiting.push(request), LATER) });
     const connection = await makeClient().connection(address);
@@ -273,7 +273,7 @@ describe("RemotingClient", () => {
     await assert.rejects(made, RemotingIoError);
   });
 
-  test("refuses requests that no frame can hold, and goes on", async () => {
+  test("rejects requests that no frame can hold, and continues", async () => {
     const { address } = await serve({ 10: () => ({ code: 0 }) });
     const client = makeClient();
     await assert.rejects(

@@ -186,7 +186,7 @@ for (const [typeName, serializeType] of types) {
 }
 
 describe("readFrame() with a JSON header", () => {
-  test("takes numbers and booleans in extFields, as C++ sends them, and leaves out nulls", () => {
+  test("accepts numbers and booleans in extFields, as C++ sends them, and omits nulls", () => {
     const command = json(
       '{"code":310,"extFields":{"d":4,"e":-1,"k":false,"i":null,"b":"T","x":{"y":[1]}},"flag":0,"language":"CPP"}\n',
     );
@@ -194,12 +194,12 @@ describe("readFrame() with a JSON header", () => {
     assert.equal(command.language, CPP);
   });
 
-  test("takes what fastjson takes: unquoted and single-quoted names, numbers as text, unknown keys", () => {
+  test("accepts what fastjson takes: unquoted and single-quoted names, numbers as text, unknown keys", () => {
     const command = json("{code:'310',\"opaque\":\"-5\",extFields:{a:'b'},strange:[{1:2}],}");
     assert.deepEqual([command.code, command.opaque, command.fields], [310, -5, { a: "b" }]);
   });
 
-  test("has defaults for everything", () => {
+  test("has defaults foreverything", () => {
     assert.deepEqual(json('{"extFields":null,"remark":null,"code":null}'), {
       code: 0,
       language: JAVA,
@@ -257,7 +257,7 @@ describe("readFrame() with a JSON header", () => {
     ["a value nested beyond reason", `{"extFields":{"a":${"[".repeat(100_000)}${"]".repeat(100_000)}}}`],
   ];
   for (const [name, header] of wrong) {
-    test(`refuses ${name}`, () => assert.throws(() => json(header), { name: "FrameError" }));
+    test(`rejects ${name}`, () => assert.throws(() => json(header), { name: "FrameError" }));
   }
 });
 
@@ -267,7 +267,7 @@ describe("readFrame() with a binary header", () => {
 
   test("ignores bytes behind the fields", () => assert.equal(binary(bare + "ffff").code, 10));
 
-  test("takes a name or value without length as absent", () => {
+  test("accepts a name or value without length as absent", () => {
     const fields = "0000" + "00000001" + "78" + "0001" + "61" + "00000000" + "0001" + "62" + "00000001" +
       "63";
     const length = (fields.length / 2).toString(16).padStart(8, "0");
@@ -291,12 +291,12 @@ describe("readFrame() with a binary header", () => {
     ["half a name's length", bare.slice(0, 34) + "00000001" + "00"],
   ];
   for (const [name, hex] of wrong) {
-    test(`refuses ${name}`, () => assert.throws(() => binary(hex), { name: "FrameError" }));
+    test(`rejects ${name}`, () => assert.throws(() => binary(hex), { name: "FrameError" }));
   }
 });
 
 describe("readFrame()", () => {
-  test("refuses a header longer than its frame and unknown encodings", () => {
+  test("rejects a header longer than its frame and unknown encodings", () => {
     const long = makeFrame(0, "{}");
     long.writeInt32BE(3, 4);
     assert.throws(() => read(long), /longer than its frame/);
@@ -335,7 +335,7 @@ describe("writeResponse()", () => {
     assert.equal(frame[4], 0);
   });
 
-  test("leaves out fields that are undefined and makes strings of others", () => {
+  test("omits fields that are undefined and makes strings of others", () => {
     const fields = { a: undefined, b: 7, c: null, d: true } as unknown as Fields;
     for (const serializeType of [0, 1] as const) {
       const frame = written((writer) =>
@@ -378,7 +378,7 @@ describe("writeResponse()", () => {
     assert.equal(copied(10, 32_769), false);
   });
 
-  test("turns an answer that no frame can hold into an error", () => {
+  test("turns a response that no frame can hold into an error", () => {
     const body = new Uint8Array(MAX_FRAME_BYTES);
     for (const serializeType of [0, 1] as const) {
       const frame = written((writer) =>
@@ -406,7 +406,7 @@ describe("writeRequest()", () => {
     });
   });
 
-  test("refuses what no frame can hold and writes nothing", () => {
+  test("rejects what no frame can hold and writes nothing", () => {
     const writer = new ByteWriter();
     writeRequest(writer, { code: 1 }, 1, false);
     const before = writer.byteCount;

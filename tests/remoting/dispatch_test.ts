@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { MalformedError } from "../../src/protocol/header.ts";
 import type { Response } from "../../src/remoting/command.ts";
 import { Dispatch, errorResponse } from "../../src/remoting/dispatch.ts";
@@ -13,14 +14,18 @@ const table = (entries: Record<number, Handler>) =>
 
 describe("Dispatch", () => {
   test("answers what the handler returns", async () => {
-    const dispatch = new Dispatch(table({ 10: (request) => ({ code: 0, fields: request.fields ?? {} }) }));
+    const dispatch = new Dispatch(
+      table({ 10: (request) => ({ code: ResponseCode.SUCCESS, fields: request.fields ?? {} }) }),
+    );
     const response = await new MemoryConnection().ask(dispatch, { code: 10, fields: { a: "b" } });
-    assert.deepEqual(response, { code: 0, fields: { a: "b" } });
+    assert.deepEqual(response, { code: ResponseCode.SUCCESS, fields: { a: "b" } });
   });
 
   test("has answered synchronously when the handler did", () => {
     const connection = new MemoryConnection();
-    new Dispatch(table({ 10: () => ({ code: 0 }) })).handle(connection.incoming({ code: 10 }));
+    new Dispatch(table({ 10: () => ({ code: ResponseCode.SUCCESS }) })).handle(
+      connection.incoming({ code: 10 }),
+    );
     assert.equal(connection.responses.length, 1);
     assert.equal(connection.releasedCount, 1);
   });
@@ -34,20 +39,29 @@ describe("Dispatch", () => {
     const connection = new MemoryConnection();
     for (const code of [0, 4711, -1]) {
       const response = await connection.ask(new Dispatch(), { code });
-      assert.deepEqual(response, { code: 3, remark: ` request type ${code} not supported` });
+      assert.deepEqual(response, {
+        code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED,
+        remark: ` request type ${code} not supported`,
+      });
     }
   });
 
   const failures: [string, unknown, Response][] = [
-    ["a ResponseError", new ResponseError(17, "no such topic"), { code: 17, remark: "no such topic" }],
+    ["a ResponseError", new ResponseError(ResponseCode.TOPIC_NOT_EXIST, "no such topic"), {
+      code: ResponseCode.TOPIC_NOT_EXIST,
+      remark: "no such topic",
+    }],
     [
       "a ResponseError with fields",
-      new ResponseError(20, "again", { fields: { nextBeginOffset: "7" } }),
-      { code: 20, remark: "again", fields: { nextBeginOffset: "7" } },
+      new ResponseError(ResponseCode.PULL_RETRY_IMMEDIATELY, "again", { fields: { nextBeginOffset: "7" } }),
+      { code: ResponseCode.PULL_RETRY_IMMEDIATELY, remark: "again", fields: { nextBeginOffset: "7" } },
     ],
-    ["a MalformedError", new MalformedError("bad field"), { code: 1, remark: "bad field" }],
-    ["anything else", new TypeError("oops"), { code: 1, remark: "TypeError: oops" }],
-    ["a thrown string", "oops", { code: 1, remark: "oops" }],
+    ["a MalformedError", new MalformedError("bad field"), {
+      code: ResponseCode.SYSTEM_ERROR,
+      remark: "bad field",
+    }],
+    ["anything else", new TypeError("oops"), { code: ResponseCode.SYSTEM_ERROR, remark: "TypeError: oops" }],
+    ["a thrown string", "oops", { code: ResponseCode.SYSTEM_ERROR, remark: "oops" }],
   ];
   for (const [name, error, expected] of failures) {
     test(`turns ${name} into code ${expected.code}, thrown or rejected`, async () => {
@@ -63,7 +77,7 @@ describe("Dispatch", () => {
 
   test("answers 1 when a handler returns nothing at all", async () => {
     const broken = (() => undefined) as unknown as Handler;
-    assert.equal((await new MemoryConnection().ask(broken, { code: 10 })).code, 1);
+    assert.equal((await new MemoryConnection().ask(broken, { code: 10 })).code, ResponseCode.SYSTEM_ERROR);
   });
 
   test("waits for request.respond() after LATER", async () => {
@@ -77,17 +91,17 @@ describe("Dispatch", () => {
     }));
     const answer = connection.ask(dispatch, { code: 11 });
     assert.equal(connection.responses.length, 0);
-    held[0].respond(errorResponse(new ResponseError(19, "later"), held[0]));
-    held[0].respond({ code: 0 });
-    assert.equal((await answer).code, 19);
+    held[0].respond(errorResponse(new ResponseError(ResponseCode.PULL_NOT_FOUND, "later"), held[0]));
+    held[0].respond({ code: ResponseCode.SUCCESS });
+    assert.equal((await answer).code, ResponseCode.PULL_NOT_FOUND);
     assert.equal(connection.responses.length, 1);
   });
 
   test("never answers a one-way request, not even with an error", async () => {
     const connection = new MemoryConnection();
     const dispatch = new Dispatch(table({
-      10: () => ({ code: 0 }),
-      12: () => Promise.reject(new ResponseError(1, "no")),
+      10: () => ({ code: ResponseCode.SUCCESS }),
+      12: () => Promise.reject(new ResponseError(ResponseCode.SYSTEM_ERROR, "no")),
     }));
     const requests = [10, 12, 13].map((code) => connection.tell(dispatch, { code }));
     await Promise.resolve().then(() => {}).then(() => {});
@@ -96,17 +110,20 @@ describe("Dispatch", () => {
     assert.equal(connection.releasedCount, 3);
   });
 
-  test("refuses two handlers for one code", () => {
+  test("rejects two handlers for one code", () => {
     assert.throws(() => new Dispatch(table({ 10: () => LATER }), table({ 10: () => LATER })), /code 10/);
   });
 
   test("without() serves fewer codes and leaves the original as it is", async () => {
-    const both = new Dispatch(table({ 10: () => ({ code: 0 }) }), table({ 11: () => ({ code: 0 }) }));
+    const both = new Dispatch(
+      table({ 10: () => ({ code: ResponseCode.SUCCESS }) }),
+      table({ 11: () => ({ code: ResponseCode.SUCCESS }) }),
+    );
     const vip = both.without(11, 99);
     const connection = new MemoryConnection();
     assert.deepEqual(vip.codes, [10]);
-    assert.equal((await connection.ask(vip, { code: 11 })).code, 3);
-    assert.equal((await connection.ask(vip, { code: 10 })).code, 0);
-    assert.equal((await connection.ask(both, { code: 11 })).code, 0);
+    assert.equal((await connection.ask(vip, { code: 11 })).code, ResponseCode.REQUEST_CODE_NOT_SUPPORTED);
+    assert.equal((await connection.ask(vip, { code: 10 })).code, ResponseCode.SUCCESS);
+    assert.equal((await connection.ask(both, { code: 11 })).code, ResponseCode.SUCCESS);
   });
 });

@@ -45,12 +45,12 @@ describe("FrameCutter", () => {
     }
   });
 
-  test("takes chunks that are plain byte arrays, and empty ones", () => {
+  test("accepts chunks that are plain byte arrays, and empty ones", () => {
     const bytes = new Uint8Array([9, 9, 0, 0, 0, 4, 1, 2, 3, 4, 9]).subarray(2, 10);
     assert.equal(cut([bytes.subarray(0, 6), new Uint8Array(0), bytes.subarray(6)]).length, 1);
   });
 
-  test("takes a frame of 16 MiB, length field included, and not one byte more", () => {
+  test("accepts a frame of 16 MiB, length field included, and not one byte more", () => {
     const largest = frame(MAX_FRAME_BYTES - 4, 7);
     const chunks: Buffer[] = [];
     for (let at = 0; at < largest.length; at += 65536) chunks.push(largest.subarray(at, at + 65536));
@@ -58,7 +58,7 @@ describe("FrameCutter", () => {
     assert.throws(() => cut([frame(MAX_FRAME_BYTES - 3, 7).subarray(0, 4)]), FrameError);
   });
 
-  test("allots memory for what came, not for what was announced", () => {
+  test("allocates for the received bytes, not the announced length", () => {
     const cutter = new FrameCutter();
     cutter.push(frame(MAX_FRAME_BYTES - 4, 0).subarray(0, 12));
     assert.equal(cutter.next(), false);
@@ -79,7 +79,7 @@ describe("FrameCutter", () => {
     ["HTTP", 0x47455420, /HTTP/],
   ];
   for (const [name, length, message] of impossible) {
-    test(`refuses ${name}, also when it comes byte by byte`, () => {
+    test(`rejects ${name}, also when it comes byte by byte`, () => {
       const bytes = Buffer.alloc(8);
       bytes.writeInt32BE(length, 0);
       assert.throws(() => cut([bytes]), { name: "FrameError", message });

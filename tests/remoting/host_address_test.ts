@@ -6,7 +6,7 @@ import { hostAddress, parseAddress, parseIp, preferred } from "../../src/remotin
 
 const hex = (bytes: Uint8Array | undefined) => bytes && Buffer.from(bytes).toString("hex");
 
-test("a name has the address of IPv4 that is found, or else that of IPv6", () => {
+test("IPv4 results are preferred to IPv6", () => {
   const [ipv6, ipv4] = [{ address: "fd00::1" }, { address: "10.1.2.3" }];
   assert.equal(preferred([ipv6, ipv4]), "10.1.2.3");
   assert.equal(preferred([ipv6]), "fd00::1");
@@ -31,7 +31,7 @@ describe("hostAddress()", () => {
     assert.equal(formatAddress(hostAddress("2001:db8::1", 10911)), "[2001:db8::1]:10911");
   });
 
-  test("refuses what is no IP address", () => {
+  test("rejects text that is not an IP address", () => {
     for (const text of ["", "localhost", "1.2.3", "1.2.3.4.5", "::1::2", "gggg::"]) {
       assert.equal(parseIp(text), undefined, text);
       assert.throws(() => hostAddress(text, 1), /not an IP address/);
@@ -47,7 +47,7 @@ describe("parseAddress()", () => {
     assert.deepEqual(parseAddress(" 127.0.0.1:1 "), { host: "127.0.0.1", port: 1 });
   });
 
-  test("refuses a missing host and ports that are none", () => {
+  test("rejects a missing host and invalid ports", () => {
     for (const text of ["", "host", ":80", "host:", "host:0", "host:65536", "host:-1", "host:8e1", "[]:80"]) {
       assert.throws(() => parseAddress(text), /host:port/, text);
     }

@@ -15,7 +15,7 @@ function javaHeader(fields: Record<string, unknown>, more: Record<string, unknow
   return JSON.stringify({ code: 310, extFields: fields, ...rest, ...more });
 }
 
-/** What was read, as `readJsonHeader` would tell it; undefined where the header was not taken. */
+/** The scan's result in the shape of `readJsonHeader`'s; undefined if the header was declined. */
 function read(text: string, before = "", behind = "") {
   const bytes = Buffer.from(before + text + behind, "latin1");
   const end = bytes.length - behind.length;
@@ -29,7 +29,7 @@ function read(text: string, before = "", behind = "") {
   return { code, flag, opaque, version, fields };
 }
 
-/** Whatever is taken is what the ordinary reader makes of it. */
+/** An accepted header must match the full parser's result. */
 function sameAsOrdinary(text: string): boolean {
   const taken = read(text, "xx", '"}');
   if (taken === undefined) return false;
@@ -40,7 +40,7 @@ function sameAsOrdinary(text: string): boolean {
   return true;
 }
 
-describe("takes the headers that clients write", () => {
+describe("accepts the headers that clients write", () => {
   test("of Java: members in the order of the alphabet", () => {
     const properties = "UNIQ_KEY\u00010A\u0002WAIT\u0001true\u0002";
     const text = javaHeader({ a: "pg", b: "T", e: "3", i: properties });
@@ -114,7 +114,7 @@ describe("leaves to the ordinary reader", () => {
   }
 });
 
-test("what it takes, it reads as the ordinary reader does", () => {
+test("accepted headers match the full parser's result", () => {
   const name = fc.oneof(fc.constantFrom(...LETTERS), fc.string({ maxLength: 3 }));
   const fields = fc.dictionary(name, fc.string({ unit: "binary-ascii", maxLength: 20 }), { maxKeys: 6 });
   const number = fc.oneof(fc.nat(), fc.integer());
@@ -126,7 +126,7 @@ test("what it takes, it reads as the ordinary reader does", () => {
   assert.ok(taken > 10, `only ${taken} were taken`);
 });
 
-test("headers with any byte changed are read alike, or left", () => {
+test("mutated headers are parsed identically or declined", () => {
   const text = javaHeader({ a: "pg", b: "T", i: 'K\u0001"v\\\u0002' });
   fc.assert(
     fc.property(fc.nat(text.length - 1), fc.integer({ min: 1, max: 255 }), (at, byte) => {

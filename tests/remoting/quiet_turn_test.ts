@@ -5,14 +5,14 @@ import { QuietTurn } from "../../src/remoting/quiet_turn.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 
 describe("QuietTurn", () => {
-  test("is over when a turn has brought nothing since the last look", () => {
+  test("ends after a turn without input", () => {
     const turn = new QuietTurn(new ManualClock());
     assert.deepEqual([1, 2, 4, 4].map((chunks) => turn.isOver(chunks)), [false, false, false, true]);
     assert.equal(turn.isOver(4), true, "an answer that was held back for long does not wait");
     assert.deepEqual([5, 5].map((chunks) => turn.isOver(chunks)), [false, true]);
   });
 
-  test("is over after a while, whatever comes, and begins anew", () => {
+  test("ends after the maximum delay despite input, then restarts", () => {
     const clock = new ManualClock();
     const turn = new QuietTurn(clock);
     const looks = [1, 2, 3, 4, 5, 6].map((chunks) => {
@@ -23,10 +23,10 @@ describe("QuietTurn", () => {
     assert.deepEqual(looks, [false, false, true, false, false, true]);
   });
 
-  test("is over later for who has sent more than is served in a turn, and only the first time", () => {
+  test("waits longer after a backlog, but only once", () => {
     const clock = new ManualClock();
     const turn = new QuietTurn(clock);
-    turn.goesOn();
+    turn.onBacklog();
     const looks = [1, 2, 3, 4, 4, 4, 5, 5].map((chunks) => {
       const isOver = turn.isOver(chunks);
       clock.advance(1);
@@ -35,7 +35,7 @@ describe("QuietTurn", () => {
     assert.deepEqual(looks, [false, false, false, false, false, true, false, true]);
   });
 
-  test("is over later only once for who goes on sending: he has not left", () => {
+  test("a peer that keeps sending is exempt from further long waits", () => {
     const clock = new ManualClock();
     const turn = new QuietTurn(clock);
     let chunks = 0;
@@ -44,12 +44,12 @@ describe("QuietTurn", () => {
       while (!turn.isOver(++chunks)) clock.advance(1);
       return clock.monotonicMs() - startMs;
     };
-    turn.goesOn();
+    turn.onBacklog();
     assert.equal(wait(), 250);
-    turn.goesOn();
+    turn.onBacklog();
     assert.equal(wait(), 2);
     clock.advance(10_000);
-    turn.goesOn();
+    turn.onBacklog();
     assert.equal(wait(), 250);
   });
 });

@@ -139,13 +139,13 @@ describe("RemotingServer", () => {
     assert.deepEqual(opaques(peer), [7]);
   });
 
-  test("stops reading while too many requests are under way, and goes on when half are answered", async () => {
+  test("stops reading while too many requests are in flight, and continues when half are answered", async () => {
     const held: Request[] = [];
     const handler: Handler = (request) => {
       held.push(request);
       return LATER;
     };
-    const server = await serve({ 10: handler }, { limits: { underWayRequests: 100 } });
+    const server = await serve({ 10: handler }, { limits: { inFlightRequests: 100 } });
     const peer = await makePeer(server);
     peer.send(...range(1000).map((opaque) => ({ code: 10, opaque, oneway: opaque % 2 === 1 })));
     await until(() => held.length === 100);
@@ -172,7 +172,7 @@ describe("RemotingServer", () => {
       held++;
       return LATER;
     };
-    const server = await serve({ 11: handler }, { limits: { underWayRequests: 10 } });
+    const server = await serve({ 11: handler }, { limits: { inFlightRequests: 10 } });
     const peer = await makePeer(server);
     peer.send(...range(500).map((opaque) => ({ code: 11, opaque })));
     await until(() => held === 500);
@@ -184,7 +184,7 @@ describe("RemotingServer", () => {
       held.push(request);
       return LATER;
     };
-    const server = await serve({ 10: handler }, { limits: { underWayBodyBytes: 1_000_000 } });
+    const server = await serve({ 10: handler }, { limits: { inFlightBodyBytes: 1_000_000 } });
     const peer = await makePeer(server);
     const body = Buffer.alloc(100_000, 1);
     for (const opaque of range(30)) peer.send({ code: 10, opaque, body });
@@ -199,7 +199,7 @@ describe("RemotingServer", () => {
     assert.deepEqual(opaques(peer), range(30));
   });
 
-  test("does not serve a peer that does not read, with bounded memory, and goes on when it does", async () => {
+  test("does not serve a peer that does not read, with bounded memory, and continues when it does", async () => {
     const body = Buffer.alloc(200_000, 1);
     let served = 0;
     const server = await serve({
@@ -268,7 +268,7 @@ describe("RemotingServer", () => {
     });
   }
 
-  test("tells of bytes that are no frame in one line, without a stack", async () => {
+  test("logs a malformed frame in one line, without a stack", async () => {
     const server = await serve({});
     const peer = await makePeer(server);
     const { localPort } = peer.socket;
@@ -276,7 +276,7 @@ describe("RemotingServer", () => {
       peer.write(new Uint8Array(4));
       await until(() => peer.closed);
     });
-    assert.deepEqual(lines, [`closing 127.0.0.1:${localPort}: a frame can't have the length 0`]);
+    assert.deepEqual(lines, [`closing 127.0.0.1:${localPort}: invalid frame length 0`]);
   });
 
   test("answers a peer that ended its side right after its requests, then closes", async () => {
@@ -289,7 +289,7 @@ describe("RemotingServer", () => {
     assert.equal(server.connections.size, 0);
   });
 
-  test("answers clients in Go when nothing more comes from them", async () => {
+  test("answers Go clients when nothing more comes from them", async () => {
     let served = 0;
     let answersAtLast = -1;
     const server = await serve({
@@ -336,7 +336,7 @@ describe("RemotingServer", () => {
     await until(() => server.connections.size === 1);
   });
 
-  test("tells handlers and listeners of the peer's address and of its leaving", async () => {
+  test("reports the peer's address and its disconnection", async () => {
     const requests: Request[] = [];
     const server = await serve({
       34: (request) => {
@@ -378,7 +378,7 @@ describe("RemotingServer", () => {
     assert.equal(requests[0].connection.local.ip.length, 4);
   });
 
-  test("takes peers of IPv4 and of IPv6 on 0.0.0.0", { skip: !hasIpv6 && "no IPv6 here" }, async () => {
+  test("accepts peers of IPv4 and of IPv6 on 0.0.0.0", { skip: !hasIpv6 && "no IPv6 here" }, async () => {
     const server = await serve({ 34: () => ({ code: 0 }) }, { host: "0.0.0.0" });
     for (const host of ["127.0.0.1", "::1"]) {
       const socket = connect(server.port, host);
@@ -422,7 +422,7 @@ describe("RemotingServer", () => {
     await next.close();
   });
 
-  test("close() waits until what is under way is answered, and serves nothing new", async () => {
+  test("close() waits until what is in flight is answered, and serves nothing new", async () => {
     const held: Request[] = [];
     const server = await serve({
       11: (request) => {
@@ -445,7 +445,7 @@ describe("RemotingServer", () => {
     assert.equal(held.length, 2);
   });
 
-  test("close() does not wait for ever for an answer", async () => {
+  test("close() does not wait forever for a response", async () => {
     const clock = new ManualClock();
     const held: Request[] = [];
     const server = await serve({
@@ -463,7 +463,7 @@ describe("RemotingServer", () => {
     await until(() => peer.closed);
   });
 
-  test("close() does not wait for ever for a peer that does not read", async () => {
+  test("close() does not wait forever for a peer that does not read", async () => {
     const clock = new ManualClock();
     const server = await serve({ 10: () => ({ code: 0, body: Buffer.alloc(8_000_000) }) }, { clock });
     const peer = await makePeer(server);
@@ -476,7 +476,7 @@ describe("RemotingServer", () => {
     await closed;
   });
 
-  test("refuses connections beyond the limit and accepts again when others left", async () => {
+  test("rejects connections beyond the limit and accepts again when others left", async () => {
     const server = await serve({ 10: () => ({ code: 0 }) }, { maxConnections: 2 });
     const [first, second] = [await makePeer(server), await makePeer(server)];
     await until(() => server.connections.size === 2);

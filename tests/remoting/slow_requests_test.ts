@@ -53,7 +53,7 @@ function watched() {
 const stallMs = (line: string) => Number(/^nothing was served for (\d+) ms: /.exec(line)?.[1]);
 
 describe("timing", () => {
-  test("tells of a request that took longer than the threshold, with the time", () => {
+  test("reports a request above the threshold with its duration", () => {
     const { clock, slow, ask } = watched();
     const request = ask();
     clock.advance(1200);
@@ -61,7 +61,7 @@ describe("timing", () => {
     assert.deepEqual(slow, [{ code: RequestCode.SEND_MESSAGE, answer: ResponseCode.SYSTEM_BUSY, ms: 1100 }]);
   });
 
-  test("is right to a tenth of a second, and never tells too long a time", () => {
+  test("is accurate to 100 ms and never overestimates", () => {
     const { clock, slow, ask } = watched();
     for (let startMs = 0; startMs < 100; startMs += 7) {
       const request = ask();
@@ -72,7 +72,7 @@ describe("timing", () => {
     }
   });
 
-  test("says nothing of requests that took less", () => {
+  test("ignores requests that took less", () => {
     const { clock, slow, ask } = watched();
     for (const ms of [0, 99, 100, 101, 500, 999]) {
       const request = ask();
@@ -82,7 +82,7 @@ describe("timing", () => {
     assert.deepEqual(slow, []);
   });
 
-  test("says nothing of a request that waits for an event", () => {
+  test("ignores a request that waits for an event", () => {
     const { clock, slow, ask } = watched();
     const [released, unwatched] = [ask(), ask()];
     released.release();
@@ -126,7 +126,7 @@ describe("timing", () => {
     assert.deepEqual(slow, [{ code: RequestCode.SEND_MESSAGE, answer: ResponseCode.SUCCESS, ms: 4_095_000 }]);
   });
 
-  test("tells when nothing at all was done for longer than the threshold", () =>
+  test("logs a stall above the threshold", () =>
     logged((lines) => {
       const { clock, ask } = watched();
       clock.advance(1000);
@@ -140,7 +140,7 @@ describe("timing", () => {
       assert.deepEqual(lines().map(stallMs), [2900]);
     }));
 
-  test("wakes up once a second while no requests come, and is as right for the next one", () =>
+  test("ticks once a second when idle, without losing accuracy", () =>
     logged((lines) => {
       const { clock, slow, requests, ask } = watched();
       clock.advance(10_000);
@@ -170,7 +170,7 @@ describe("timing", () => {
 });
 
 describe("logSlowRequests()", () => {
-  test("tells what, whose, how long, and about which topic and group", async () => {
+  test("logs the request code, peer, duration, topic and group", async () => {
     const { answerAfter } = slowBroker();
     const lines = await logged(() => {
       answerAfter(1500, {
@@ -228,7 +228,7 @@ describe("logSlowRequests()", () => {
     assert.ok(lines[0].length < 600);
   });
 
-  test("tells that the broker was held up, and where to look", async () => {
+  test("logs a stall with likely causes", async () => {
     const { clock } = slowBroker();
     const lines = await logged(() => {
       clock.advance(500);
@@ -255,7 +255,7 @@ test("a broker logs that it was held up, and stops doing so when slowRequestThre
 
 const KEY = "7F0000010000000000000000000000AB";
 
-/** A fast path knows its time to the millisecond, requests of which all is read know it to a tenth of a second. */
+/** The fast path measures to the millisecond, the regular path to a tick. */
 const WAYS: readonly [what: string, code: number, ms: number][] = [
   ["a plain send that takes the fast path", RequestCode.SEND_MESSAGE_V2, 2000],
   ["a batch that takes the fast path", RequestCode.SEND_BATCH_MESSAGE, 2000],

@@ -46,12 +46,12 @@ describe("a peer that sends a thousand requests without waiting for answers", ()
     connection = new SocketConnection(socket.asSocket(), {
       dispatch,
       clock,
-      limits: { underWayRequests: 100 },
+      limits: { inFlightRequests: 100 },
     });
     return socket;
   }
 
-  test("is served in parts, between which others are", async () => {
+  test("is served in time slices that let other peers run", async () => {
     connected("other").emit("data", requestFrame({ code: 10 }));
     await until(() => served.length === COUNT + 1);
     assert.ok(served.indexOf("other") < 100, `${served.indexOf("other")} came first`);
@@ -59,7 +59,7 @@ describe("a peer that sends a thousand requests without waiting for answers", ()
     assert.equal(eager.isPaused, false);
   });
 
-  test("may have as many under way as anybody", async () => {
+  test("has the usual in-flight limit", async () => {
     connected("other").emit("data", thousand(11));
     await until(() => waiting.length === 100);
     for (const request of waiting.slice(0, 49)) request.respond({ code: 0 });
@@ -87,7 +87,7 @@ describe("a peer that sends a thousand requests without waiting for answers", ()
   });
 });
 
-test("a client in Go that is served in parts is answered when all is served", async () => {
+test("a Go client that is served in parts is answered when all is served", async () => {
   const clock = new ManualClock();
   const socket = new SlowSocket(5000);
   const answeredBytes: number[] = [];

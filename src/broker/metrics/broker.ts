@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The broker, its store and who is connected. [RMQ BrokerMetricsManager, DefaultStoreMetricsManager] */
+/** Broker, store and connection metrics. [RMQ BrokerMetricsManager, DefaultStoreMetricsManager] */
 import { versionName } from "../../protocol/version.ts";
 import type { Clients } from "../clients/clients.ts";
 import { type Family, gauge, ON_DISK } from "../stats/family.ts";
@@ -18,11 +18,11 @@ export function brokerMetrics(
   { permission, topicCount, groupCount, isReady, memoryBytes, otherMasterCount }: MeteredBroker,
 ): Family[] {
   return [
-    gauge("rocketmq_broker_permission", "What the broker lets do: 4 read, 2 write", permission),
+    gauge("rocketmq_broker_permission", "Broker permission: 4 read, 2 write", permission),
     gauge("rocketmq_topic_number", "Topics", topicCount),
     gauge("rocketmq_consumer_group_number", "Consumer groups", groupCount),
-    gauge("rmq_ready", "1 while the broker takes messages", () => Number(isReady())),
-    gauge("rmq_other_masters", "Masters of the same brokerName beside this one; must be 0", otherMasterCount),
+    gauge("rmq_ready", "1 while the broker accepts messages", () => Number(isReady())),
+    gauge("rmq_other_masters", "Other masters with the same brokerName; must be 0", otherMasterCount),
     gauge("rmq_resident_memory_bytes", "Memory of the broker's process", memoryBytes),
   ];
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The metrics of rocketmq-exporter, under its names and labels, so that dashboards and alerts made for it go on
- * without it. Each broker tells of itself: what the exporter gives for a whole cluster is the sum over brokers.
+ * Metrics with rocketmq-exporter's names and labels, so that its dashboards and alerts work without it. Each
+ * broker reports only itself; sum over brokers for the exporter's cluster-wide values.
  * [RMQ rocketmq-exporter RMQMetricsCollector, MetricsCollectTask]
  */
 import type { Clients } from "../clients/clients.ts";
@@ -14,13 +14,13 @@ import type { Family, Labels, Sample } from "../stats/family.ts";
 export interface ExporterOptions extends BacklogOptions {
   clusterName: string;
   brokerName: string;
-  /** `host:port` that clients are given. */
+  /** The advertised `host:port`. */
   address: () => string;
   /** Names and queues of all topics. */
   topics: () => Iterable<{ topicName: string; readQueueNums: number; writeQueueNums: number }>;
   clients: Pick<Clients, "consumerGroups" | "consumerGroup" | "producerGroups">;
   statistics: Pick<Statistics, "view" | "topicCounts" | "groupCounts">;
-  /** What GET_BROKER_RUNTIME_INFO answers. */
+  /** The response to GET_BROKER_RUNTIME_INFO. */
   runtimeInfo: () => ReadonlyMap<string, string>;
 }
 
@@ -45,10 +45,10 @@ function brokerFamilies({ statistics, clusterName }: ExporterOptions, labels: ()
     { labels: labels(), value: statistics.view(item, clusterName)?.minute.tps ?? 0 },
   ];
   return [
-    family("broker_tps", "Messages stored in a second, over the last minute", () => rate("BROKER_PUT_NUMS")),
+    family("broker_tps", "Messages stored per second, over the last minute", () => rate("BROKER_PUT_NUMS")),
     family(
       "broker_qps",
-      "Messages given out in a second, over the last minute",
+      "Messages delivered per second, over the last minute",
       () => rate("BROKER_GET_NUMS"),
     ),
   ];
@@ -76,19 +76,19 @@ function topicFamilies(options: ExporterOptions, own: Labels): Family[] {
   return [
     family(
       "producer_tps",
-      "Messages stored in a second, over the last minute",
+      "Messages stored per second, over the last minute",
       () => rates("TOPIC_PUT_NUMS"),
     ),
     family(
       "producer_message_size",
-      "Bytes stored in a second, over the last minute",
+      "Bytes stored per second, over the last minute",
       () => rates("TOPIC_PUT_SIZE"),
     ),
-    family("producer_offset", "Ends of a topic's queues, added up", () => ends("", byTopic)),
-    family("topic_retry_offset", "The same of topics for retries", () => ends(RETRY_PREFIX, byTopic)),
+    family("producer_offset", "Sum of a topic's maximum offsets", () => ends("", byTopic)),
+    family("topic_retry_offset", "Sum of a retry topic's maximum offsets", () => ends(RETRY_PREFIX, byTopic)),
     family(
       "topic_dlq_offset",
-      "The same of topics for dead letters",
+      "Sum of a dead-letter topic's maximum offsets",
       () => ends(DLQ_PREFIX, (topic) => ({ group: topic.slice(DLQ_PREFIX.length) })),
     ),
     family("producer_count", "Producers that are connected", function* () {
@@ -112,15 +112,15 @@ function groupFamilies({ statistics }: ExporterOptions, own: Labels): Family[] {
   return [
     family(
       "consumer_tps",
-      "Messages given out in a second, over the last minute",
+      "Messages delivered per second, over the last minute",
       () => of("GROUP_GET_NUMS", "tps"),
     ),
     family(
       "consumer_message_size",
-      "Bytes given out in a second, over the last minute",
+      "Bytes delivered per second, over the last minute",
       () => of("GROUP_GET_SIZE", "tps"),
     ),
-    family("send_back_nums", "Messages given back in the last minute", () => of("SNDBCK_PUT_NUMS", "sum")),
+    family("send_back_nums", "Messages sent back in the last minute", () => of("SNDBCK_PUT_NUMS", "sum")),
   ];
 }
 
@@ -137,9 +137,11 @@ function backlogFamilies(options: ExporterOptions, own: Labels): Family[] {
     }
   }
   const byBroker = ({ topic, group }: Backlog) => ({ ...own, topic, group });
+  // msgModel 1 is CLUSTERING; broadcasting consumers keep their own offsets.
   const byMembers = ({ topic, group, memberCount }: Backlog) => ({
-    ...{ group, topic, countOfOnlineConsumers: memberCount },
-    // The ordinal of CLUSTERING: positions of broadcasting members are their own affair.
+    group,
+    topic,
+    countOfOnlineConsumers: memberCount,
     msgModel: 1,
   });
   const isPlain = ({ topic, isBroadcast }: Backlog) => !isBroadcast && !isOfGroup(topic);
@@ -149,18 +151,18 @@ function backlogFamilies(options: ExporterOptions, own: Labels): Family[] {
   return [
     family(
       "consumer_offset",
-      "Positions in a topic's queues, added up",
+      "Sum of a group's consumer offsets in a topic",
       (page) => of(page, ({ topic }) => !isDlqTopic(topic), byBroker, ({ consumed }) => consumed),
     ),
     family("group_diff", "Messages not consumed yet", (page) => of(page, isPlain, byMembers, lag)),
     family(
       "group_retrydiff",
-      "Messages to be tried again",
+      "Messages awaiting a retry",
       (page) => of(page, isIn(RETRY_PREFIX), byMembers, lag),
     ),
     family(
       "group_dlqdiff",
-      "Dead letters not consumed yet, where somebody does",
+      "Dead letters not consumed yet, for groups that consume them",
       (page) => of(page, isIn(DLQ_PREFIX), byMembers, lag),
     ),
     family("message_accumulation", "Messages not consumed yet", (page) => of(page, isPlain, byBroker, lag)),

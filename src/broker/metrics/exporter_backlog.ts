@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** How far every group is on every topic that it reads or has read, for the metrics of rocketmq-exporter. */
+/** The backlog of every group on every topic it has offsets for, for the rocketmq-exporter metrics. */
 import type { OnlineGroup } from "../clients/clients.ts";
 import { eachOnceForPage } from "../stats/family.ts";
 
@@ -18,30 +18,26 @@ export interface BacklogOptions {
     maxOffset(topic: string, queueId: number): number;
     storeTimestampOf(topic: string, queueId: number, queueOffset: number): number;
   };
-  /** Undefined where there is no such topic. */
+  /** Undefined for an unknown topic. */
   readQueueCount: (topic: string) => number | undefined;
-  /** Whether a master tells the same. */
+  /** True on a slave whose master reports the same values. */
   isCopy: () => boolean;
   nowMs: () => number;
 }
 
-/** Of a group on a topic. */
 export interface Backlog {
   readonly group: string;
   readonly topic: string;
   readonly memberCount: number;
   readonly isBroadcast: boolean;
-  /** Its positions, added up. */
+  /** The sum of the consumer offsets. */
   readonly consumed: number;
   readonly lag: number;
-  /**
-   * Age of the oldest message that it has not consumed yet, 0 where there is none. Undefined where nobody is connected:
-   * for groups that nobody uses any more, the disk is not asked.
-   */
+  /** Age of the oldest unconsumed message, or 0. Undefined for an offline group, to avoid disk reads. */
   readonly lagMs: number | undefined;
 }
 
-/** @returns what gives all backlogs as they are now, worked out once for a page */
+/** Returns a function that lists all backlogs, computed once per scrape. */
 export function backlogs(options: BacklogOptions): (page?: object) => Iterable<Backlog> {
   return eachOnceForPage(() => backlogsOf(options));
 }
@@ -69,7 +65,7 @@ function backlogOf(
   let [consumed, lag, lagMs] = [0, 0, 0];
   const queueCount = readQueueCount(topic) ?? 0;
   for (const [queueId, offset] of offsets.queuesOf(group, topic) ?? []) {
-    // Nobody can read what is left in queues that the topic does not have any more.
+    // Messages in queues that were removed from the topic can't be consumed.
     if (queueId >= queueCount) continue;
     const max = store.maxOffset(topic, queueId);
     const at = Math.max(offset, store.minOffset(topic, queueId));
@@ -79,10 +75,7 @@ function backlogOf(
     const storedMs = store.storeTimestampOf(topic, queueId, at);
     if (storedMs > 0) lagMs = Math.max(lagMs, nowMs - storedMs);
   }
-  return {
-    ...{ group, topic, consumed, lag },
-    memberCount: online?.members.length ?? 0,
-    isBroadcast: online?.isBroadcast ?? false,
-    lagMs: online === undefined ? undefined : lagMs,
-  };
+  const memberCount = online?.members.length ?? 0;
+  const isBroadcast = online?.isBroadcast ?? false;
+  return { group, topic, consumed, lag, memberCount, isBroadcast, lagMs: online && lagMs };
 }

@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-/** `rocketmq_brokeruntime_…` of rocketmq-exporter: what a broker says of itself to tools, as numbers. */
+/** rocketmq-exporter's `rocketmq_brokeruntime_…` metrics, parsed from the broker's runtime info. */
 import { type Family, type Labels, onceForPage } from "../stats/family.ts";
 
 type Info = ReadonlyMap<string, string>;
 
-/** How a number is found in what the broker says; NaN where it is not there yet. */
+/** Extracts a number from the runtime info; NaN if it is not available yet. */
 type Reading = (info: Info) => number;
 
 const number = (key: string): Reading => (info) => Number(info.get(key) ?? NaN);
 
-/** One of several numbers with blanks between. */
+/** One of several space-separated numbers. */
 const item = (key: string, index: number): Reading => (info) =>
   Number(info.get(key)?.split(" ").at(index) ?? NaN);
 
-/** The count behind the label of a class, in `[<=0ms]:0 [0~10ms]:0 …`. */
+/** The count of one bucket in `[<=0ms]:0 [0~10ms]:0 …`. */
 const timeClass = (index: number): Reading => (info) =>
   Number(info.get("putMessageDistributeTime")?.trim().split(" ").at(index)?.split(":").at(1) ?? NaN);
 
@@ -39,7 +39,7 @@ const RATES = [
   ["put", "putTps"],
 ] as const;
 
-/** The exporter's name to ours. */
+/** Metric suffix to runtime info key. */
 const NUMBERS: Readonly<Record<string, string>> = {
   msg_put_total_today_now: "msgPutTotalTodayNow",
   msg_gettotal_today_now: "msgGetTotalTodayNow",
@@ -86,7 +86,7 @@ function readings(): [suffix: string, key: string, reading: Reading][] {
         return [`${name}_tps${seconds}`, key, item(key, index)];
       })
     ),
-    // In the exporter this number has lost its unit; here it is always bytes.
+    // The exporter drops this value's unit; here it is always bytes.
     [
       "remain_howmanydata_toflush",
       "remainHowManyDataToFlush",
@@ -105,7 +105,6 @@ function readings(): [suffix: string, key: string, reading: Reading][] {
   ];
 }
 
-/** @param labels of this broker */
 export function runtimeFamilies(
   { runtimeInfo }: { runtimeInfo: () => Info },
   labels: () => Labels,

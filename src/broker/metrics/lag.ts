@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How far consumers are behind: messages stored and not consumed (lag), not yet fetched (ready), fetched and not
- * consumed (in flight), and for how long the oldest of them has waited. Only of groups that are online, which is where
- * somebody asks for them. [RMQ ConsumerLagCalculator]
+ * Lag metrics of online groups: messages not consumed (lag), not fetched (ready), fetched but not consumed
+ * (in flight), and the age of the oldest. [RMQ ConsumerLagCalculator]
  */
 import type { OnlineGroup } from "../clients/clients.ts";
 import { popRetryTopicV1, popRetryTopicV2, retryTopicOf } from "../../protocol/message/retry_topic.ts";
@@ -62,15 +61,15 @@ export function lagMetrics(options: LagOptions): Family[] {
 
 function* lagsOf(options: LagOptions, nowMs: number): Generator<Lag> {
   for (const { name: group, subscriptions, isBroadcast } of options.groups()) {
-    // Positions of broadcasting members are their own affair; what is kept here is of an earlier life of the group.
+    // Broadcasting consumers keep their own offsets; any stored here are stale.
     if (isBroadcast) continue;
     for (const topic of subscriptions.keys()) {
       if (options.readQueueCount(topic) === undefined) continue;
       const isRetry = topic === retryTopicOf(group);
       const labels = { consumer_group: group, topic, is_system: String(options.isSystem(group)) };
       yield lagOf(options, group, [topic], { ...labels, is_retry: String(isRetry) }, nowMs);
-      // What was popped and not acknowledged waits elsewhere, and the group's position is behind it already. Where the
-      // group has no position, the topic may be the retry topic of another one.
+      // Unacknowledged POP messages wait in a retry topic, and the consumer offset has already passed them. A
+      // retry topic in which this group has no offset may belong to another group.
       const popped = [popRetryTopicV1(topic, group), popRetryTopicV2(topic, group)]
         .filter((name) => options.offsets.query(group, name, 0) >= 0);
       if (popped.length > 0) yield lagOf(options, group, popped, { ...labels, is_retry: "true" }, nowMs);
@@ -106,7 +105,7 @@ function addLagOf(
     const max = store.maxOffset(topic, queueId);
     const min = store.minOffset(topic, queueId);
     const committed = offsets.query(group, topic, queueId);
-    // Who has committed nothing yet has not begun: as if all of it were before him.
+    // A group without a committed offset has not started, and counts as having no lag.
     const consumed = Math.max(committed < 0 ? max : committed, min);
     const fetched = Math.max(offsets.pulled(group, topic, queueId), consumed);
     sum.lag += Math.max(0, max - consumed);

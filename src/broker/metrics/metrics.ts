@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/** All metrics of a broker, under the names and labels of Apache RocketMQ 5, and the port that shows them. */
-import { httpApp } from "../../http/app.ts";
+/** Assembles and exports a broker's metrics, with the names and labels of Apache RocketMQ 5. */
+import { httpApp, type HttpViews } from "../../http/app.ts";
 import { listenProblem } from "../../base/listen_problem.ts";
 import { listenHttp } from "../../http/listen.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
@@ -41,28 +41,28 @@ export interface MetricsOptions {
   transactions: MeteredTransactions;
   pop: MeteredPop;
   dispatch: Dispatch;
-  /** `host:port` that clients are given. */
+  /** The advertised `host:port`. */
   address: () => string;
   runtimeInfo: () => ReadonlyMap<string, string>;
-  /** Masters of this broker's name beside this one. */
+  /** Other masters with this broker's name. */
   otherMasterCount: () => number;
-  /** Whether a master tells the same of topics and groups: dashboards add up what all brokers tell. */
+  /**
+   * True if a master reports the same topics and groups. Dashboards sum over brokers and would count twice.
+   */
   isCopy: () => boolean;
 }
 
 export interface ShownMetrics {
-  /** Where there is one. */
+  /** Absent for the LOG exporter. */
   readonly port?: number;
   stop(): Promise<void> | void;
 }
 
-/** @returns undefined where nobody wants metrics */
-export async function startMetrics(
-  options: MetricsOptions,
-): Promise<ShownMetrics | undefined> {
+/** Returns undefined if metrics are disabled. */
+export async function startMetrics(options: MetricsOptions): Promise<ShownMetrics | undefined> {
   const { settings, store, topics, groups, offsets, clients, statistics, dispatch } = options;
-  const { metrics: place, clusterName, brokerName } = settings();
-  if (place === undefined) return undefined;
+  const { metrics: config, clusterName, brokerName } = settings();
+  if (config === undefined) return undefined;
   const nowMs = () => options.clock.nowMs();
   const readQueueCount = (topic: string) => topics.get(topic)?.readQueueNums;
   const requests = requestMetrics();
@@ -78,7 +78,9 @@ export async function startMetrics(
     ...trafficMetrics(statistics, (topic) => topics.isSystemTopic(topic)),
     ...connectionMetrics(clients, isOfBroker),
     ...lagMetrics({
-      ...{ store, offsets, nowMs },
+      store,
+      offsets,
+      nowMs,
       readQueueCount,
       groups: () => options.isCopy() ? [] : clients.consumerGroups(),
       isSystem: isOfBroker,
@@ -86,9 +88,9 @@ export async function startMetrics(
     ...requests.families,
     ...storeMetrics(store, nowMs),
     ...settings().timersEnabled ? timerMetrics(options.timers) : [],
-    ...place.ofTransactions ? transactionMetrics(options.transactions) : [],
-    ...place.ofPop ? popMetrics(options.pop) : [],
-    ...place.ofExporter ? exporterFamilies(options, readQueueCount, nowMs) : [],
+    ...config.ofTransactions ? transactionMetrics(options.transactions) : [],
+    ...config.ofPop ? popMetrics(options.pop) : [],
+    ...config.ofExporter ? exporterFamilies(options, readQueueCount, nowMs) : [],
   ];
   const ofThisBroker = {
     otel_scope_name: "broker-meter",
@@ -96,14 +98,16 @@ export async function startMetrics(
     node_type: "broker",
     node_id: brokerName,
   };
-  const labels = { ...ofThisBroker, ...place.labels };
+  const labels = { ...ofThisBroker, ...config.labels };
   const metrics = await metricsPage({
-    ...{ families, labels, clock: options.clock },
-    maxSamples: place.maxSamples,
+    families,
+    labels,
+    clock: options.clock,
+    maxSamples: config.maxSamples,
   });
-  const shown = place.logIntervalMs === undefined
-    ? await serveMetrics({ place, metrics, unreadiness: () => store.trouble })
-    : writeMetrics(metrics, options.clock, place.logIntervalMs);
+  const shown = config.logIntervalMs === undefined
+    ? await serveMetrics(config.host, config.port, { metrics, unreadiness: () => store.trouble })
+    : writeMetrics(metrics, options.clock, config.logIntervalMs);
   dispatch.observe(requests.observe);
   return shown;
 }
@@ -114,19 +118,13 @@ function exporterFamilies(
   nowMs: () => number,
 ): Family[] {
   const { clusterName, brokerName } = options.settings();
-  return exporterMetrics({
-    ...options,
-    ...{ clusterName, brokerName, readQueueCount, nowMs },
-    topics: () => options.topics.table.values(),
-  });
+  const topics = () => options.topics.table.values();
+  return exporterMetrics({ ...options, clusterName, brokerName, readQueueCount, nowMs, topics });
 }
 
 const logger = getLogger(["rmq", "metrics"]);
 
-/**
- * Writes all metrics into the log every `intervalMs`, a line for each sample as Prometheus would read it. [RMQ
- * BrokerMetricsManager, LOG]
- */
+/** Logs every sample in the Prometheus format, every `intervalMs`. [RMQ BrokerMetricsManager, LOG] */
 export function writeMetrics(page: MetricsPage, clock: Clock, intervalMs: number): { stop(): void } {
   const timer = clock.every(intervalMs, () => void write(page, clock));
   return { stop: () => timer.cancel() };
@@ -138,23 +136,14 @@ async function write(page: MetricsPage, clock: Clock): Promise<void> {
       if (sample !== "" && !sample.startsWith("#")) logger.info("{sample}", { sample });
     });
   } catch (error) {
-    logger.error("the metrics can't be written, it is tried again: {error}", { error });
+    logger.error("the metrics can't be written, will retry: {error}", { error });
   }
 }
 
-export interface MetricsServerOptions {
-  place: Pick<NonNullable<BrokerSettings["metrics"]>, "host" | "port">;
-  metrics: MetricsPage;
-  /** Why the broker takes no messages now. */
-  unreadiness: () => string | undefined;
-}
-
-/** Opens the port that Prometheus and health checks ask. @throws Error with a sentence for the operator */
-export async function serveMetrics(
-  { place: { host, port }, metrics, unreadiness }: MetricsServerOptions,
-): Promise<{ readonly port: number; stop(): Promise<void> }> {
+/** Opens the port for Prometheus and health checks. */
+async function serveMetrics(host: string, port: number, views: HttpViews): Promise<ShownMetrics> {
   try {
-    return await listenHttp(httpApp({ metrics, unreadiness }), host, port);
+    return await listenHttp(httpApp(views), host, port);
   } catch (error) {
     throw new Error(
       `metrics can't be served on ${host}:${port} (metricsPromExporterPort): ${listenProblem(error)}`,

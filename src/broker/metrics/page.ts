@@ -11,12 +11,12 @@ export interface PageOptions {
   families: readonly Family[];
   /** On every sample. */
   labels: Labels;
-  /** Of one family; more are left out, or a name that clients choose could fill the memory of those who collect. */
+  /** Limit per family. Without it, names chosen by clients could exhaust the collector's memory. */
   maxSamples: number;
   clock: Pick<Clock, "monotonicMs">;
 }
 
-/** Samples that are put into words at a time. */
+/** Samples rendered at a time. */
 const PIECE_LENGTH = 200;
 
 interface Value {
@@ -31,25 +31,25 @@ export interface MetricsPage {
   text(): Promise<string>;
 }
 
-/** Renders families when asked. The library is loaded with the first page: most brokers have none. */
+/** Renders families on demand. prom-client is imported lazily because most brokers export no metrics. */
 export async function metricsPage(
   { families, labels, maxSamples, clock }: PageOptions,
 ): Promise<MetricsPage> {
   const { Registry } = await import("prom-client");
   const registry = new Registry();
   registry.setDefaultLabels(labels);
-  /** Those that the library is given when it is told to put a metric into words. */
+  /** The samples that prom-client renders next. */
   let values: Value[] = [];
   for (const { name, help, type } of families) {
     const get = () => ({ name, help, type, aggregator: "omit", values });
-    // The shape in which the library's own registry takes metrics of other processes.
+    // The shape that prom-client's registry uses for metrics of other processes.
     registry.registerMetric(
       { name, help, type, get } as unknown as Parameters<typeof registry.registerMetric>[0],
     );
   }
   const text = async () => {
     const page = {};
-    // with thousands of topics and groups it takes long
+    // Rendering thousands of topics and groups takes long, so yield regularly.
     const slices = new Slices(clock);
     const texts: string[] = [];
     for (const family of families) {
@@ -58,7 +58,7 @@ export async function metricsPage(
         values = piece;
         const lines = await registry.getSingleMetricAsString(family.name);
         pieces.push(pieces.length === 0 ? lines : withoutHeading(lines));
-        // not behind background work: who has asked waits for some seconds only
+        // Don't queue behind background work: a scrape times out after a few seconds.
         if (slices.isOver) await slices.pause(() => setImmediate());
       }
       texts.push(pieces.join("\n"));
@@ -68,7 +68,7 @@ export async function metricsPage(
   return { contentType: registry.contentType, text };
 }
 
-/** At least one, which may be empty. */
+/** Yields at least one piece, which may be empty. */
 function* piecesOf(
   family: Family,
   page: object,
@@ -88,12 +88,12 @@ function* piecesOf(
       values = [];
     }
   } catch (error) {
-    logger.error("the metric {name} can't be told: {error}", { name: family.name, error });
+    logger.error("the metric {name} can't be collected: {error}", { name: family.name, error });
   }
   if (values.length > 0 || count === 0) yield values;
 }
 
-/** Without the two lines that say what the metric is. */
+/** Strips the HELP and TYPE lines. */
 function withoutHeading(lines: string): string {
   return lines.slice(lines.indexOf("\n", lines.indexOf("\n") + 1) + 1);
 }

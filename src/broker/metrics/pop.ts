@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What is popped, acknowledged and comes again. [RMQ PopMetricsManager] */
+/** POP checkpoint, acknowledgement and redelivery metrics. [RMQ PopMetricsManager] */
 import type { PopCounts } from "../pop/pop_counts.ts";
 import { type Family, gauge, type Sample } from "../stats/family.ts";
 
@@ -37,7 +37,7 @@ export function popMetrics({ counts, buffer, positions, revive }: MeteredPop): F
   return [
     counter(
       "rocketmq_pop_revive_in_message_total",
-      "Check points and acknowledgements written",
+      "Checkpoints and acknowledgements written",
       "put",
       (key) => {
         const [revive_message_type, put_status] = key.split("@");
@@ -46,7 +46,7 @@ export function popMetrics({ counts, buffer, positions, revive }: MeteredPop): F
     ),
     counter(
       "rocketmq_pop_revive_out_message_total",
-      "Check points and acknowledgements read",
+      "Checkpoints and acknowledgements read",
       "got",
       (key) => {
         const [revive_message_type, queue_id] = key.split("@");
@@ -55,18 +55,18 @@ export function popMetrics({ counts, buffer, positions, revive }: MeteredPop): F
     ),
     counter(
       "rocketmq_pop_revive_retry_messages_total",
-      "Messages that came again because nobody acknowledged them",
+      "Unacknowledged messages scheduled for redelivery",
       "revived",
       (put_status) => ({ put_status }),
     ),
-    gauge("rocketmq_pop_checkpoint_buffer_size", "Check points in memory only", () => buffer.size),
+    gauge("rocketmq_pop_checkpoint_buffer_size", "Checkpoints in memory only", () => buffer.size),
     gauge(
       "rocketmq_pop_offset_buffer_size",
-      "Positions that wait for a check point to be stored or needed no more",
+      "Offsets waiting for a checkpoint to be stored or acknowledged",
       () => positions.stepCount,
     ),
-    // Apache calls the number of messages milliseconds, and so do its dashboards.
+    // The value is a message count, but Apache and its dashboards use this name.
     lag("rocketmq_pop_revive_lag_milliseconds", "Entries of a revive queue that are not settled", "messages"),
-    lag("rocketmq_pop_revive_latency_milliseconds", "For how long the first of them has been there", "ms"),
+    lag("rocketmq_pop_revive_latency_milliseconds", "Age of the oldest unsettled revive entry", "ms"),
   ];
 }

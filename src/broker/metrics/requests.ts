@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** How long requests take, by code and by what came of them. [RMQ RemotingMetricsManager] */
+/** Request latency by request and response code. [RMQ RemotingMetricsManager] */
 import { REQUEST_NAMES } from "../../protocol/request_code.ts";
 import { RESPONSE_NAMES } from "../../protocol/response_code.ts";
 import type { RequestObserver } from "../../remoting/request.ts";
@@ -7,7 +7,7 @@ import { Buckets } from "../stats/buckets.ts";
 import type { Family } from "../stats/family.ts";
 
 const BOUNDS_MS = [1, 3, 5, 7, 10, 100, 1000, 2000, 3000];
-/** Codes that are not ours are what anybody sends. */
+/** Bounds memory, since a peer can send any code. */
 const MAX_KEYS = 4096;
 
 interface Counted {

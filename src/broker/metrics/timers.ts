@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Messages that wait for their moment. [RMQ DefaultStoreMetricsManager] */
+/** Timed message metrics. [RMQ DefaultStoreMetricsManager] */
 import type { TimerTotals } from "../schedule/timer_metrics.ts";
 import { type Family, gauge, ON_DISK, type Sample } from "../stats/family.ts";
 
@@ -50,7 +50,7 @@ export function timerMetrics(timers: MeteredTimers): Family[] {
     total("rocketmq_timer_dequeue_total", "Timed messages delivered", ({ delivered }) => delivered),
     {
       name: "rocketmq_timing_messages",
-      help: "Messages that wait for their moment",
+      help: "Pending timed messages",
       type: "gauge",
       *samples(): Generator<Sample> {
         for (const [topic, value] of timers.metrics()?.counts() ?? []) {
@@ -60,7 +60,7 @@ export function timerMetrics(timers: MeteredTimers): Family[] {
     },
     {
       name: "rocketmq_timer_message_snapshot",
-      help: "Messages that are due within so many seconds, and not within the next smaller number of them",
+      help: "Timed messages by seconds until delivery, not cumulative",
       type: "gauge",
       samples: () =>
         timers.snapshot().map(({ boundS, count }) => ({
@@ -70,7 +70,7 @@ export function timerMetrics(timers: MeteredTimers): Family[] {
     },
     {
       name: "rocketmq_delay_message_latency_seconds",
-      help: "How long timed messages are to wait",
+      help: "Requested delay of timed messages",
       type: "histogram",
       *samples() {
         for (const [topic, { delaysS }] of timers.metrics()?.totals ?? []) {

@@ -3,7 +3,7 @@
 import type { Statistics } from "../stats/statistics.ts";
 import type { Family, Labels, Sample } from "../stats/family.ts";
 
-const TO_NOBODY = /^%(RETRY|DLQ)%/;
+const RETRY_OR_DLQ = /^%(RETRY|DLQ)%/;
 
 export function trafficMetrics(
   statistics: Pick<Statistics, "topicCounts" | "groupCounts">,
@@ -40,19 +40,19 @@ export function trafficMetrics(
     },
     {
       name: "rocketmq_messages_out_total",
-      help: "Messages given to consumers",
+      help: "Messages delivered to consumers",
       type: "counter",
       samples: out("messages"),
     },
     {
       name: "rocketmq_throughput_out_total",
-      help: "Bytes of messages given to consumers",
+      help: "Bytes of messages delivered to consumers",
       type: "counter",
       samples: out("bytes"),
     },
     {
       name: "rocketmq_send_to_dlq_messages_total",
-      help: "Messages given up, now dead letters",
+      help: "Messages moved to a dead-letter queue",
       type: "counter",
       *samples() {
         for (const [topic, groups] of statistics.groupCounts) {
@@ -93,7 +93,7 @@ function* delivered(
   of: "messages" | "bytes",
 ): Generator<Sample> {
   for (const [topic, groups] of groupCounts) {
-    if (TO_NOBODY.test(topic)) continue;
+    if (RETRY_OR_DLQ.test(topic)) continue;
     for (const [consumer_group, counts] of groups) {
       yield { labels: { topic, consumer_group, is_system: String(isSystem(topic)) }, value: counts[of] };
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Transactions that are open, and what came of others. [RMQ BrokerMetricsManager.initTransactionMetrics] */
+/** Transaction metrics. [RMQ BrokerMetricsManager.initTransactionMetrics] */
 import type { TransactionTotals } from "../transactions/transaction_metrics.ts";
 import { type Family, gauge } from "../stats/family.ts";
 
@@ -29,11 +29,11 @@ export function transactionMetrics({ transactions, metrics }: MeteredTransaction
         for (const [topic, value] of metrics.counts()) yield { labels: { topic }, value };
       },
     },
-    gauge("rmq_open_transactions", "Transactions that are open, of all topics", () => transactions.openCount),
+    gauge("rmq_open_transactions", "Open transactions in all topics", () => transactions.openCount),
     total("rocketmq_commit_messages_total", "Transactions committed", ({ committed }) => committed),
     total("rocketmq_rollback_messages_total", "Transactions rolled back", ({ rolledBack }) => rolledBack),
     {
-      // Apache's unit is wrong, too: dashboards know it by this name.
+      // The values are seconds, as in Apache; dashboards depend on this name.
       name: "rocketmq_finish_message_latency_milliseconds",
       help: "Seconds from the sending of a message to its commit",
       type: "histogram",

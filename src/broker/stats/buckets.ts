@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Labels, Sample } from "./family.ts";
 
-/** Counts values by size; adding one costs a few comparisons. */
+/** A histogram with fixed bounds. */
 export class Buckets {
   readonly #bounds: readonly number[];
-  /** Values up to each bound and beyond the bound before; the last counts those beyond all. */
+  /** Per bucket, not cumulative. The last entry counts values above all bounds. */
   readonly #counts: number[];
   #sum = 0;
 
@@ -14,7 +14,6 @@ export class Buckets {
     this.#counts = Array<number>(bounds.length + 1).fill(0);
   }
 
-  /** @param count how many values of this size */
   add(value: number, count = 1): void {
     let at = 0;
     while (at < this.#bounds.length && value > this.#bounds[at]) at++;

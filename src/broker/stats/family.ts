@@ -1,33 +1,33 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a metric is to those who make one: a name, and samples that are taken when somebody looks. */
+/** Metric families, sampled at scrape time. */
 
 export type Labels = Readonly<Record<string, string | number>>;
 
 export interface Sample {
   labels: Labels;
   value: number;
-  /** Of a histogram. */
+  /** Histograms only. */
   suffix?: "_bucket" | "_sum" | "_count";
 }
 
 export interface Family {
-  /** With its unit, as samples of Apache's exporter are named. */
+  /** Includes the unit, as in Apache's exporter. */
   name: string;
   help: string;
   type: "gauge" | "counter" | "histogram";
-  /** @param page for which they are; the same for all families that are asked for it */
+  /** @param page identifies the scrape; all families get the same object */
   samples(page?: object): Iterable<Sample>;
 }
 
-/** Where messages are kept, as Apache's metrics tell it. */
+/** Apache's labels for local storage. */
 export const ON_DISK = { storage_type: "local", storage_medium: "disk" };
 
-/** A gauge without labels of its own. */
+/** A gauge with a single sample. */
 export function gauge(name: string, help: string, value: () => number, labels: Labels = {}): Family {
   return { name, help, type: "gauge", samples: () => [{ labels, value: value() }] };
 }
 
-/** What several families tell of is worked out once for a page. */
+/** Computes a value that several families share once per scrape. */
 export function onceForPage<T extends object>(take: () => T): (page?: object) => T {
   const taken = new WeakMap<object, T>();
   return (page) => {
@@ -39,7 +39,7 @@ export function onceForPage<T extends object>(take: () => T): (page?: object) =>
   };
 }
 
-/** The same for items of which there may be very many: each is worked out when the first family comes to it. */
+/** Like `onceForPage` for a long sequence: each item is computed when a family first reaches it. */
 export function eachOnceForPage<T>(take: () => Iterable<T>): (page?: object) => Iterable<T> {
   const begun = onceForPage(() => ({ known: [] as T[], others: take()[Symbol.iterator]() }));
   return function* (page) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock, Timer } from "../../base/clock.ts";
 
-/** The classes that operators know, each up to its bound in milliseconds. [RMQ StoreStatsService] */
+/** Apache's latency buckets with their inclusive upper bounds. [RMQ StoreStatsService] */
 const CLASSES: readonly (readonly [label: string, boundMs: number])[] = [
   ["[<=0ms]", 0],
   ["[0~10ms]", 10],
@@ -18,20 +18,20 @@ const CLASSES: readonly (readonly [label: string, boundMs: number])[] = [
   ["[10s~]", Infinity],
 ];
 
-/** Eight steps per doubling, from 0.01 ms up: percentiles are right to 9 %. */
+/** Eight steps per doubling, starting at 0.01 ms, make percentiles accurate to 9%. */
 const STEPS_PER_OCTAVE = 8;
 const FINEST_MS = 0.01;
 const STEP_COUNT = 24 * STEPS_PER_OCTAVE;
 
-/** How long sends took to be stored; reported as of the last full minute. */
+/** Store latency of sends over the last full minute. */
 export class PutTimes {
-  /** The longest since start. */
+  /** The maximum since startup. */
   maxMs = 0;
   #classes = new Array<number>(CLASSES.length).fill(0);
   #steps = new Float64Array(STEP_COUNT);
   #lastClasses: number[] | undefined;
-  #percentile99Ms = 0;
-  #percentile999Ms = 0;
+  percentile99Ms = 0;
+  percentile999Ms = 0;
   #timer: Timer | undefined;
 
   constructor(readonly clock: Clock) {}
@@ -47,7 +47,7 @@ export class PutTimes {
 
   record(ms: number): void {
     if (ms > this.maxMs) this.maxMs = ms;
-    // Java measures whole milliseconds: what takes less than one takes none.
+    // Java measures whole milliseconds.
     const wholeMs = Math.floor(ms);
     let at = 0;
     while (wholeMs > CLASSES[at][1]) at++;
@@ -56,25 +56,17 @@ export class PutTimes {
     this.#steps[Math.min(step, STEP_COUNT - 1)]++;
   }
 
-  /** Counts per class; the word `null` before the first full minute, as tools know it. */
+  /** Counts per bucket, or the text `null` before the first full minute, as tools expect. */
   distribution(): string {
     const counts = this.#lastClasses;
     if (counts === undefined) return "null";
     return CLASSES.map(([label], at) => `${label}:${counts[at]} `).join("");
   }
 
-  get percentile99Ms(): number {
-    return this.#percentile99Ms;
-  }
-
-  get percentile999Ms(): number {
-    return this.#percentile999Ms;
-  }
-
   #turn(): void {
     this.#lastClasses = this.#classes;
-    this.#percentile99Ms = this.#percentile(0.99);
-    this.#percentile999Ms = this.#percentile(0.999);
+    this.percentile99Ms = this.#percentile(0.99);
+    this.percentile999Ms = this.#percentile(0.999);
     this.#classes = new Array<number>(CLASSES.length).fill(0);
     this.#steps.fill(0);
   }

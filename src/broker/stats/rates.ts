@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock, Timer } from "../../base/clock.ts";
 
-/** Counts since start whose speed is wanted. */
+/** Totals since startup. */
 export interface RateCounts {
   put: number;
   found: number;
@@ -26,8 +26,8 @@ const SAMPLE_COUNT = 601;
 const FIELDS = 5;
 
 /**
- * Speeds from a sample per second. A window that is longer than the time since start is taken as that time:
- * tools can't read an empty place among the three numbers. [RMQ StoreStatsService]
+ * Computes rates from one sample per second. A window longer than the uptime is shortened, because tools
+ * can't parse a missing number. [RMQ StoreStatsService]
  */
 export class RateSampler {
   /** A ring of (monotonic time, put, found, missed, transferred). */

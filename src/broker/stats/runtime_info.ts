@@ -8,7 +8,6 @@ import type { Statistics } from "./statistics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** What is asked of the store. */
 export interface RuntimeStore {
   readonly minPhysicalOffset: number;
   readonly maxPhysicalOffset: number;
@@ -20,7 +19,7 @@ export interface RuntimeStore {
 }
 
 export interface RuntimeInfoOptions {
-  /** Whether it does what only a master does: delays, checks of transactions, … */
+  /** True if the broker runs a master's services, such as delayed delivery and transaction checks. */
   isActive: boolean;
   clock: Clock;
   statistics: Statistics;
@@ -29,10 +28,10 @@ export interface RuntimeInfoOptions {
   store: RuntimeStore;
   storeDirectory: string;
   commitLogDirectory: string;
-  /** Of the file system that holds a path. */
+  /** Capacity of the file system that holds `path`. */
   space: (path: string) => { totalBytes: number; usableBytes: number };
   acceptSendsFromMs: () => number;
-  /** Per level of delay: where delivery stands, and where the level's queue ends. */
+  /** The delivery offset and maximum offset of each delay level. */
   delayProgress: () => Iterable<{ level: number; offset: number; maxOffset: number }>;
   timerStatus: () => {
     readBehindMs: number;
@@ -43,14 +42,14 @@ export interface RuntimeInfoOptions {
   };
 }
 
-/** Pools whose queues tools want to see. Here a request waits in no queue: it is served in the turn it came in. */
+/** Thread pools that tools expect. rmq does not queue requests, so they are always empty. */
 const POOLS = ["send", "pull", "litePull", "query", "ack"];
 const NO_TRANSIENT_POOL = "2147483647";
 
 /**
- * The answer to GET_BROKER_RUNTIME_INFO: what operators' tools show of a broker, all as text. Every key that
- * some version of Apache's tools or the exporter reads is there, in old spellings too: most of them fail on
- * one that is missing. [RMQ AdminBrokerProcessor.prepareRuntimeInfo, StoreStatsService, DefaultMessageStore]
+ * The response to GET_BROKER_RUNTIME_INFO. It includes every key that any version of Apache's tools or the
+ * exporter reads, even old spellings, because most of them fail on a missing key.
+ * [RMQ AdminBrokerProcessor.prepareRuntimeInfo, StoreStatsService, DefaultMessageStore]
  */
 export function runtimeInfo(options: RuntimeInfoOptions): Map<string, string> {
   const { store, statistics } = options;
@@ -135,7 +134,7 @@ function addTotals(set: Setter, statistics: Statistics): void {
   set("msgGetTotalTodayNow", now.got);
 }
 
-/** Ratios are fractions; where the disk can't be asked, they are -1 and its capacity is 0 B. */
+/** Ratios are fractions. If disk usage is unavailable, they are -1 and the capacity is 0 B. */
 function addDisks(set: Setter, options: RuntimeInfoOptions): void {
   let commitLogRatio = -1;
   let consumeQueueRatio = -1;
@@ -146,7 +145,7 @@ function addDisks(set: Setter, options: RuntimeInfoOptions): void {
     consumeQueueRatio = Math.ceil(use.consumeQueuePercent) / 100;
     space = options.space(options.storeDirectory);
   } catch (error) {
-    logger.warn("the disk can't be asked how full it is: {error}", { error });
+    logger.warn("can't read the disk usage: {error}", { error });
   }
   const { totalBytes, usableBytes } = space;
   set("commitLogDirCapacity", `Total : ${bytesText(totalBytes)}, Free : ${bytesText(usableBytes)}.`);
@@ -159,7 +158,7 @@ function triple(rates: Triple): string {
   return rates.map(decimal).join(" ");
 }
 
-/** No exponent: not every reader of these numbers takes one. */
+/** Avoids exponents, which some tools can't parse. */
 function decimal(value: number): string {
   return Number.isInteger(value) ? `${value}.0` : value.toFixed(4);
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What something has counted since start. Handlers add to the fields; sampling reads them. */
+/** Totals since startup. */
 export interface Counts {
   /** Requests (batches, pulls). */
   times: number;
@@ -7,28 +7,28 @@ export interface Counts {
   bytes: number;
 }
 
-/** The three numbers that tools are shown of a window. [RMQ BrokerStatsItem] */
+/** A window as reported to tools. [RMQ BrokerStatsItem] */
 export interface WindowStats {
   /** Growth within the window. */
   sum: number;
   /** Growth per second. */
   tps: number;
-  /** Growth per time counted; 0 where nothing was. */
+  /** Average per request; 0 without requests. */
   avgpt: number;
 }
 
 const NOTHING: WindowStats = { sum: 0, tps: 0, avgpt: 0 };
 
 /**
- * The last samples of some counts, from which their growth over the window is read. Before the first sample
- * stands one of zeros, a period earlier, so that what came before it is seen too. [RMQ StatsItem]
+ * A sliding window of counter samples. It starts with a zero sample one period before the first, so that
+ * earlier activity is included. [RMQ StatsItem]
  */
 export class SampleWindow {
   readonly #samples: { atMs: number; times: number; messages: number; bytes: number }[] = [];
 
   constructor(readonly periodMs: number, readonly sampleCount: number) {}
 
-  /** To be called every `periodMs`. */
+  /** Call every `periodMs`. */
   sample(counts: Counts, nowMs: number): void {
     const samples = this.#samples;
     if (samples.length === 0) samples.push({ atMs: nowMs - this.periodMs, times: 0, messages: 0, bytes: 0 });

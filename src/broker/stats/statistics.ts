@@ -12,29 +12,27 @@ export interface ItemStats {
 }
 
 /**
- * What this broker has taken in and given out: per topic, per group of a topic, and in all. [RMQ
- * BrokerStatsManager, BrokerStats]
- *
- * Nothing is kept over a restart, and nothing of topics and groups that are removed.
+ * Traffic counters per topic, per topic and group, and in total. They reset on restart and are dropped with
+ * their topic or group. [RMQ BrokerStatsManager, BrokerStats]
  */
 export class Statistics {
-  /** All that was put and got, and the part of it that does not belong to system topics. */
+  /** Broker totals. The `ByUsers` variants exclude system topics. */
   readonly put = new Tally();
   readonly got = new Tally();
   readonly putByUsers = new Tally();
   readonly gotByUsers = new Tally();
-  /** Times that a message was refused by the store. */
+  /** Sends that the store rejected. */
   putFailedTimes = 0;
   /** Reads that found something, and that found nothing. */
   getFoundTimes = 0;
   getMissTimes = 0;
-  /** The longest that serving a read has taken. */
+  /** Duration of the slowest read. */
   getTimeMaxMs = 0;
   readonly startedAtMs: number;
   readonly #clock: Clock;
   readonly #isSystemTopic: (topic: string) => boolean;
   readonly #topics = new Map<string, TopicStats>();
-  /** Topic, then group: no key has to be put together for each pull. */
+  /** Nested by topic and group, so that a pull doesn't build a key string. */
   readonly #groups = new Map<string, Map<string, GroupStats>>();
   #groupCount = 0;
   readonly #timers: Timer[] = [];
@@ -68,7 +66,7 @@ export class Statistics {
     this.#count(this.#topics.get(topic) ?? this.#addTopic(topic), messageCount, byteCount, kind);
   }
 
-  /** The same for a topic that may remember its counters. */
+  /** Like `onStored`, but caches the counters on `topic`. */
   onStoredIn(
     topic: CountedTopic,
     messageCount: number,
@@ -88,14 +86,14 @@ export class Statistics {
     if (!stats.isSystem) this.putByUsers.add(messageCount, byteCount);
   }
 
-  /** The store did not take a send. */
+  /** The store rejected a send. */
   onRefused(): void {
     this.putFailedTimes++;
   }
 
-  /** A read gave messages to a group. */
+  /** A read returned messages to a group. */
   onDelivered(topic: string, group: string, messageCount: number, byteCount: number): void {
-    const stats = this.#groups.get(topic)?.get(group) ?? this.#addGroup(topic, group);
+    const stats = this.#groupStats(topic, group);
     stats.add(messageCount, byteCount);
     this.getFoundTimes++;
     this.got.add(messageCount, byteCount);
@@ -107,17 +105,17 @@ export class Statistics {
     this.getMissTimes++;
   }
 
-  /** A read was served in so long a time, whatever came of it. */
+  /** Records the duration of a read, whatever its result. */
   onGetTime(ms: number): void {
     if (ms > this.getTimeMaxMs) this.getTimeMaxMs = ms;
   }
 
-  /** A group gave a message of `topic` back to be tried again. */
+  /** A group sent a message back for a retry. */
   onSentBack(topic: string, group: string): void {
     this.#groupStats(topic, group).sentBack.add(1, 0);
   }
 
-  /** A message of `topic` went to the dead letters of `group`. */
+  /** A message moved to the group's dead-letter queue. */
   onDeadLetter(topic: string, group: string): void {
     this.#groupStats(topic, group).deadLetters.add(1, 0);
   }
@@ -139,12 +137,12 @@ export class Statistics {
   }
 
   /**
-   * An item by the name and key that operators know, such as `GROUP_GET_NUMS` and `topic@group`; undefined
-   * where it has no counter. Items of the whole broker have the cluster's name as key, which is not checked.
+   * Looks up an item by Apache's name and key, such as `GROUP_GET_NUMS` and `topic@group`; undefined if it
+   * has no counter. The key of a broker-wide item is the cluster name and is not checked.
    */
   view(name: string, key: string): ItemStats | undefined {
     const brokerItem = BROKER_ITEMS.get(name);
-    // Java adds nothing to the times of these items.
+    // Apache does not count requests for these items, so their average is 0.
     if (brokerItem !== undefined) return this[brokerItem].stats("messages", { withAverage: false });
     const topicItem = TOPIC_ITEMS.get(name);
     if (topicItem !== undefined) return this.#topics.get(key)?.stats(topicItem);
@@ -159,12 +157,12 @@ export class Statistics {
     return stats.times === 0 ? undefined : stats.stats(groupItem);
   }
 
-  /** What was put into each topic since start; a live view. */
+  /** A live view of the totals per topic. */
   get topicCounts(): ReadonlyMap<string, TopicCounts> {
     return this.#topics;
   }
 
-  /** What each group got, gave back and gave up since start, by topic and group; a live view. */
+  /** A live view of the totals per topic and group. */
   get groupCounts(): ReadonlyMap<string, ReadonlyMap<string, GroupCounts>> {
     return this.#groups;
   }
@@ -179,7 +177,7 @@ export class Statistics {
     return this.#groups.get(topic)?.get(group)?.stats("messages").minute.tps ?? 0;
   }
 
-  /** Messages of users put and got since start, as of the last two local midnights and now. */
+  /** Message totals without system topics, at the last two local midnights and now. */
   totals(): { yesterdayMorning: PutAndGot; todayMorning: PutAndGot; now: PutAndGot } {
     this.#passMidnight();
     return { yesterdayMorning: this.#yesterday, todayMorning: this.#today, now: this.#userTotals() };
@@ -231,19 +229,19 @@ export class Statistics {
   }
 }
 
-/** What a message is, to those who count. [RMQ BrokerMetricsManager.getMessageType] */
+/** The `message_type` label. [RMQ BrokerMetricsManager.getMessageType] */
 export type MessageKind = "normal" | "fifo" | "delay" | "transaction";
 
-/** The name of a topic for which messages keep coming, one object for all of them, and its counters. */
+/** An interned topic name with its cached counters. */
 export interface CountedTopic {
   readonly text: string;
   stats?: TopicStats;
 }
 
 export interface TopicCounts extends Counts {
-  /** Bytes of normal messages. */
+  /** Size histogram of normal messages. */
   readonly sizes: Buckets;
-  /** Of messages that are not normal. */
+  /** Counters for every kind except normal. */
   readonly byKind: ReadonlyMap<MessageKind, KindCounts>;
 }
 
@@ -263,14 +261,14 @@ export interface PutAndGot {
   readonly got: number;
 }
 
-/** Clients choose names, and every name costs memory: beyond so many, new ones are only part of the totals. */
+/** Bounds memory, since clients choose the names. Further names count only towards the totals. */
 const MAX_COUNTERS = 200_000;
 
 const MINUTE_PERIOD_MS = 10_000;
 const HOUR_PERIOD_MS = 600_000;
 const DAY_PERIOD_MS = 3_600_000;
 
-/** Counts with windows of them. The windows are made when first sampled after something was counted. */
+/** Counters with sliding windows, which are allocated at the first non-zero sample. */
 class Tally implements Counts {
   times = 0;
   messages = 0;
@@ -305,12 +303,11 @@ class Tally implements Counts {
   }
 }
 
-/** As Apache's metrics have them. */
+/** Apache's histogram bounds. */
 const SIZE_BOUNDS = [1, 4, 512, 1024, 2048, 4096].map((kibibytes) => kibibytes * 1024);
 
-/** Counts what was put into a topic. */
 class TopicStats extends Tally implements TopicCounts {
-  /** Whether these are the counters of the topic that has the name now. */
+  /** False once the topic is deleted, or if it exceeded `MAX_COUNTERS`. */
   isKept = false;
   readonly sizes = new Buckets(SIZE_BOUNDS);
   readonly byKind = new Map<MessageKind, { messages: number; bytes: number; sizes: Buckets }>();
@@ -335,7 +332,7 @@ class TopicStats extends Tally implements TopicCounts {
   }
 }
 
-/** Counts what a group got from a topic, and gave back. */
+/** Deliveries, retries and dead letters of one group on one topic. */
 class GroupStats extends Tally {
   readonly sentBack = new Tally();
   readonly deadLetters = new Tally();
@@ -370,7 +367,7 @@ const GROUP_ITEMS = new Map<string, "messages" | "bytes" | "sentBack" | "deadLet
   ["DLQ_PUT_NUMS", "deadLetters"],
 ]);
 
-/** The next start of a day at this machine. */
+/** The next local midnight. */
 function midnightAfter(nowMs: number): number {
   const now = new Date(nowMs);
   return new Date(now.getFullYear(), now.getMonth(), now.getDate() + 1).getTime();

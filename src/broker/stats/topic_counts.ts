@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** How many messages of each topic wait, in a file of `config` as Apache keeps it. [RMQ TimerMetrics, TransactionMetrics] */
+/** Pending messages per topic, saved in Apache's format. [RMQ TimerMetrics, TransactionMetrics] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
@@ -22,7 +22,7 @@ export class TopicCounts {
   #dataVersion: DataVersion;
   #isChanged = false;
 
-  /** @param table under which name the counts stand in the file */
+  /** @param table the JSON key that holds the counts */
   constructor(file: JsonFile, clock: Clock, table: string) {
     this.#file = file;
     this.#clock = clock;
@@ -47,12 +47,11 @@ export class TopicCounts {
     return this.#metrics.get(topic)?.count ?? 0;
   }
 
-  /** Each topic with its count. */
   *counts(): Generator<[topic: string, count: number]> {
     for (const [topic, { count }] of this.#metrics) yield [topic, count];
   }
 
-  /** Forgets topics that are gone. */
+  /** Drops deleted topics. */
   keepOnly(exists: (topic: string) => boolean): void {
     for (const topic of this.#metrics.keys()) {
       if (exists(topic)) continue;
@@ -61,7 +60,7 @@ export class TopicCounts {
     }
   }
 
-  /** As in the file. */
+  /** The contents of the file. */
   toJson(): unknown {
     const counts = [...this.#metrics].map(([topic, { count, timestampMs }]) =>
       [topic, { count, timeStamp: timestampMs }] as const
@@ -69,7 +68,7 @@ export class TopicCounts {
     return { dataVersion: this.#dataVersion.toJson(), [this.#table]: new Map(counts) };
   }
 
-  /** Writes what has changed; durable when the promise resolves, and nothing is under way. @throws what the disk says */
+  /** Resolves when changes are durable and no write is in flight. Rejects on an I/O error. */
   async persist(): Promise<void> {
     if (!this.#isChanged) return await this.#file.flush();
     this.#isChanged = false;
@@ -83,7 +82,7 @@ export class TopicCounts {
   }
 }
 
-/** No message depends on counts, so a file that can't be read is no reason not to start. */
+/** No message depends on these counts, so an unreadable file must not prevent startup. */
 function load(
   file: JsonFile,
   table: string,
@@ -98,7 +97,7 @@ function load(
     }));
   } catch (error) {
     if (!(error instanceof ConfigFileError)) throw error;
-    logger.warn("{error}; {table} is counted from 0 on", { error, table });
+    logger.warn("{error}; {table} restarts from 0", { error, table });
     return undefined;
   }
 }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Below this the engine's own search can't take long, whatever the text. */
+/** Up to this length, the worst case of `includes` is acceptable. */
 const SHORT_CHARACTERS = 32;
 
-/** A test for texts that contain `search`, in time proportional to the text whatever both are. */
+/** Returns a substring test that always runs in linear time. */
 export function containing(search: string): (text: string) => boolean {
   if (search.length <= SHORT_CHARACTERS) return (text) => text.includes(search);
   const fallback = fallbackTable(search);
@@ -19,7 +19,10 @@ export function containing(search: string): (text: string) => boolean {
   };
 }
 
-/** For each beginning of `search`: how long its longest end is that is a beginning as well (Knuth, Morris, Pratt). */
+/**
+ * The Knuth-Morris-Pratt table: for each prefix, the length of its longest proper suffix that is also a
+ * prefix.
+ */
 function fallbackTable(search: string): Uint32Array {
   const table = new Uint32Array(search.length);
   let matched = 0;

@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Works out an SQL92 filter for one message, as Apache does: three-valued, numbers read from strings by the type
- * of the number that they are compared with, and one failure anywhere fails the whole, unless AND or OR had
- * decided before. [RMQ ComparisonExpression, LogicExpression, UnaryExpression]
+ * Evaluates SQL92 filters as Apache does. Logic is three-valued, and a string is parsed as the type of the
+ * number it is compared with. Any failure fails the whole expression unless AND or OR has short-circuited.
+ * [RMQ ComparisonExpression, LogicExpression, UnaryExpression]
  */
 import { containing } from "./contains.ts";
 import { compareDoubles, parseJavaDouble, parseJavaInt, parseJavaLong } from "./java_number.ts";
 import {
   type Condition,
+  doubleOf,
   type Expression,
   FAILED,
   JavaDouble,
+  type NumberValue,
   type Order,
   type TextTest,
   type Value,
@@ -21,7 +23,7 @@ export type Slots = readonly (string | undefined)[];
 
 export type Evaluate = (slots: Slots) => Value;
 
-/** A function that works out the expression. */
+/** Compiles an expression to a function. */
 export function evaluator(expression: Expression): Evaluate {
   switch (expression.kind) {
     case "constant":
@@ -83,7 +85,7 @@ function negation(value: Value): Value {
   return typeof value === "boolean" ? !value : value;
 }
 
-/** @param decides the value of an operand with which the others don't matter */
+/** @param decides the operand value that short-circuits */
 function chain(operands: readonly Evaluate[], decides: boolean): Evaluate {
   return (slots) => {
     let isUnknown = false;
@@ -142,8 +144,8 @@ function compareAsDoubles(left: string, right: string): number | undefined {
 }
 
 /**
- * Of two values that are not null, and not both strings. -1 as well where their types have nothing in common.
- * @returns undefined where a string can't be read as the other's type
+ * Compares two non-null values that are not both strings. Incompatible types give -1.
+ * @returns undefined if a string can't be parsed as the other value's type
  */
 function compare(left: Value, right: Value): number | undefined {
   if (typeof left === "boolean") {
@@ -160,9 +162,7 @@ function compare(left: Value, right: Value): number | undefined {
   return compareNumbers(right as NumberValue | string, left as NumberValue);
 }
 
-type NumberValue = number | bigint | JavaDouble;
-
-/** `scale` against `value`, which is read as the type of `scale` if it is a string. */
+/** Compares `scale` with `value`, parsing a string as the type of `scale`. */
 function compareNumbers(value: NumberValue | string, scale: NumberValue): number | undefined {
   if (scale instanceof JavaDouble || value instanceof JavaDouble) {
     const other = typeof value === "string" ? parseJavaDouble(value) : doubleOf(value);
@@ -175,10 +175,6 @@ function compareNumbers(value: NumberValue | string, scale: NumberValue): number
   return scale > value ? 1 : scale < value ? -1 : 0;
 }
 
-function doubleOf(value: NumberValue): number {
-  return value instanceof JavaDouble ? value.value : Number(value);
-}
-
 function oneOf({ slot, words, isNot }: Extract<Condition, { kind: "in" }>): Evaluate {
   return (slots) => {
     const value = slots[slot];
@@ -186,7 +182,7 @@ function oneOf({ slot, words, isNot }: Extract<Condition, { kind: "in" }>): Eval
   };
 }
 
-/** False of what is no string, and with nothing to look for; also with NOT. */
+/** False for a non-string operand or an empty search string, even with NOT. */
 function textTest({ test, operand, search, isNot }: Extract<Condition, { kind: "text" }>): Evaluate {
   const value = evaluator(operand);
   if (search === "") return () => false;

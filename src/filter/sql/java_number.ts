@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Numbers in text, as Java reads them: `Integer.valueOf`, `Long.valueOf`, `Double.valueOf`. */
+/** Parses numbers like Java's `Integer.valueOf`, `Long.valueOf` and `Double.valueOf`. */
 
-const MAX_INT = 0x7fffffff;
-const MIN_INT = -0x80000000;
+export const MAX_INT = 0x7fffffff;
+export const MIN_INT = -0x80000000;
 const MAX_LONG = 0x7fffffffffffffffn;
 const MIN_LONG = -0x8000000000000000n;
-/** The longest with a value in range; leading zeros beyond that are nobody's. */
+/** Bounds the parsing work. Longer text could be in range only through leading zeros. */
 const MAX_DIGITS = 4096;
 
 const ASCII_INTEGER = /^[+-]?[0-9]+$/;
@@ -19,7 +19,7 @@ export function parseJavaInt(text: string): number | undefined {
   const digits = plainDigits(text);
   if (digits === undefined) return undefined;
   const value = Number(digits);
-  // Not -0, which no integer is.
+  // Adding 0 turns -0 into 0.
   return value >= MIN_INT && value <= MAX_INT ? value + 0 : undefined;
 }
 
@@ -37,8 +37,7 @@ export function parseJavaDouble(text: string): number | undefined {
   if (DECIMAL.test(trimmed)) {
     const last = trimmed.charCodeAt(trimmed.length - 1) | 0x20;
     const hasSuffix = last === 0x64 || last === 0x66;
-    const value = Number(hasSuffix ? trimmed.slice(0, -1) : trimmed);
-    return value;
+    return Number(hasSuffix ? trimmed.slice(0, -1) : trimmed);
   }
   const word = WORD.exec(trimmed);
   if (word !== null) return word[2] === "NaN" ? NaN : word[1] === "-" ? -Infinity : Infinity;
@@ -55,7 +54,7 @@ export function compareDoubles(left: number, right: number): number {
   return Object.is(left, -0) ? -1 : 1;
 }
 
-/** ASCII digits with their sign; Java takes any script's. */
+/** Converts a signed integer to ASCII digits. Java accepts the digits of any script. */
 function plainDigits(text: string): string | undefined {
   if (text.length > MAX_DIGITS) return undefined;
   if (ASCII_INTEGER.test(text)) return text;
@@ -68,7 +67,7 @@ function plainDigits(text: string): string | undefined {
   return digits.length > sign.length ? digits : undefined;
 }
 
-/** Each script's ten digits stand in a row, and no two rows touch (in the plane of two-byte characters). */
+/** In the Basic Multilingual Plane, each script's ten digits are contiguous and no two runs are adjacent. */
 function digitValue(code: number): number {
   let value = 0;
   while (value < 9 && DIGIT.test(String.fromCharCode(code - value - 1))) value++;
@@ -100,7 +99,7 @@ function scale(mantissa: bigint, exponent: number): number {
   if (bits + exponent > 1024) return Infinity;
   if (bits + exponent < -1074) return 0;
   if (exponent >= 0) return Number(mantissa << BigInt(exponent));
-  // Leave 53 bits, or as many as a number so small has, and one bit that says whether there was more.
+  // Keep 53 bits, or fewer for a subnormal, plus rounding bits and a sticky bit.
   const keep = Math.min(53, bits + exponent + 1074);
   const drop = bits - keep - 2;
   if (drop <= 0) return times2(Number(mantissa), exponent);
@@ -114,7 +113,7 @@ function scale(mantissa: bigint, exponent: number): number {
   return times2(Number(rounded), exponent + drop + 2);
 }
 
-/** In two steps, for 2^exponent alone may be too small or too large. */
+/** Scales in two steps, because 2^exponent alone may overflow or underflow. */
 function times2(value: number, exponent: number): number {
   const half = Math.trunc(exponent / 2);
   return value * 2 ** half * 2 ** (exponent - half);

@@ -1,49 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Words of an SQL92 filter expression. They are cut one at a time, when the parser asks: what stands behind the
- * end of a complete expression is never looked at, and so never wrong. [RMQ SelectorParser]
+ * Tokenizes SQL92 filters on demand, so text after a complete expression is never scanned and can't cause an
+ * error. [RMQ SelectorParser]
  */
 import { ExpressionError } from "./expression_error.ts";
 
-export type TokenKind =
-  | "END"
-  | "NAME"
-  | "STRING"
-  | "INTEGER"
-  | "DECIMAL"
-  | Keyword
-  | Sign;
+const KEYWORDS = [
+  "NOT",
+  "AND",
+  "OR",
+  "BETWEEN",
+  "IN",
+  "TRUE",
+  "FALSE",
+  "NULL",
+  "IS",
+  "CONTAINS",
+  "STARTSWITH",
+  "ENDSWITH",
+] as const;
+const SIGNS = ["<>", ">=", "<=", "=", ">", "<", "+", "-", "(", ")", ","] as const;
 
-type Keyword =
-  | "NOT"
-  | "AND"
-  | "OR"
-  | "BETWEEN"
-  | "IN"
-  | "TRUE"
-  | "FALSE"
-  | "NULL"
-  | "IS"
-  | "CONTAINS"
-  | "STARTSWITH"
-  | "ENDSWITH";
-
-type Sign = "=" | "<>" | ">" | ">=" | "<" | "<=" | "+" | "-" | "(" | ")" | ",";
+type Keyword = typeof KEYWORDS[number];
+export type TokenKind = "END" | "NAME" | "STRING" | "INTEGER" | "DECIMAL" | Keyword | typeof SIGNS[number];
 
 export interface Token {
   readonly kind: TokenKind;
-  /** As written; of a string what is between its quotes, without their doubling. */
+  /** The source text; for a string, its unescaped contents. */
   readonly text: string;
   /** Index of its first character. */
   readonly at: number;
 }
-
-const KEYWORDS: ReadonlySet<string> = new Set<Keyword>([
-  ...["NOT", "AND", "OR", "BETWEEN", "IN", "TRUE", "FALSE", "NULL", "IS"] as const,
-  ...["CONTAINS", "STARTSWITH", "ENDSWITH"] as const,
-]);
-
-const SIGNS: readonly Sign[] = ["<>", ">=", "<=", "=", ">", "<", "+", "-", "(", ")", ","];
 
 const BLANK = /[ \t\n\r\f]+/y;
 const LINE_COMMENT = /--[^\n\r]*[\n\r]/y;
@@ -59,12 +46,12 @@ export class Lexer {
     this.#text = text;
   }
 
-  /** @throws ExpressionError at a character that begins no word */
+  /** @throws ExpressionError at a character that can't start a token */
   next(): Token {
     this.#skip();
     const at = this.#at;
     if (at >= this.#text.length) return { kind: "END", text: "", at };
-    return this.#word(at) ?? this.#string(at) ?? this.#number(at) ?? this.#sign(at) ?? this.#refuse(at);
+    return this.#word(at) ?? this.#string(at) ?? this.#number(at) ?? this.#sign(at) ?? this.#reject(at);
   }
 
   #skip(): void {
@@ -83,7 +70,7 @@ export class Lexer {
     return length;
   }
 
-  /** Moves behind what a sticky pattern matches here. @returns how long that is */
+  /** Consumes a match of a sticky pattern and returns its length. */
   #match(pattern: RegExp): number {
     pattern.lastIndex = this.#at;
     if (!pattern.test(this.#text)) return 0;
@@ -95,11 +82,11 @@ export class Lexer {
   #word(at: number): Token | undefined {
     if (this.#match(NAME) === 0) return undefined;
     const text = this.#text.slice(at, this.#at);
-    const upper = text.toUpperCase();
-    return KEYWORDS.has(upper) ? { kind: upper as Keyword, text, at } : { kind: "NAME", text, at };
+    const upper = text.toUpperCase() as Keyword;
+    return { kind: KEYWORDS.includes(upper) ? upper : "NAME", text, at };
   }
 
-  /** Two quotes stand for one; where no other follows, the first of two ends the string after all. */
+  /** A doubled quote is an escape, unless no closing quote follows; then its first half ends the string. */
   #string(at: number): Token | undefined {
     const text = this.#text;
     if (text[at] !== "'") return undefined;
@@ -111,7 +98,7 @@ export class Lexer {
       if (text[quote + 1] !== "'") break;
       from = quote + 2;
     }
-    if (end === -1) throw new ExpressionError("the string that begins here has no end", at);
+    if (end === -1) throw new ExpressionError("unterminated string", at);
     this.#at = end + 1;
     return { kind: "STRING", text: text.slice(at + 1, end).replaceAll("''", "'"), at };
   }
@@ -134,8 +121,8 @@ export class Lexer {
     return { kind: sign, text: sign, at };
   }
 
-  #refuse(at: number): never {
+  #reject(at: number): never {
     const character = String.fromCodePoint(this.#text.codePointAt(at)!);
-    throw new ExpressionError(`${JSON.stringify(character)} can't stand in an expression`, at);
+    throw new ExpressionError(`${JSON.stringify(character)} is not allowed in an expression`, at);
   }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The grammar of SQL92 filters as Apache's parser reads it, loosest first, every level from left to right:
+ * Apache's grammar of SQL92 filters, lowest precedence first. Every level is left-associative.
  *
  * ```
  * or         and { OR and }
@@ -10,17 +10,19 @@
  *                  | [NOT] BETWEEN unary AND unary | [NOT] IN ('text', …) }
  * unary      (+ | - | NOT) unary | TRUE | FALSE | NULL | name | 'text' | number | ( or )
  * ```
- * NOT binds tighter than `=`: `NOT a = 1` compares. Nothing asks for the end: what follows a complete expression
- * is ignored, as long as the next word is one. [RMQ SelectorParser]
+ * NOT binds tighter than `=`: `NOT a = 1` means `(NOT a) = 1`. Text after a complete expression is ignored if
+ * it starts with a valid token. [RMQ SelectorParser]
  */
 import { ExpressionError } from "./expression_error.ts";
-import { compareDoubles, parseJavaDouble, parseJavaLong } from "./java_number.ts";
+import { compareDoubles, MAX_INT, MIN_INT, parseJavaDouble, parseJavaLong } from "./java_number.ts";
 import { Lexer, type Token, type TokenKind } from "./lexer.ts";
 import {
   type Condition,
+  doubleOf,
   type Expression,
   isCondition,
   JavaDouble,
+  type NumberValue,
   type Order,
   type TextTest,
 } from "./syntax.ts";
@@ -28,13 +30,13 @@ import {
 /** A parsed filter. */
 export interface Parsed {
   readonly condition: Condition;
-  /** Names of properties; a slot of the expression is an index of this. */
+  /** Property names, indexed by slot. */
   readonly names: readonly string[];
 }
 
-/** As much as a heartbeat may bring. */
+/** Limits the expressions that clients send in heartbeats. */
 export const MAX_EXPRESSION_CHARACTERS = 64 * 1024;
-/** Working an expression out takes a call per level; long chains of AND and OR have one level only. */
+/** Evaluation recurses once per level. A chain of AND or OR counts as one level. */
 const MAX_DEPTH = 200;
 
 /** @throws ExpressionError */
@@ -49,12 +51,10 @@ export function parseExpression(text: string): Parsed {
 }
 
 const TEXT_TESTS: readonly TokenKind[] = ["CONTAINS", "STARTSWITH", "ENDSWITH"];
-const MIN_INT = -0x80000000n;
-const MAX_INT = 0x7fffffffn;
 
 class Parser {
   readonly #lexer: Lexer;
-  /** Words that were looked at and not taken. */
+  /** Lookahead. */
   readonly #ahead: Token[] = [];
   readonly #slots = new Map<string, number>();
   #nesting = 0;
@@ -73,7 +73,7 @@ class Parser {
     return this.#chain("or", "OR", () => this.#chain("and", "AND", () => this.#equality()));
   }
 
-  /** Operands of a row of AND or OR: one node, however long. */
+  /** Parses a chain of AND or OR into a single node. */
   #chain(kind: "and" | "or", word: TokenKind, operand: () => Expression): Expression {
     let at = this.#peek().at;
     const first = operand();
@@ -126,7 +126,7 @@ class Parser {
     }
   }
 
-  /** What follows an operand and begins with NOT, or with a word that NOT may precede. */
+  /** Parses `[NOT]` followed by BETWEEN, IN or a text test. */
   #test(left: Expression, at: number): Condition {
     const isNot = this.#takeIf("NOT");
     const word = this.#take();
@@ -171,7 +171,7 @@ class Parser {
       words.add(this.#expect("STRING").text);
     } while (this.#takeIf(","));
     this.#expect(")");
-    if (left.kind !== "property") throw new ExpressionError("IN takes a property at its left", at);
+    if (left.kind !== "property") throw new ExpressionError("the left side of IN must be a property", at);
     return { kind: "in", slot: left.slot, words, isNot, depth: 1 };
   }
 
@@ -252,7 +252,7 @@ function toCondition(expression: Expression, at: number): Condition {
   if (expression.kind === "property") {
     return { kind: "bare", operand: expression, depth: above(at, expression) };
   }
-  throw new ExpressionError("what begins here is neither true nor false", at);
+  throw new ExpressionError("expected a condition", at);
 }
 
 function not(operand: Condition, at: number): Condition {
@@ -290,43 +290,37 @@ function requireOrdered(side: Expression, at: number): void {
   }
 }
 
-/** Two constants must be a range; others are found out for each message. */
+/** Validates constant bounds. Other bounds are known only per message. */
 function requireRange(low: Expression, lowAt: number, high: Expression, highAt: number): void {
   const isNull = (side: Expression) => side.kind === "truth" && side.value === null;
   if (isNull(low) || isNull(high)) {
-    throw new ExpressionError("NULL is no limit of a range", isNull(low) ? lowAt : highAt);
+    throw new ExpressionError("a range limit can't be NULL", isNull(low) ? lowAt : highAt);
   }
   if (low.kind !== "constant" || high.kind !== "constant") return;
   if (typeof low.value === "string" || typeof high.value === "string") return;
-  if (isAbove(low.value as ConstantNumber, high.value as ConstantNumber)) {
+  if (isAbove(low.value as NumberValue, high.value as NumberValue)) {
     throw new ExpressionError("the range's lower limit is above its upper one", lowAt);
   }
 }
 
-type ConstantNumber = number | bigint | JavaDouble;
-
-function isAbove(low: ConstantNumber, high: ConstantNumber): boolean {
+function isAbove(low: NumberValue, high: NumberValue): boolean {
   if (!(low instanceof JavaDouble) && !(high instanceof JavaDouble)) return low > high;
   return compareDoubles(doubleOf(low), doubleOf(high)) > 0;
 }
 
-function doubleOf(value: ConstantNumber): number {
-  return value instanceof JavaDouble ? value.value : Number(value);
-}
-
-/** An `L` at the end changes nothing. */
+/** An `L` suffix is ignored. */
 function integerOf({ text, at }: Token): number | bigint {
   const value = parseJavaLong(text.replace(/[lL]$/, ""));
   if (value === undefined) throw new ExpressionError("the number is too large", at);
   return value >= MIN_INT && value <= MAX_INT ? Number(value) : value;
 }
 
-/** Apache takes the smallest positive number for the smallest one, so that 0.0 is refused. */
+/** Apache uses `Double.MIN_VALUE` as the lower bound, so 0.0 is rejected. */
 function decimalOf({ text, at }: Token): JavaDouble {
   const value = parseJavaDouble(text)!;
   if (value === Infinity) throw new ExpressionError("the number is too large", at);
   if (value < Number.MIN_VALUE) {
-    throw new ExpressionError("the number is too small (0.0 is, too; write 0)", at);
+    throw new ExpressionError("the number is too small (write 0 instead of 0.0)", at);
   }
   return new JavaDouble(value);
 }
@@ -343,6 +337,6 @@ function tooDeep(at: number): ExpressionError {
 }
 
 function unexpected(token: Token, wanted: string): ExpressionError {
-  const found = token.kind === "END" ? "the expression ends" : `${JSON.stringify(token.text)} stands`;
+  const found = token.kind === "END" ? "the expression ends" : `${JSON.stringify(token.text)} found`;
   return new ExpressionError(`${found} where ${wanted} is expected`, token.at);
 }

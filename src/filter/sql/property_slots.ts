@@ -8,7 +8,7 @@ const ITEM_END = 2;
 /** More names than this are looked up in a table. */
 const MAX_COMPARED_NAMES = 8;
 
-/** Finds the few properties that an expression names, without making a map of all. */
+/** Extracts the properties that an expression uses, without parsing all of them into a map. */
 export class PropertySlots {
   readonly #names: readonly string[];
   /** Names are ASCII, so that their characters are their bytes. */
@@ -26,7 +26,7 @@ export class PropertySlots {
     return this.#names.map((name) => properties.get(name));
   }
 
-  /** Reads `name \x01 value \x02 …`; of two properties with one name the last counts. */
+  /** Reads `name \x01 value \x02 …`. The last of duplicate names wins. */
   ofBytes(bytes: Uint8Array, from: number, end: number): Slots {
     const buffer = asBuffer(bytes);
     const values: (string | undefined)[] = new Array(this.#names.length).fill(undefined);

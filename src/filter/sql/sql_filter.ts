@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type Evaluate, evaluator, type Slots } from "./evaluator.ts";
+import { type Evaluate, evaluator } from "./evaluator.ts";
 import { parseExpression } from "./parser.ts";
 import { PropertySlots } from "./property_slots.ts";
 
-/** An SQL92 expression over a message's properties, ready to be asked about many messages. */
+/** A compiled SQL92 expression over message properties. */
 export class SqlFilter {
   readonly expression: string;
   readonly #evaluate: Evaluate;
   readonly #slots: PropertySlots;
 
-  /** @throws ExpressionError with the place in the text */
+  /** @throws ExpressionError */
   constructor(expression: string) {
     this.expression = expression;
     const { condition, names } = parseExpression(expression);
@@ -17,17 +17,13 @@ export class SqlFilter {
     this.#slots = new PropertySlots(names);
   }
 
-  /** Whether a message with these properties is wanted: what is unknown, or fails, is not. */
+  /** An unknown or failed result does not match. */
   matches(properties: ReadonlyMap<string, string>): boolean {
-    return this.#isTrue(this.#slots.ofMap(properties));
+    return this.#evaluate(this.#slots.ofMap(properties)) === true;
   }
 
-  /** The same for a property string as it is stored, UTF-8, from `from` to `end`. */
+  /** Like `matches`, for stored UTF-8 properties in `bytes[from..end)`. */
   matchesBytes(bytes: Uint8Array, from: number, end: number): boolean {
-    return this.#isTrue(this.#slots.ofBytes(bytes, from, end));
-  }
-
-  #isTrue(slots: Slots): boolean {
-    return this.#evaluate(slots) === true;
+    return this.#evaluate(this.#slots.ofBytes(bytes, from, end)) === true;
   }
 }

@@ -1,18 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a parsed expression is made of, and the values that come out of it. */
+/** The syntax tree and values of SQL92 filters. */
 
-/**
- * A value while an expression is worked out: `number` is a Java Integer, `bigint` a Long. Properties are strings;
- * null is one that is missing, or what can't be told.
- */
+/** `number` is a Java Integer and `bigint` a Long. Properties are strings; null means missing or unknown. */
 export type Value = null | boolean | string | number | bigint | JavaDouble | typeof FAILED;
 
-/** Stands for a Java Double among the other numbers. */
+/** Distinguishes a Java Double from an Integer. */
 export class JavaDouble {
   constructor(readonly value: number) {}
 }
 
-/** What Apache throws an exception for: the whole expression fails, and the message is not delivered. */
+export type NumberValue = number | bigint | JavaDouble;
+
+export function doubleOf(value: NumberValue): number {
+  return value instanceof JavaDouble ? value.value : Number(value);
+}
+
+/** The result where Apache throws: the whole expression fails and the message is not delivered. */
 export const FAILED: unique symbol = Symbol("failed");
 
 export type Order = ">" | ">=" | "<" | "<=";
@@ -20,12 +23,12 @@ export type TextTest = "CONTAINS" | "STARTSWITH" | "ENDSWITH";
 
 export type Expression =
   | { kind: "constant"; value: Exclude<Value, typeof FAILED>; depth: number }
-  /** The value at `slot` of what the expression is evaluated on. */
+  /** `slot` indexes the message's extracted properties. */
   | { kind: "property"; slot: number; depth: number }
   | { kind: "negative"; operand: Expression; depth: number }
   | Condition;
 
-/** What may be true, false or unknown. */
+/** An expression that is true, false or unknown. */
 export type Condition =
   /** A bare property: unknown if it is missing, false otherwise. */
   | { kind: "bare"; operand: Expression; depth: number }

@@ -5,6 +5,7 @@ import { decodeRegisterBroker, registrationCrc32 } from "../../protocol/bodies/r
 import {
   addWritePermResponse,
   brokerNameRequest,
+  ORDER_NAMESPACE,
   wipeWritePermResponse,
 } from "../../protocol/headers/name_server.ts";
 import {
@@ -22,12 +23,11 @@ import type { Response } from "../../remoting/command.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, HandlerTable, Request } from "../../remoting/request.ts";
-import { type KvTable } from "../kv_table.ts";
-import { ORDER_NAMESPACE } from "../../protocol/headers/name_server.ts";
+import type { KvTable } from "../kv_table.ts";
 import type { Registered, RouteTable } from "../route_table.ts";
 
-/** What came with a registration, its body by the checksum, and what came of it. */
-interface Said {
+/** A connection's last registration and its result. `text` covers the body through its checksum. */
+interface LastRegistration {
   readonly text: string;
   readonly registered: Registered;
   readonly revision: number;
@@ -36,17 +36,17 @@ interface Said {
 
 const DONE: Response = { code: ResponseCode.SUCCESS };
 
-/** How brokers come, stay and go, and how administrators take writing from them. */
+/** Broker registration, heartbeats and write permission. */
 export function brokerHandlers(
   routes: RouteTable,
   kv: KvTable,
   settings: () => { readonly orderConfigToBrokers: boolean },
 ): HandlerTable {
-  const lastByConnection = new WeakMap<Connection, Said>();
+  const lastByConnection = new WeakMap<Connection, LastRegistration>();
 
   /**
-   * Brokers say the same every half minute, and to read ten thousand topics takes long: where nothing has changed here
-   * since the last time, it is only a sign of life.
+   * Brokers repeat their registration every 30 seconds, and parsing thousands of topics is slow. If neither
+   * the request nor the table has changed, treat it as a heartbeat.
    */
   function handleRegister(request: Request): Response {
     const { connection, fields, body } = request;
@@ -95,14 +95,14 @@ export function brokerHandlers(
     };
   }
 
-  /** Apache answers before it takes effect; here it has when the answer leaves. */
+  /** Unlike in Apache, this takes effect before the response is sent. */
   function handleUnregister(request: Request): Response {
     const { brokerName, brokerAddr } = brokerIdentityRequest.decode(request.fields);
     routes.unregister(brokerName, brokerAddr);
     return DONE;
   }
 
-  /** Tells a broker whether it needs to register; a sign of life at the same time. */
+  /** Tells a broker whether it needs to register. Also counts as a heartbeat. */
   function handleQueryDataVersion(request: Request): Response {
     const { brokerName, brokerAddr } = brokerIdentityRequest.decode(request.fields);
     const asked = DataVersion.fromJson(parseJsonObject(request.body));

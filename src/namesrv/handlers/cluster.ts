@@ -8,7 +8,7 @@ import type { Response } from "../../remoting/command.ts";
 import type { Handler, HandlerTable, Request } from "../../remoting/request.ts";
 import type { RouteTable } from "../route_table.ts";
 
-/** Who is there. Every 5.x broker asks for all of it every five seconds. */
+/** Cluster membership. Every 5.x broker requests it every five seconds. */
 export function clusterHandlers(routes: RouteTable): HandlerTable {
   function handleClusterInfo(): Response {
     return { code: ResponseCode.SUCCESS, body: encodeClusterInfo(routes.clusterInfo()) };

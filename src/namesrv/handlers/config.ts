@@ -9,27 +9,27 @@ import type { Handler, HandlerTable, Request } from "../../remoting/request.ts";
 
 const logger = getLogger(["rmq", "namesrv"]);
 
-/** The operator's configuration, made where it is loaded. */
+/** Access to the configuration, provided by the code that loads it. */
 export interface LiveConfig {
-  /** Every key with its value now, defaults included. */
+  /** Every key with its current value, including defaults. */
   values(): Iterable<readonly [key: string, value: string]>;
-  /** Java properties, such as the body of a request, as keys and values. @throws Error with a sentence */
+  /** Parses Java properties. @throws Error with a message for the operator */
   parse(text: string): ReadonlyMap<string, string>;
   /** Keys that can't be changed by a request. */
   readonly blackList: readonly string[];
   /**
-   * Applies and keeps what can be changed; keys that nobody knows are ignored. May say what the operator must
-   * know, such as that a key takes effect after a restart. @throws Error with a sentence: nothing was changed
+   * Applies and saves changes, ignoring unknown keys. May return a remark, such as that a restart is needed.
+   * @throws Error with a message for the operator; nothing was changed
    */
   update(changes: ReadonlyMap<string, string>): string | undefined;
 }
 
-/** Keys by which a request could reach files that are none of its business. */
+/** Changing these would let a request access arbitrary files. */
 const ALWAYS_FORBIDDEN = ["configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome"];
 
-/** What administrators see and change of this name server's configuration. [RMQ DefaultRequestProcessor] */
+/** Reads and updates the name server's configuration. [RMQ DefaultRequestProcessor] */
 export function configHandlers(config: LiveConfig): HandlerTable {
-  /** Lines `key=value`, sorted, nothing escaped, as tools have always been given them. */
+  /** Sorted, unescaped `key=value` lines, as tools expect. */
   function handleGet(): Response {
     const lines = [...config.values()].map(([key, value]) => `${key}=${value}\n`).sort();
     return { code: ResponseCode.SUCCESS, body: new TextEncoder().encode(lines.join("")) };

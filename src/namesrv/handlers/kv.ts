@@ -15,7 +15,6 @@ import type { KvTable } from "../kv_table.ts";
 
 const DONE: Response = { code: ResponseCode.SUCCESS };
 
-/** The key-value table of administrators. */
 export function kvHandlers(kv: KvTable): HandlerTable {
   function handlePut(request: Request): Response {
     const { namespace, key, value } = putKvRequest.decode(request.fields);

@@ -1,35 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock } from "../../base/clock.ts";
+import type { NameServerSettings } from "../../config/name_server_settings.ts";
 import { encodeTopicRoute, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
-import { routeRequest } from "../../protocol/headers/name_server.ts";
+import { ORDER_NAMESPACE, routeRequest } from "../../protocol/headers/name_server.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { Version } from "../../protocol/version.ts";
 import type { Response } from "../../remoting/command.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { HandlerTable, Request } from "../../remoting/request.ts";
-import { type KvTable } from "../kv_table.ts";
-import { ORDER_NAMESPACE } from "../../protocol/headers/name_server.ts";
+import type { KvTable } from "../kv_table.ts";
 import { withActingMasters, withinZone } from "../route_answer.ts";
 import type { RouteTable } from "../route_table.ts";
 
-export interface RouteSettings {
-  readonly orderConfigInRoutes: boolean;
-  readonly actingMaster: boolean;
-  readonly routeHoldMs: number;
-}
+type RouteSettings = Pick<NameServerSettings, "orderConfigInRoutes" | "actingMaster" | "routeHoldMs">;
 
 export interface RouteParts {
   routes: RouteTable;
   kv: KvTable;
   clock: Clock;
-  /** Asked at each request. */
+  /** Read at each request. */
   settings: () => RouteSettings;
 }
 
-/** GET_ROUTEINFO_BY_TOPIC: what every client asks for each of its topics, every half minute. */
+/** GET_ROUTEINFO_BY_TOPIC, which every client sends for each of its topics every 30 seconds. */
 export function routeHandlers(parts: RouteParts): HandlerTable {
-  const answers = new RouteAnswers(parts);
+  const answers = new RouteCache(parts);
   const startedMs = parts.clock.monotonicMs();
 
   function handleRoute(request: Request): Response {
@@ -47,8 +43,8 @@ export function routeHandlers(parts: RouteParts): HandlerTable {
   return new Map([[RequestCode.GET_ROUTEINFO_BY_TOPIC, handleRoute]]);
 }
 
-/** Encoded routes, kept until something changes: clients ask far more often than brokers change. */
-class RouteAnswers {
+/** Caches encoded routes, which are requested far more often than they change. */
+class RouteCache {
   readonly #bodies = new Map<string, Uint8Array>();
   readonly #bodiesWithBareIds = new Map<string, Uint8Array>();
   readonly #parts: RouteParts;

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import type { NameServerSettings } from "../../config/name_server_settings.ts";
 import { hasUnit, hasUnitSub } from "../../protocol/bodies/topic_config.ts";
 import { encodeTopicList } from "../../protocol/bodies/topic_list.ts";
 import { decodeTopicRoute } from "../../protocol/bodies/topic_route.ts";
@@ -14,16 +15,11 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, HandlerTable, Request } from "../../remoting/request.ts";
 import type { RouteTable } from "../route_table.ts";
 
-export interface TopicListSettings {
-  /** GET_ALL_TOPIC_LIST_FROM_NAMESERVER is served. */
-  readonly allTopicList: boolean;
-  /** The lists by cluster and by unit are served. */
-  readonly topicLists: boolean;
-}
+type TopicListSettings = Pick<NameServerSettings, "allTopicList" | "topicLists">;
 
 const DONE: Response = { code: ResponseCode.SUCCESS };
 
-/** Lists of topics, and single topics that come and go. */
+/** Lists, registers and deletes topics. */
 export function topicHandlers(routes: RouteTable, settings: () => TopicListSettings): HandlerTable {
   function handleAllTopics(): Response {
     if (!settings().allTopicList) throw disabled();
@@ -36,7 +32,7 @@ export function topicHandlers(routes: RouteTable, settings: () => TopicListSetti
     return listOf(routes.topicsOfCluster(cluster));
   }
 
-  /** Names that no other topic may have, and a broker that knows more of them. */
+  /** Returns the reserved topic names, and a broker that can list more. */
   function handleSystemTopics(): Response {
     const { brokerAddrTable, clusterAddrTable } = routes.clusterInfo();
     const [group] = brokerAddrTable.values();
@@ -51,7 +47,7 @@ export function topicHandlers(routes: RouteTable, settings: () => TopicListSetti
     };
   }
 
-  /** A refused topic is answered like any other: the broker comes back with a full registration. */
+  /** Succeeds even if the topic is rejected, since the broker's next full registration includes it. */
   function handleRegisterTopic(request: Request): Response {
     const { topic } = registerTopicRequest.decode(request.fields);
     routes.addTopic(topic, decodeTopicRoute(request.body).queueDatas);

@@ -37,7 +37,7 @@ const NAMES = [
 
 const PAIRS = ["metricsExporterType=PROM", "metricsPromExporterPort=0"];
 
-test("rocketmq-exporter's metrics are told when they are asked for", async () => {
+test("rocketmq-exporter's metrics are exported when enabled", async () => {
   const cluster = await startTestCluster(...PAIRS, "exporterMetricsEnable=true");
   const nameServers = cluster.nameServer.address;
   const producer = new Producer({ nameServers, group: "senders" });
@@ -100,7 +100,7 @@ test("rocketmq-exporter's metrics are told when they are asked for", async () =>
   }
 });
 
-test("they are not told unless they are asked for", async () => {
+test("rocketmq-exporter's metrics are off by default", async () => {
   const cluster = await startTestCluster(...PAIRS);
   try {
     const metrics = await page(cluster);
@@ -164,13 +164,13 @@ describe("backlogs()", () => {
     nowMs: () => 10_000,
   } as unknown as BacklogOptions);
 
-  test("adds up positions, and counts only messages that are still there", () => {
+  test("sums consumer offsets and counts only retained messages", () => {
     assert.deepEqual([...backlogs(options(online))()], [
       { group: "g", topic: "T", consumed: 13, lag: 5, memberCount: 2, isBroadcast: false, lagMs: 1000 },
     ]);
   });
 
-  test("leaves out queues and topics that are gone, and what a master tells", () => {
+  test("omits deleted queues and topics, and values that a master reports", () => {
     const given = options(online);
     given.readQueueCount = () => 1;
     assert.deepEqual([...backlogs(given)()].map(({ consumed, lag }) => [consumed, lag]), [[10, 0]]);
@@ -179,7 +179,7 @@ describe("backlogs()", () => {
     assert.deepEqual([...backlogs({ ...options(online), isCopy: () => true })()], []);
   });
 
-  test("asks no disk for groups that nobody uses", () => {
+  test("does not read the disk for offline groups", () => {
     const asked: unknown[] = [];
     const idle = options();
     idle.store.storeTimestampOf = (...what) => asked.push(what);

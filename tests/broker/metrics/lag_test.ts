@@ -47,19 +47,19 @@ test("lag, in flight and ready are the sums over the queues, ages those of the o
   });
 });
 
-test("offsets of messages that are gone, or that nobody has pulled, count from what is there", () => {
+test("expired and unpulled offsets are clamped to the retained messages", () => {
   const { lag_messages, ready_messages, inflight_messages } = values(options([3, 0], [-1, -1]), "T");
   assert.deepEqual([lag_messages, ready_messages, inflight_messages], [15, 15, 0]);
 });
 
-test("who has not begun is not behind; topics that are gone are left out", () => {
+test("a group without offsets has no lag, and deleted topics are omitted", () => {
   assert.equal(values(options([-1, -1], [-1, -1]), "T").lag_messages, 0);
   const [lag] = lagMetrics(options([12, 5], [15, 5]));
   const labels = [...lag.samples()].map((sample) => [sample.labels.topic, sample.labels.is_retry]);
   assert.deepEqual(labels, [["T", "false"], ["%RETRY%g", "true"]]);
 });
 
-test("what was popped and not acknowledged is behind, too, in the retry topic of group and topic", () => {
+test("unacknowledged POP messages in the retry topic count as lag", () => {
   const given = options([20, 5], [20, 5]);
   const { offsets: { query }, store: { maxOffset }, readQueueCount } = given;
   const retry = "%RETRY%g_T";
@@ -73,7 +73,7 @@ test("what was popped and not acknowledged is behind, too, in the retry topic of
   assert.deepEqual(lags(), [["T", "false", 0], ["T", "true", 7], ["%RETRY%g", "true", 0]]);
 });
 
-test("broadcasting groups are not behind what they had committed before they broadcast", () => {
+test("stale offsets of a broadcasting group don't count as lag", () => {
   const given = options([12, 5], [15, 5]);
   const [group] = given.groups();
   given.groups = () => [{ ...group, isBroadcast: true }];

@@ -21,7 +21,7 @@ async function histogram(cluster: TestCluster, name: string, label: string): Pro
   }));
 }
 
-test("messages in and out, lag, connections, requests and the store are told as Apache tells them", async () => {
+test("traffic, lag, connection, request and store metrics match Apache's", async () => {
   const cluster = await startTestCluster(...PAIRS);
   const nameServers = cluster.nameServer.address;
   const producer = new Producer({ nameServers, group: "senders" });
@@ -85,7 +85,7 @@ test("messages in and out, lag, connections, requests and the store are told as 
   }
 });
 
-test("transactions, timed and popped messages are told under the names that Apache 5.4.0 has for them", async () => {
+test("transaction, timer and POP metrics have Apache 5.4.0's names", async () => {
   const cluster = await startTestCluster(...PAIRS, "messageDelayLevel=1h");
   const nameServers = cluster.nameServer.address;
   const producer = new Producer({ nameServers, group: "senders" });

@@ -39,7 +39,7 @@ test("names that clients choose can't break the page, nor fill it", async () => 
   assert.equal(lines[3], 'many{topic="\\"\\\\\\n3",node="a"} 3');
 });
 
-test("a metric that can't be told leaves the others", async () => {
+test("a failing metric does not affect the others", async () => {
   const page = await metricsPage({
     families: [
       gauge("broken", "Broken", () => {
@@ -58,10 +58,10 @@ test("a metric that can't be told leaves the others", async () => {
   });
   assert.match(text, /^whole 5$/m);
   assert.doesNotMatch(text, /^(broken|unknown) /m);
-  assert.match(notes.join(), /broken can't be told: .*no disk/);
+  assert.match(notes.join(), /broken can't be collected: .*no disk/);
 });
 
-test("a page that takes long is made in slices, others are served in between, and it is whole", async () => {
+test("a slow page is rendered completely, in slices that let other work run", async () => {
   const clock = new ManualClock();
   let workedOut = 0;
   const items = eachOnceForPage(function* () {

@@ -34,7 +34,7 @@ test("each sample is a line of the log, every interval", async () => {
   assert.equal(clock.timerCount, 0);
 });
 
-test("a page that can't be made is no end", async () => {
+test("a rendering failure is logged and retried", async () => {
   const clock = new ManualClock();
   const page = { contentType: "", text: () => Promise.reject(new Error("no page")) };
   const lines = await logged(async () => {
@@ -43,7 +43,7 @@ test("a page that can't be made is no end", async () => {
     await turns(2);
     writing.stop();
   });
-  assert.match(lines.join(), /the metrics can't be written, it is tried again: .*no page/);
+  assert.match(lines.join(), /the metrics can't be written, will retry: .*no page/);
 });
 
 test("a broker with metricsExporterType=LOG writes its metrics, and opens no port for them", async () => {

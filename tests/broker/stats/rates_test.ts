@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { RateSampler } from "../../../src/broker/stats/rates.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 
-test("three numbers from the start on: the time since start, until the window is full", () => {
+test("all three rates use the uptime until their window is full", () => {
   const clock = new ManualClock();
   const counts = { put: 0, found: 0, missed: 0, transferred: 0 };
   const sampler = new RateSampler(clock, () => counts);

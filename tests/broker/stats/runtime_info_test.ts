@@ -153,7 +153,7 @@ test("counts and speeds are those of the statistics", () => {
   assert.equal(info.get("runtime"), "[ 0 days, 0 hours, 0 minutes, 10 seconds ]");
 });
 
-test("the store's state is told in Apache's units", () => {
+test("the store's state is reported in Apache's units", () => {
   const { clock, rates, all } = options();
   rates.stop();
   clock.advance(((1234 * 24 + 5) * 60 + 6) * 60_000);
@@ -169,7 +169,7 @@ test("the store's state is told in Apache's units", () => {
   assert.equal(info.has("scheduleMessageOffset_4"), false);
 });
 
-test("a disk that can't be asked does not spoil the answer", () => {
+test("unavailable disk usage does not fail the response", () => {
   const fails = () => {
     throw new Error("EIO");
   };

@@ -45,7 +45,7 @@ test("hour and day fill by samples of ten minutes and of an hour", () => {
   assert.equal(statistics.view("TOPIC_PUT_NUMS", "T")!.day.sum, 0);
 });
 
-test("a group's reads, give-backs and dead letters are items of topic@group", () => {
+test("a group's reads, retries and dead letters are keyed by topic@group", () => {
   const { clock, statistics } = started();
   assert.equal(statistics.view("GROUP_GET_NUMS", "T@G"), undefined);
   statistics.onDelivered("T", "G", 10, 500);
@@ -73,7 +73,7 @@ test("the broker's items leave the average out, and those of users leave system 
   assert.equal(statistics.view("BROKER_GET_NUMS_WITHOUT_SYSTEM_TOPIC", "C")!.minute.sum, 0);
 });
 
-test("names that are no items are not found, those of Object's members neither", () => {
+test("unknown item names, including Object's members, are not found", () => {
   const { statistics } = started();
   for (const name of ["", "X", "constructor", "__proto__"]) {
     assert.equal(statistics.view(name, "T"), undefined);
@@ -123,7 +123,7 @@ test("stop() leaves no timer", () => {
   assert.equal(clock.timerCount, 0);
 });
 
-test("who remembers a topic's counters counts for the topic that has the name now", () => {
+test("cached counters follow a recreated topic", () => {
   const { statistics } = started();
   const topic = { text: "T" };
   const messages = () => statistics.topicCounts.get("T")?.messages;

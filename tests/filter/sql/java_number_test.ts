@@ -65,7 +65,7 @@ describe("numbers as Java reads them", () => {
     }
   });
 
-  test("what a number is written as is read back (of -0, nothing tells the sign)", () => {
+  test("formatted numbers round-trip, except for the sign of -0", () => {
     fc.assert(fc.property(fc.double(), (value) => Object.is(parseJavaDouble(String(value)), value + 0)));
     fc.assert(fc.property(fc.integer(), (value) => parseJavaInt(String(value)) === value + 0));
     fc.assert(fc.property(

@@ -17,26 +17,26 @@ const refusal = (text: string): string => {
 };
 
 describe("parseExpression()", () => {
-  test("tells at which character an expression goes wrong, and what is wrong there", () => {
+  test("reports the position and cause of an error", () => {
     const table: [string, RegExp][] = [
       ["", /^at character 1: the expression ends where a property, a value/],
       ["a = ", /^at character 5: the expression ends/],
-      ["a = 'x", /^at character 5: the string that begins here has no end$/],
-      ["a = 1 AND # b", /^at character 11: "#" can't stand in an expression$/],
+      ["a = 'x", /^at character 5: unterminated string$/],
+      ["a = 1 AND # b", /^at character 11: "#" is not allowed in an expression$/],
       ["a = NULL", /^at character 5: nothing equals NULL; write IS NULL$/],
       ["a > 'x'", /^at character 5: strings have no order/],
       ["a > 1 > 0", /^at character 1: truth values have no order$/],
       ["a BETWEEN 5 AND 1", /^at character 11: the range's lower limit is above/],
-      ["a BETWEEN 1, 5", /^at character 12: "," stands where AND is expected$/],
-      ["a IN (1)", /^at character 7: "1" stands where a string in single quotes is expected$/],
-      ["1 IN ('1')", /^at character 1: IN takes a property at its left$/],
-      ["'x'", /^at character 1: what begins here is neither true nor false$/],
-      ["a = 1 OR 5", /^at character 10: what begins here is neither true nor false$/],
+      ["a BETWEEN 1, 5", /^at character 12: "," found where AND is expected$/],
+      ["a IN (1)", /^at character 7: "1" found where a string in single quotes is expected$/],
+      ["1 IN ('1')", /^at character 1: the left side of IN must be a property$/],
+      ["'x'", /^at character 1: expected a condition$/],
+      ["a = 1 OR 5", /^at character 10: expected a condition$/],
       ["a = 99999999999999999999", /^at character 5: the number is too large$/],
       ["a > 0.0", /^at character 5: the number is too small/],
-      ["a NOT 5", /^at character 7: "5" stands where BETWEEN, IN, CONTAINS/],
+      ["a NOT 5", /^at character 7: "5" found where BETWEEN, IN, CONTAINS/],
       ["(a = 1", /^at character 7: the expression ends where \) is expected$/],
-      ["a IS 5", /^at character 6: "5" stands where NULL is expected$/],
+      ["a IS 5", /^at character 6: "5" found where NULL is expected$/],
     ];
     for (const [expression, message] of table) assert.match(refusal(expression), message, expression);
   });
@@ -46,7 +46,7 @@ describe("parseExpression()", () => {
     assert.match(refusal("a = 1 @"), /at character 7/);
   });
 
-  test("refuses what is too long or too deep, and never overflows the stack", () => {
+  test("rejects what is too long or too deep, and never overflows the stack", () => {
     assert.match(refusal("a".repeat(MAX_EXPRESSION_CHARACTERS + 1)), /65537 characters; 65536 are allowed/);
     for (const begin of ["(", "NOT ", "-", "+", "- ("]) {
       assert.match(refusal(begin.repeat(10_000) + "a = 1"), /nested deeper than 200 levels/, begin);
@@ -56,7 +56,7 @@ describe("parseExpression()", () => {
     }
   });
 
-  test("takes long rows of AND, OR and IN", () => {
+  test("accepts long chains of AND, OR and IN", () => {
     const row = (word: string, part: string) => Array.from({ length: 5_000 }, () => part).join(word);
     assert.equal(new SqlFilter(row(" OR ", "a = 1")).matches(new Map([["a", "1"]])), true);
     assert.equal(new SqlFilter(row(" AND ", "a = 1")).matches(new Map([["a", "1"]])), true);
@@ -64,7 +64,7 @@ describe("parseExpression()", () => {
     assert.equal(refusal(`${"(".repeat(150)}a = 1${")".repeat(150)}`), "accepted");
   });
 
-  test("takes any text at all, or says where it goes wrong", () => {
+  test("accepts any text at all, or says where it goes wrong", () => {
     const word = fc.constantFrom(
       ...[
         "a",
@@ -117,7 +117,7 @@ describe("parseExpression()", () => {
     );
   });
 
-  test("reads back what it would be written as", () => {
+  test("formatted expressions round-trip", () => {
     const leaf = fc.constantFrom("a = 1", "b > 2.5", "c IN ('x')", "d IS NULL", "e CONTAINS 'y'", "f");
     const tree = fc.letrec<{ node: string }>((tie) => ({
       node: fc.oneof(

@@ -45,13 +45,13 @@ describe("an SQL92 filter", () => {
     });
   }
 
-  test("takes the last of two properties with one name, as the map of a message does", () => {
+  test("uses the last of duplicate properties", () => {
     const stored = new TextEncoder().encode("a\u00011\u0002a\u00012\u0002");
     assert.equal(new SqlFilter("a = 2").matchesBytes(stored, 0, stored.length), true);
     assert.equal(new SqlFilter("a = 1").matchesBytes(stored, 0, stored.length), false);
   });
 
-  test("reads properties between two places only, with or without an end at the last", () => {
+  test("reads only the given byte range, with or without a final separator", () => {
     const stored = new TextEncoder().encode("zzb\u00011\u0002a\u0001\u4e2d\u6587");
     const filter = new SqlFilter("a = '\u4e2d\u6587' AND b = 1");
     assert.equal(filter.matchesBytes(stored, 2, stored.length), true);
@@ -68,7 +68,7 @@ describe("an SQL92 filter", () => {
     }
   });
 
-  test("decides stored bytes as it decides the map that they stand for", () => {
+  test("matchesBytes() agrees with matches()", () => {
     const text = fc.string({ unit: "grapheme", minLength: 1, maxLength: 6 })
       .filter((value) => !value.includes("\u0001") && !value.includes("\u0002"));
     const name = fc.constantFrom("a", "b", "aa", "TAGS", "_x");
@@ -88,14 +88,14 @@ describe("an SQL92 filter", () => {
     );
   });
 
-  test("takes any bytes for properties", () => {
+  test("accepts any bytes for properties", () => {
     const filter = new SqlFilter("a = 1 OR b CONTAINS 'x' OR c IS NULL");
     fc.assert(fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       assert.equal(typeof filter.matchesBytes(bytes, 0, bytes.length), "boolean");
     }));
   });
 
-  test("finds a long text in a hostile one without trying every place", () => {
+  test("CONTAINS avoids quadratic time on worst-case input", () => {
     const filter = new SqlFilter(`a CONTAINS 'b${"a".repeat(15_000)}'`);
     const properties = new Map([["a", "a".repeat(32_000)]]);
     for (let i = 0; i < 100; i++) assert.equal(filter.matches(properties), false);

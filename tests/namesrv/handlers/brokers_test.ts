@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ORDER_NAMESPACE } from "../../../src/protocol/headers/name_server.ts";
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { encodeRegisterBroker } from "../../../src/protocol/bodies/register_broker.ts";
@@ -14,7 +15,7 @@ before(() => {
 });
 after(() => server.remove());
 
-test("a broker is told the order configuration unless the setting forbids it", async () => {
+test("a broker receives the order configuration unless that is disabled", async () => {
   const api = server.api();
   assert.equal((await api.registerBroker(broker("a"), topics("T1", "T2"))).orderConfig, undefined);
   await api.putKv(ORDER_NAMESPACE, "T1", "a:4");
@@ -25,7 +26,7 @@ test("a broker is told the order configuration unless the setting forbids it", a
   server.settings = { ...server.settings, orderConfigToBrokers: true };
 });
 
-test("a body whose checksum is another is refused, and one without checksum is read", async () => {
+test("a wrong checksum is rejected and a missing one accepted", async () => {
   const connection = new MemoryConnection();
   const fields = {
     brokerName: "c",
@@ -39,11 +40,11 @@ test("a body whose checksum is another is refused, and one without checksum is r
   assert.deepEqual([wrong.code, wrong.remark], [1, "crc32 not match"]);
   assert.equal(server.routes.members("c").size, 0);
   const unchecked = await connection.ask(server.dispatch, { ...request, fields });
-  assert.equal(unchecked.code, 0);
+  assert.equal(unchecked.code, ResponseCode.SUCCESS);
   assert.equal(server.routes.members("c").size, 1);
 });
 
-test("a question for the version keeps its broker alive; so does a heartbeat; neither makes one known", async () => {
+test("version queries and heartbeats keep a broker alive but don't register it", async () => {
   const api = server.api();
   const { dataVersion } = topics();
   await api.registerBroker({ ...broker("d"), heartbeatTimeoutMillis: 10_000 }, topics("T1", "T2"));
@@ -62,14 +63,14 @@ test("a question for the version keeps its broker alive; so does a heartbeat; ne
   assert.deepEqual(unknown, { changed: true, dataVersion: undefined });
 });
 
-test("a question with another version is answered with the one that is known", async () => {
+test("a query with a different version returns the registered one", async () => {
   const api = server.api();
   await api.registerBroker(broker("e"), topics("T1", "T2"));
   const answer = await api.queryDataVersion(identity("e"), new DataVersion(0, 1, 99));
   assert.deepEqual(answer, { changed: true, dataVersion: topics().dataVersion });
 });
 
-test("a broker that says the same again is kept alive, and its topics are only read where something has changed", async () => {
+test("a repeated registration is a heartbeat, and is parsed only after a change", async () => {
   const server = new MemoryNameServer();
   const { routes } = server;
   let readCount = 0;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import type { NameServerApi } from "../../../src/client/name_server_api.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
@@ -24,11 +25,11 @@ test("changes are applied; no body changes nothing and succeeds", async () => {
   const response = await new MemoryConnection().ask(server.dispatch, {
     code: RequestCode.UPDATE_NAMESRV_CONFIG,
   });
-  assert.deepEqual(response, { code: 0 });
+  assert.deepEqual(response, { code: ResponseCode.SUCCESS });
 });
 
-test("one forbidden key refuses all", async () => {
-  const refused = { code: 16, remark: "Can not update config in black list." };
+test("one forbidden key rejects all", async () => {
+  const refused = { code: ResponseCode.NO_PERMISSION, remark: "Can not update config in black list." };
   for (const key of ["configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome", "secret"]) {
     const { api, config } = setUp();
     config.blackList = ["secret"];
@@ -37,26 +38,32 @@ test("one forbidden key refuses all", async () => {
   }
 });
 
-test("what can't be read or applied is an error with its sentence", async () => {
+test("a parse or update failure is returned with its message", async () => {
   const { api } = setUp();
-  await assert.rejects(api.updateConfig("unreadable"), { code: 1, remark: "unreadable has no value" });
-  await assert.rejects(api.updateConfig("a=wrong"), { code: 1, remark: "a can't be wrong" });
+  await assert.rejects(api.updateConfig("unreadable"), {
+    code: ResponseCode.SYSTEM_ERROR,
+    remark: "unreadable has no value",
+  });
+  await assert.rejects(api.updateConfig("a=wrong"), {
+    code: ResponseCode.SYSTEM_ERROR,
+    remark: "a can't be wrong",
+  });
 });
 
-test("what the operator must know comes as the remark of a success", async () => {
+test("a note for the operator is returned as the remark", async () => {
   const { server } = setUp();
   const body = new TextEncoder().encode("later=1");
   const response = await new MemoryConnection().ask(server.dispatch, {
     code: RequestCode.UPDATE_NAMESRV_CONFIG,
     body,
   });
-  assert.deepEqual(response, { code: 0, remark: "later counts from the next start" });
+  assert.deepEqual(response, { code: ResponseCode.SUCCESS, remark: "later counts from the next start" });
 });
 
 test("a name server without a configuration doesn't support the two requests", async () => {
   const server = new MemoryNameServer();
   server.remove();
   const api: NameServerApi = server.api();
-  await assert.rejects(api.config(), { code: 3 });
-  await assert.rejects(api.updateConfig("a=1"), { code: 3 });
+  await assert.rejects(api.config(), { code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED });
+  await assert.rejects(api.updateConfig("a=1"), { code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED });
 });

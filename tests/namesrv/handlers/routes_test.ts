@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
+import type { NameServerSettings } from "../../../src/config/name_server_settings.ts";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ORDER_NAMESPACE } from "../../../src/protocol/headers/name_server.ts";
-import type { NameServerSettings } from "../../../src/namesrv/name_server.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { Version } from "../../../src/protocol/version.ts";
 import { bodyBytes, MemoryConnection } from "../../harness/memory_connection.ts";
@@ -28,11 +30,11 @@ async function routeBody(
   return bodyBytes(await new MemoryConnection().ask(server.dispatch, request));
 }
 
-test("routes are refused until the name server may have heard of all brokers", async () => {
+test("route requests are rejected during the startup wait", async () => {
   const server = start({ routeHoldMs: 45_000 });
   const api = server.api();
   await api.registerBroker(broker("a"), topics("T1", "T2"));
-  const notReady = { code: 1, remark: "name server not ready" };
+  const notReady = { code: ResponseCode.SYSTEM_ERROR, remark: "name server not ready" };
   await assert.rejects(api.topicRoute("T1"), notReady);
   server.clock.advance(44_999);
   await assert.rejects(api.topicRoute("T1"), notReady);
@@ -49,13 +51,13 @@ test("a route is encoded once while nothing changes", async () => {
   assert.equal(await routeBody(server, "T1"), first);
 });
 
-test("every change is seen by the next one who asks", async () => {
+test("the next request sees every change", async () => {
   const server = start();
   const api = server.api();
   await api.registerBroker(broker("a"), topics("T1", "T2"));
-  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, 6);
+  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, Perm.READ | Perm.WRITE);
   await api.wipeWritePerm("a");
-  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, 4);
+  assert.equal((await api.topicRoute("T1"))!.queueDatas[0].perm, Perm.READ);
   await server.api().registerBroker(broker("b"), topics("T1", "T3"));
   assert.equal((await api.topicRoute("T1"))!.brokerDatas.length, 2);
   await api.deleteTopic("T1");
