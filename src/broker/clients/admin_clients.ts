@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Who is connected, and what is handed on to clients. [RMQ AdminBrokerProcessor, Broker2Client] */
+/**
+ * Admin requests that list connected clients or are relayed to them.
+ * [RMQ AdminBrokerProcessor, Broker2Client]
+ */
 import {
   encodeConsumerConnection,
   encodeProducerConnection,
@@ -25,26 +28,18 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { Version } from "../../protocol/version.ts";
 import type { OutgoingRequest, Response } from "../../remoting/command.ts";
-import { type Connection, formatAddress } from "../../remoting/connection.ts";
+import { formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
-
-/** A client in a group. */
-export interface GroupMember {
-  readonly connection: Connection;
-  readonly clientId: string;
-  readonly language: string;
-  readonly version: number;
-  readonly lastHeartbeatMs: number;
-}
+import type { Member } from "./clients.ts";
 
 /** A consumer group that is online. */
 export interface OnlineConsumers {
   readonly consumeType: string;
   readonly messageModel: string;
   readonly consumeFromWhere: string;
-  readonly members: readonly GroupMember[];
+  readonly members: readonly Member[];
   readonly subscriptions: ReadonlyMap<string, SubscriptionData>;
 }
 
@@ -52,9 +47,9 @@ export interface AdminClientsOptions {
   brokerName: string;
   clients: {
     consumerGroup(group: string): OnlineConsumers | undefined;
-    consumer(group: string, clientId: string): GroupMember | undefined;
-    producers(group: string): readonly GroupMember[] | undefined;
-    producerGroups(): Iterable<[group: string, members: readonly GroupMember[]]>;
+    consumer(group: string, clientId: string): Member | undefined;
+    producers(group: string): readonly Member[] | undefined;
+    producerGroups(): Iterable<[group: string, members: readonly Member[]]>;
   };
   topics: { get(topic: string): TopicConfig | undefined };
   groups: { get(group: string): GroupConfig | undefined };
@@ -89,16 +84,14 @@ function consumerConnections({ clients }: AdminClientsOptions, request: Request)
     [...group.subscriptions].map(([topic, data]) => [topic, subscriptionDataToJson(data)]),
   );
   const connections = members.map(connectionOf);
-  return {
-    code: ResponseCode.SUCCESS,
-    body: encodeConsumerConnection({
-      connections,
-      consumeType,
-      messageModel,
-      consumeFromWhere,
-      subscriptions,
-    }),
-  };
+  const body = encodeConsumerConnection({
+    connections,
+    consumeType,
+    messageModel,
+    consumeFromWhere,
+    subscriptions,
+  });
+  return { code: ResponseCode.SUCCESS, body };
 }
 
 function producerConnections({ clients }: AdminClientsOptions, request: Request): Response {
@@ -133,7 +126,7 @@ function runningInfo({ clients }: AdminClientsOptions, request: Request): Promis
   });
 }
 
-/** The message goes along as it is stored; its address in the id is not looked at, as at Apache's. */
+/** Relays the stored record unchanged. As in Apache, the address in the message id is ignored. */
 function consumeDirectly(options: AdminClientsOptions, request: Request): Promise<Response> {
   const { consumerGroup, clientId, msgId, topic } = consumeDirectlyRequest.decode(request.fields);
   const id = parseOffsetMessageId(msgId);
@@ -150,9 +143,9 @@ function consumeDirectly(options: AdminClientsOptions, request: Request): Promis
   return relay(member, consumerGroup, clientId, call);
 }
 
-/** The client's answer is the answer, whatever it is. */
+/** Returns the client's response unchanged. */
 async function relay(
-  member: GroupMember | undefined,
+  member: Member | undefined,
   group: string,
   clientId: string,
   call: OutgoingRequest,
@@ -164,12 +157,12 @@ async function relay(
     );
   }
   try {
-    const answer = await member.connection.request(call, RELAY_TIMEOUT_MS);
+    const response = await member.connection.request(call, RELAY_TIMEOUT_MS);
     return {
-      code: answer.code,
-      remark: answer.remark ?? undefined,
-      fields: answer.fields ?? undefined,
-      body: answer.body ?? undefined,
+      code: response.code,
+      remark: response.remark ?? undefined,
+      fields: response.fields ?? undefined,
+      body: response.body ?? undefined,
     };
   } catch (error) {
     if (!(error instanceof RemotingIoError)) throw error;
@@ -178,7 +171,7 @@ async function relay(
   }
 }
 
-/** Clients that can't be asked are left out of the answer. */
+/** Omits clients that fail to respond. */
 async function consumerStatus({ clients }: AdminClientsOptions, request: Request): Promise<Response> {
   const { topic, group, clientAddr } = consumerStatusRequest.decode(request.fields);
   const online = clients.consumerGroup(group);
@@ -195,24 +188,18 @@ async function consumerStatus({ clients }: AdminClientsOptions, request: Request
 }
 
 async function askStatus(
-  { connection }: GroupMember,
+  { connection }: Member,
   fields: Record<string, string>,
 ): Promise<QueueOffsets | undefined> {
   try {
     const call = { code: RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, fields };
-    const answer = await connection.request(call, STATUS_TIMEOUT_MS);
-    return answer.code === ResponseCode.SUCCESS ? decodeConsumerStatus(answer.body) : undefined;
+    const response = await connection.request(call, STATUS_TIMEOUT_MS);
+    return response.code === ResponseCode.SUCCESS ? decodeConsumerStatus(response.body) : undefined;
   } catch {
     return undefined;
   }
 }
 
-function connectionOf(member: GroupMember): {
-  clientId: string;
-  clientAddr: string;
-  language: string;
-  version: number;
-} {
-  const { clientId, connection, language, version } = member;
+function connectionOf({ clientId, connection, language, version }: Member) {
   return { clientId, clientAddr: formatAddress(connection.remote), language, version };
 }

@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How the members of a group share out queues: each computes its own part of the same sorted lists, so all
- * that know the same members agree. [RMQ AllocateMessageQueueAveragely, AllocateMessageQueueAveragelyByCircle]
+ * Queue allocation strategies. Each share is computed from the same sorted lists, so all parties that see the
+ * same members agree. [RMQ AllocateMessageQueueAveragely, AllocateMessageQueueAveragelyByCircle]
  */
 import { averagely } from "../../client/averagely.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
 
-/** The part of a client; undefined where it is not among the members. */
+/** Returns a client's queues; undefined if it is not a member. */
 export type Strategy = <Q>(queues: readonly Q[], clientIds: readonly string[], clientId: string) =>
   | readonly Q[]
   | undefined;
 
-/** By the names that clients give them. */
+/** Keyed by the names that clients send. */
 export const STRATEGIES: ReadonlyMap<string, Strategy> = new Map<string, Strategy>([
   ["AVG", averagely],
   ["AVG_BY_CIRCLE", averagelyByCircle],
 ]);
 
-/** One queue after the other, member by member. */
+/** Deals out queues round-robin. */
 function averagelyByCircle<Q>(
   queues: readonly Q[],
   clientIds: readonly string[],
@@ -28,8 +28,8 @@ function averagelyByCircle<Q>(
 }
 
 /**
- * The queues that a client pops. With `shareCount` further members a member shares its part with theirs; with
- * none named, or with (almost) all, everybody pops every broker, whose queue -1 stands for all of its queues.
+ * The queues that a client pops: its own and those of the next `shareCount` members. If `shareCount` is not
+ * positive or covers all members, it pops queue -1 (all queues) of every broker.
  * [RMQ QueryAssignmentProcessor.allocate4Pop]
  */
 export function popShare<Q extends { readonly brokerName: string; readonly queueId: number }>(

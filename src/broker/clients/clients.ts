@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Who is connected: the producers and consumers that clients speak of in heartbeats, by group.
+ * The connected producers and consumers by group, as reported in heartbeats.
  *
- * A member is a group on one connection; its client id is only a property of it. Members go when they say so,
- * when the connection closes, or when no heartbeat has come for `clientExpiryMs`; a group goes with its last
- * member. Members of a consumer group are told when any of them come or go, for they share the
- * group's queues among themselves.
+ * A member is identified by its group and connection, not by its client id. It is removed when it
+ * unregisters, disconnects, or sends no heartbeat for `clientExpiryMs`; a group is removed with its last
+ * member. Consumers are notified of membership changes so that they can rebalance.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -29,7 +28,7 @@ const logger = getLogger(["rmq", "broker"]);
 
 /** A process with more consumers and producers than this needs a second client instance. */
 const MAX_GROUPS_PER_CONNECTION = 4096;
-/** To members of one group, that others of it have come or gone. */
+/** Rate limit for membership notifications, per group. */
 const NOTICES_PER_MS = 4;
 
 export interface ClientsOptions {
@@ -38,13 +37,13 @@ export interface ClientsOptions {
 }
 
 export interface ClientsSettings {
-  /** A member without heartbeat for so long is forgotten. */
+  /** A member is removed after this long without a heartbeat. */
   readonly clientExpiryMs: number;
-  /** Whether consumers are told when their group changes; without it they ask every 20 s. */
+  /** Whether consumers are notified of group changes; otherwise they poll every 20 s. */
   readonly notifyConsumerIdsChanged: boolean;
 }
 
-/** A client as a heartbeat introduces it. */
+/** A client as identified by its heartbeat. */
 export interface ClientIdentity {
   readonly connection: Connection;
   readonly clientId: string;
@@ -55,7 +54,7 @@ export interface ClientIdentity {
 
 /** A client in a group. */
 export interface Member extends ClientIdentity {
-  /** Time of day. */
+  /** Wall-clock time. */
   readonly lastHeartbeatMs: number;
 }
 
@@ -65,27 +64,27 @@ export interface OnlineGroup {
   readonly consumeType: ConsumeType;
   readonly messageModel: MessageModel;
   readonly consumeFromWhere: ConsumeFromWhere;
-  /** Each member gets everything, so they don't share queues. */
+  /** Every member receives every message, so queues are not allocated. */
   readonly isBroadcast: boolean;
-  /** Its members pull by themselves, rather than have a client push to them. */
+  /** True for pull consumers, false for push consumers. */
   readonly isActive: boolean;
   readonly members: readonly Member[];
   /** By topic. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   subscription(topic: string): Subscription | undefined;
   hasConnection(connectionId: number): boolean;
-  /** Where a client of a group that broadcasts is to go on instead of `queueOffset`; told once. */
+  /** The offset that a broadcast client was reset to, unless it is `queueOffset`. Returned only once. */
   tellMove(client: Connection, topic: string, queueId: number, queueOffset: number): number | undefined;
 }
 
-/** What a heartbeat says of a consumer. */
+/** The consumer part of a heartbeat. */
 export interface ConsumerRegistration {
   readonly data: ConsumerData;
   /** Absent in heartbeats of version 1. */
   readonly fingerprint?: number | undefined;
-  /** The subscriptions stay what they are, `data` does not repeat them. */
+  /** The subscriptions are unchanged and omitted from `data`. */
   readonly keepsSubscriptions?: boolean;
-  /** False: the group's members want no notice. */
+  /** Whether the group wants membership notifications. */
   readonly notifies: boolean;
 }
 
@@ -95,9 +94,9 @@ export class Clients {
   readonly #consumers = new Map<string, ConsumerGroup>();
   /** The groups of each connection, for when it closes. */
   readonly #connections = new Map<number, ConnectionGroups>();
-  /** Producers by client id, to which replies go. */
+  /** Producers by client id, for routing replies. */
   readonly #producersById = new Map<string, Connection>();
-  /** Groups whose members are to be told that somebody has come or gone. */
+  /** Groups with a pending membership notification. */
   readonly #changed = new Set<ConsumerGroup>();
   #lastChosen = 0;
 
@@ -135,9 +134,9 @@ export class Clients {
     const hasChanged = !keepsSubscriptions && group.mergeSubscriptions(data.subscriptionDataSet);
     if ((hasJoined || hasChanged) && registration.notifies) this.#notifyMembers(group);
     if (fingerprint === undefined) return false;
-    const isOther = group.mergeFingerprint(fingerprint, keepsSubscriptions);
-    // who was told first may be gone, or never have had the answer
-    return isOther || (keepsSubscriptions && group.subscriptions.size === 0);
+    const isNewFingerprint = group.mergeFingerprint(fingerprint, keepsSubscriptions);
+    // Keep asking: the first member asked may have left or missed the response.
+    return isNewFingerprint || (keepsSubscriptions && group.subscriptions.size === 0);
   }
 
   unregisterProducer(group: string, connection: Connection): void {
@@ -145,13 +144,13 @@ export class Clients {
     this.#removeProducer(group, connection.id);
   }
 
-  /** `notifies` false: the group's members want no notice. */
+  /** @param notifies whether the group wants membership notifications */
   unregisterConsumer(group: string, connection: Connection, notifies: boolean): void {
     this.#connections.get(connection.id)?.consumers.delete(group);
     this.#removeConsumer(group, connection.id, notifies);
   }
 
-  /** A consumer group that has members; undefined where it has none. */
+  /** Undefined if the group has no members. */
   consumerGroup(group: string): OnlineGroup | undefined {
     return this.#consumers.get(group);
   }
@@ -168,22 +167,21 @@ export class Clients {
     );
   }
 
-  /** Has each client of a group go on elsewhere in a queue, if it broadcasts: each has a place of its own then. */
+  /** Resets the offset of every client of a broadcast group, where each keeps its own offsets. */
   move(group: string, topic: string, queueId: number, offset: number): void {
     this.#consumers.get(group)?.move(topic, queueId, offset);
   }
 
-  /** What a group wants of a topic, as its members last said. */
+  /** The subscription that the group's members last reported. */
   subscription(group: string, topic: string): Subscription | undefined {
     return this.#consumers.get(group)?.subscriptions.get(topic);
   }
 
-  /** One member of a consumer group. */
   consumer(group: string, clientId: string): Member | undefined {
     return this.#consumers.get(group)?.members.find((member) => member.clientId === clientId);
   }
 
-  /** Members of a producer group; undefined where it has none. */
+  /** Members of a producer group; undefined if it has none. */
   producers(group: string): readonly Member[] | undefined {
     return this.#producers.get(group)?.members();
   }
@@ -193,15 +191,12 @@ export class Clients {
     for (const [group, table] of this.#producers) yield [group, table.members()];
   }
 
-  /** Whether anybody could be asked about a transaction of the group. */
+  /** Whether a producer is available for transaction checks. */
   hasProducer(group: string): boolean {
     return this.producers(group)?.some((member) => !member.connection.closed) ?? false;
   }
 
-  /**
-   * A producer of the group that has at most so many bytes to read, each in its turn: whom the broker asks about a
-   * transaction.
-   */
+  /** Picks, round-robin, a producer with at most `maxUnsentBytes` queued, for a transaction check. */
   nextProducer(group: string, maxUnsentBytes: number): Connection | undefined {
     const free =
       this.producers(group)?.filter(({ connection }) =>
@@ -210,14 +205,14 @@ export class Clients {
     return free.length === 0 ? undefined : free[++this.#lastChosen % free.length].connection;
   }
 
-  /** The connection of a producer, to which the reply to its request goes. */
+  /** The connection on which a producer receives replies. */
   connectionOf(clientId: string): Connection | undefined {
     return this.#producersById.get(clientId);
   }
 
   /**
-   * Removes members whose heartbeats have stopped, and closes connections that had no other. To be called
-   * every few seconds; each step looks at a group. Unlike Apache's, the others of a group are told.
+   * Removes members whose heartbeats have stopped, one group per step, and closes connections left without
+   * members. Call it every few seconds. Unlike Apache, rmq notifies the remaining members.
    */
   *removeExpired(): Iterable<void> {
     const expiredMs = this.#options.clock.monotonicMs() - this.#options.settings().clientExpiryMs;
@@ -233,7 +228,7 @@ export class Clients {
 
   #expire(group: string, member: Member, role: "producer" | "consumer"): void {
     const { connection, clientId } = member;
-    logger.warn("no heartbeat of {role} {clientId} of {group} from {peer}: removed", {
+    logger.warn("removed {role} {clientId} of {group} at {peer}: no heartbeat", {
       role,
       clientId,
       group,
@@ -245,7 +240,7 @@ export class Clients {
     if (groups !== undefined && groups.producers.size + groups.consumers.size === 0) connection.close();
   }
 
-  /** Undefined once the connection is closed: a heartbeat that was under way must not come after the end. */
+  /** Undefined for a closed connection, so that a late heartbeat can't register it again. */
   #groupsOf(connection: Connection): ConnectionGroups | undefined {
     const known = this.#connections.get(connection.id);
     if (known !== undefined || connection.closed) return known;
@@ -272,7 +267,7 @@ export class Clients {
     this.#forgetProducerId(member);
   }
 
-  /** The id stays as long as the same client is in another group: replies still find it, unlike Apache's. */
+  /** Unlike Apache, keeps the id while the client is in another group, so that replies still reach it. */
   #forgetProducerId({ clientId, connection }: Member): void {
     if (this.#producersById.get(clientId) !== connection) return;
     for (const group of this.#connections.get(connection.id)?.producers ?? []) {
@@ -291,8 +286,8 @@ export class Clients {
   }
 
   /**
-   * At the end of the turn, and the more members there are the less often: all of them may come one after the other, after
-   * a restart, and each would be told of each.
+   * Notifies at the end of the turn, and less often in large groups. Otherwise members reconnecting after a
+   * restart would cause a quadratic number of notifications.
    */
   #notifyMembers(group: ConsumerGroup): void {
     const waitMs = group.quietUntilMs - this.#options.clock.monotonicMs();
@@ -343,7 +338,7 @@ function addGroup(groups: ConnectionGroups, role: Set<string>, group: string): v
 
 interface MutableMember extends ClientIdentity {
   lastHeartbeatMs: number;
-  /** The same by the clock that never jumps. */
+  /** Monotonic time of the last heartbeat. */
   heardMs: number;
 }
 
@@ -367,12 +362,12 @@ class MemberTable {
     return [...this.#members.values()];
   }
 
-  /** Members not heard of since a time of the monotonic clock. */
+  /** Members whose last heartbeat is older than the given time. */
   silentSince(monotonicMs: number): readonly Member[] {
     return [...this.#members.values()].filter((member) => member.heardMs < monotonicMs);
   }
 
-  /** Adds a member or notes its heartbeat; returns what its connection was in this group before. */
+  /** Adds a member or records its heartbeat. Returns the connection's previous member, if any. */
   put(client: ClientIdentity, clock: Clock): Member | undefined {
     const { connection, clientId, language, version } = client;
     const lastHeartbeatMs = clock.nowMs();
@@ -397,15 +392,15 @@ class MemberTable {
 class ConsumerGroup implements OnlineGroup {
   readonly name: string;
   readonly table = new MemberTable();
-  /** Until then members are told nothing more; `notice` is what waits for that. */
+  /** No notification is sent before this time; `notice` is the deferred one. */
   quietUntilMs = 0;
   notice: Timer | undefined;
   readonly subscriptions = new Map<string, Subscription>();
   consumeType: ConsumeType;
   messageModel: MessageModel;
   consumeFromWhere: ConsumeFromWhere;
-  /** By queue: where clients are to go on, and those that were there and have not been told. */
-  readonly #moves = new Map<string, { readonly offset: number; readonly untold: WeakSet<Connection> }>();
+  /** Broadcast offset resets by queue, with the clients not yet informed. */
+  readonly #moves = new Map<string, { readonly offset: number; readonly uninformed: WeakSet<Connection> }>();
   #fingerprint: number | undefined;
 
   constructor(data: ConsumerData) {
@@ -437,14 +432,14 @@ class ConsumerGroup implements OnlineGroup {
 
   move(topic: string, queueId: number, offset: number): void {
     if (!this.isBroadcast || !this.subscriptions.has(topic)) return;
-    const untold = new WeakSet(this.members.map(({ connection }) => connection));
-    this.#moves.set(`${queueId}@${topic}`, { offset, untold });
+    const uninformed = new WeakSet(this.members.map(({ connection }) => connection));
+    this.#moves.set(`${queueId}@${topic}`, { offset, uninformed });
   }
 
   tellMove(client: Connection, topic: string, queueId: number, queueOffset: number): number | undefined {
     if (this.#moves.size === 0) return undefined;
     const move = this.#moves.get(`${queueId}@${topic}`);
-    return move?.untold.delete(client) && move.offset !== queueOffset ? move.offset : undefined;
+    return move?.uninformed.delete(client) && move.offset !== queueOffset ? move.offset : undefined;
   }
 
   /** The last heartbeat of any member decides. */
@@ -455,8 +450,8 @@ class ConsumerGroup implements OnlineGroup {
   }
 
   /**
-   * Takes new topics and newer versions, and drops topics that are not named. Returns whether the set of
-   * topics changed. Members that disagree undo each other's subscriptions, as at Apache's. [RMQ ConsumerGroupInfo]
+   * Adds new topics and newer versions, and drops unlisted topics. Returns whether the set of topics changed.
+   * As in Apache, members that disagree overwrite each other's subscriptions. [RMQ ConsumerGroupInfo]
    */
   mergeSubscriptions(wanted: readonly SubscriptionData[]): boolean {
     let hasChanged = false;
@@ -485,8 +480,8 @@ class ConsumerGroup implements OnlineGroup {
   }
 
   /**
-   * Notes the hash of the members' subscriptions. True: it differs from the one before, or we know none and the
-   * subscriptions were not sent (we have restarted; Apache's would wait for them).
+   * Records the hash of the subscriptions. Returns true if it changed, or if none was known and the heartbeat
+   * omitted the subscriptions. That happens after a restart, where Apache would just wait for them.
    */
   mergeFingerprint(fingerprint: number, keepsSubscriptions: boolean): boolean {
     const before = this.#fingerprint;
@@ -495,27 +490,14 @@ class ConsumerGroup implements OnlineGroup {
   }
 }
 
-function logJoined(
-  role: string,
-  group: string,
-  { clientId, language, version, connection }: ClientIdentity,
-): void {
+function logJoined(role: string, group: string, client: ClientIdentity): void {
+  const { clientId, language, version, connection } = client;
   const peer = formatAddress(connection.remote);
-  logger.info("{role} {clientId} of {group} connected from {peer} ({language} {version})", {
-    role,
-    clientId,
-    group,
-    peer,
-    language,
-    version,
-  });
+  const values = { role, clientId, group, peer, language, version };
+  logger.info("{role} {clientId} of {group} connected from {peer} ({language} {version})", values);
 }
 
 function logLeft(role: string, group: string, { clientId, connection }: Member): void {
-  logger.info("{role} {clientId} of {group} at {peer} left", {
-    role,
-    clientId,
-    group,
-    peer: formatAddress(connection.remote),
-  });
+  const peer = formatAddress(connection.remote);
+  logger.info("{role} {clientId} of {group} at {peer} left", { role, clientId, group, peer });
 }

@@ -7,48 +7,48 @@ import type { TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** How long a route is taken to be right. Clients ask every 20 s, or every second while something is amiss. */
+/** How long a route is cached. Clients query every 20 s, or every second after a failure. */
 const FRESH_MS = 5000;
-/** Topics remembered; clients choose the names. */
+/** Bounds the cache, since clients choose the names. */
 const MAX_TOPICS = 10_000;
 
-/** The queues of a topic at all brokers that may be read, sorted as Java sorts them; undefined: not known. */
+/** A topic's readable queues on all brokers, in Java's sort order; undefined if unknown. */
 export type TopicQueueList = readonly MessageQueue[] | undefined;
 
-/** Remembers for a few seconds what name servers say of topics. */
+/** Caches topic routes from the name servers for a few seconds. */
 export class ClusterQueues {
   readonly #clock: Clock;
   readonly #route: (topic: string) => Promise<TopicRouteData | undefined>;
-  readonly #known = new Map<string, { askedMs: number; queues: Promise<TopicQueueList> }>();
+  readonly #cache = new Map<string, { fetchedMs: number; queues: Promise<TopicQueueList> }>();
 
-  /** @param route asks a name server; rejects when none answers */
+  /** @param route queries a name server; rejects if none responds */
   constructor(clock: Clock, route: (topic: string) => Promise<TopicRouteData | undefined>) {
     this.#clock = clock;
     this.#route = route;
   }
 
-  /** Never rejects: a topic of which no name server can tell is not known. */
+  /** Never rejects: a failed lookup resolves to undefined. */
   of(topic: string): Promise<TopicQueueList> {
     const nowMs = this.#clock.monotonicMs();
-    const known = this.#known.get(topic);
-    if (known !== undefined && nowMs - known.askedMs < FRESH_MS) return known.queues;
-    this.#known.delete(topic);
-    // The map is in the order of asking, so what is first is oldest.
-    for (const [name, { askedMs }] of this.#known) {
-      if (this.#known.size < MAX_TOPICS && nowMs - askedMs < FRESH_MS) break;
-      this.#known.delete(name);
+    const known = this.#cache.get(topic);
+    if (known !== undefined && nowMs - known.fetchedMs < FRESH_MS) return known.queues;
+    this.#cache.delete(topic);
+    // The map is in insertion order, oldest first.
+    for (const [name, { fetchedMs }] of this.#cache) {
+      if (this.#cache.size < MAX_TOPICS && nowMs - fetchedMs < FRESH_MS) break;
+      this.#cache.delete(name);
     }
-    const queues = this.#ask(topic);
-    this.#known.set(topic, { askedMs: nowMs, queues });
+    const queues = this.#fetch(topic);
+    this.#cache.set(topic, { fetchedMs: nowMs, queues });
     return queues;
   }
 
-  async #ask(topic: string): Promise<TopicQueueList> {
+  async #fetch(topic: string): Promise<TopicQueueList> {
     try {
       const route = await this.#route(topic);
       return route === undefined ? undefined : queuesOf(topic, route);
     } catch (error) {
-      logger.warn("no name server says where {topic} is: {error}", { topic: topic.slice(0, 255), error });
+      logger.warn("can't get the route of {topic}: {error}", { topic: topic.slice(0, 255), error });
       return undefined;
     }
   }

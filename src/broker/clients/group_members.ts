@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/** GET_CONSUMER_LIST_BY_GROUP: who shares a group's queues. [RMQ ConsumerManageProcessor.getConsumerListByGroup] */
+/**
+ * GET_CONSUMER_LIST_BY_GROUP: the members of a group. [RMQ ConsumerManageProcessor.getConsumerListByGroup]
+ */
 import { encodeConsumerList } from "../../protocol/bodies/consumer_list.ts";
 import { consumerListRequest } from "../../protocol/headers/client.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
@@ -18,8 +20,8 @@ export function groupMembersHandlers({ clients }: GroupMembersOptions): [number,
 }
 
 /**
- * An empty list would make clients give up all their queues, so nobody is an error. A client that has come
- * back before we noticed that its old connection is gone counts once: it can only take one share.
+ * An empty group is an error, because an empty list would make clients release all their queues. A client
+ * that reconnected before its old connection closed is listed once, since it takes only one share.
  */
 function handleGetMembers(clients: GroupMembersOptions["clients"], request: Request): Response {
   const { consumerGroup } = consumerListRequest.decode(request.fields);

@@ -5,13 +5,13 @@ import { eachSliced } from "../../base/each_sliced.ts";
 /** [RMQ ClientHousekeepingService] */
 const PERIOD_MS = 10_000;
 
-/** Something that forgets what nobody has refreshed: `Clients`, `QueueLocks`. */
+/** A table whose entries expire unless refreshed, such as `Clients` or `QueueLocks`. */
 export interface Expiring {
-  /** Goes on with each step that is asked for: there may be very much to look at. */
+  /** Works in steps, because the table may be large. */
   removeExpired(): Iterable<void>;
 }
 
-/** Lets each forget what has expired, every ten seconds until cancelled; then what is under way ends, too. */
+/** Removes expired entries every ten seconds. Cancelling also ends a sweep in progress. */
 export function startHousekeeping(clock: Clock, ...expiring: readonly Expiring[]): Timer {
   let isCancelled = false;
   function* removeExpired() {

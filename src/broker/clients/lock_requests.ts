@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** LOCK_BATCH_MQ, UNLOCK_BATCH_MQ: consumers in order take and give back queues. [RMQ AdminBrokerProcessor] */
+/** LOCK_BATCH_MQ, UNLOCK_BATCH_MQ: orderly consumers lock and unlock queues. [RMQ AdminBrokerProcessor] */
 import { decodeLockBatch, encodeLockedQueues, type LockBatch } from "../../protocol/bodies/lock_batch.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * QUERY_ASSIGNMENT (400): consumers with `clientRebalance=false` ask the broker which queues are theirs. Since
- * 5.3.3 such a client consumes nothing at a broker that answers an error. They are told, too, whether to pull
- * from them or to pop. [RMQ QueryAssignmentProcessor]
+ * QUERY_ASSIGNMENT (400): consumers with `clientRebalance=false` ask which queues they own, and whether to
+ * pull or pop. Since 5.3.3 such a client consumes nothing if the broker responds with an error.
+ * [RMQ QueryAssignmentProcessor]
  */
 import { decodeAssignmentRequest, encodeAssignments } from "../../protocol/bodies/query_assignment.ts";
 import type { GroupRequestMode, RequestMode } from "../../protocol/bodies/request_mode.ts";
@@ -18,9 +18,9 @@ export interface QueryAssignmentOptions {
   clients: {
     consumerGroup(group: string): { members: readonly { clientId: string }[] } | undefined;
   };
-  /** The topic's queues at all brokers: every broker must give the same answer. */
+  /** The topic's queues on all brokers, so that every broker computes the same assignment. */
   queuesOf: (topic: string) => Promise<TopicQueueList>;
-  /** How administrators want a group to get a topic's messages. */
+  /** The request mode set by an administrator, if any. */
   modeOf: (topic: string, group: string) => GroupMode | undefined;
   settings: () => AssignmentSettings;
 }
@@ -28,9 +28,9 @@ export interface QueryAssignmentOptions {
 type GroupMode = Pick<GroupRequestMode, "mode" | "popShareQueueNum">;
 
 export interface AssignmentSettings {
-  /** Otherwise every client is given every queue. */
+  /** If false, every client is assigned every queue. */
   readonly sharesOutQueues: boolean;
-  /** For groups of which administrators have said nothing. */
+  /** For groups without a configured mode. */
   readonly defaultRequestMode: RequestMode;
   readonly defaultPopShareCount: number;
 }
@@ -39,7 +39,7 @@ export function queryAssignmentHandlers(options: QueryAssignmentOptions): [numbe
   return [[RequestCode.QUERY_ASSIGNMENT, (request) => queryAssignment(options, request)]];
 }
 
-/** Where the part of the client is not certain, it is told to keep what it has. */
+/** If the assignment can't be determined, the response tells the client to keep its current one. */
 async function queryAssignment(options: QueryAssignmentOptions, request: Request): Promise<Response> {
   const { topic, consumerGroup, clientId, strategyName, messageModel } = decodeAssignmentRequest(
     request.body,
@@ -62,7 +62,7 @@ async function queryAssignment(options: QueryAssignmentOptions, request: Request
   );
 }
 
-/** The retry topic of pulling clients is always pulled from. */
+/** Retry topics are pulled regardless of the default mode. */
 function modeOf(options: QueryAssignmentOptions, topic: string, group: string): GroupMode {
   const wanted = options.modeOf(topic, group);
   if (wanted !== undefined) return wanted;

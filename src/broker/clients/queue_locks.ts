@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Which client of a group may consume a queue in order. A lock is refreshed every 20 s by its client, which
- * treats it as lost after 30 s; we keep it for 60 s, so two clients never hold a queue at once, even when one
- * of them has lost its connection. [RMQ RebalanceLockManager]
+ * Queue locks for orderly consumers. A client refreshes its lock every 20 s and considers it lost after 30 s.
+ * The broker keeps it for 60 s, so two clients never hold a queue at once, even if one is disconnected.
+ * [RMQ RebalanceLockManager]
  *
- * An orderly stop leaves the locks for the next start: the first client that is back would else take the queues that
- * others still consume. After a crash whoever asks first gets the lock, as at each start of Apache's.
+ * A clean shutdown saves the locks; otherwise the first client to reconnect would take queues that others are
+ * still consuming. After a crash the first request wins, as after any restart of Apache.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -19,12 +19,12 @@ export interface QueueLocksOptions {
   readonly clock: Clock;
   /** Holds the locks between a stop and the next start. */
   readonly file?: JsonFile;
-  /** Beyond so many no further queue is locked, for clients choose the names. */
+  /** Bounds the number of locks, since clients choose the names. */
   readonly maxLocks?: number;
 }
 
 const LOCK_TTL_MS = 60_000;
-/** After so long a client that was not answered takes its lock for lost. */
+/** A client considers its lock lost after this long without a response. */
 const CLIENT_TTL_MS = 30_000;
 const MAX_LOCKS = 200_000;
 const MAX_NAME_LENGTH = 1024;
@@ -41,7 +41,7 @@ export class QueueLocks {
   readonly #file: JsonFile | undefined;
   readonly #groups = new Map<string, Map<string, Lock>>();
   #count = 0;
-  /** The file says something, which may be old. */
+  /** The file exists and may hold stale locks. */
   #isInFile = false;
 
   constructor(options: QueueLocksOptions) {
@@ -52,8 +52,8 @@ export class QueueLocks {
   }
 
   /**
-   * Leaves the locks for the next start: for as long as they would last without it, but not longer than a client goes on
-   * that was answered just now. @throws ResponseError when they can't be written
+   * Saves the locks for the next start with their remaining time, capped at `CLIENT_TTL_MS`.
+   * @throws ResponseError if the write fails
    */
   keep(): void {
     const nowMs = this.#clock.monotonicMs();
@@ -67,12 +67,12 @@ export class QueueLocks {
     if (locks.length > 0 || this.#isInFile) this.#file?.write({ keptAtMs: this.#clock.nowMs(), locks });
   }
 
-  /** Locks what is free or already the client's; returns the queues that are the client's now. */
+  /** Acquires or refreshes locks. Returns the queues that the client now holds. */
   lock(group: string, clientId: string, queues: readonly MessageQueue[]): MessageQueue[] {
     return queues.filter((queue) => this.#lock(group, clientId, queue));
   }
 
-  /** Gives back those of the queues that are the client's. */
+  /** Ignores queues that the client does not hold. */
   unlock(group: string, clientId: string, queues: readonly MessageQueue[]): void {
     const locks = this.#groups.get(group);
     if (locks === undefined) return;
@@ -90,7 +90,7 @@ export class QueueLocks {
     return false;
   }
 
-  /** Forgets expired locks, those of a group with each step; to be called now and then. */
+  /** Removes expired locks, one group per step. Call it periodically. */
   *removeExpired(): Iterable<void> {
     for (const [group, locks] of this.#groups) {
       for (const [key, lock] of locks) {
@@ -100,7 +100,7 @@ export class QueueLocks {
     }
   }
 
-  /** Takes what was kept a moment ago. Without it clients begin sooner, no more. */
+  /** Restores saved locks. A failure only lets clients acquire them sooner. */
   #load(): void {
     try {
       this.#file?.load(({ keptAtMs, locks }) => {
@@ -114,7 +114,7 @@ export class QueueLocks {
         }
       });
     } catch (error) {
-      logger.warn("which clients consume which queues in order is not known: {error}", { error });
+      logger.warn("can't load the saved queue locks: {error}", { error });
     }
   }
 
@@ -142,7 +142,7 @@ export class QueueLocks {
       return false;
     }
     if (this.#count >= this.#maxLocks) {
-      logger.warn("no queue is locked for {group}: there are {count} locks", { group, count: this.#count });
+      logger.warn("can't lock a queue for {group}: limit of {count} reached", { group, count: this.#count });
       return false;
     }
     this.#put(group, key, { clientId, refreshedMs: this.#clock.monotonicMs() });

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * SET_MESSAGE_REQUEST_MODE (401): whether a group pops a topic or pulls it; GET_ALL_MESSAGE_REQUEST_MODE (402),
- * by which slaves learn of it. [RMQ QueryAssignmentProcessor, AdminBrokerProcessor]
+ * SET_MESSAGE_REQUEST_MODE (401) sets whether a group pops or pulls a topic. Slaves copy the modes with
+ * GET_ALL_MESSAGE_REQUEST_MODE (402). [RMQ QueryAssignmentProcessor, AdminBrokerProcessor]
  */
 import { decodeRequestMode, type GroupRequestMode } from "../../protocol/bodies/request_mode.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";

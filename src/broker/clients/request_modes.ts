@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Which groups pop which topics instead of pulling from queues: `config/messageRequestMode.json`, as
- * administrators set it. What they set is durable when the call returns. [RMQ MessageRequestModeManager]
+ * The request mode (pull or pop) per group and topic, in `config/messageRequestMode.json`. A change is
+ * durable when the call returns. [RMQ MessageRequestModeManager]
  */
 import {
   type GroupRequestMode,
@@ -13,7 +13,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { JsonFile } from "../files/json_file.ts";
 
-/** Administrators name groups and topics that exist, but both can be many. */
+/** Only existing groups and topics are accepted, but there can be many pairs. */
 const MAX_ENTRIES = 100_000;
 
 export class RequestModes {
@@ -30,14 +30,14 @@ export class RequestModes {
     return this.#modes.get(keyOf({ topic, consumerGroup }));
   }
 
-  /** @throws ResponseError when it can't be written; nothing has changed then */
+  /** @throws ResponseError if the write fails; the table is then unchanged */
   set(mode: GroupRequestMode): void {
     const key = keyOf(mode);
     const before = this.#modes.get(key);
     if (before === undefined && this.#modes.size >= MAX_ENTRIES) {
       throw new ResponseError(
         ResponseCode.SYSTEM_ERROR,
-        `there are ${MAX_ENTRIES} groups and topics with a mode already`,
+        `too many request modes: the limit is ${MAX_ENTRIES}`,
       );
     }
     this.#modes.set(key, mode);
@@ -50,7 +50,7 @@ export class RequestModes {
     }
   }
 
-  /** Takes the table of another broker in place of this one: a slave its master's. @throws ResponseError when it can't be written */
+  /** Replaces a slave's table with its master's. @throws ResponseError if the write fails */
   adopt(modes: Iterable<GroupRequestMode>): void {
     const table = new Map([...modes].map((mode) => [keyOf(mode), mode]));
     const json = requestModesToJson(table.values());
@@ -59,7 +59,7 @@ export class RequestModes {
     this.#modes = table;
   }
 
-  /** The whole table, as slaves ask for it. */
+  /** The table as it is saved and sent to slaves. */
   toJson(): Record<string, unknown> {
     return requestModesToJson(this.#modes.values());
   }

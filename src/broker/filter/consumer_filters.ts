@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The expressions of groups, remembered in `config/consumerFilter.json` beyond their members' lives, so that what
- * is stored while a group is away can be told apart for it as well: where queue entries are extended, each says
- * which of these filters its message fulfils. [RMQ ConsumerFilterManager]
+ * The SQL filters of consumer groups, saved in `config/consumerFilter.json` so that they also apply to
+ * messages stored while a group is offline. Each extended queue entry has a bitmap of the filters that its
+ * message matches. [RMQ ConsumerFilterManager]
  *
- * An entry is believed only if it was made while exactly this filter was known: its message was stored after the
- * filter's birth. After a crash the file may be older than the entries, so all filters count as born then.
+ * A bitmap is trusted only for messages stored after the filter's born time. After a crash the file may be
+ * older than the entries, so every born time is reset to the time of startup.
  */
 import { getLogger } from "@logtape/logtape";
 import { join } from "node:path";
@@ -31,21 +31,20 @@ export interface ConsumerFiltersOptions {
   readonly clock: Clock;
   /** The `config` folder of the store. */
   readonly directory: string;
-  /** Of the bit maps: how often one may name a group wrongly, and how many groups it is made for. */
+  /** Bloom filter parameters: the false positive rate and the expected number of groups. */
   readonly bloomErrorPercent: number;
   readonly bloomGroupCount: number;
   readonly isOnline: (group: string, topic: string) => boolean;
-  /** No message that is stored from now on has an earlier store time. */
+  /** A lower bound for all future store times. */
   readonly lastStoreTimestampMs: () => number;
-  /** Whether the last process that had the store ended it properly. */
   readonly wasStoppedCleanly: boolean;
   readonly settings: () => ConsumerFiltersSettings;
 }
 
 export interface ConsumerFiltersSettings {
-  /** Filters of groups that have been gone for so long are forgotten. */
+  /** A filter is removed once its group has been offline for this long. */
   readonly filterExpiryMs: number;
-  /** Messages that come again are held once more against the expression for the topic that they come from. */
+  /** Apply the original topic's expression to retry messages too. */
   readonly filterRetries: boolean;
 }
 
@@ -55,21 +54,21 @@ interface GroupFilter {
   readonly expression: string;
   readonly sql: SqlFilter;
   readonly positions: readonly number[];
-  /** Messages stored later were held against this filter. */
+  /** Messages stored after this time were evaluated against this filter. */
   readonly bornMs: number;
-  /** Of the subscription, which grows. */
+  /** The subscription's version, which only increases. */
   version: number;
-  /** Since when the group is gone; 0 while it is there. */
+  /** When the group went offline; 0 while it is online. */
   deadMs: number;
-  /** For pulls, made when first asked for. */
+  /** Created by the first pull that needs it. */
   filter: MessageFilter | undefined;
 }
 
 const RETRY_SLOTS = new PropertySlots([Property.RETRY_TOPIC]);
-/** Each costs time for every message of its topic; what is beyond is decided when it is pulled. */
+/** Each filter is evaluated for every stored message. Filters over the limit are evaluated at pull time. */
 const MAX_FILTERS_OF_TOPIC = 256;
 const MAX_FILTERS = 10_000;
-/** A file that does not say when a group went: a little while ago. [RMQ ConsumerFilterManager.decode] */
+/** Assumed offline time for groups saved as online. [RMQ ConsumerFilterManager.decode] */
 const DEAD_BEFORE_START_MS = 30_000;
 
 export class ConsumerFilters {
@@ -87,7 +86,7 @@ export class ConsumerFilters {
     this.#bloom = new BloomFilter(options.bloomErrorPercent, options.bloomGroupCount);
   }
 
-  /** Reads the table; its groups count as gone until they say otherwise. @throws ConfigFileError */
+  /** Loads the table. Groups count as offline until they register. @throws ConfigFileError */
   static open(options: ConsumerFiltersOptions): ConsumerFilters {
     const filters = new ConsumerFilters(options);
     const items = filters.#file.load((object) => itemsOf(object));
@@ -95,7 +94,7 @@ export class ConsumerFilters {
     return filters;
   }
 
-  /** Takes what a member says of its group: new expressions, newer ones, and topics that it left. */
+  /** Applies a heartbeat's subscriptions: adds or updates filters, and marks unlisted ones as dead. */
   register(group: string, subscriptions: readonly SubscriptionData[]): void {
     let hasChanged = false;
     const named = new Set<string>();
@@ -113,7 +112,9 @@ export class ConsumerFilters {
     if (hasChanged) this.#save();
   }
 
-  /** Which filters of a topic a message fulfils, dead ones included; undefined where the topic has none. */
+  /**
+   * The bitmap of the filters that a message matches, dead ones included; undefined if the topic has none.
+   */
   bitMapOf(topic: string, properties: ReadonlyMap<string, string>): Uint8Array | undefined {
     const groups = this.#topics.get(topic);
     if (groups === undefined) return undefined;
@@ -125,8 +126,7 @@ export class ConsumerFilters {
   }
 
   /**
-   * The filter by which a group reads a topic: that of its subscription, which looks into a message only if its
-   * entry leaves that open.
+   * The subscription's filter, extended to skip messages that their bitmap rules out.
    * @throws ResponseError SUBSCRIPTION_PARSE_FAILED
    */
   filterOf(
@@ -144,7 +144,7 @@ export class ConsumerFilters {
     return known.filter ??= this.#extended(known);
   }
 
-  /** Marks groups that have gone, and forgets those that have been gone for long. To be called now and then. */
+  /** Marks the filters of offline groups as dead and removes expired ones. Call it periodically. */
   *removeExpired(): Iterable<void> {
     const nowMs = this.#options.clock.nowMs();
     const { filterExpiryMs } = this.#options.settings();
@@ -156,7 +156,7 @@ export class ConsumerFilters {
           known.deadMs = nowMs;
         } else if (nowMs - known.deadMs >= filterExpiryMs) {
           this.#delete(group, topic);
-          logger.info("the filter of {group} for {topic} is forgotten", { group, topic });
+          logger.info("removed the expired filter of {group} for {topic}", { group, topic });
         } else continue;
         hasChanged = true;
       }
@@ -165,12 +165,12 @@ export class ConsumerFilters {
     if (hasChanged) this.#save();
   }
 
-  /** Writes what is not written yet. @throws ResponseError when it can't be written */
+  /** Saves pending changes. @throws ResponseError if the write fails */
   flush(): Promise<void> {
     return this.#file.flush();
   }
 
-  /** @returns whether the table is another one now */
+  /** @returns whether the table changed */
   #registerOne(group: string, topic: string, expression: string, version: number): boolean {
     const known = this.#topics.get(topic)?.get(group);
     if (known !== undefined && version <= known.version) {
@@ -188,7 +188,7 @@ export class ConsumerFilters {
       return this.#put(group, topic, expression, sql, version);
     } catch (error) {
       if (!(error instanceof ExpressionError)) throw error;
-      logger.warn("{group} subscribes to {topic} by what can't be read, {reason}: {expression}", {
+      logger.warn("{group} subscribes to {topic} with an invalid expression, {reason}: {expression}", {
         group,
         topic,
         reason: error.message,
@@ -202,12 +202,10 @@ export class ConsumerFilters {
     if (this.#topics.get(topic)?.has(group) !== true && this.#isFull(topic)) return false;
     const bornMs = this.#nowInStore();
     const positions = this.#positionsOf(group, topic);
-    this.#set({
-      ...{ group, topic, expression, sql, positions, bornMs, version },
-      ...{ deadMs: 0, filter: undefined },
-    });
+    this.#set({ group, topic, expression, sql, positions, bornMs, version, deadMs: 0, filter: undefined });
     logger.info("{group} filters {topic} by {expression}", {
-      ...{ group, topic },
+      group,
+      topic,
       expression: expression.slice(0, 512),
     });
     return true;
@@ -264,7 +262,7 @@ export class ConsumerFilters {
   #retryFilter(group: string, filter: MessageFilter | undefined): MessageFilter {
     const sqlOf = (topic: string | undefined) => {
       const known = topic === undefined ? undefined : this.#topics.get(topic)?.get(group);
-      // The group may take the topic by tags now: what it was given by these is not to be held against the expression.
+      // The group may have switched to tags; a dead expression must not filter those retries.
       return known?.deadMs === 0 ? known.sql : undefined;
     };
     return {
@@ -283,7 +281,7 @@ export class ConsumerFilters {
     const { bitCount, hashCount } = this.#bloom;
     const fits = ({ bitNum, bitPos }: StoredFilter) => bitNum === bitCount && bitPos.length === hashCount;
     if (!items.every(fits)) {
-      logger.warn("the filters of groups were made for other bit maps; they are found out anew");
+      logger.warn("discarding the saved consumer filters: the Bloom filter settings changed");
       return;
     }
     const nowMs = this.#options.clock.nowMs();

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The two kinds of filters that consumers have, behind the face that the store, pulls and pops take. */
+/** The tag and SQL implementations of `MessageFilter`. */
 import { ExpressionError } from "../../filter/sql/expression_error.ts";
 import { SqlFilter } from "../../filter/sql/sql_filter.ts";
 import type { MessageFilter, PropertyFilter } from "../../store/types.ts";
 
-/** Wants messages by the hash of their tags. Hashes may collide: clients compare the tags themselves again. */
+/** Matches by tag hash. Hashes may collide, so clients compare the tags again. */
 export class TagFilter implements MessageFilter {
   readonly #only: number | undefined;
   readonly #wanted: ReadonlySet<number>;
@@ -19,7 +19,7 @@ export class TagFilter implements MessageFilter {
   }
 }
 
-/** Wants messages by an expression over their properties. */
+/** Matches by an expression over the message's properties. */
 export class ExpressionFilter implements MessageFilter {
   readonly properties: PropertyFilter;
 
@@ -34,10 +34,10 @@ export class ExpressionFilter implements MessageFilter {
 
 /** Some clients send their expression with every pull, and groups share expressions. */
 const MAX_COMPILED = 128;
-/** The one asked for last is at the end; errors are kept as well, for a client repeats those too. */
+/** An LRU cache, most recent last. Errors are cached too, because clients repeat invalid expressions. */
 const recent = new Map<string, SqlFilter | ExpressionError>();
 
-/** An expression, made ready once. @throws ExpressionError */
+/** Compiles an expression, with caching. @throws ExpressionError */
 export function compiled(expression: string): SqlFilter {
   const found = recent.get(expression) ?? compile(expression);
   recent.delete(expression);
@@ -56,7 +56,7 @@ function compile(expression: string): SqlFilter | ExpressionError {
   }
 }
 
-/** Whether a message that has just come is wanted, or may be: its properties may be out of reach for a moment. */
+/** Whether a new message matches. Also true if its properties can't be read at the moment. */
 export function isWanted(
   filter: MessageFilter | undefined,
   tagsCode: number,
@@ -67,6 +67,6 @@ export function isWanted(
   try {
     return filter.properties?.matches(properties) ?? true;
   } catch {
-    return true; // who is woken reads it, and is told what the disk says
+    return true; // The woken request reads the message and reports the error.
   }
 }

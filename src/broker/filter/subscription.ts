@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Which messages a consumer is given: those with certain tags, of which a queue entry holds the hash, so that most
- * of what is not wanted is never read; or those whose properties fulfil an SQL92 expression, where the broker's
- * settings allow that. A group whose expression can't be is registered all the same, as Apache does; it is told when
- * it pulls.
+ * Selects a consumer's messages, by tag or (if enabled) by an SQL92 expression over properties. Queue entries
+ * hold the tag's hash, so most messages with other tags are never read. As in Apache, a group with an invalid
+ * expression is still registered and gets the error when it pulls.
  */
 import { ExpressionError } from "../../filter/sql/expression_error.ts";
 import {
@@ -19,7 +18,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { MessageFilter } from "../../store/types.ts";
 import { compiled, ExpressionFilter, TagFilter } from "./message_filter.ts";
 
-/** What one group wants of one topic. */
+/** One group's subscription to one topic. */
 export class Subscription implements SubscriptionData {
   readonly topic: string;
   readonly subString: string;
@@ -41,14 +40,14 @@ export class Subscription implements SubscriptionData {
     this.codeSet = lacksCodes ? this.tagsSet.map((tag) => javaHashCode(tag)) : data.codeSet;
     const takesAll = this.classFilterMode || !isTagExpression(this.expressionType) || isAll(this.subString);
     if (takesAll) return;
-    // Clients in Go hash the bytes of a tag: beyond ASCII that is not the code that its messages have.
+    // Go clients hash a tag's bytes, which gives the wrong code for non-ASCII tags.
     const codes = new Set([...this.codeSet, ...this.tagsSet.map((tag) => javaHashCode(tag))]);
     this.#filter = new TagFilter([...codes]);
   }
 
   /**
-   * Undefined where every message is wanted.
-   * @throws ResponseError SUBSCRIPTION_PARSE_FAILED with the place at which an expression goes wrong
+   * Undefined if every message matches.
+   * @throws ResponseError SUBSCRIPTION_PARSE_FAILED with the position of the syntax error
    */
   get filter(): MessageFilter | undefined {
     if (this.#filter === undefined && !this.classFilterMode && !isTagExpression(this.expressionType)) {
@@ -60,10 +59,7 @@ export class Subscription implements SubscriptionData {
   #expressionFilter(): ExpressionFilter {
     if (this.expressionType !== SQL_EXPRESSION) {
       const type = this.expressionType.slice(0, 128);
-      throw new ResponseError(
-        ResponseCode.SUBSCRIPTION_PARSE_FAILED,
-        `there are no expressions of the type ${type}`,
-      );
+      throw new ResponseError(ResponseCode.SUBSCRIPTION_PARSE_FAILED, `unknown expression type ${type}`);
     }
     try {
       return new ExpressionFilter(compiled(this.subString));
@@ -78,10 +74,7 @@ export class Subscription implements SubscriptionData {
     }
   }
 
-  /**
-   * Of an expression that comes with a request.
-   * @throws ResponseError SUBSCRIPTION_PARSE_FAILED when it names no tag
-   */
+  /** Parses the expression of a request. @throws ResponseError SUBSCRIPTION_PARSE_FAILED if it has no tag */
   static parse(
     topic: string,
     expression: string | undefined,
@@ -119,9 +112,9 @@ export class Subscription implements SubscriptionData {
 }
 
 /**
- * For where an expression would have to be worked out. The sentence is Apache's: users search for it.
- * @param propertyFilter whether SQL92 is served
- * @throws ResponseError SYSTEM_ERROR for other kinds of expressions
+ * Rejects expression types that the broker does not evaluate. The remark is Apache's: users search for it.
+ * @param propertyFilter whether SQL92 is enabled
+ * @throws ResponseError SYSTEM_ERROR
  */
 export function requireServedExpression(expressionType: string | undefined, propertyFilter: boolean): void {
   if (isTagExpression(expressionType) || (propertyFilter && expressionType === SQL_EXPRESSION)) return;

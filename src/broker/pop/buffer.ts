@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Check points that wait in memory for their acknowledgements (`enablePopBufferMerge`): most messages are dealt with
- * in seconds, and then neither check point nor acknowledgements go to the log. What is not acknowledged in
- * `popCkStayBufferTime` is written, with what was. [RMQ PopBufferMergeService]
+ * Buffers checkpoints in memory until they are acknowledged (`enablePopBufferMerge`). Most messages are
+ * acknowledged within seconds, and then neither the checkpoint nor the acks reach the log. A checkpoint still
+ * incomplete after `popCkStayBufferTime` is written, along with its acks so far. [RMQ PopBufferMergeService]
  *
- * A group's committed offset stays in front of what is only here. So a crash forgets acknowledgements, and the messages
- * are popped again; it leaves none out.
+ * The committed consumer offset never passes a buffered checkpoint. A crash therefore loses acks and
+ * redelivers messages, but skips none.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { eachSliced } from "../../base/each_sliced.ts";
 import { type CheckPoint, checkPointKey, type PoppedBatch } from "../../protocol/bodies/check_point.ts";
-import { type Appended, StoreRefusedError } from "../../store/types.ts";
+import { StoreRefusedError } from "../../store/types.ts";
+import type { PopPositions } from "./positions.ts";
+import type { ReviveLog } from "./revive_log.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
@@ -22,54 +24,45 @@ export interface PopBufferOptions {
     onWatermark(listener: () => void): void;
     onLoss(listener: (fromOffset?: number) => void): void;
   };
-  positions: {
-    advanceHeld(
-      topic: string,
-      group: string,
-      queueId: number,
-      nextOffset: number,
-    ): (endOffset: number) => void;
-    stepCountOf(topic: string, group: string, queueId: number): number;
-    drop(topic: string, group: string, queueId: number): void;
-  };
-  reviveLog: { appendCheckPoint(checkPoint: CheckPoint, reviveQueueId: number): Appended };
+  positions: Pick<PopPositions, "advanceHeld" | "stepCountOf" | "drop">;
+  reviveLog: Pick<ReviveLog, "appendCheckPoint">;
   settings: () => PopBufferSettings;
 }
 
 export interface PopBufferSettings {
   readonly popBuffer: {
-    /** How long a check point waits here. */
+    /** How long a checkpoint stays buffered. */
     readonly stayMs: number;
-    /** What is visible again so soon after that is written at once. */
+    /** A checkpoint whose invisible time is below `stayMs + leadMs` is written immediately. */
     readonly leadMs: number;
     readonly maxCheckPoints: number;
-    /** Steps of one group in one queue that are not committed. */
+    /** Limit on uncommitted pops per group and queue. */
     readonly maxSteps: number;
   } | undefined;
-  /** A check point can't wait longer in the log. */
+  /** The longest delay that a stored checkpoint can have. */
   readonly timerMaxDelayMs: number;
 }
 
-const LOOK_MS = 200;
+const SCAN_INTERVAL_MS = 200;
 
 interface Held {
   readonly checkPoint: CheckPoint;
   readonly reviveQueueId: number;
   readonly untilMs: number;
-  /** The log must be flushed up to there before it is forgotten: messages of it have check points of their own there. */
+  /** End of the checkpoints that replace this one. The log must be flushed to here before committing. */
   endOffset: number;
   readonly settle: (endOffset: number) => void;
 }
 
 export class PopBuffer {
   #options: PopBufferOptions;
-  /** Those that came first are first. */
+  /** Oldest first. */
   #held = new Map<string, Held>();
-  /** Those whose own check points are appended, and not written yet: a full disk may refuse them. */
-  #leaving = new Map<string, { held: Held; endOffset: number }>();
-  /** Runs while there is something to look at. */
+  /** Appended but not yet written: a full disk may still reject them. */
+  #unwritten = new Map<string, { held: Held; endOffset: number }>();
+  /** Runs only while the buffer is not empty. */
   #timer: Timer | undefined;
-  #looking: Promise<void> | undefined;
+  #scanning: Promise<void> | undefined;
   #isStarted = false;
   #isRefused = false;
 
@@ -84,30 +77,29 @@ export class PopBuffer {
     this.#watch();
   }
 
-  /** Writes everything, so that nothing comes again but what is not acknowledged. */
+  /** Writes all checkpoints, so that only unacknowledged messages are redelivered. */
   stop(): void {
     this.#isStarted = false;
     this.#unwatch();
     for (const _ of this.#write(Infinity));
   }
 
-  /** Forgets everything, as groups go back to what they have committed. */
+  /** Discards all checkpoints, for when groups fall back to their committed offsets. */
   clear(): void {
     this.#held.clear();
-    this.#leaving.clear();
+    this.#unwritten.clear();
   }
 
-  /** Check points that are here. */
   get size(): number {
     return this.#held.size;
   }
 
-  /** Keeps a check point, and moves the group on to `nextOffset`. False: it has to be written at once. */
+  /** Buffers a checkpoint and advances the group to `nextOffset`. If false, the caller must write it. */
   hold(checkPoint: CheckPoint, reviveQueueId: number, nextOffset: number): boolean {
     const { popBuffer, timerMaxDelayMs } = this.#options.settings();
     if (popBuffer === undefined || this.#held.size >= popBuffer.maxCheckPoints) return false;
     if (checkPoint.invisibleMs < popBuffer.stayMs + popBuffer.leadMs) return false;
-    // the log would not take it later either
+    // The log would reject it later.
     if (checkPoint.invisibleMs > timerMaxDelayMs) return false;
     const { positions, clock } = this.#options;
     const { topic, group, queueId } = checkPoint;
@@ -123,8 +115,8 @@ export class PopBuffer {
   }
 
   /**
-   * Notes that messages are acknowledged. False: their check point is not here.
-   * @param endOffset end of a check point that takes their place
+   * Records acks. Returns false if the checkpoint is not buffered.
+   * @param endOffset log end of the checkpoint that takes over these messages, if any
    */
   ack(batch: PoppedBatch, offsets: readonly number[], endOffset = 0): boolean {
     const key = checkPointKey(batch);
@@ -145,12 +137,12 @@ export class PopBuffer {
 
   #watch(): void {
     if (!this.#isStarted) return;
-    this.#timer ??= this.#options.clock.every(LOOK_MS, () => {
-      this.#looking ??= this.#look().finally(() => this.#looking = undefined);
+    this.#timer ??= this.#options.clock.every(SCAN_INTERVAL_MS, () => {
+      this.#scanning ??= this.#scan().finally(() => this.#scanning = undefined);
     });
   }
 
-  async #look(): Promise<void> {
+  async #scan(): Promise<void> {
     const { clock } = this.#options;
     await eachSliced(clock, this.#write(clock.monotonicMs()), () => {});
     if (this.#held.size === 0) this.#unwatch();
@@ -161,34 +153,34 @@ export class PopBuffer {
     this.#timer = undefined;
   }
 
-  /** Lets groups commit what has its check point in the log now. */
+  /** Allows commits past the checkpoints that have been written. */
   #settleWritten(): void {
-    for (const [key, { held, endOffset }] of this.#leaving) {
+    for (const [key, { held, endOffset }] of this.#unwritten) {
       if (endOffset > this.#options.store.writtenOffset) return;
-      this.#leaving.delete(key);
+      this.#unwritten.delete(key);
       held.settle(Math.max(endOffset, held.endOffset));
     }
   }
 
-  /** What is in memory is not lost by that: popped again, each message would come twice, acknowledged or not. */
+  /** Buffered checkpoints survive a failed write: dropping them would redeliver acknowledged messages. */
   #onLoss(fromOffset = 0): void {
     this.#settleWritten();
-    const unwritten = [...this.#leaving].map(([key, { held }]) => [key, held] as const);
-    this.#leaving.clear();
+    const unwritten = [...this.#unwritten].map(([key, { held }]) => [key, held] as const);
+    this.#unwritten.clear();
     this.#held = new Map([...unwritten, ...this.#held]);
     const { positions } = this.#options;
     for (const { checkPoint: { topic, group, queueId }, endOffset } of this.#held.values()) {
-      // the check point that was to take its place is gone
+      // The replacement checkpoint was lost.
       if (endOffset > fromOffset) positions.drop(topic, group, queueId);
     }
     for (const [key, { checkPoint: { topic, group, queueId } }] of this.#held) {
-      // the group goes back to what it has committed, which is before this one
+      // The group falls back to its committed offset, which precedes this checkpoint.
       if (positions.stepCountOf(topic, group, queueId) === 0) this.#held.delete(key);
     }
     this.#watch();
   }
 
-  /** Writes what has waited long enough, one with each step. What the store does not take is tried again. */
+  /** Writes expired checkpoints, one per step. The next scan retries any that the store rejects. */
   *#write(nowMs: number): Iterable<void> {
     const all = this.#held;
     for (const [key, held] of all) {
@@ -196,12 +188,12 @@ export class PopBuffer {
       try {
         const { endOffset } = this.#options.reviveLog.appendCheckPoint(held.checkPoint, held.reviveQueueId);
         this.#held.delete(key);
-        this.#leaving.set(key, { held, endOffset });
+        this.#unwritten.set(key, { held, endOffset });
         this.#isRefused = false;
       } catch (error) {
-        // the store itself says why it takes nothing
+        // The store logs its own rejections.
         if (!this.#isRefused && !(error instanceof StoreRefusedError)) {
-          logger.error("a check point can't be written, it is tried again: {error}", { error });
+          logger.error("can't write a pop checkpoint, will retry: {error}", { error });
         }
         this.#isRefused = true;
         return;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The parts of POP consumption, put together: a group's members pop messages of any queue, each message is one
- * member's until it is acknowledged or its invisible time is over. What was popped stands in check points in the
- * revive topic, so it outlives the broker, and can be read by Apache's.
+ * Assembles the parts of POP consumption. Members of a group pop from any queue, and a message belongs to one
+ * member until it is acknowledged or its invisible time ends. Pops are recorded as checkpoints in the revive
+ * topic, so they survive restarts and Apache can read them.
  */
 import { join } from "node:path";
 import { setImmediate } from "node:timers";
@@ -35,9 +35,9 @@ import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { Revive } from "./revive.ts";
 import { ReviveLog, reviveTopicOf } from "./revive_log.ts";
 
-/** What is popped elsewhere has its check points there. */
+/** Checkpoints that another broker stores are not buffered. */
 const NO_BUFFER = { popBuffer: undefined, timerMaxDelayMs: 0 };
-/** And nobody tells here what became of it. */
+/** In-flight counts are unreliable when another broker revives the messages. */
 const NO_LIMIT = { maxPopsInFlight: Infinity };
 
 export interface PopConsumptionOptions {
@@ -45,22 +45,21 @@ export interface PopConsumptionOptions {
   clock: Clock;
   /** The `config` folder of the store. */
   directory: string;
-  /** What is read, and where check points go. */
+  /** Supplies messages and stores checkpoints. */
   store: ServiceStore;
-  /** Tells of new messages. */
   arrivals: Pick<MessageStore, "onArrival" | "onWatermark">;
   topics: Topics;
   groups: Groups;
   offsets: ConsumerOffsets;
   deletedTopics: Pick<DeletedTopics, "ends">;
-  /** When what is stored in `store` may be acknowledged. */
+  /** Decides when a write to `store` may be acknowledged. */
   durability: Pick<Durability, "when">;
-  /** Messages of other brokers whose check points came here. */
+  /** Reads the messages of checkpoints forwarded by other brokers. */
   remote: RemoteMessages;
   statistics: Statistics;
   unreadable: UnreadablePlaces;
   storeHost: StoredHost;
-  /** What asks for a moment is stored as it is: another broker lets it wait. */
+  /** True if checkpoints go to another broker, which then also schedules them. */
   storesRemotely: boolean;
   timers: PopTimers;
   settings: () => BrokerSettings;
@@ -69,11 +68,11 @@ export interface PopConsumptionOptions {
 /** What POP needs of timed messages. */
 export interface PopTimers {
   /**
-   * The draft as it is stored to come to its queue at the time that its property TIMER_DELIVER_MS names.
-   * @throws ResponseError when that is too far away
+   * Converts a draft into a timed message that is delivered at its TIMER_DELIVER_MS.
+   * @throws ResponseError if that time is too far ahead
    */
   draftFor(draft: MessageDraft): MessageDraft;
-  /** What was stored by this time, and was due by then, is in its queue. */
+  /** Every timed message stored and due by this time has been delivered. */
   deliveredUpToMs(): number;
 }
 
@@ -81,19 +80,18 @@ export class PopConsumption {
   readonly modes: RequestModes;
   readonly positions: PopPositions;
   readonly order: PopOrder;
-  /** Pops that wait. */
+  /** Long-polling pops. */
   readonly hold: PopHold;
-  /** Notifications that wait. */
+  /** Long-polling notification requests. */
   readonly notifications: PopHold;
   readonly inFlight: PopInFlight;
   readonly counts = new PopCounts();
   readonly reviveLog: ReviveLog;
-  /** Check points that wait in memory. */
   readonly buffer: PopBuffer;
   readonly reader: PopReader;
   readonly revive: Revive;
   readonly durability: Pick<Durability, "when">;
-  /** Check points are stored by another broker. */
+  /** True if another broker stores the checkpoints. */
   readonly storesRemotely: boolean;
   #reviveTopic: string;
   #options: PopConsumptionOptions;
@@ -102,8 +100,8 @@ export class PopConsumption {
   /** @throws ConfigFileError */
   constructor(options: PopConsumptionOptions) {
     this.#options = options;
-    const { files, clock, directory, store, topics, groups, offsets, settings, storeHost } = options;
-    const { arrivals, remote } = options;
+    const { files, clock, directory, store, arrivals, topics, groups, offsets, settings, storeHost } =
+      options;
     this.durability = options.durability;
     this.storesRemotely = options.storesRemotely;
     const { clusterName, brokerName, consumerOffsetFlushIntervalMs } = settings();
@@ -129,10 +127,9 @@ export class PopConsumption {
       settings: options.storesRemotely ? () => NO_LIMIT : settings,
       onFree: (topic, group) => this.hold.wakeGroup(normalTopicOf(topic, group), group),
     });
-    const inFlight = this.inFlight;
+    const { inFlight, counts } = this;
     const { timers, statistics } = options;
     const timed = (draft: MessageDraft) => options.storesRemotely ? draft : timers.draftFor(draft);
-    const counts = this.counts;
     this.reviveLog = new ReviveLog({ store, clock, storeHost, reviveTopic, timed, counts });
     const { positions, reviveLog } = this;
     this.buffer = new PopBuffer({
@@ -146,27 +143,19 @@ export class PopConsumption {
       onQueueFree: (topic, group, queueId) => this.wakeAt(topic, group, queueId),
     });
     this.revive = new Revive({
-      ...{
-        store,
-        clock,
-        topics,
-        groups,
-        offsets,
-        deletedTopics: options.deletedTopics,
-        reviveLog: this.reviveLog,
-        statistics,
-        storeHost,
-        settings,
-      },
-      ...{ inFlight, brokerName, reviveTopic, remote, counts, unreadable: options.unreadable },
-      storesRemotely: options.storesRemotely,
+      ...options,
+      reviveLog,
+      inFlight,
+      brokerName,
+      reviveTopic,
+      counts,
       whenStored: (endOffset, settle) => options.durability.when(endOffset, true, settle),
       deliveredUpToMs: () => timers.deliveredUpToMs(),
       onRevived: (topic, group) => this.#wakeGroup(topic, group),
     });
   }
 
-  /** Whether nothing is given out, whoever waited for it before. */
+  /** While paused, nothing is delivered, not even to requests that were already waiting. */
   get isPaused(): boolean {
     return this.#isPaused;
   }
@@ -178,19 +167,19 @@ export class PopConsumption {
     this.revive.start();
   }
 
-  /** Answers who waits: to be called while answers still reach their connections. */
+  /** Responds to all waiting requests. Call it while connections are still open. */
   stopWaiting(): void {
     this.hold.stop();
     this.notifications.stop();
   }
 
-  /** @throws ResponseError when what was popped in order can't be written */
+  /** @throws ResponseError if the state of ordered pops can't be saved */
   async stop(): Promise<void> {
     this.stopWaiting();
     await this.pause();
   }
 
-  /** Gives nothing out again until the next start. @throws ResponseError when what was popped in order can't be written */
+  /** Stops delivery until `start`. @throws ResponseError if the state of ordered pops can't be saved */
   async pause(): Promise<void> {
     this.#isPaused = true;
     this.buffer.stop();
@@ -198,13 +187,13 @@ export class PopConsumption {
     await this.order.stop();
   }
 
-  /** Another broker pops from now on, from what is committed. To be called when all check points are stored, or lost. */
+  /** Drops uncommitted progress when another broker takes over. All checkpoints must be stored or lost. */
   forgetAhead(): void {
     this.buffer.clear();
     this.positions.forgetAhead();
   }
 
-  /** Wakes who waits for messages of a queue; those of a retry topic are for all who wait for its topic. */
+  /** Wakes requests waiting on a queue. A retry queue also wakes those waiting on its original topic. */
   wakeAt(topic: string, group: string, queueId: number): void {
     this.hold.wakeOneAtAny(topic, group, queueId);
     this.notifications.wakeOneAtAny(topic, group, queueId);
@@ -233,7 +222,7 @@ export class PopConsumption {
     this.order.forgetTopic(topic);
     this.inFlight.forgetTopic(topic);
     this.counts.forgetTopic(topic);
-    // When it is gone: served before, they would wait on, and their groups have positions in it again.
+    // Wake after the deletion. Requests served earlier would keep waiting and recreate consumer offsets.
     setImmediate(() => {
       this.hold.wakeTopic(topic);
       this.notifications.wakeTopic(topic);

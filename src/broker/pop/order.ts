@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Pops in order: while a message of a queue's last batch is neither acknowledged nor past its invisible time,
- * the group is given nothing of the queue. Kept in `config/consumerOrderInfo.json`, written at intervals; what a
- * crash takes from it shows as messages that come again or as a wait, never as one left out, since the group's
- * committed offset is what it goes on from. [RMQ ConsumerOrderInfoManager]
+ * Ordered pops. A queue is blocked for a group while any message of its last batch is unacknowledged and
+ * still invisible. The state is saved periodically to `config/consumerOrderInfo.json`. A crash can cause
+ * redelivery or a wait, but skips nothing, because the group resumes from its committed offset.
+ * [RMQ ConsumerOrderInfoManager]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -19,22 +19,23 @@ import {
 import { offsetCountItem, queueCountItem, retryFlagOf } from "../../protocol/pop_receipt.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
 import type { JsonFile } from "../files/json_file.ts";
+import { queueKey } from "./queue_key.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
-/** A queue that nobody has popped from for so long is forgotten. */
-const FORGET_MS = 24 * 3_600_000;
+/** State is dropped for queues that are idle for this long. */
+const MAX_IDLE_MS = 24 * 3_600_000;
 
 export interface PopOrderOptions {
   file: JsonFile;
   clock: Clock;
   flushIntervalMs: number;
-  /** Queues that the topic has for readers; 0 without such a topic. */
+  /** The number of read queues; 0 for an unknown topic. */
   queueCountOf: (topic: string) => number;
-  /** Offset of the message that comes next. */
+  /** The queue's max offset. */
   endOf: (topic: string, queueId: number) => number;
   hasGroup: (group: string) => boolean;
-  /** Called when a queue's messages may be given out again without an acknowledgement. */
+  /** Called when a queue is unblocked because its invisible time has ended. */
   onFree: (topic: string, group: string, queueId: number) => void;
 }
 
@@ -43,8 +44,8 @@ interface Entry extends QueueOrder {
 }
 
 /**
- * What an acknowledgement came to: the next offset to commit; that it is too late; that there is no such message; that
- * nothing is known of its batch, as after a crash.
+ * The result of an ack: the offset to commit, STALE for an earlier batch, UNKNOWN for a message outside the
+ * batch, or FORGOTTEN if no batch is recorded, as after a crash.
  */
 export type OrderAck = number | "STALE" | "UNKNOWN" | "FORGOTTEN";
 
@@ -59,19 +60,22 @@ export class PopOrder {
   constructor(options: PopOrderOptions) {
     this.#options = options;
     for (const { topic, group, queueId, info } of options.file.load(orderTableFromJson) ?? []) {
-      // A power cut has taken its messages: an acknowledgement would pass over those that take their place.
+      // The batch was lost in a power failure. An ack would skip the new messages at the same offsets.
       if (info.offsets[info.offsets.length - 1] >= options.endOf(topic, queueId)) continue;
       const entry: Entry = { topic, group, queueId, info, timer: undefined };
-      this.#entries.set(keyOf(topic, group, queueId), entry);
+      this.#entries.set(queueKey(topic, group, queueId), entry);
     }
   }
 
   start(): void {
-    this.#timer = this.#options.clock.every(this.#options.flushIntervalMs, () => void this.#flushLater());
+    this.#timer = this.#options.clock.every(
+      this.#options.flushIntervalMs,
+      () => void this.#flushInBackground(),
+    );
     for (const entry of this.#entries.values()) this.#watch(entry);
   }
 
-  /** Writes what is not written yet. @throws ResponseError */
+  /** Saves pending changes. @throws ResponseError */
   async stop(): Promise<void> {
     this.#timer?.cancel();
     for (const { timer } of this.#entries.values()) timer?.cancel();
@@ -80,29 +84,24 @@ export class PopOrder {
     this.#isChanged = false;
   }
 
-  /** Whether a request has to wait for those messages; the one that was given them may repeat itself. */
+  /** Whether a pop must wait for the last batch. A retry with the same attempt id is never blocked. */
   isBlocked(topic: string, group: string, queueId: number, attemptId: string | undefined): boolean {
-    const entry = this.#entries.get(keyOf(topic, group, queueId));
+    const entry = this.#entries.get(queueKey(topic, group, queueId));
     if (entry === undefined) return false;
     const { info, timer } = entry;
     if (info.attemptId !== undefined && info.attemptId === attemptId) return false;
     const nowMs = this.#nowMs();
-    // the clock was set back since: only the timer knows how long it was
+    // If the clock was set back since the pop, only the timer knows the elapsed time.
     return info.popTimeMs > nowMs ? timer !== undefined : freeAtMs(info) > nowMs;
   }
 
-  /** Remembers a batch that is given out now. @returns items of the answer's `orderCountInfo` */
+  /** Records a delivered batch. @returns items for the response's `orderCountInfo` */
   onPopped(
     queue: { topic: string; group: string; queueId: number },
-    batch: {
-      attemptId: string | undefined;
-      popTimeMs: number;
-      invisibleMs: number;
-      offsets: readonly number[];
-    },
+    batch: Pick<OrderInfo, "attemptId" | "popTimeMs" | "invisibleMs" | "offsets">,
   ): string[] {
     const { topic, group, queueId } = queue;
-    const key = keyOf(topic, group, queueId);
+    const key = queueKey(topic, group, queueId);
     const before = this.#entries.get(key);
     const counts = before === undefined ? new Map<number, number>() : countsAfter(before.info, batch);
     const info = {
@@ -122,7 +121,7 @@ export class PopOrder {
   }
 
   ack(topic: string, group: string, queueId: number, queueOffset: number, popTimeMs: number): OrderAck {
-    const entry = this.#entries.get(keyOf(topic, group, queueId));
+    const entry = this.#entries.get(queueKey(topic, group, queueId));
     if (entry === undefined) return "FORGOTTEN";
     const { info } = entry;
     if (info.popTimeMs !== popTimeMs) return "STALE";
@@ -133,7 +132,7 @@ export class PopOrder {
     return info.offsets.find((_, at) => !isAcked(info, at)) ?? info.offsets[info.offsets.length - 1] + 1;
   }
 
-  /** Sets when a message may be given out again; nothing where it belongs to an older batch. */
+  /** Sets when a message becomes visible again. Ignores messages of earlier batches. */
   setVisibleAt(
     topic: string,
     group: string,
@@ -142,18 +141,18 @@ export class PopOrder {
     popTimeMs: number,
     visibleAtMs: number,
   ): void {
-    const entry = this.#entries.get(keyOf(topic, group, queueId));
+    const entry = this.#entries.get(queueKey(topic, group, queueId));
     if (entry === undefined || entry.info.popTimeMs !== popTimeMs) return;
     if (!entry.info.offsets.includes(queueOffset)) return;
     entry.info.visibleAtMs.set(queueOffset, visibleAtMs);
     this.#changed(entry);
-    // free by now, which no timer will tell
+    // Already unblocked, so no timer will fire.
     if (entry.timer === undefined) this.#options.onFree(topic, group, queueId);
   }
 
   /** Forgets the last batch of a queue. */
   forget(topic: string, group: string, queueId: number): void {
-    const entry = this.#entries.get(keyOf(topic, group, queueId));
+    const entry = this.#entries.get(queueKey(topic, group, queueId));
     if (entry !== undefined) this.#remove(entry);
   }
 
@@ -167,7 +166,7 @@ export class PopOrder {
 
   #remove(entry: Entry): void {
     entry.timer?.cancel();
-    this.#entries.delete(keyOf(entry.topic, entry.group, entry.queueId));
+    this.#entries.delete(queueKey(entry.topic, entry.group, entry.queueId));
     this.#isChanged = true;
   }
 
@@ -176,13 +175,13 @@ export class PopOrder {
     this.#watch(entry);
   }
 
-  /** Tells when the queue is free, unless that is for an acknowledgement. */
+  /** Schedules `onFree` for the end of the batch's invisible time. */
   #watch(entry: Entry): void {
     entry.timer?.cancel();
     const { popTimeMs } = entry.info;
     const nowMs = this.#nowMs();
     const freeMs = freeAtMs(entry.info);
-    // What was said before the clock was set back counts from the pop on.
+    // A deadline from before the clock was set back is measured from the pop time.
     const waitMs = freeMs - (freeMs > popTimeMs ? Math.max(popTimeMs, nowMs) : nowMs);
     entry.timer = waitMs <= 0 ? undefined : this.#options.clock.after(waitMs, () => {
       entry.timer = undefined;
@@ -190,17 +189,15 @@ export class PopOrder {
     });
   }
 
-  /** Serves others meanwhile. */
-  async #flushLater(): Promise<void> {
+  /** Saves in time slices, without blocking requests. */
+  async #flushInBackground(): Promise<void> {
     if (this.#writing !== undefined) return;
     this.#writing = this.#flush();
     try {
       await this.#writing;
     } catch (error) {
       this.#isChanged = true;
-      logger.error("what was popped in order can't be kept: {error}; tried again at the next interval", {
-        error,
-      });
+      logger.error("can't save the state of ordered pops, will retry: {error}", { error });
     } finally {
       this.#writing = undefined;
     }
@@ -218,8 +215,8 @@ export class PopOrder {
 
   #removeUnused(entry: Entry): void {
     const { queueCountOf, hasGroup } = this.#options;
-    const isLong = this.#nowMs() - entry.info.updatedMs > FORGET_MS;
-    if (isLong || entry.queueId >= queueCountOf(entry.topic) || !hasGroup(entry.group)) this.#remove(entry);
+    const isIdle = this.#nowMs() - entry.info.updatedMs > MAX_IDLE_MS;
+    if (isIdle || entry.queueId >= queueCountOf(entry.topic) || !hasGroup(entry.group)) this.#remove(entry);
   }
 
   #nowMs(): number {
@@ -231,7 +228,7 @@ function isAcked(info: OrderInfo, index: number): boolean {
   return (info.acked & (1 << index)) !== 0;
 }
 
-/** When no message of the batch keeps the queue any more; 0 where none does. */
+/** When the last unacknowledged message becomes visible; 0 if all are acknowledged. */
 function freeAtMs(info: OrderInfo): number {
   let freeMs = 0;
   for (const [index, offset] of info.offsets.entries()) {
@@ -241,7 +238,7 @@ function freeAtMs(info: OrderInfo): number {
   return freeMs;
 }
 
-/** How often the messages of a batch were given out before it. */
+/** How many times each message of a batch was delivered before. */
 function countsAfter(
   before: OrderInfo,
   batch: { attemptId: string | undefined; offsets: readonly number[] },
@@ -252,8 +249,4 @@ function countsAfter(
     if (before.offsets.includes(offset)) counts.set(offset, (before.counts.get(offset) ?? 0) + 1);
   }
   return counts;
-}
-
-function keyOf(topic: string, group: string, queueId: number): string {
-  return `${queueId}@${topic}@${group}`;
 }

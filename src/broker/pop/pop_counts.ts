@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Check points, acknowledgements and messages that come again, counted since the start. [RMQ PopMetricsManager] */
+/** Counts checkpoints, acks and revived messages since startup. [RMQ PopMetricsManager] */
 import { MessageIllegalError } from "../../store/types.ts";
 
 export type PopRecordKind = "CK" | "ACK";
 
-/** How storing ended, in Apache's words. [RMQ PutMessageStatus] */
+/** The result of a write, as Apache names it. [RMQ PutMessageStatus] */
 export type PutStatus = "PUT_OK" | "MESSAGE_ILLEGAL" | "SERVICE_NOT_AVAILABLE";
 
 export function putStatusOf(error: unknown): PutStatus {
   return error instanceof MessageIllegalError ? "MESSAGE_ILLEGAL" : "SERVICE_NOT_AVAILABLE";
 }
 
-/** Of one group of a topic, by kind (and queue of the revive topic), and by how it ended. */
+/** Counts for one group and topic. */
 interface GroupCounts {
   /** By `kind@status`. */
   readonly put: Map<string, number>;
@@ -21,24 +21,24 @@ interface GroupCounts {
   readonly revived: Map<string, number>;
 }
 
-/** Clients choose names, and each costs memory. */
+/** Bounds memory, since clients choose the names. */
 const MAX_GROUPS = 20_000;
 
 export class PopCounts {
   readonly #topics = new Map<string, Map<string, GroupCounts>>();
   #groupCount = 0;
 
-  /** A check point or an acknowledgement was written, or could not be. */
+  /** Counts an attempt to write a checkpoint or ack. */
   onPut(topic: string, group: string, kind: PopRecordKind, status: PutStatus): void {
     increment(this.#of(topic, group)?.put, `${kind}@${status}`);
   }
 
-  /** One was read when its time had come. */
+  /** Counts a checkpoint or ack read from the revive topic. */
   onGot(topic: string, group: string, kind: PopRecordKind, reviveQueueId: number): void {
     increment(this.#of(topic, group)?.got, `${kind}@${reviveQueueId}`);
   }
 
-  /** A message came to the retry topic, or could not. */
+  /** Counts an attempt to write a message to the retry topic. */
   onRevived(topic: string, group: string, status: PutStatus): void {
     increment(this.#of(topic, group)?.revived, status);
   }

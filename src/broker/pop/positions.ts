@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How far groups have popped. What was popped is committed when its check point is flushed, or needed no more, and
- * not before: until then only the check point in memory knows of messages that nobody would be given again. Positions
- * ahead of what is committed are kept here; a crash forgets them, and the messages are popped again.
+ * Tracks pop offsets that are ahead of the committed consumer offsets. A pop is committed only once its
+ * checkpoint is flushed or no longer needed; otherwise a crash could lose the only record of messages that
+ * need redelivery. After a crash, uncommitted messages are popped again.
  */
 import { NO_OFFSET } from "../offsets/offset_table.ts";
+import { queueKey } from "./queue_key.ts";
 
 export interface PositionsOptions {
   store: {
@@ -24,7 +25,7 @@ interface Position {
   readonly group: string;
   readonly queueId: number;
   nextOffset: number;
-  /** Steps that are not committed yet, in the order of the queue; those before `head` are. */
+  /** One step per pop, in queue order. Steps before `head` are committed. */
   readonly steps: Step[];
   head: number;
   isDropped: boolean;
@@ -33,16 +34,16 @@ interface Position {
 interface Step {
   readonly position: Position;
   readonly nextOffset: number;
-  /** End of the check point in the log; undefined while that is in memory only. */
+  /** End of the checkpoint in the log; undefined while it is buffered. */
   endOffset: number | undefined;
-  /** It may be committed as soon as those before it are. */
+  /** Can be committed once all earlier steps are. */
   isReady: boolean;
 }
 
 export class PopPositions {
   #options: PositionsOptions;
   #positions = new Map<string, Position>();
-  /** In the order of their ends. */
+  /** Sorted by `endOffset`. */
   #steps: Step[] = [];
   #head = 0;
   #lastEndOffset = 0;
@@ -56,22 +57,22 @@ export class PopPositions {
   /** The offset of the group's next message, or `NO_OFFSET`. */
   next(topic: string, group: string, queueId: number): number {
     const committed = this.#options.offsets.query(group, topic, queueId);
-    const ahead = this.#positions.get(keyOf(topic, group, queueId))?.nextOffset ?? NO_OFFSET;
+    const ahead = this.#positions.get(queueKey(topic, group, queueId))?.nextOffset ?? NO_OFFSET;
     return Math.max(committed, ahead);
   }
 
   /**
-   * Moves on, and commits when the check point that ends at `endOffset` of the log is flushed; without one, when
-   * those before are.
+   * Advances to `nextOffset`. Commits once the log is flushed to `endOffset`, the end of the checkpoint, or
+   * without a checkpoint once the earlier steps are committed.
    */
   advance(topic: string, group: string, queueId: number, nextOffset: number, endOffset?: number): void {
-    this.#expect(this.#step(topic, group, queueId, nextOffset), endOffset ?? 0);
+    this.#awaitFlush(this.#step(topic, group, queueId, nextOffset), endOffset ?? 0);
     if (endOffset === undefined) this.#commitFlushed();
   }
 
   /**
-   * Moves on with a check point that is in memory only; neither this nor what comes behind it in the queue is committed
-   * until the returned function is called with the end of what the log must have by then, 0 for nothing.
+   * Advances past a buffered checkpoint. This and later steps of the queue stay uncommitted until the
+   * returned function is called with the log offset that must be flushed first (0 for none).
    */
   advanceHeld(
     topic: string,
@@ -82,19 +83,19 @@ export class PopPositions {
     const step = this.#step(topic, group, queueId, nextOffset);
     return (endOffset) => {
       if (step.position.isDropped || step.endOffset !== undefined) return;
-      this.#expect(step, endOffset);
+      this.#awaitFlush(step, endOffset);
       this.#commitFlushed();
     };
   }
 
   /** Steps of a queue that are not committed yet. */
   stepCountOf(topic: string, group: string, queueId: number): number {
-    const position = this.#positions.get(keyOf(topic, group, queueId));
+    const position = this.#positions.get(queueKey(topic, group, queueId));
     return position === undefined ? 0 : position.steps.length - position.head;
   }
 
   #step(topic: string, group: string, queueId: number, nextOffset: number): Step {
-    const key = keyOf(topic, group, queueId);
+    const key = queueKey(topic, group, queueId);
     let position = this.#positions.get(key);
     if (position === undefined) {
       position = { topic, group, queueId, nextOffset, steps: [], head: 0, isDropped: false };
@@ -106,15 +107,15 @@ export class PopPositions {
     return step;
   }
 
-  #expect(step: Step, endOffset: number): void {
+  #awaitFlush(step: Step, endOffset: number): void {
     this.#lastEndOffset = Math.max(this.#lastEndOffset, endOffset);
     step.endOffset = this.#lastEndOffset;
     this.#steps.push(step);
   }
 
-  /** Forgets what is ahead of the committed offset of a queue, which someone has set anew. */
+  /** Drops a queue's uncommitted progress, as after an offset reset. */
   drop(topic: string, group: string, queueId: number): void {
-    const key = keyOf(topic, group, queueId);
+    const key = queueKey(topic, group, queueId);
     const position = this.#positions.get(key);
     if (position === undefined) return;
     position.isDropped = true;
@@ -136,12 +137,12 @@ export class PopPositions {
     return count;
   }
 
-  /** Queues with a position that is ahead of what is committed. */
+  /** The number of queues with uncommitted progress. */
   get count(): number {
     return this.#positions.size;
   }
 
-  /** Queues with a check point that is lost go back to what is committed. */
+  /** Queues that lost a checkpoint fall back to their committed offset. */
   #onLoss(fromOffset = 0): void {
     const steps = this.#steps.slice(this.#head);
     this.#steps = steps.filter(({ endOffset }) => endOffset! <= fromOffset);
@@ -153,7 +154,7 @@ export class PopPositions {
     }
   }
 
-  /** Forgets all that is not committed: somebody else goes on from there. */
+  /** Drops all uncommitted progress, for when another broker takes over. */
   forgetAhead(): void {
     this.#forget(() => true);
     this.#steps = [];
@@ -161,9 +162,9 @@ export class PopPositions {
     this.#lastEndOffset = 0;
   }
 
-  #forget(isMeant: (position: Position) => boolean): void {
+  #forget(matches: (position: Position) => boolean): void {
     for (const position of this.#positions.values()) {
-      if (isMeant(position)) this.drop(position.topic, position.group, position.queueId);
+      if (matches(position)) this.drop(position.topic, position.group, position.queueId);
     }
   }
 
@@ -185,13 +186,13 @@ export class PopPositions {
     }
   }
 
-  /** Commits what is ready, up to the first step that is not. */
+  /** Commits the leading steps that are ready. */
   #commit(position: Position): void {
     if (position.isDropped) return;
     const { topic, group, queueId, steps } = position;
     let nextOffset = NO_OFFSET;
     while (steps[position.head]?.isReady) nextOffset = steps[position.head++].nextOffset;
-    if (position.head === steps.length) this.#positions.delete(keyOf(topic, group, queueId));
+    if (position.head === steps.length) this.#positions.delete(queueKey(topic, group, queueId));
     else if (position.head > 1024 && position.head * 2 > steps.length) {
       steps.splice(0, position.head);
       position.head = 0;
@@ -202,8 +203,4 @@ export class PopPositions {
       offsets.commit(group, topic, queueId, nextOffset);
     }
   }
-}
-
-function keyOf(topic: string, group: string, queueId: number): string {
-  return `${queueId}@${topic}@${group}`;
 }

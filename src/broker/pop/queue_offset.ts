@@ -6,8 +6,8 @@ import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 
 /**
- * The number of a message in the queue that it was read from: a light queue's stands in its properties, unless
- * it was sent there by name.
+ * A message's offset in the queue it was read from. The offset in a light queue is stored in the properties,
+ * unless the message was sent directly to that queue.
  */
 export function queueOffsetIn(topic: string, record: MessageRecord): number {
   if (!isLightName(topic) || record.topic === topic) return record.queueOffset;
@@ -17,7 +17,7 @@ export function queueOffsetIn(topic: string, record: MessageRecord): number {
   return offset === undefined || offset === "" ? NaN : Number(offset);
 }
 
-/** The same for all messages of an answer of the store. @throws Error for a message that was not read from there */
+/** The queue offsets of all records of a read. @throws Error if a record is not from that light queue */
 export function queueOffsetsIn(topic: string, records: readonly Uint8Array[]): number[] {
   if (!isLightName(topic)) return mapRecords(records, storedQueueOffset);
   return mapRecords(records, (bytes, at) => {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Reads messages for a pop: queue by queue from where the group has come, a check point for each queue that gave
- * something. What is read is the group's no longer until its invisible time has passed, so no answer may leave
- * before the check points are as safe as a sent message. [RMQ PopMessageProcessor.popMsgFromQueue]
+ * Reads messages for a pop, queue by queue, and creates a checkpoint for each queue that had any. Only the
+ * checkpoint brings unacknowledged messages back, so the response must wait until it is as durable as a sent
+ * message. [RMQ PopMessageProcessor.popMsgFromQueue]
  */
 import { Buffer } from "node:buffer";
 import {
@@ -17,7 +17,7 @@ import { measureRecord, type MessageRecord, writeRecord } from "../../protocol/m
 import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
-import { type CheckPoint, MAX_CHECK_POINT_MESSAGES } from "../../protocol/bodies/check_point.ts";
+import { MAX_CHECK_POINT_MESSAGES } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { PopInitMode } from "../../protocol/headers/pop.ts";
 import { isMediumError } from "../../store/files/files.ts";
@@ -25,6 +25,7 @@ import {
   type Appended,
   type GetLimits,
   type GetResult,
+  MAX_PROPERTIES_BYTES,
   type MessageFilter,
   QueueRefusedError,
   type ReadableQueues,
@@ -33,6 +34,12 @@ import {
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { queueOffsetsIn } from "./queue_offset.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
+import type { PopBuffer } from "./buffer.ts";
+import type { PopInFlight } from "./in_flight.ts";
+import type { PopOrder } from "./order.ts";
+import type { PopPositions } from "./positions.ts";
+import { queueKey } from "./queue_key.ts";
+import type { ReviveLog } from "./revive_log.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
@@ -45,55 +52,34 @@ export interface PopReaderOptions {
     commit(group: string, topic: string, queueId: number, offset: number): void;
     takeReset(group: string, topic: string, queueId: number): number | undefined;
   };
-  positions: {
-    next(topic: string, group: string, queueId: number): number;
-    advance(topic: string, group: string, queueId: number, nextOffset: number, endOffset?: number): void;
-    drop(topic: string, group: string, queueId: number): void;
-  };
-  order: {
-    isBlocked(topic: string, group: string, queueId: number, attemptId: string | undefined): boolean;
-    onPopped(
-      queue: { topic: string; group: string; queueId: number },
-      batch: {
-        attemptId: string | undefined;
-        popTimeMs: number;
-        invisibleMs: number;
-        offsets: readonly number[];
-      },
-    ): string[];
-    forget(topic: string, group: string, queueId: number): void;
-  };
-  inFlight: {
-    isFull(topic: string, group: string, queueId: number): boolean;
-    add(topic: string, group: string, queueId: number, messageCount: number): void;
-    clear(topic: string, group: string, queueId: number): void;
-  };
-  reviveLog: { appendCheckPoint(checkPoint: CheckPoint, reviveQueueId: number): Appended };
-  /** Check points may wait in memory. */
-  buffer: { hold(checkPoint: CheckPoint, reviveQueueId: number, nextOffset: number): boolean };
+  positions: Pick<PopPositions, "next" | "advance" | "drop">;
+  order: Pick<PopOrder, "isBlocked" | "onPopped" | "forget">;
+  inFlight: Pick<PopInFlight, "isFull" | "add" | "clear">;
+  reviveLog: Pick<ReviveLog, "appendCheckPoint">;
+  buffer: Pick<PopBuffer, "hold">;
   statistics: {
     onDelivered(topic: string, group: string, messageCount: number, byteCount: number): void;
     onGetMiss(): void;
   };
-  /** Called when a queue may be read again that somebody has passed over because it was busy. */
+  /** Called when a queue that a pop skipped as busy can be read again. */
   onQueueFree: (topic: string, group: string, queueId: number) => void;
   clock: Pick<Clock, "monotonicMs">;
   brokerName: string;
-  /** Of a slave: groups stay where it has nothing, for its master may have what they are to be given there. */
+  /** True on a slave that must not correct out-of-range offsets: its master may have those messages. */
   leavesOffsets?: () => boolean;
   settings: () => PopReaderSettings;
 }
 
 export interface PopReaderSettings {
-  /** A new group that wants the newest begins with the oldest in memory. */
+  /** A new group that asks for the latest offset starts at 0 if that message is still in memory. */
   readonly popStartsInMemory: boolean;
   /** Messages of retry topics show the retry topic's name. */
   readonly popShowsRetryTopic: boolean;
 }
 
-/** What is asked for, whatever the queue. */
+/** The parameters of a pop that apply to all queues. */
 export interface PopQuery {
-  /** As asked for; queues of retry topics are read for it as well. */
+  /** The requested topic, even while one of its retry topics is read. */
   readonly topic: string;
   readonly group: string;
   readonly maxCount: number;
@@ -104,45 +90,45 @@ export interface PopQuery {
   readonly attemptId: string | undefined;
   readonly filter: MessageFilter | undefined;
   readonly popTimeMs: number;
-  /** Where check points go; `ORDER_REVIVE_QUEUE` for a pop in order. */
+  /** The revive queue for the checkpoints; `ORDER_REVIVE_QUEUE` for an ordered pop. */
   readonly reviveQueueId: number;
 }
 
-/** What was read so far for one answer. */
+/** Accumulates the result of one pop. */
 export class Popped {
   readonly records: Uint8Array[] = [];
   messageCount = 0;
   byteCount = 0;
-  /** Messages that are there and were not read. */
+  /** Messages left in the queues. */
   restCount = 0;
   readonly startOffsets: string[] = [];
   readonly messageOffsets: string[] = [];
   readonly orderCounts: string[] = [];
-  /** End of the last check point in the log. */
+  /** End of the last checkpoint in the log. */
   endOffset = 0;
-  /** Something was passed over, and what comes behind it was not looked at yet. */
+  /** Messages were skipped, and later ones have not been examined yet. */
   hasMore = false;
-  /** A queue was left out because another pop was reading it, or for what the group has of it: it may be free by now. */
+  /** A queue was skipped because it was being read, blocked or at its in-flight limit. It may be free now. */
   sawBusy = false;
-  /** Messages were found, and can't be given out now: to look again would find the same. */
+  /** Messages were found but can't be delivered now, so an immediate retry is pointless. */
   isRefused = false;
 }
 
 export class PopReader {
   #options: PopReaderOptions;
-  /** Queues that are being read (reading waits only for a disk), and whether another pop has passed one over. */
+  /** Queues with a disk read in progress, and whether another pop skipped them meanwhile. */
   #busy = new Map<string, boolean>();
-  /** Where a group can't go on because the disk can't be read, which is told once, and when it is tried again. */
-  #unreadable = new Map<string, { offset: number; againMs: number }>();
+  /** Offsets at which a disk error blocks a group (logged once), and when to retry. */
+  #unreadable = new Map<string, { offset: number; retryAtMs: number }>();
 
   constructor(options: PopReaderOptions) {
     this.#options = options;
   }
 
-  /** Reads a queue of the topic, or of a retry topic of it, into `popped`. A promise only where the disk is waited for. */
+  /** Reads one queue of the topic or its retry topic into `popped`. Returns a promise only for disk reads. */
   read(query: PopQuery, topic: string, queueId: number, popped: Popped): void | Promise<void> {
     const { group } = query;
-    const key = `${queueId}@${topic}@${group}`;
+    const key = queueKey(topic, group, queueId);
     const { positions, order, inFlight } = this.#options;
     if (this.#busy.has(key)) {
       this.#busy.set(key, true);
@@ -152,7 +138,7 @@ export class PopReader {
       }
       return;
     }
-    // in order, what was not acknowledged is popped again by the group itself
+    // Ordered pops are exempt: they redeliver the unacknowledged messages.
     if (!query.isOrdered && inFlight.isFull(topic, group, queueId)) {
       popped.sawBusy = true;
       popped.restCount += this.#unread(topic, queueId, positions.next(topic, group, queueId));
@@ -160,7 +146,7 @@ export class PopReader {
     }
     const maxCount = Math.min(query.maxCount, MAX_CHECK_POINT_MESSAGES) - popped.messageCount;
     const hasRoom = maxCount > 0 && popped.byteCount < MAX_BYTES;
-    const offset = this.#begin(query, topic, queueId, hasRoom);
+    const offset = this.#startOffset(query, topic, queueId, hasRoom);
     if (query.isOrdered) {
       if (order.isBlocked(topic, group, queueId, query.attemptId)) {
         popped.sawBusy = true;
@@ -168,39 +154,39 @@ export class PopReader {
       }
       inFlight.clear(topic, group, queueId);
     }
-    const place = positions.next(topic, group, queueId);
+    const offsetBeforeRead = positions.next(topic, group, queueId);
     if (!hasRoom) {
       popped.restCount += this.#unread(topic, queueId, offset);
       return;
     }
     const bad = this.#unreadable.get(key);
-    if (bad?.offset === offset && this.#options.clock.monotonicMs() < bad.againMs) return;
+    if (bad?.offset === offset && this.#options.clock.monotonicMs() < bad.retryAtMs) return;
     let result: GetResult | Promise<GetResult>;
     try {
       result = this.#get(topic, queueId, offset, { maxCount, filter: query.filter });
     } catch (error) {
-      return this.#passUnreadable(key, offset, error);
+      return this.#skipUnreadable(key, offset, error);
     }
     if (!(result instanceof Promise)) return this.#take(query, topic, queueId, offset, result, popped);
     this.#busy.set(key, false);
     return result.then(
       (result) => {
-        // The group was set back meanwhile: going on from here would leave out what is before.
+        // If the offset was reset during the read, using the result would skip messages.
         const now = positions.next(topic, group, queueId);
-        if (now === place) return this.#take(query, topic, queueId, offset, result, popped);
+        if (now === offsetBeforeRead) return this.#take(query, topic, queueId, offset, result, popped);
         popped.restCount += this.#unread(topic, queueId, now);
         popped.hasMore = true;
       },
-      (error) => this.#passUnreadable(key, offset, error),
+      (error) => this.#skipUnreadable(key, offset, error),
     ).finally(() => {
-      // only then: where nothing can be given out, those who wait would wake each other for ever
+      // Wake only if delivery is possible, or waiting pops would wake each other forever.
       const isWanted = this.#busy.get(key);
       this.#busy.delete(key);
       if (isWanted && !popped.isRefused) this.#options.onQueueFree(topic, group, queueId);
     });
   }
 
-  /** Whether a topic has messages that the group was not given yet. */
+  /** Whether the topic has messages that the group has not popped. */
   isBehind(group: string, { topicName, readQueueNums }: TopicConfig): boolean {
     for (let queueId = 0; queueId < readQueueNums; queueId++) {
       const next = this.#options.positions.next(topicName, group, queueId);
@@ -209,26 +195,26 @@ export class PopReader {
     return false;
   }
 
-  /** A sector that can't be read keeps a group from its queue, but not from the others. @throws any other error */
-  #passUnreadable(key: string, offset: number, error: unknown): void {
+  /** A bad sector blocks only its own queue. @throws any other error */
+  #skipUnreadable(key: string, offset: number, error: unknown): void {
     if (!isMediumError(error)) throw error;
-    const isTold = this.#unreadable.get(key)?.offset === offset;
-    if (!isTold && this.#unreadable.size >= MAX_UNREADABLE) this.#unreadable.clear();
-    this.#unreadable.set(key, { offset, againMs: this.#options.clock.monotonicMs() + UNREADABLE_PAUSE_MS });
-    if (isTold) return;
+    const isLogged = this.#unreadable.get(key)?.offset === offset;
+    if (!isLogged && this.#unreadable.size >= MAX_UNREADABLE) this.#unreadable.clear();
+    this.#unreadable.set(key, { offset, retryAtMs: this.#options.clock.monotonicMs() + UNREADABLE_PAUSE_MS });
+    if (isLogged) return;
     const [queueId, topic, group] = key.split("@");
     logger.error(
-      "{topic}, queue {queueId}: the message at {offset} can't be read, so {group} is given nothing of this queue " +
-        "(`rmq offset reset` moves it on): {error}",
+      "{topic}, queue {queueId}: the message at {offset} can't be read, which blocks the queue for {group} " +
+        "(skip it with `rmq offset reset`): {error}",
       { topic, queueId, offset, group, error },
     );
   }
 
   /**
-   * Where the group goes on, or begins. A reset waits until something is read: before, acknowledgements of what was popped
-   * in order would take the group on from where it was set.
+   * The offset to read from. A pending reset is applied only with an actual read; if applied earlier, acks of
+   * an ordered batch could overwrite it.
    */
-  #begin({ group, initMode }: PopQuery, topic: string, queueId: number, isRead: boolean): number {
+  #startOffset({ group, initMode }: PopQuery, topic: string, queueId: number, isRead: boolean): number {
     const { offsets, positions, order } = this.#options;
     const reset = isRead ? offsets.takeReset(group, topic, queueId) : undefined;
     if (reset !== undefined) {
@@ -244,7 +230,7 @@ export class PopReader {
     return first;
   }
 
-  /** A group that wants the newest begins with the last message, or on a young queue with the first. */
+  /** A group that asks for the latest offset starts at the last message, or at 0 in a recent queue. */
   #firstOffset(topic: string, queueId: number, initMode: number): number {
     const { store, settings } = this.#options;
     const minOffset = store.minOffset(topic, queueId);
@@ -253,12 +239,12 @@ export class PopReader {
     return Math.max(0, store.maxOffset(topic, queueId) - 1);
   }
 
-  /** Reads; from another place where there is nothing at this one, and never will be. */
+  /** Reads at `offset`, or at the nearest valid offset if it is out of range. */
   #get(topic: string, queueId: number, offset: number, limits: GetLimits): GetResult | Promise<GetResult> {
     const result = this.#options.store.getMessages(topic, queueId, offset, limits);
     if (result instanceof Promise || !isOutOfRange(result)) return result;
     if (this.#options.leavesOffsets?.()) return { ...result, nextBeginOffset: offset };
-    logger.warn("{topic}, queue {queueId}: a group is at {offset}, where nothing is; it goes on at {next}", {
+    logger.warn("{topic}, queue {queueId}: consumer offset {offset} is out of range; continuing at {next}", {
       topic,
       queueId,
       offset,
@@ -276,17 +262,17 @@ export class PopReader {
     popped: Popped,
   ): void {
     if (result.messageCount === 0) {
-      this.#passOver(query, topic, queueId, startOffset, result);
+      this.#skipRange(query, topic, queueId, startOffset, result);
       popped.hasMore ||= result.nextBeginOffset > startOffset && result.maxOffset > result.nextBeginOffset;
     } else {
       const offsets = queueOffsetsIn(topic, result.records);
-      // Where reading went on elsewhere, what lies between is not there: distances count from the first message.
+      // If the offset was corrected, the checkpoint's distances count from the first message found.
       const start = startOffset <= offsets[0] && offsets[offsets.length - 1] - startOffset <= MAX_DISTANCE
         ? startOffset
         : offsets[0];
       const isTaken = query.isOrdered
         ? this.#takeInOrder(query, topic, queueId, offsets, popped)
-        : this.#takeOnce(query, topic, queueId, start, offsets, result, popped);
+        : this.#takeWithCheckpoint(query, topic, queueId, start, offsets, result, popped);
       if (!isTaken) {
         popped.isRefused = true;
         popped.restCount += result.messageCount;
@@ -298,19 +284,19 @@ export class PopReader {
       popped.messageCount += result.messageCount;
       this.#options.inFlight.add(topic, query.group, queueId, result.messageCount);
       popped.byteCount += result.byteCount;
-      popped.records.push(...this.#shown(query, topic, start, result.records));
+      popped.records.push(...this.#recordsForClient(query, topic, start, result.records));
       this.#options.statistics.onDelivered(query.topic, query.group, result.messageCount, result.byteCount);
     }
     popped.restCount += Math.max(0, result.maxOffset - result.nextBeginOffset);
   }
 
-  /** Nothing here is for the group: it goes on behind. */
-  #passOver(query: PopQuery, topic: string, queueId: number, startOffset: number, result: GetResult): void {
+  /** Advances past a range with no messages for the group. */
+  #skipRange(query: PopQuery, topic: string, queueId: number, startOffset: number, result: GetResult): void {
     this.#options.statistics.onGetMiss();
     const { nextBeginOffset } = result;
     if (nextBeginOffset === startOffset) return;
     const { offsets, positions } = this.#options;
-    // Back only to where the queue has ended; a queue that is not there yet says nothing of the offset.
+    // Move back only to the end of an existing queue; a missing queue says nothing about the offset.
     const isBack = nextBeginOffset < startOffset;
     if (isBack && result.status === "NO_MATCHED_LOGIC_QUEUE") return;
     if (query.isOrdered || isBack) {
@@ -331,13 +317,13 @@ export class PopReader {
     const { group, attemptId, popTimeMs, invisibleMs } = query;
     const batch = { attemptId, popTimeMs, invisibleMs, offsets };
     popped.orderCounts.push(...this.#options.order.onPopped({ topic, group, queueId }, batch));
-    // Until it is acknowledged the group stays where the batch begins.
+    // The consumer offset stays at the start of the batch until it is acknowledged.
     this.#options.offsets.commit(group, topic, queueId, offsets[0]);
     return true;
   }
 
-  /** @returns whether the check point could be stored; without it the messages are nobody's */
-  #takeOnce(
+  /** @returns whether the checkpoint was stored; if not, the messages must not be delivered */
+  #takeWithCheckpoint(
     query: PopQuery,
     topic: string,
     queueId: number,
@@ -357,9 +343,9 @@ export class PopReader {
     try {
       appended = reviveLog.appendCheckPoint(checkPoint, query.reviveQueueId);
     } catch (error) {
-      // the store itself says why it takes nothing
+      // The store logs its own rejections.
       if (!(error instanceof StoreRefusedError) || error instanceof QueueRefusedError) {
-        logger.warn("{topic}, queue {queueId}: {group} is given nothing: {error}", {
+        logger.warn("{topic}, queue {queueId}: can't store a pop checkpoint for {group}: {error}", {
           topic,
           queueId,
           group,
@@ -373,7 +359,7 @@ export class PopReader {
     return true;
   }
 
-  #shown(
+  #recordsForClient(
     query: PopQuery,
     topic: string,
     startOffset: number,
@@ -393,11 +379,11 @@ export class PopReader {
 }
 
 const MAX_UNREADABLE = 1000;
-/** What can't be read is tried again after so long, however many pops there are. */
+/** Retry interval for an unreadable message, regardless of the pop rate. */
 const UNREADABLE_PAUSE_MS = 5000;
-/** No further queue is read when there is so much: clients refuse frames of more than 16 MiB. */
+/** No further queue is read beyond this size: clients reject frames over 16 MiB. */
 const MAX_BYTES = 4 << 20;
-/** Distances of a check point are stored as 32-bit numbers. */
+/** A checkpoint stores offsets as 32-bit distances from its start offset. */
 const MAX_DISTANCE = 0x7fffffff;
 
 function isOutOfRange({ status }: GetResult): boolean {
@@ -405,13 +391,9 @@ function isOutOfRange({ status }: GetResult): boolean {
     status === "OFFSET_FOUND_NULL";
 }
 
-/** Longer ones have no place in a record. */
-const MAX_PROPERTIES_BYTES = 32_767;
-
 /**
- * Messages of a retry topic as a client sees them: under the topic that they were sent to, and with their receipt,
- * for the client could not make it without knowing the retry topic.
- * @param pop how they were popped
+ * Re-encodes retry messages with their original topic and a receipt, which the client could not build without
+ * knowing the retry topic.
  */
 export function withOriginalTopic(
   topic: string,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Reads messages of other brokers. A slave that stands in for its master sends check points of what was popped there
- * to another master; what is not acknowledged, that one has to give out again. [RMQ EscapeBridge.getMessageAsync]
+ * Reads messages from other brokers. An acting master forwards its pop checkpoints to another master, which
+ * must then fetch the unacknowledged messages to revive them. [RMQ EscapeBridge.getMessageAsync]
  */
 import type { CheckPoint } from "../../protocol/bodies/check_point.ts";
 import type { TopicRouteData } from "../../protocol/bodies/topic_route.ts";
@@ -18,14 +18,14 @@ import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { REVIVE_GROUP } from "./revive_log.ts";
 
 /**
- * The message that a check point of another broker names; undefined where that broker does not have it any more.
- * Rejects where nobody can be asked now.
+ * Fetches a message of another broker's checkpoint; undefined if that broker no longer has it. Rejects if the
+ * broker is unavailable.
  */
 export type RemoteMessages = (checkPoint: CheckPoint, offset: number) => Promise<MessageRecord | undefined>;
 
 export interface RemoteMessagesOptions {
   client: Pick<RemotingClient, "request">;
-  /** Asks a name server; undefined where the topic is nowhere. */
+  /** Queries a name server; undefined if the topic has no route. */
   route: (topic: string) => Promise<TopicRouteData | undefined>;
 }
 
@@ -36,7 +36,7 @@ export function remoteMessages({ client, route }: RemoteMessagesOptions): Remote
     const { topic, group, brokerName } = checkPoint;
     const routed = await route(normalTopicOf(topic, group));
     const members = routed?.brokerDatas.find((data) => data.brokerName === brokerName)?.brokerAddrs;
-    // the master first, then those that may stand in for it
+    // Try the master first, then its slaves.
     const addresses = [...members ?? []].sort(([a], [b]) => a - b).map(([, address]) => address);
     let failure: unknown = new Error(`no name server knows the broker ${brokerName}`);
     for (const address of addresses) {
@@ -56,19 +56,19 @@ async function pullOne(
   { topic, queueId }: CheckPoint,
   offset: number,
 ): Promise<MessageRecord | undefined> {
-  // not the group that popped: it may have to be told that it was moved
+  // Don't pull as the popping group: that could consume its pending offset reset.
   const fields = pullRequest.encode({
     ...{ consumerGroup: REVIVE_GROUP, topic, queueId, queueOffset: offset, maxMsgNums: 1 },
     ...{ sysFlag: PullSysFlag.SUBSCRIPTION, commitOffset: 0, suspendTimeoutMillis: 0 },
     ...{ subscription: "*", subVersion: 0, expressionType: "TAG" },
   });
-  const answer = await client.request(address, { code: RequestCode.PULL_MESSAGE, fields }, TIMEOUT_MS);
-  const isMoved = answer.code === ResponseCode.PULL_OFFSET_MOVED;
-  if (isMoved && offset < pullResponse.decode(answer.fields).minOffset) return undefined;
-  if (answer.code !== ResponseCode.SUCCESS || answer.body === null) {
-    throw new ResponseError(answer.code, answer.remark ?? "it has no such message");
+  const response = await client.request(address, { code: RequestCode.PULL_MESSAGE, fields }, TIMEOUT_MS);
+  const isMoved = response.code === ResponseCode.PULL_OFFSET_MOVED;
+  if (isMoved && offset < pullResponse.decode(response.fields).minOffset) return undefined;
+  if (response.code !== ResponseCode.SUCCESS || response.body === null) {
+    throw new ResponseError(response.code, response.remark ?? "the broker has no such message");
   }
-  const record = requireRecord(answer.body);
-  // it begins further on: the one that is asked for has expired
+  const record = requireRecord(response.body);
+  // A later offset means that the requested message has expired.
   return queueOffsetIn(topic, record) === offset ? record : undefined;
 }

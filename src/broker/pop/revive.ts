@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Gives messages out again that were popped and not acknowledged in time. Reads the revive topic, one position
- * per queue, committed for the group CID_RMQ_SYS_REVIVE_GROUP: the offset of the last check point that is
- * settled. What lies behind it is read again after a restart, so a crash may give messages out twice, and leaves
- * none out. [RMQ PopReviveService]
+ * Redelivers popped messages that were not acknowledged in time. For each revive queue, the offset of the
+ * last settled checkpoint is committed as CID_RMQ_SYS_REVIVE_GROUP. Later entries are replayed after a
+ * restart, so a crash may duplicate messages but loses none. [RMQ PopReviveService]
  *
- * A check point is settled when everything is read that came within two seconds after the end of its invisible
- * time: whatever is not acknowledged by then goes to the group's retry topic.
+ * A checkpoint is settled once all entries up to two seconds past its invisible time have been read. Its
+ * unacknowledged messages then go to the group's retry topic.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -21,6 +20,7 @@ import {
   ReviveTag,
   reviveTimeMs,
 } from "../../protocol/bodies/check_point.ts";
+import { Perm } from "../../protocol/bodies/topic_config.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
@@ -47,21 +47,20 @@ import {
   popRetryTopicV1,
   popRetryTopicV2,
 } from "../../protocol/message/retry_topic.ts";
-import { REVIVE_GROUP } from "./revive_log.ts";
+import type { PopInFlight } from "./in_flight.ts";
+import { REVIVE_GROUP, type ReviveLog } from "./revive_log.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
-/** So long after the end of its invisible time a check point waits for acknowledgements. */
+/** Grace period for late acks after the invisible time. */
 const GRACE_MS = 2000;
-/** Check points come a second before their time. */
+/** How early a checkpoint may arrive; normally it is one second early. */
 const MAX_EARLY_MS = 60_000;
-/** Entries of one read. */
-const BATCH = 32;
-/** Check points of one queue that are in memory: then the oldest are settled by the clock alone. */
+const ENTRIES_PER_READ = 32;
+/** Limit on pending checkpoints per queue. At the limit, the oldest are settled by time alone. */
 const MAX_PENDING = 200_000;
-/** Waits before another try with messages that could not be given out again. [RMQ ckRewriteIntervalsInSeconds] */
+/** Backoff for messages that could not be revived. [RMQ ckRewriteIntervalsInSeconds] */
 const REPUT_DELAYS_S = [10, 20, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
-const RETRY_QUEUE_PERM = 6;
 
 export interface ReviveOptions {
   store: ReadableQueues & {
@@ -69,7 +68,7 @@ export interface ReviveOptions {
     onWatermark(listener: () => void): void;
     onLoss(listener: () => void): void;
     queueIdsOf(topic: string): number[];
-    /** Store time of a message; -1 where it can't be read. */
+    /** Store time of a message; -1 if it can't be read. */
     storeTimestampOf(topic: string, queueId: number, queueOffset: number): number;
     queueEntry(
       topic: string,
@@ -78,33 +77,31 @@ export interface ReviveOptions {
     ): { readonly physicalOffset: number } | undefined;
     append(draft: MessageDraft): Appended;
   };
-  /** Calls back when the record that ends at an offset is as safe as a sender may expect. */
+  /** Calls back once the log up to `endOffset` is as durable as a send requires. */
   whenStored: (endOffset: number, settle: (outcome: Outcome) => void) => void;
   clock: Clock;
   unreadable: Pick<UnreadablePlaces, "watch">;
   topics: {
     has(topic: string): boolean;
-    createForSendBack(topic: string, wish: { queueCount: number; perm: number }): unknown;
+    createForSendBack(topic: string, config: { queueCount: number; perm: number }): unknown;
   };
   groups: { find(group: string): unknown };
-  /** Where the log ended when topics were deleted. */
+  /** The log's end offset at the time each topic was deleted. */
   deletedTopics: { readonly ends: ReadonlyMap<string, number> };
   offsets: {
     query(group: string, topic: string, queueId: number): number;
     commit(group: string, topic: string, queueId: number, offset: number): void;
   };
-  reviveLog: { appendCheckPoint(checkPoint: CheckPoint, reviveQueueId: number): Appended };
-  /** Check points go to another broker, which gives out their messages. */
+  reviveLog: Pick<ReviveLog, "appendCheckPoint">;
+  /** True if checkpoints go to another broker, which revives their messages. */
   storesRemotely: boolean;
-  /** Timed messages that were stored by this time, and were due by then, are in their queues. */
+  /** Every timed message stored and due by this time has been delivered. */
   deliveredUpToMs: () => number;
-  inFlight: {
-    subtract(topic: string, group: string, queueId: number, popTimeMs: number, messageCount: number): void;
-  };
+  inFlight: Pick<PopInFlight, "subtract">;
   /** Called when a message is in a group's retry topic and may be popped. */
   onRevived: (topic: string, group: string) => void;
   statistics: { onStored(topic: string, messageCount: number, byteCount: number): void };
-  /** Messages that were popped from other brokers, whose check points a slave has brought here. */
+  /** Reads the messages of checkpoints forwarded by an acting master. */
   remote: RemoteMessages;
   counts: Pick<PopCounts, "onGot" | "onRevived">;
   storeHost: StoredHost;
@@ -114,16 +111,16 @@ export interface ReviveOptions {
 }
 
 export interface ReviveSettings {
-  /** Without timed messages no acknowledgement comes. */
+  /** Acks are timed messages, so revival pauses while timers are off. */
   readonly timersEnabled: boolean;
   readonly reviveIntervalMs: number;
-  /** How long one look at a queue may take. */
+  /** Time limit for one scan of a queue. */
   readonly reviveScanMs: number;
-  /** A check point can't wait longer in the log. */
+  /** The longest delay that a stored checkpoint can have. */
   readonly timerMaxDelayMs: number;
-  /** New retry topics are named in the new form. */
+  /** Use the V2 naming scheme for retry topics. */
   readonly popRetryTopicV2: boolean;
-  /** Give up on messages that could not be given out again after all tries. */
+  /** Drop a message once all attempts to revive it have failed. */
   readonly popSkipsAfterReputs: boolean;
 }
 
@@ -140,21 +137,21 @@ export class Revive {
 
   start(): void {
     this.#queues.clear();
-    this.#timer = this.#options.clock.every(this.#options.settings().reviveIntervalMs, () => this.look());
+    this.#timer = this.#options.clock.every(this.#options.settings().reviveIntervalMs, () => this.scan());
   }
 
-  /** Looks at all queues that have something; each once at a time. */
-  look(): void {
+  /** Scans every revive queue that is not already being scanned. */
+  scan(): void {
     const { store, reviveTopic, settings } = this.#options;
     if (!settings().timersEnabled) return;
     for (const queueId of store.queueIdsOf(reviveTopic)) {
       let queue = this.#queues.get(queueId);
       if (queue === undefined) this.#queues.set(queueId, queue = new ReviveQueue(queueId, this.#options));
-      void queue.look();
+      void queue.scan();
     }
   }
 
-  /** How far each queue is behind: entries that are not settled, and for how long the first of them has been there. */
+  /** The lag of each queue: the number of unsettled entries and the age of the oldest. */
   *lags(): Generator<{ queueId: number; messages: number; ms: number }> {
     for (const [queueId, queue] of this.#queues) yield { queueId, ...queue.lag() };
   }
@@ -169,7 +166,7 @@ interface Pending {
   readonly checkPoint: CheckPoint;
   /** Its offset in the revive queue. */
   readonly reviveOffset: number;
-  /** Its end in the log: before that is flushed, a power cut may give its offset to another one. */
+  /** Its end in the log. Until that is flushed, a power failure can cause `reviveOffset` to be reused. */
   readonly endOffset: number;
 }
 
@@ -177,21 +174,21 @@ class ReviveQueue {
   #queueId: number;
   #options: ReviveOptions;
   #pending = new Map<string, Pending>();
-  /** What is read next; undefined before the first look. */
+  /** The next offset to read; undefined before the first scan. */
   #nextOffset: number | undefined;
-  /** Newest time of delivery that was seen. */
+  /** The latest delivery time read so far. */
   #seenMs = 0;
-  /** Offsets that may be committed when the log is flushed up to there. */
+  /** Each `reviveOffset` can be committed once the log is flushed to its `endOffset`. */
   #steps: { reviveOffset: number; endOffset: number }[] = [];
   #lastEndOffset = 0;
-  #looking: Promise<void> | undefined;
+  #scanning: Promise<void> | undefined;
   #isStopped = false;
-  /** Moves when what was read is no longer to be trusted. */
+  /** Incremented to invalidate work in progress. */
   #epoch = 0;
   #watch: PlaceWatch;
-  /** How looking failed last, until it succeeds. */
+  /** The last scan error, so that it is logged only once. */
   #failure: string | undefined;
-  /** What is in memory is read and stored without a pause. */
+  /** Cached reads and appends never yield by themselves. */
   #slices: Slices;
 
   constructor(queueId: number, options: ReviveOptions) {
@@ -201,23 +198,23 @@ class ReviveQueue {
     this.#slices = new Slices(options.clock);
   }
 
-  look(): Promise<void> {
-    return this.#looking ??= this.#look().then(() => this.#failure = undefined, (error) => {
+  scan(): Promise<void> {
+    return this.#scanning ??= this.#scan().then(() => this.#failure = undefined, (error) => {
       const isNew = String(error) !== this.#failure;
       this.#failure = String(error);
-      // the store itself says why it takes nothing
+      // The store logs its own rejections.
       if (isNew && !(error instanceof StoreRefusedError)) {
-        logger.error("revive queue {queueId}: looking failed, it is tried again: {error}", {
+        logger.error("revive queue {queueId}: scan failed, will retry: {error}", {
           queueId: this.#queueId,
           error,
         });
       }
-    }).finally(() => this.#looking = undefined);
+    }).finally(() => this.#scanning = undefined);
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#looking;
+    await this.#scanning;
   }
 
   lag(): { messages: number; ms: number } {
@@ -230,7 +227,7 @@ class ReviveQueue {
     return { messages, ms: storedMs < 0 ? 0 : Math.max(0, clock.nowMs() - storedMs) };
   }
 
-  /** Reads again what is not settled for certain. */
+  /** Replays from the committed offset. */
   startOver(): void {
     this.#epoch++;
     this.#nextOffset = undefined;
@@ -249,16 +246,16 @@ class ReviveQueue {
     if (committed !== undefined) offsets.commit(REVIVE_GROUP, reviveTopic, this.#queueId, committed);
   }
 
-  async #look(): Promise<void> {
+  async #scan(): Promise<void> {
     const { clock, settings, deliveredUpToMs } = this.#options;
     this.#slices = new Slices(clock);
     const untilMs = clock.monotonicMs() + settings().reviveScanMs;
     while (!this.#isStopped) {
-      // After the clock was set back, acknowledgements of the time that comes again are not known.
+      // If the clock was set back, acks for the repeated period have not been read yet.
       this.#seenMs = Math.min(this.#seenMs, clock.nowMs());
-      // before reading: what comes meanwhile is of a later time
+      // Sample before reading: entries that arrive during the read are due later.
       const dueMs = deliveredUpToMs();
-      const isAtEnd = !await this.#readOn();
+      const isAtEnd = !await this.#readNext();
       await this.#settle(isAtEnd ? Math.max(dueMs, this.#seenMs) : this.#seenMs, isAtEnd);
       if (isAtEnd || clock.monotonicMs() > untilMs) return;
       if (this.#slices.isOver) await this.#slices.pause();
@@ -266,7 +263,7 @@ class ReviveQueue {
   }
 
   /** @returns whether there was something to read */
-  async #readOn(): Promise<boolean> {
+  async #readNext(): Promise<boolean> {
     const { store, reviveTopic } = this.#options;
     const offset = this.#nextOffset ??= this.#firstOffset();
     if (offset >= store.maxOffset(reviveTopic, this.#queueId) || this.#pending.size >= MAX_PENDING) {
@@ -285,15 +282,15 @@ class ReviveQueue {
     return isMoved;
   }
 
-  /** Entries; undefined for one that can't be read for long: it is left out. @throws what the disk says */
+  /** Undefined if the entry has stayed unreadable and must be skipped. @throws read errors until then */
   async #read(offset: number): Promise<QueueRead | undefined> {
     const { store, reviveTopic } = this.#options;
     try {
       return decodeQueueRead(
-        await store.getMessages(reviveTopic, this.#queueId, offset, { maxCount: BATCH }),
+        await store.getMessages(reviveTopic, this.#queueId, offset, { maxCount: ENTRIES_PER_READ }),
       );
     } catch (error) {
-      const what = `the check point or acknowledgement ${offset} of revive queue ${this.#queueId}`;
+      const what = `the checkpoint or ack ${offset} of revive queue ${this.#queueId}`;
       const place = placeOfMessage(store, what, reviveTopic, offset, this.#queueId);
       if (this.#watch.givesUp(place, error)) return undefined;
       throw error;
@@ -314,7 +311,7 @@ class ReviveQueue {
     try {
       switch (properties.get(Property.TAGS)) {
         case ReviveTag.CHECK_POINT:
-          this.#expect(decodeCheckPoint(record.body), record, deliveryMs);
+          this.#addPending(decodeCheckPoint(record.body), record, deliveryMs);
           break;
         case ReviveTag.ACK:
           this.#acknowledge(decodeAck(record.body));
@@ -324,27 +321,27 @@ class ReviveQueue {
           break;
       }
     } catch (error) {
-      logger.error("revive queue {queueId}: the entry at {offset} can't be read, it is left out: {error}", {
+      logger.error("revive queue {queueId}: skipping the malformed entry at {offset}: {error}", {
         queueId: this.#queueId,
         offset: record.queueOffset,
         error,
       });
     }
-    // Anybody can send to this topic: nothing that claims to be from the future may settle what waits.
+    // Any client can send to this topic, so a future timestamp must not settle pending checkpoints.
     const seenMs = Math.min(deliveryMs, this.#options.clock.nowMs());
     if (seenMs > this.#seenMs) this.#seenMs = seenMs;
   }
 
   /**
-   * A check point that comes twice, as timed messages may after a crash, counts once, at its first place: later
-   * ones must not be settled before those between. One that came long before its own time would keep those behind
-   * it from being settled; no broker writes such.
+   * Adds a pending checkpoint. A duplicate, possible after a crash, keeps its first offset so that commits
+   * stay in order. A checkpoint that arrives far too early is rejected: it would block later ones, and no
+   * broker writes one.
    * @throws MalformedError
    */
-  #expect(checkPoint: CheckPoint, record: MessageRecord, deliveryMs: number): void {
+  #addPending(checkPoint: CheckPoint, record: MessageRecord, deliveryMs: number): void {
     const earlyMs = reviveTimeMs(checkPoint) - deliveryMs;
     if (!(earlyMs <= MAX_EARLY_MS)) {
-      throw new MalformedError(`a check point came ${earlyMs} ms before its time`);
+      throw new MalformedError(`a checkpoint arrived ${earlyMs} ms early`);
     }
     this.#options.counts.onGot(checkPoint.topic, checkPoint.group, "CK", this.#queueId);
     const key = this.#keyOf(checkPoint);
@@ -355,7 +352,7 @@ class ReviveQueue {
     else if (!isSame(before, checkPoint)) this.#pending.set(`${key}#${reviveOffset}`, pending);
   }
 
-  /** One that comes when its check point is settled, or names none, says nothing any more. */
+  /** Ignores acks for settled or unknown checkpoints. */
   #acknowledge(ack: AckBody): void {
     this.#options.counts.onGot(ack.topic, ack.group, "ACK", this.#queueId);
     const checkPoint = this.#pending.get(this.#keyOf(ack))?.checkPoint;
@@ -372,19 +369,19 @@ class ReviveQueue {
   }
 
   /**
-   * Settles the check points whose time is over, in their order.
-   * @param readUpToMs acknowledgements that came before this time are known
-   * @param isAtEnd all that came until now is read
+   * Settles expired checkpoints in order.
+   * @param readUpToMs all acks due before this time have been read
+   * @param isAtEnd the queue has been read to its end
    */
   async #settle(readUpToMs: number, isAtEnd: boolean): Promise<void> {
     for (const [key, pending] of this.#pending) {
       const timeMs = reviveTimeMs(pending.checkPoint);
-      // It came before the clock was set back, and would hold up all behind it until its time comes again.
+      // A checkpoint that arrived before the clock was set back would block all later ones.
       const isStray = isAtEnd && timeMs - this.#options.clock.nowMs() > MAX_EARLY_MS;
       if (this.#isStopped || (!isStray && readUpToMs - timeMs <= GRACE_MS)) return;
       const epoch = this.#epoch;
       const { checkPoint } = pending;
-      const endOffset = await (isStray ? this.#putOff(checkPoint) : this.#giveOut(checkPoint));
+      const endOffset = await (isStray ? this.#reschedule(checkPoint) : this.#revive(checkPoint));
       if (epoch !== this.#epoch) return;
       this.#pending.delete(key);
       this.#lastEndOffset = Math.max(this.#lastEndOffset, pending.endOffset, endOffset);
@@ -395,43 +392,40 @@ class ReviveQueue {
   }
 
   /**
-   * Lets a check point come once more when its time does: acknowledgements of its messages wait for that, too.
-   * @returns the end of what was written for it
+   * Schedules a checkpoint again for its revive time, when its acks will arrive too.
+   * @returns the log end of what was written
    */
-  async #putOff(checkPoint: CheckPoint): Promise<number> {
+  async #reschedule(checkPoint: CheckPoint): Promise<number> {
     if (this.#options.storesRemotely) return this.#handOver(checkPoint);
     try {
       return this.#options.reviveLog.appendCheckPoint(checkPoint, this.#queueId).endOffset;
     } catch (error) {
       if (error instanceof StoreRefusedError) throw error;
-      // The clock was set back so far that the log lets nothing wait for it.
-      return await this.#giveOut(checkPoint);
+      // The clock was set back by more than the maximum timer delay.
+      return await this.#revive(checkPoint);
     }
   }
 
   /**
-   * Should it fail in between, what was given out until then is not given out again by the next try.
-   * @returns the end of the last record that was written for it
+   * Revives the unacknowledged messages. After a failure, the retry skips those already revived.
+   * @returns the log end of the last record written
    */
-  async #giveOut(checkPoint: CheckPoint): Promise<number> {
+  async #revive(checkPoint: CheckPoint): Promise<number> {
     const { topics, groups } = this.#options;
     if (this.#options.storesRemotely) return this.#handOver(checkPoint);
     const { topic, group } = checkPoint;
-    const isThere = topics.has(normalTopicOf(topic, group)) && groups.find(group) !== undefined;
-    if (!isThere && !this.#isRemote(checkPoint)) {
-      logger.info("what {group} has popped from {topic} is not given out again: one of them is gone", {
-        group,
-        topic,
-      });
+    const exists = topics.has(normalTopicOf(topic, group)) && groups.find(group) !== undefined;
+    if (!exists && !this.#isRemote(checkPoint)) {
+      logger.info("not reviving {topic} for {group}: the topic or group was deleted", { group, topic });
       return 0;
     }
     let endOffset = 0;
     for (const [index, offset] of checkPoint.offsets.entries()) {
       if ((checkPoint.acked & (1 << index)) !== 0) continue;
       const epoch = this.#epoch;
-      const written = isThere
-        ? await this.#giveOutOne(checkPoint, offset)
-        : this.#putAgain(checkPoint, offset, "nobody would pop it here, without the topic and the group");
+      const written = exists
+        ? await this.#reviveOne(checkPoint, offset)
+        : this.#retryLater(checkPoint, offset, "the topic or the group does not exist on this broker");
       endOffset = Math.max(endOffset, written);
       if (epoch !== this.#epoch) return endOffset;
       checkPoint.acked |= 1 << index;
@@ -440,7 +434,7 @@ class ReviveQueue {
     return endOffset;
   }
 
-  /** Another broker gives out what is not acknowledged. */
+  /** Forwards the unacknowledged part of a checkpoint to another broker. */
   #handOver(checkPoint: CheckPoint): number {
     const offsets = checkPoint.offsets.filter((_, index) => (checkPoint.acked & (1 << index)) === 0);
     if (offsets.length === 0) return 0;
@@ -449,13 +443,13 @@ class ReviveQueue {
     return this.#options.reviveLog.appendCheckPoint(left, this.#queueId).endOffset;
   }
 
-  async #giveOutOne(checkPoint: CheckPoint, offset: number): Promise<number> {
+  async #reviveOne(checkPoint: CheckPoint, offset: number): Promise<number> {
     const { topic, queueId, group } = checkPoint;
     let record: MessageRecord | undefined;
     try {
       record = await this.#message(checkPoint, offset);
     } catch (error) {
-      return this.#putAgain(checkPoint, offset, error);
+      return this.#retryLater(checkPoint, offset, error);
     }
     if (record === undefined) {
       const what =
@@ -465,17 +459,17 @@ class ReviveQueue {
       return 0;
     }
     const retryTopic = this.#retryTopicOf(checkPoint);
-    if (!this.#makeTopic(retryTopic, group)) {
-      return this.#putAgain(checkPoint, offset, "its retry topic can't be made");
+    if (!this.#ensureTopic(retryTopic, group)) {
+      return this.#retryLater(checkPoint, offset, "its retry topic can't be created");
     }
     let appended: Appended;
     try {
       appended = this.#append(this.#copyOf(record, retryTopic, checkPoint), record);
     } catch (error) {
       this.#options.counts.onRevived(topic, group, putStatusOf(error));
-      // anything else concerns all messages
+      // Other errors affect all messages.
       if (!(error instanceof MessageIllegalError || error instanceof QueueRefusedError)) throw error;
-      return this.#putAgain(checkPoint, offset, error);
+      return this.#retryLater(checkPoint, offset, error);
     }
     this.#options.counts.onRevived(topic, group, "PUT_OK");
     const { endOffset } = appended;
@@ -487,7 +481,7 @@ class ReviveQueue {
     return endOffset;
   }
 
-  /** A slave that stood in for its master has sent the check point here. */
+  /** Whether an acting master forwarded the checkpoint here. */
   #isRemote({ brokerName }: CheckPoint): boolean {
     return brokerName !== "" && brokerName !== this.#options.brokerName;
   }
@@ -499,16 +493,16 @@ class ReviveQueue {
     const result = got instanceof Promise ? await got : got;
     for (const record of decodeRecords(result.records)) {
       if (queueOffsetIn(topic, record) === offset) {
-        return this.#isOther(checkPoint, record) ? undefined : record;
+        return this.#isRecreated(checkPoint, record) ? undefined : record;
       }
     }
     return undefined;
   }
 
-  /** Whether the topic was made anew since, and another message has the place of the one that was popped. */
-  #isOther({ topic, popTimeMs }: CheckPoint, record: MessageRecord): boolean {
+  /** Whether the topic was recreated and the popped offset now holds a different message. */
+  #isRecreated({ topic, popTimeMs }: CheckPoint, record: MessageRecord): boolean {
     const end = this.#options.deletedTopics.ends.get(topic);
-    // the time alone may have been set back
+    // Timestamps alone are not enough: the clock may have been set back.
     return end !== undefined && record.physicalOffset >= end && record.storeTimestampMs > popTimeMs;
   }
 
@@ -519,12 +513,12 @@ class ReviveQueue {
       : popRetryTopicV1(topic, group);
   }
 
-  /** @returns whether the topic is there */
-  #makeTopic(retryTopic: string, group: string): boolean {
+  /** @returns whether the topic exists afterwards */
+  #ensureTopic(retryTopic: string, group: string): boolean {
     const { topics, offsets } = this.#options;
     if (topics.has(retryTopic)) return true;
-    // durable at once: nobody would look for messages in a topic that a crash has made unknown
-    topics.createForSendBack(retryTopic, { queueCount: 1, perm: RETRY_QUEUE_PERM });
+    // Saved synchronously: if a crash lost the topic, its messages would never be popped.
+    topics.createForSendBack(retryTopic, { queueCount: 1, perm: Perm.READ | Perm.WRITE });
     if (offsets.query(group, retryTopic, 0) === NO_OFFSET) offsets.commit(group, retryTopic, 0, 0);
     return topics.has(retryTopic);
   }
@@ -540,7 +534,7 @@ class ReviveQueue {
     return { ...draft, bornHost: storeHost, storeHost, reconsumeTimes: record.reconsumeTimes + 1 };
   }
 
-  /** Properties that have no room for what is added go without it. @throws StoreRefusedError, MessageIllegalError */
+  /** Omits the added properties if they don't fit. @throws StoreRefusedError, MessageIllegalError */
   #append(draft: MessageDraft, record: MessageRecord): Appended {
     try {
       return this.#options.store.append(draft);
@@ -551,16 +545,14 @@ class ReviveQueue {
     }
   }
 
-  /** Tries again later, by a check point of its own. @throws StoreRefusedError */
-  #putAgain(checkPoint: CheckPoint, offset: number, reason: unknown): number {
+  /** Schedules a retry for one message, with its own checkpoint. @throws StoreRefusedError */
+  #retryLater(checkPoint: CheckPoint, offset: number, reason: unknown): number {
     const { reviveLog, clock, settings } = this.#options;
     const { topic, queueId, group, rePutTimes } = checkPoint;
     const isLast = rePutTimes >= REPUT_DELAYS_S.length;
     logger.warn(
-      "{topic}, queue {queueId}: the message at {offset} can't be given to {group} again: {reason}",
-      {
-        ...{ topic, queueId, offset, group, reason },
-      },
+      "{topic}, queue {queueId}: can't revive the message at {offset} for {group}: {reason}",
+      { topic, queueId, offset, group, reason },
     );
     if (isLast && settings().popSkipsAfterReputs) return 0;
     const delayMs = REPUT_DELAYS_S[Math.min(rePutTimes, REPUT_DELAYS_S.length - 1)] * 1000;

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Writes check points and acknowledgements. They are timed messages to the revive topic: a check point comes
- * there a second before its messages may be given to others, acknowledgements when they may. So the revive
- * topic is in the order of time, however long the messages of each stay invisible, and whoever reads it finds
- * all acknowledgements right behind their check point. [RMQ PopMessageProcessor.buildCkMsg, AckMessageProcessor]
+ * Writes checkpoints and acks as timed messages to the revive topic. A checkpoint is delivered one second
+ * before its invisible time ends, and its acks when it ends. The topic is therefore sorted by revive time,
+ * and acks closely follow their checkpoint. [RMQ PopMessageProcessor.buildCkMsg, AckMessageProcessor]
  */
 import type { Clock } from "../../base/clock.ts";
 import {
@@ -17,10 +16,10 @@ import {
 } from "../../protocol/bodies/check_point.ts";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import type { Appended, MessageDraft, StoredHost } from "../../store/types.ts";
-import { type PopCounts, type PopRecordKind, putStatusOf } from "./pop_counts.ts";
+import { type PopCounts, putStatusOf } from "./pop_counts.ts";
 
 export const REVIVE_GROUP = "CID_RMQ_SYS_REVIVE_GROUP";
-/** So long before its messages may be given to others a check point comes. [RMQ PopAckConstants.ackTimeInterval] */
+/** How long before its revive time a checkpoint is delivered. [RMQ PopAckConstants.ackTimeInterval] */
 const CHECK_POINT_LEAD_MS = 1000;
 
 export interface ReviveLogOptions {
@@ -30,15 +29,15 @@ export interface ReviveLogOptions {
   reviveTopic: string;
   counts: Pick<PopCounts, "onPut">;
   /**
-   * The draft as it is stored to come to its queue at the time that its property TIMER_DELIVER_MS names.
-   * @throws ResponseError when that is too far away
+   * Converts a draft into a timed message that is delivered at its TIMER_DELIVER_MS.
+   * @throws ResponseError if that time is too far ahead
    */
   timed: (draft: MessageDraft) => MessageDraft;
 }
 
 /**
- * The highest offset that a group can have committed in a queue: that of the message that comes next, but of revive
- * queues the last one that is there, for theirs is that of what is settled.
+ * The highest offset a group can have committed: the queue's max offset, or one less for the revive group,
+ * which commits the last settled entry instead of the next.
  */
 export function highestOffsetOf(
   store: { maxOffset(topic: string, queueId: number): number },
@@ -65,11 +64,7 @@ export class ReviveLog {
     const dueMs = reviveTimeMs(checkPoint) - CHECK_POINT_LEAD_MS;
     const uniqueKey = keyOf(checkPoint, checkPoint.startOffset, ReviveTag.CHECK_POINT);
     const body = encodeCheckPoint(checkPoint);
-    return this.#counted(
-      checkPoint,
-      "CK",
-      () => this.#append(ReviveTag.CHECK_POINT, body, reviveQueueId, dueMs, uniqueKey),
-    );
+    return this.#append(checkPoint, ReviveTag.CHECK_POINT, body, reviveQueueId, dueMs, uniqueKey);
   }
 
   /** Acknowledges one message. @throws StoreRefusedError, MessageIllegalError */
@@ -77,14 +72,10 @@ export class ReviveLog {
     const uniqueKey = keyOf(batch, offset, ReviveTag.ACK);
     const dueMs = batch.popTimeMs + invisibleMs;
     const body = encodeAck(batch, offset);
-    return this.#counted(
-      batch,
-      "ACK",
-      () => this.#append(ReviveTag.ACK, body, reviveQueueId, dueMs, uniqueKey),
-    );
+    return this.#append(batch, ReviveTag.ACK, body, reviveQueueId, dueMs, uniqueKey);
   }
 
-  /** Acknowledges messages of one check point. @throws StoreRefusedError, MessageIllegalError */
+  /** Acknowledges messages of one checkpoint. @throws StoreRefusedError, MessageIllegalError */
   appendBatchAck(
     batch: PoppedBatch,
     invisibleMs: number,
@@ -94,52 +85,45 @@ export class ReviveLog {
     const uniqueKey = keyOf(batch, -1, ReviveTag.ACK);
     const dueMs = batch.popTimeMs + invisibleMs;
     const body = encodeBatchAck(batch, offsets);
-    return this.#counted(
-      batch,
-      "ACK",
-      () => this.#append(ReviveTag.BATCH_ACK, body, reviveQueueId, dueMs, uniqueKey),
-    );
-  }
-
-  #counted({ topic, group }: PoppedBatch, kind: PopRecordKind, append: () => Appended): Appended {
-    const { counts } = this.#options;
-    try {
-      const appended = append();
-      counts.onPut(topic, group, kind, "PUT_OK");
-      return appended;
-    } catch (error) {
-      counts.onPut(topic, group, kind, putStatusOf(error));
-      throw error;
-    }
+    return this.#append(batch, ReviveTag.BATCH_ACK, body, reviveQueueId, dueMs, uniqueKey);
   }
 
   #append(
+    { topic, group }: PoppedBatch,
     tag: string,
     body: Uint8Array,
     queueId: number,
     dueMs: number,
     uniqueKey: string,
   ): Appended {
-    const { store, clock, storeHost, reviveTopic, timed } = this.#options;
+    const { store, clock, storeHost, reviveTopic, timed, counts } = this.#options;
+    const kind = tag === ReviveTag.CHECK_POINT ? "CK" : "ACK";
     const propertyMap = new Map([
       [Property.TIMER_DELIVER_MS as string, String(dueMs)],
       [Property.TAGS, tag],
       [Property.UNIQ_KEY, uniqueKey],
     ]);
-    return store.append(timed({
-      topic: reviveTopic,
-      queueId,
-      flag: 0,
-      sysFlag: 0,
-      bornTimestampMs: clock.nowMs(),
-      bornHost: storeHost,
-      storeHost,
-      reconsumeTimes: 0,
-      preparedTransactionOffset: 0,
-      body,
-      properties: encodeProperties(propertyMap),
-      propertyMap,
-    }));
+    try {
+      const appended = store.append(timed({
+        topic: reviveTopic,
+        queueId,
+        flag: 0,
+        sysFlag: 0,
+        bornTimestampMs: clock.nowMs(),
+        bornHost: storeHost,
+        storeHost,
+        reconsumeTimes: 0,
+        preparedTransactionOffset: 0,
+        body,
+        properties: encodeProperties(propertyMap),
+        propertyMap,
+      }));
+      counts.onPut(topic, group, kind, "PUT_OK");
+      return appended;
+    } catch (error) {
+      counts.onPut(topic, group, kind, putStatusOf(error));
+      throw error;
+    }
   }
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** GET_TIMER_CHECK_POINT (60), GET_TIMER_METRICS (61): what a slave asks. [RMQ AdminBrokerProcessor] */
+/** GET_TIMER_CHECK_POINT (60), GET_TIMER_METRICS (61): requested by slaves. [RMQ AdminBrokerProcessor] */
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -8,7 +8,7 @@ import type { Handler } from "../../remoting/request.ts";
 
 export interface AdminTimerOptions {
   timers: {
-    /** Undefined where timers are off. */
+    /** Undefined if timers are off. */
     checkpoint(): Uint8Array | undefined;
     metrics(): { toJson(): unknown } | undefined;
   };

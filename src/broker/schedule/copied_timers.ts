@@ -11,42 +11,42 @@ import {
 } from "../../store/timer/timer_checkpoint.ts";
 import type { JsonFile } from "../files/json_file.ts";
 
-/** Answers shorter than this hold no checkpoint. */
+/** Shorter responses contain no checkpoint. */
 const MIN_BYTES = 32;
 
 /**
- * What a broker that delivers no timed messages keeps of one that does: how far it has come. The wheel is not copied.
- * Should this broker become the master, it makes one of the messages that it has, and leaves out what was delivered.
+ * A slave's copy of its master's timer progress. The wheel is not copied: on takeover, the slave rebuilds it
+ * from its own messages and skips those already delivered.
  */
 export class CopiedTimers {
   readonly #checkpoint: TimerCheckpoint;
   readonly #metrics: JsonFile;
 
-  /** @param metrics the file `timermetrics` @throws what the disk says */
+  /** @param metrics the file `timermetrics` @throws I/O errors */
   constructor(files: Files, storeDirectory: string, metrics: JsonFile) {
     this.#checkpoint = TimerCheckpoint.open(join(storeDirectory, "config", "timercheck"), files);
     this.#metrics = metrics;
   }
 
-  /** As answered to GET_TIMER_CHECK_POINT; undefined where there is none. */
+  /** The response body for GET_TIMER_CHECK_POINT; undefined if there is no checkpoint. */
   checkpoint(): Buffer | undefined {
     const { values } = this.#checkpoint;
     return values.readTimeMs === 0 ? undefined : encodeTimerCheckpoint(values);
   }
 
-  /** Takes an answer to GET_TIMER_CHECK_POINT. @throws what the disk says */
-  adoptCheckpoint(answer: Uint8Array): void {
-    if (answer.length < MIN_BYTES) return;
-    const { readTimeMs, masterQueueOffset, dataVersion } = decodeTimerCheckpoint(asBuffer(answer));
+  /** Saves a GET_TIMER_CHECK_POINT response. @throws I/O errors */
+  adoptCheckpoint(body: Uint8Array): void {
+    if (body.length < MIN_BYTES) return;
+    const { readTimeMs, masterQueueOffset, dataVersion } = decodeTimerCheckpoint(asBuffer(body));
     const numbers = [readTimeMs, masterQueueOffset];
     if (!numbers.every((number) => number >= 0 && Number.isSafeInteger(number))) return;
     const values = { readTimeMs, logFlushPosition: 0, queueOffset: 0, masterQueueOffset, dataVersion };
     if (!isSame(values, this.#checkpoint.values)) this.#checkpoint.writeNow(values);
   }
 
-  /** Takes an answer to GET_TIMER_METRICS. @throws ResponseError when it can't be written */
-  adoptMetrics(answer: unknown): void {
-    this.#metrics.write(answer);
+  /** Saves a GET_TIMER_METRICS response. @throws ResponseError if the write fails */
+  adoptMetrics(body: unknown): void {
+    this.#metrics.write(body);
   }
 
   close(): void {

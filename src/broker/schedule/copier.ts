@@ -12,38 +12,38 @@ import type { Outcome } from "../durability/durability.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** Copies on their way to the disk at the same time, and their bodies: all that due messages take of memory. */
-const MAX_UNDER_WAY = 1024;
-const MAX_BYTES_UNDER_WAY = 16 << 20;
+/** Limits on copies in flight to the disk, which bound the memory used for due messages. */
+const MAX_IN_FLIGHT = 1024;
+const MAX_BYTES_IN_FLIGHT = 16 << 20;
 
 export interface CopierOptions {
   /** @throws StoreRefusedError, MessageIllegalError */
   append: (draft: MessageDraft) => Appended;
-  /** Calls back when the record that ends at an offset is as safe as a sender may expect. */
+  /** Calls back once the log up to `endOffset` is as durable as a send requires. */
   whenStored: (endOffset: number, settle: (outcome: Outcome) => void) => void;
   clock: Clock;
 }
 
-/** Stores copies of messages one after the other, and says how far it came. */
+/** Stores copies of messages in order and reports how many succeeded. */
 export class Copier {
   #options: CopierOptions;
   #isStopped = false;
-  /** How reading failed last, until it succeeds: it is told once. */
+  /** The last read error, so that it is logged only once. */
   #readFailure: string | undefined;
 
   constructor(options: CopierOptions) {
     this.#options = options;
   }
 
-  /** What is under way ends, nothing new begins. */
+  /** Lets copies in flight finish, and starts no more. */
   stop(): void {
     this.#isStopped = true;
   }
 
   /**
-   * Stores what `draftOf` makes of each item; nothing for one without draft, or that can't be stored at all.
-   * @param onStored is told of each item whose copy is stored
-   * @returns how many items, from the first on, are done for good; fewer than all where the store or the disk fails
+   * Stores the draft of each item. Skips items that have no draft or an illegal one.
+   * @param onStored called for each item whose copy is stored
+   * @returns the number of leading items that are done; fewer than all after a failure
    */
   async storeAll<T>(
     items: readonly T[],
@@ -52,8 +52,8 @@ export class Copier {
   ): Promise<number> {
     const { clock, whenStored } = this.#options;
     let doneCount = items.length;
-    let underWay = 0;
-    let bytesUnderWay = 0;
+    let inFlight = 0;
+    let bytesInFlight = 0;
     let wake = () => {};
     const failAt = (index: number) => doneCount = Math.min(doneCount, index);
     const onChange = () => new Promise<void>((resolve) => wake = resolve);
@@ -71,7 +71,7 @@ export class Copier {
       } catch (error) {
         const failure = String(error);
         if (failure !== this.#readFailure) {
-          logger.error("a due message can't be read, it is tried again: {error}", { error });
+          logger.error("a due message can't be read, will retry: {error}", { error });
         }
         this.#readFailure = failure;
         failAt(index);
@@ -79,43 +79,37 @@ export class Copier {
       }
       if (draft === undefined || index >= doneCount) continue;
       const appended = this.#append(draft);
-      if (appended === "LEFT_OUT") continue;
+      if (appended === "SKIPPED") continue;
       if (appended === "REFUSED") {
         failAt(index);
         break;
       }
       const bytes = draft.body.length;
-      underWay++;
-      bytesUnderWay += bytes;
+      inFlight++;
+      bytesInFlight += bytes;
       whenStored(appended.endOffset, (outcome) => {
-        underWay--;
-        bytesUnderWay -= bytes;
+        inFlight--;
+        bytesInFlight -= bytes;
         if (outcome instanceof Error) failAt(index);
         else onStored(items[index]);
         wake();
       });
-      while (underWay >= MAX_UNDER_WAY || bytesUnderWay >= MAX_BYTES_UNDER_WAY) await onChange();
+      while (inFlight >= MAX_IN_FLIGHT || bytesInFlight >= MAX_BYTES_IN_FLIGHT) await onChange();
       if (slices.isOver) await slices.pause();
     }
-    while (underWay > 0) await onChange();
+    while (inFlight > 0) await onChange();
     return doneCount;
   }
 
-  #append(draft: MessageDraft): Appended | "LEFT_OUT" | "REFUSED" {
+  #append(draft: MessageDraft): Appended | "SKIPPED" | "REFUSED" {
     try {
       return this.#options.append(draft);
     } catch (error) {
       if (error instanceof MessageIllegalError) {
-        logger.error(
-          "a message for {topic} that was to be delivered now can't be stored: {error}; left out",
-          {
-            topic: draft.topic,
-            error,
-          },
-        );
-        return "LEFT_OUT";
+        logger.error("skipping an illegal due message for {topic}: {error}", { topic: draft.topic, error });
+        return "SKIPPED";
       }
-      // the store itself says why it takes nothing
+      // The store logs its own rejections.
       if (!(error instanceof StoreRefusedError)) {
         logger.error("a due message can't be stored: {error}", { error });
       }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Delivers messages whose delay is over: copies them from their level's queue to where they belong. Progress
- * is one queue offset per level, kept in `config/delayOffset.json`; it moves when the copy is stored and is
- * written when the copy is flushed, so that a crash may deliver twice but never skip. [RMQ ScheduleMessageService]
+ * Delivers delayed messages by copying them from their level's queue to their destination. Progress is one
+ * queue offset per level, in `config/delayOffset.json`. It advances when a copy is stored and is saved once
+ * the copy is flushed, so a crash may duplicate messages but skips none. [RMQ ScheduleMessageService]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -30,15 +30,15 @@ import {
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** How often the queues are looked at, unless a message is due before; delivery times are judged by the wall clock. */
-const LOOK_INTERVAL_MS = 500;
-/** Copies of one level on their way to the disk at the same time. */
-const MAX_UNDER_WAY = 1024;
+/** Queues are polled at least this often, because due times follow the wall clock, which can jump. */
+const POLL_INTERVAL_MS = 500;
+/** Limit per level on copies in flight to the disk. */
+const MAX_IN_FLIGHT = 1024;
 
 export interface DelayStore {
   readonly writtenOffset: number;
   readonly flushedOffset: number;
-  /** Resolves when what was appended before is durable. @throws when a flush has failed */
+  /** Resolves once all earlier appends are durable. @throws when a flush has failed */
   flush(): Promise<void>;
   minOffset(topic: string, queueId: number): number;
   maxOffset(topic: string, queueId: number): number;
@@ -52,7 +52,7 @@ export interface DelayStore {
 
 export interface DelayDeliveryOptions {
   store: DelayStore;
-  /** Calls back when the record that ends at an offset is as safe as a sender may expect. */
+  /** Calls back once the log up to `endOffset` is as durable as a send requires. */
   whenStored: (endOffset: number, settle: (outcome: Outcome) => void) => void;
   file: JsonFile;
   clock: Clock;
@@ -67,14 +67,13 @@ export class DelayDelivery {
   #options: DelayDeliveryOptions;
   #levels: Level[];
   #dataVersion: DataVersion;
-  /** Those that fire again and again. */
-  #periods: Timer[] = [];
+  #periodicTimers: Timer[] = [];
   #dueTimer: Timer | undefined;
-  /** Progress of levels that the configuration no longer has: their messages wait for it to come back. */
-  #others: (readonly [level: number, offset: number])[];
+  /** Progress of levels removed from the configuration. Their messages wait until the level is restored. */
+  #removedLevels: (readonly [level: number, offset: number])[];
   #persisted: string;
   #isKnown: boolean;
-  /** Progress that may be written when the log is flushed up to there. */
+  /** Progress to save once the log is flushed to `writtenOffset`. */
   #due: { offsets: readonly number[]; writtenOffset: number } | undefined;
 
   constructor(options: DelayDeliveryOptions) {
@@ -86,14 +85,14 @@ export class DelayDelivery {
     this.#dataVersion = stored?.dataVersion ?? DataVersion.initial(options.clock.nowMs());
     this.#levels = options.delayLevelsMs.map((delayMs, index) => {
       const offset = stored?.offsets.get(index + 1) ?? 0;
-      return new Level(index + 1, delayMs, this.#within(index, offset), options, () => this.#lookLater());
+      return new Level(index + 1, delayMs, this.#clamp(index, offset), options, () => this.#schedulePoll());
     });
-    this.#others = [...stored?.offsets ?? []].filter(([level]) => level > this.#levels.length);
+    this.#removedLevels = [...stored?.offsets ?? []].filter(([level]) => level > this.#levels.length);
     this.#persisted = this.#offsets().join();
     this.#isKnown = stored !== undefined;
   }
 
-  /** Whether anybody has ever said how far messages are delivered. */
+  /** Whether progress was loaded from the file or received from the master. */
   get isKnown(): boolean {
     return this.#isKnown;
   }
@@ -101,16 +100,16 @@ export class DelayDelivery {
   start(): void {
     const { clock, delayOffsetFlushIntervalMs } = this.#options;
     for (const level of this.#levels) level.start();
-    this.#periods = [
-      clock.every(LOOK_INTERVAL_MS, this.#look),
+    this.#periodicTimers = [
+      clock.every(POLL_INTERVAL_MS, this.#poll),
       clock.every(delayOffsetFlushIntervalMs, () => this.persist()),
     ];
   }
 
-  /** Stops, and keeps the progress once its copies are flushed. It may be started again. */
+  /** Stops, flushes and saves the progress. Delivery can be started again. */
   async stop(): Promise<void> {
     this.#dueTimer?.cancel();
-    for (const timer of this.#periods.splice(0)) timer.cancel();
+    for (const timer of this.#periodicTimers.splice(0)) timer.cancel();
     for (const level of this.#levels) level.stop();
     try {
       await this.#options.store.flush();
@@ -129,21 +128,18 @@ export class DelayDelivery {
     }));
   }
 
-  /** The table as in the file, and as slaves ask for it. */
+  /** The table as it is saved and sent to slaves. */
   toJson(): unknown {
     return this.#tableOf(this.#offsets());
   }
 
-  /**
-   * Takes the progress of another broker: a slave, which delivers nothing, its master's.
-   * @throws ResponseError when it can't be written
-   */
+  /** Replaces a slave's progress with its master's. @throws ResponseError if the write fails */
   adopt(progress: ReadonlyMap<number, number>, version: DataVersion): void {
     this.#isKnown = true;
     const isSame = ({ level, offset }: Level) => offset === (progress.get(level) ?? 0);
     if (version.equals(this.#dataVersion) && this.#levels.every(isSame)) return;
     for (const level of this.#levels) level.moveTo(progress.get(level.level) ?? 0);
-    this.#others = [...progress].filter(([level]) => level > this.#levels.length);
+    this.#removedLevels = [...progress].filter(([level]) => level > this.#levels.length);
     this.#dataVersion = version;
     this.#due = undefined;
     const offsets = this.#offsets();
@@ -151,7 +147,7 @@ export class DelayDelivery {
     this.#persisted = offsets.join();
   }
 
-  /** Writes the progress of the last call if its copies are flushed by now, and that of this one. */
+  /** Saves the previous call's progress and then the current one, each only if its copies are flushed. */
   persist(): void {
     this.#writeDue();
     const offsets = this.#offsets();
@@ -160,19 +156,19 @@ export class DelayDelivery {
     this.#writeDue();
   }
 
-  #look = (): void => {
+  #poll = (): void => {
     const slices = new Slices(this.#options.clock);
     for (const level of this.#levels) level.deliverDue(slices);
-    this.#lookLater();
+    this.#schedulePoll();
   };
 
-  /** Looks again when the first message is due of those that are known to wait, if no look is due before. */
-  #lookLater(): void {
+  /** Schedules an extra poll if a message is due before the next regular one. */
+  #schedulePoll(): void {
     const { clock } = this.#options;
     const nextDueMs = Math.min(...this.#levels.map((level) => level.nextDueMs));
     this.#dueTimer?.cancel();
     const waitMs = nextDueMs - clock.nowMs();
-    if (waitMs < LOOK_INTERVAL_MS) this.#dueTimer = clock.after(Math.max(1, waitMs), this.#look);
+    if (waitMs < POLL_INTERVAL_MS) this.#dueTimer = clock.after(Math.max(1, waitMs), this.#poll);
   }
 
   #writeDue(): void {
@@ -184,7 +180,7 @@ export class DelayDelivery {
       this.#options.file.write(this.#tableOf(offsets));
       this.#persisted = offsets.join();
     } catch (error) {
-      logger.error("the progress of delayed messages can't be kept: {error}", { error });
+      logger.error("can't save the progress of delayed messages: {error}", { error });
     }
   }
 
@@ -196,67 +192,60 @@ export class DelayDelivery {
     const known = offsets.map((offset, index) => [index + 1, offset] as const);
     return {
       dataVersion: this.#dataVersion.toJson(),
-      offsetTable: new Map([...known, ...this.#others].filter(([, offset]) => offset > 0)),
+      offsetTable: new Map([...known, ...this.#removedLevels].filter(([, offset]) => offset > 0)),
     };
   }
 
-  /** Progress that the queue does not have (its log was lost or has expired) is brought into it. */
-  #within(index: number, offset: number): number {
+  /** Clamps saved progress to the queue's range, since the log may have been lost or expired. */
+  #clamp(index: number, offset: number): number {
     const { store } = this.#options;
     const min = store.minOffset(SCHEDULE_TOPIC, index);
     const max = store.maxOffset(SCHEDULE_TOPIC, index);
-    const within = Math.max(min, Math.min(offset, max));
-    if (within !== offset) {
+    const clamped = Math.max(min, Math.min(offset, max));
+    if (clamped !== offset) {
       logger.warn(
-        "delay level {level}: progress {offset} is outside its queue ({min} to {max}); now {within}",
-        {
-          level: index + 1,
-          offset,
-          min,
-          max,
-          within,
-        },
+        "delay level {level}: progress {offset} is outside its queue ({min} to {max}); now {clamped}",
+        { level: index + 1, offset, min, max, clamped },
       );
     }
-    return within;
+    return clamped;
   }
 }
 
-/** One level: its queue is in the order of delivery times, since all wait equally long. */
+/** One delay level. All its messages have the same delay, so its queue is sorted by due time. */
 class Level {
   readonly level: number;
   readonly delayMs: number;
   /** Everything before is delivered and stored. */
   offset: number;
   #options: DelayDeliveryOptions;
-  #onWentOn: () => void;
+  #onResumed: () => void;
   /** Everything before is delivered, perhaps not yet stored. */
   #nextOffset: number;
-  /** Copies on their way to the disk. */
-  #underWayCount = 0;
-  /** More is due than could be delivered at a time. */
+  #inFlightCount = 0;
+  /** Delivery paused at the in-flight limit. */
   #hasMore = false;
-  #goesOn = false;
-  /** When the first message that waits is due; Infinity where nobody knows. */
+  #isResuming = false;
+  /** When the next message is due; Infinity if unknown. */
   nextDueMs = Infinity;
   #isStopped = false;
   #hasFailed = false;
   #watch: PlaceWatch;
 
-  /** @param onWentOn called when the level has looked by itself, and `nextDueMs` may be another one */
+  /** @param onResumed called after a delivery between polls, which may have changed `nextDueMs` */
   constructor(
     level: number,
     delayMs: number,
     offset: number,
     options: DelayDeliveryOptions,
-    onWentOn: () => void,
+    onResumed: () => void,
   ) {
     this.level = level;
     this.delayMs = delayMs;
     this.offset = offset;
     this.#nextOffset = offset;
     this.#options = options;
-    this.#onWentOn = onWentOn;
+    this.#onResumed = onResumed;
     this.#watch = options.unreadable.watch();
   }
 
@@ -272,7 +261,7 @@ class Level {
     this.offset = this.#nextOffset = offset;
   }
 
-  /** Delivers what is due; what fails is tried again with the next call. */
+  /** Delivers due messages. The next call retries any failure. */
   deliverDue(slices: Slices): void {
     if (this.#isStopped) return;
     this.nextDueMs = Infinity;
@@ -280,9 +269,9 @@ class Level {
       this.#deliverDue(slices);
       this.#hasFailed = false;
     } catch (error) {
-      // the store itself says why it takes nothing
+      // The store logs its own rejections.
       if (!this.#hasFailed && !(error instanceof StoreRefusedError)) {
-        logger.error("delay level {level}: delivery failed, it is tried again: {error}", {
+        logger.error("delay level {level}: delivery failed, will retry: {error}", {
           level: this.level,
           error,
         });
@@ -299,7 +288,7 @@ class Level {
     const maxOffset = store.maxOffset(SCHEDULE_TOPIC, queueId);
     this.#hasMore = false;
     while (this.#nextOffset < maxOffset) {
-      this.#hasMore = this.#nextOffset - this.offset >= MAX_UNDER_WAY;
+      this.#hasMore = this.#nextOffset - this.offset >= MAX_IN_FLIGHT;
       if (this.#hasMore) return;
       const entry = this.#entry(this.#nextOffset);
       if (entry !== "GIVEN_UP") {
@@ -310,27 +299,27 @@ class Level {
         const message = entry && this.#message(this.#nextOffset, entry.physicalOffset);
         if (message !== "GIVEN_UP") this.#deliver(message);
       }
-      // messages that have waited for hours may have to come from the device
+      // Old messages may need slow disk reads.
       if (!slices.isOver) continue;
-      this.#goOn();
+      this.#resumeLater();
       return;
     }
   }
 
-  /** In another turn, so that others are served between. */
-  #goOn(): void {
-    // Looks come meanwhile: if each went on by itself, all of them would do so in every turn.
-    if (this.#goesOn) return;
-    this.#goesOn = true;
+  /** Continues in a later turn, so that requests are served in between. */
+  #resumeLater(): void {
+    // Keep a single continuation; otherwise each poll would add one that runs every turn.
+    if (this.#isResuming) return;
+    this.#isResuming = true;
     void nextTurn().then(() => {
-      this.#goesOn = false;
+      this.#isResuming = false;
       if (this.#isStopped) return;
       this.deliverDue(new Slices(this.#options.clock));
-      this.#onWentOn();
+      this.#onResumed();
     });
   }
 
-  /** What the queue says of a message; one that can't be read for long is left out. @throws what the disk says */
+  /** Reads a queue entry, or skips it if it has stayed unreadable. @throws I/O errors until then */
   #entry(offset: number): { physicalOffset: number; tagsCode: number } | undefined | "GIVEN_UP" {
     const queueId = this.level - 1;
     try {
@@ -343,7 +332,7 @@ class Level {
     }
   }
 
-  /** The same of the message itself. */
+  /** Reads a message, or skips it if it has stayed unreadable. @throws I/O errors until then */
   #message(offset: number, physicalOffset: number): MessageRecord | undefined | "GIVEN_UP" {
     try {
       return this.#options.store.readMessage(physicalOffset);
@@ -356,19 +345,19 @@ class Level {
   }
 
   /**
-   * A message from the future was stored before the clock was set back. One that would come too late by more
-   * than its delay is delivered at once, the others wait: so no message is off by more than its delay.
+   * A message stored before the clock was set back is delivered immediately if waiting would make it late by
+   * more than its delay. No message is therefore off by more than its delay.
    */
   #isDue(dueMs: number, nowMs: number): boolean {
     return dueMs <= nowMs || dueMs > nowMs + 2 * this.delayMs;
   }
 
-  /** Stores the copy of the message at `#nextOffset`. @throws what the store says when it can't be stored now */
+  /** Stores the copy of the message at `#nextOffset`. @throws if the store can't accept it now */
   #deliver(message: MessageRecord | undefined): void {
     const offset = this.#nextOffset;
     const draft = message && restore(message);
     if (draft === undefined) {
-      logger.warn("delay level {level}: the message at {offset} can't be delivered; left out", {
+      logger.warn("delay level {level}: skipping the message at {offset}: unreadable or no destination", {
         level: this.level,
         offset,
       });
@@ -380,12 +369,12 @@ class Level {
       appended = this.#options.append(draft);
     } catch (error) {
       if (!(error instanceof MessageIllegalError)) throw error;
-      logger.error("delay level {level}: {error}; left out", { level: this.level, error });
+      logger.error("delay level {level}: skipping a message: {error}", { level: this.level, error });
       this.#skip();
       return;
     }
     this.#nextOffset = offset + 1;
-    this.#underWayCount++;
+    this.#inFlightCount++;
     this.#options.whenStored(appended.endOffset, (outcome) => this.#onStored(offset, outcome));
   }
 
@@ -395,25 +384,22 @@ class Level {
   }
 
   #onStored(offset: number, outcome: Outcome): void {
-    this.#underWayCount--;
+    this.#inFlightCount--;
     if (outcome instanceof Error) this.#nextOffset = this.offset;
-    // also past what was left out behind the last copy
-    else if (this.#underWayCount === 0) this.offset = this.#nextOffset;
+    // Also advance past messages skipped after the last copy.
+    else if (this.#inFlightCount === 0) this.offset = this.#nextOffset;
     else if (offset + 1 > this.offset && offset < this.#nextOffset) this.offset = offset + 1;
-    if (this.#hasMore && this.offset === this.#nextOffset) this.#goOn();
+    if (this.#hasMore && this.offset === this.#nextOffset) this.#resumeLater();
   }
 }
 
-/** The offsets of `delayOffset.json` and of the answer to GET_ALL_DELAY_OFFSET, by level. */
+/** The offsets of `delayOffset.json` and of the response to GET_ALL_DELAY_OFFSET, by level. */
 export function levelOffsets(object: JsonObject): Map<number, number> {
   const offsets = Object.entries(storedTable(object, "offsetTable"));
   return new Map(offsets.map(([level, offset]) => [Number(level), asInteger(offset, 0)]));
 }
 
-/**
- * The message as it goes where it belongs; undefined where it does not say where. What it says of its delay
- * stays in its properties, as on Apache.
- */
+/** The copy for the destination, or undefined without one. As in Apache, it keeps the delay properties. */
 function restore(message: MessageRecord): MessageDraft | undefined {
   const propertyMap = parseProperties(message.properties);
   const place = realPlaceOf(propertyMap, SCHEDULE_TOPIC);

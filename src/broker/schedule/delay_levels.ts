@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages with a delay level wait in `SCHEDULE_TOPIC_XXXX`, one queue per level; where they belong is kept in
- * their properties. [RMQ HookUtils.handleScheduleMessage, ScheduleMessageService]
+ * Messages with a delay level wait in `SCHEDULE_TOPIC_XXXX`, one queue per level. Their destination is saved
+ * in their properties. [RMQ HookUtils.handleScheduleMessage, ScheduleMessageService]
  */
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
 import type { MessageDraft } from "../../store/types.ts";
 
-/** The level that a message asks for; 0 for none, NaN where it is not what Java reads as an int. */
+/** The requested delay level: 0 for none, NaN if it is not a valid Java int. */
 export function delayLevelOf(properties: ReadonlyMap<string, string>): number {
   const text = properties.get(Property.DELAY);
   if (text === undefined) return 0;
@@ -15,7 +15,7 @@ export function delayLevelOf(properties: ReadonlyMap<string, string>): number {
   return level === (level | 0) ? level : NaN;
 }
 
-/** The draft as it is stored: one with a level goes to the schedule topic, the rest as it is. */
+/** Redirects a draft with a delay level to the schedule topic. Returns other drafts unchanged. */
 export function withDelay(draft: MessageDraft, levelCount: number): MessageDraft {
   const level = Math.min(delayLevelOf(draft.propertyMap), levelCount);
   if (!(level > 0)) return draft;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Where messages go that have waited: delayed ones, timed ones, those of transactions. */
+/** Routes delayed, timed and transactional messages to their destination queue. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
@@ -14,8 +14,8 @@ export interface DueTopics {
 }
 
 /**
- * A message that has waited may find its topic with fewer queues than when it was sent: it goes to one that is read.
- * Apache's goes where it was sent to, and nobody sees it.
+ * Redirects a message to a readable queue if its topic has shrunk since it was sent. Apache delivers to the
+ * original queue, where no consumer sees it.
  */
 export function toReadQueue(topics: DueTopics, draft: MessageDraft): MessageDraft {
   const { topic, queueId } = draft;
@@ -30,36 +30,36 @@ export interface DueMessagesOptions {
   settings: () => { readonly timersEnabled: boolean; readonly timerPrecisionMs: number };
 }
 
-/** So long all wait for queues that can't be opened: what keeps them from it may pass, as a lack of descriptors does. */
-const MAX_HOLD_UP_MS = 10_000;
-/** Nobody tries to open such a queue in between: the disk may take long to say no. */
+/** How long a queue that can't be opened blocks delivery. The cause, such as EMFILE, may be transient. */
+const MAX_BLOCK_MS = 10_000;
+/** Interval between attempts to open a failing queue: each attempt may be slow. */
 const TRY_INTERVAL_MS = 10_000;
 /**
- * After so long a queue's messages are tried again, and after as long as it has failed already: each time stores all of
- * them once more, and the longer it fails the more there are.
+ * Messages are deferred for as long as their queue has been failing, within these bounds. The backoff matters
+ * because each retry stores the whole growing backlog again.
  */
-const MIN_PUT_OFF_MS = 60_000;
-const MAX_PUT_OFF_MS = 3_600_000;
+const MIN_DEFER_MS = 60_000;
+const MAX_DEFER_MS = 3_600_000;
 const MAX_FAILING = 1000;
 
 interface FailingQueue {
   readonly sinceMs: number;
   triedMs: number;
   reason: QueueRefusedError;
-  /** Its messages have begun to wait on: nobody else waits for it any more. */
-  isPutOff: boolean;
-  /** That others have to wait for it. */
-  isTold: boolean;
+  /** Its messages are being deferred, so it no longer blocks other queues. */
+  isDeferred: boolean;
+  /** Whether the blockage has been logged. */
+  isLogged: boolean;
 }
 
 /**
- * Stores delayed and timed messages when they are due. One queue that can't be opened, for a bad sector or without room
- * for its first file, must not hold up those of all others: what belongs there waits on, as a timed message.
+ * Stores delayed and timed messages when they are due. A queue that can't be opened (a bad sector, or no
+ * space for its first file) must not block other queues, so its messages are deferred as timed messages.
  */
 export class DueMessages {
   readonly #options: DueMessagesOptions;
   readonly #failing = new Map<string, FailingQueue>();
-  /** Since when there has been one at any time. */
+  /** When `#failing` last became non-empty. */
   #failingSinceMs = 0;
 
   constructor(options: DueMessagesOptions) {
@@ -72,8 +72,8 @@ export class DueMessages {
     const draft = toReadQueue(topics, given);
     const queue = this.#failing.size === 0 ? undefined : queueOf(draft);
     const failing = queue === undefined ? undefined : this.#failing.get(queue);
-    if (failing?.isPutOff && clock.monotonicMs() - failing.triedMs < TRY_INTERVAL_MS) {
-      return this.#putOff(store, draft, failing);
+    if (failing?.isDeferred && clock.monotonicMs() - failing.triedMs < TRY_INTERVAL_MS) {
+      return this.#defer(store, draft, failing);
     }
     try {
       const appended = store.append(draft);
@@ -81,23 +81,21 @@ export class DueMessages {
       return appended;
     } catch (error) {
       if (!(error instanceof QueueRefusedError)) throw error;
-      const noted = this.#note(draft, error);
-      if (clock.monotonicMs() - this.#failingSinceMs < MAX_HOLD_UP_MS) throw error;
+      const noted = this.#recordFailure(draft, error);
+      if (clock.monotonicMs() - this.#failingSinceMs < MAX_BLOCK_MS) throw error;
       const mayWait = draft.topic !== TIMER_TOPIC && settings().timersEnabled;
-      return mayWait ? this.#putOff(store, draft, noted) : holdUp(draft, noted);
+      return mayWait ? this.#defer(store, draft, noted) : blockDelivery(draft, noted);
     }
   }
 
-  #note(draft: MessageDraft, reason: QueueRefusedError): FailingQueue {
+  #recordFailure(draft: MessageDraft, reason: QueueRefusedError): FailingQueue {
     const queue = queueOf(draft);
     const nowMs = this.#options.clock.monotonicMs();
     let failing = this.#failing.get(queue);
     if (failing === undefined) {
       if (this.#failing.size === 0) this.#failingSinceMs = nowMs;
-      this.#failing.set(
-        queue,
-        failing = { sinceMs: nowMs, triedMs: nowMs, reason, isPutOff: false, isTold: false },
-      );
+      failing = { sinceMs: nowMs, triedMs: nowMs, reason, isDeferred: false, isLogged: false };
+      this.#failing.set(queue, failing);
       if (this.#failing.size > MAX_FAILING) this.#failing.delete(this.#failing.keys().next().value!);
     }
     failing.triedMs = nowMs;
@@ -105,44 +103,45 @@ export class DueMessages {
     return failing;
   }
 
-  /** @throws QueueRefusedError where the timer topic does not take it either */
-  #putOff(
+  /** @throws QueueRefusedError if the timer topic rejects the message too */
+  #defer(
     store: { append(draft: MessageDraft): Appended },
     draft: MessageDraft,
     failing: FailingQueue,
   ): Appended {
     const { clock, settings } = this.#options;
     const { sinceMs, reason } = failing;
-    const delayMs = Math.min(Math.max(MIN_PUT_OFF_MS, clock.monotonicMs() - sinceMs), MAX_PUT_OFF_MS);
+    const delayMs = Math.min(Math.max(MIN_DEFER_MS, clock.monotonicMs() - sinceMs), MAX_DEFER_MS);
     const slotTimeMs = slotTimeOf(clock.nowMs() + delayMs, settings().timerPrecisionMs);
     let appended: Appended;
     try {
       appended = store.append(timerDraft(draft, slotTimeMs));
     } catch {
-      return holdUp(draft, failing);
+      return blockDelivery(draft, failing);
     }
-    if (failing.isPutOff) return appended;
-    failing.isPutOff = true;
+    if (failing.isDeferred) return appended;
+    failing.isDeferred = true;
     const { topic, queueId } = draft;
     logger.error(
-      "{topic}, queue {queueId}: due messages are tried again after a minute, then more and more seldom, at least " +
-        "every hour: {reason}",
+      "{topic}, queue {queueId}: due messages are retried with a backoff of 1 to 60 minutes: {reason}",
       { topic, queueId, reason },
     );
     return appended;
   }
 }
 
-/** Who delivers says nothing of it: mostly the store itself does. @throws QueueRefusedError */
-function holdUp({ topic, queueId }: MessageDraft, failing: FailingQueue): never {
+/**
+ * Logs the blockage here, because callers leave rejections for the store to log. @throws QueueRefusedError
+ */
+function blockDelivery({ topic, queueId }: MessageDraft, failing: FailingQueue): never {
   const { reason } = failing;
-  if (!failing.isTold) {
+  if (!failing.isLogged) {
     logger.error(
-      "{topic}, queue {queueId}: a due message can't be stored, and others wait behind it until it can: {reason}",
+      "{topic}, queue {queueId}: a due message can't be stored and blocks later ones: {reason}",
       { topic, queueId, reason },
     );
   }
-  failing.isTold = true;
+  failing.isLogged = true;
   throw reason;
 }
 

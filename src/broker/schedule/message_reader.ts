@@ -6,21 +6,21 @@ import { type TimedMessage, timedMessage } from "./timer_copy.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** Where a message of the timer topic lies in the CommitLog. */
+/** The location of a timed message in the CommitLog. */
 export interface MessagePlace {
   readonly physicalOffset: number;
   readonly messageBytes: number;
 }
 
 export interface MessageReaderStore {
-  /** At once where it lies near the log's end, else by promise. @throws what the disk says */
+  /** Synchronous near the end of the log, otherwise asynchronous. @throws I/O errors */
   fetchMessage(
     physicalOffset: number,
     bytes: number,
   ): MessageRecord | undefined | Promise<MessageRecord | undefined>;
 }
 
-/** Reads messages of the timer topic. One whose bytes are gone, or no message any more, is told of and passed over. */
+/** Reads messages of the timer topic. Missing or corrupt ones are logged and skipped. */
 export class MessageReader {
   #store: MessageReaderStore;
   #watch: PlaceWatch;
@@ -30,7 +30,7 @@ export class MessageReader {
     this.#watch = watch;
   }
 
-  /** @throws what the disk says, until the place is given up */
+  /** @throws I/O errors, until the record is given up as unreadable */
   read(place: MessagePlace): TimedMessage | undefined | Promise<TimedMessage | undefined> {
     try {
       const found = this.#store.fetchMessage(place.physicalOffset, place.messageBytes);
@@ -44,13 +44,11 @@ export class MessageReader {
   #checked({ physicalOffset }: MessagePlace, record: MessageRecord | undefined): TimedMessage | undefined {
     const message = timedMessage(record);
     if (message === undefined) {
-      logger.error("the timed message at {physicalOffset} of the CommitLog is gone; it is left out", {
+      logger.error("the timed message at {physicalOffset} of the CommitLog is gone; skipped", {
         physicalOffset,
       });
     } else if (message.realTopic === undefined) {
-      logger.warn("the timed message at {physicalOffset} does not say where it belongs; it is left out", {
-        physicalOffset,
-      });
+      logger.warn("the timed message at {physicalOffset} has no destination; skipped", { physicalOffset });
     }
     return message;
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What names a timed message to the one who wants to take it back: `v1 topic brokerName time uniqueKey` in URL-safe
- * base64, given with the answer to its send. [RMQ RecallMessageHandle]
+ * A recall handle identifies a timed message: `v1 topic brokerName time uniqueKey` in URL-safe base64. The
+ * producer receives it in the send response. [RMQ RecallMessageHandle]
  */
 import { Buffer } from "node:buffer";
 import { Property } from "../../protocol/message/properties.ts";
@@ -19,11 +19,11 @@ export interface RecallHandle {
 
 export function encodeRecallHandle({ topic, brokerName, timeMs, uniqueKey }: RecallHandle): string {
   const bytes = Buffer.from([VERSION, topic, brokerName, timeMs, uniqueKey].join(" "));
-  // with its padding, which "base64url" leaves out
+  // Keep the padding, which "base64url" omits.
   return bytes.toString("base64").replaceAll("+", "-").replaceAll("/", "_");
 }
 
-/** @returns undefined for anything but a handle; `timeMs` is NaN where it is no number */
+/** Undefined if the text is not a handle. `timeMs` is NaN if the time is not a number. */
 export function decodeRecallHandle(text: string): RecallHandle | undefined {
   if (!/^[A-Za-z0-9_-]+={0,2}$/.test(text)) return undefined;
   const items = Buffer.from(text, "base64url").toString().split(" ");
@@ -32,7 +32,7 @@ export function decodeRecallHandle(text: string): RecallHandle | undefined {
   return { topic, brokerName, timeMs: /^[0-9]{1,15}$/.test(time) ? Number(time) : NaN, uniqueKey };
 }
 
-/** The handle of a message that waits; undefined for one on its way back to a group. */
+/** The handle of a timed message; undefined for a retry message. */
 export function recallHandleOf(
   properties: ReadonlyMap<string, string>,
   brokerName: string,
@@ -41,6 +41,6 @@ export function recallHandleOf(
   const slotTimeMs = Number(properties.get(Property.TIMER_OUT_MS));
   const uniqueKey = properties.get(Property.UNIQ_KEY);
   if (topic === undefined || uniqueKey === undefined || topic.startsWith(RETRY_PREFIX)) return undefined;
-  // one more than the slot's moment, so that asking for this time again gives the same slot
+  // +1 ms makes a recall for this time land in the same slot.
   return encodeRecallHandle({ topic, brokerName, timeMs: slotTimeMs + 1, uniqueKey });
 }

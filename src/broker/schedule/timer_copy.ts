@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Copies of messages whose moment has come. [RMQ TimerMessageStore.convert] */
+/** Builds the copies of timed messages whose slot is due. [RMQ TimerMessageStore.convert] */
 import { Buffer } from "node:buffer";
 import { encodeProperties, parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
@@ -8,20 +8,20 @@ import { MAX_PROPERTIES_BYTES, type MessageDraft } from "../../store/types.ts";
 import { draftOfRecord, realPlaceOf } from "../../store/record_draft.ts";
 import { TIMER_TOPIC } from "./timer_request.ts";
 
-/** Stands for the time at which a message was put into the wheel, where it never was. */
+/** The enqueue time of a message that bypassed the wheel: Java's Long.MAX_VALUE. */
 const NEVER = "9223372036854775807";
 
-/** A message of the timer topic, and what its properties say. */
+/** A message of the timer topic, with its properties parsed. */
 export interface TimedMessage {
   record: MessageRecord;
   properties: Map<string, string>;
-  /** Undefined where the properties don't say where the message belongs. */
+  /** Undefined if the message has no valid destination. */
   realTopic: string | undefined;
-  /** Messages that take back others are not delivered. */
+  /** For a recall, the key of the message it cancels. Recalls are not delivered. */
   deletes: string | undefined;
 }
 
-/** @returns undefined for a record of another topic: the one that was there is gone */
+/** Undefined for a record of another topic, which means the timed message at that offset was lost. */
 export function timedMessage(record: MessageRecord | undefined): TimedMessage | undefined {
   if (record === undefined || record.topic !== TIMER_TOPIC) return undefined;
   const properties = parseProperties(record.properties);
@@ -35,9 +35,8 @@ export function timedMessage(record: MessageRecord | undefined): TimedMessage | 
 }
 
 /**
- * The message as it goes where it belongs; undefined where it does not say where. What it says of its moment stays
- * in its properties, as on Apache.
- * @param enqueueMs when it was put into the wheel; undefined where it never was
+ * The copy for the destination, or undefined without one. As in Apache, it keeps the timer properties.
+ * @param enqueueMs when it entered the wheel; undefined if it never did
  */
 export function deliveredCopy(
   { record, properties }: TimedMessage,
@@ -51,7 +50,7 @@ export function deliveredCopy(
   return copyOf(record, place, properties);
 }
 
-/** The message as it goes into the timer topic once more, since its moment was too far away. */
+/** The copy that re-enters the timer topic because its due time was beyond the roll window. */
 export function rolledCopy(
   { record, properties }: TimedMessage,
   enqueueMs: number,
@@ -64,7 +63,7 @@ export function rolledCopy(
   return copyOf(record, { topic: TIMER_TOPIC, queueId: 0 }, properties);
 }
 
-/** Where the properties have no room for what is added, the copy goes without it. */
+/** Omits the added properties if they don't fit. */
 function copyOf(
   record: MessageRecord,
   place: { topic: string; queueId: number },

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Delivers slots whose moment is over, one after the other, each in the order in which its messages came. A slot
- * counts as delivered when all its copies are stored; what is stored of it before a crash comes twice.
- * [RMQ TimerMessageStore.dequeue]
+ * Delivers due slots in order, and each slot's messages in arrival order. A slot counts as delivered once all
+ * its copies are stored, so a crash in mid-slot causes duplicates. [RMQ TimerMessageStore.dequeue]
  *
- * Units point backwards. A slot is first walked through once, to keep the position of every 256th unit and what is
- * taken back, and then read from there piece by piece: so however many wait for one moment, few are in memory.
+ * Units link backwards. A first pass collects the recalls and the position of every 256th unit; a second pass
+ * delivers piece by piece. Few units are therefore in memory, however large the slot.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -32,15 +31,15 @@ export interface TimerDeliveryOptions {
   metrics: TimerMetrics;
   watch: PlaceWatch;
   clock: Clock;
-  /** Slots before this moment are due. */
+  /** Slots before this time are due. */
   writeTimeMs: () => number;
-  /** Messages that came so long before their moment have gone round. */
+  /** Messages that arrived at least this long before their due time were rolled. */
   rollWindowMs: () => number;
-  /** Resolves after a pause in which the store may have recovered, or at once when everything stops. */
+  /** Waits before a retry; resolves immediately on shutdown. */
   pause: () => Promise<void>;
-  /** Makes wheel and timer log again. */
+  /** Rebuilds the wheel and the timer log. */
   rebuild: (problem: string) => Promise<void>;
-  /** Whether another slot may be begun. */
+  /** Whether delivery of another slot may start. */
   mayBegin: () => boolean;
   isStopped: () => boolean;
 }
@@ -49,7 +48,7 @@ export class TimerDelivery {
   #options: TimerDeliveryOptions;
   #running: Promise<void> | undefined;
   #failure: string | undefined;
-  /** Why wheel and timer log are to be made again before anything else. */
+  /** The reason for a pending rebuild. */
   #problem: string | undefined;
   deliveredCount = 0;
 
@@ -61,12 +60,12 @@ export class TimerDelivery {
     return this.#running !== undefined;
   }
 
-  /** Has wheel and timer log made again before anything else is delivered. */
+  /** Requests a rebuild of the wheel and the timer log before the next delivery. */
   rebuildFirst(problem: string): void {
     this.#problem = problem;
   }
 
-  /** Delivers what is due; a call while it does so changes nothing. */
+  /** Delivers due slots. Concurrent calls share one run. */
   run(): Promise<void> {
     return this.#running ??= this.#run().finally(() => this.#running = undefined);
   }
@@ -92,42 +91,43 @@ export class TimerDelivery {
       }
       const failure = String(error);
       if (failure !== this.#failure) {
-        logger.error("timed messages can't be delivered, it is tried again: {error}", { error });
+        logger.error("timed messages can't be delivered, will retry: {error}", { error });
       }
       this.#failure = failure;
     }
   }
 
-  /** Should that fail half-way, nothing is known of what waits until it succeeds. */
+  /** A failed rebuild leaves the wheel incomplete, so it stays pending until it succeeds. */
   async #rebuild(problem = DAMAGED): Promise<void> {
     this.#problem = problem;
     await this.#options.rebuild(problem);
     this.#problem = undefined;
   }
 
-  /** The timer log is derived: where it can't be read, it is made again. */
+  /** The timer log is derived data, so an unreadable one is rebuilt. */
   #givesUp({ position, cause }: TimerLogError): boolean {
-    const consequence = "it is made again of the CommitLog";
-    return this.#options.watch.givesUp({ what: "it", of: "the timer log", at: position, consequence }, cause);
+    const consequence = "the timer log is rebuilt from the CommitLog";
+    const place = { what: "a timer unit", of: "the timer log", at: position, consequence };
+    return this.#options.watch.givesUp(place, cause);
   }
 
-  /** @returns false when everything stops, or begins again */
+  /** @returns false on shutdown or after a rebuild */
   async #deliverSlot(timeMs: number, slices: Slices): Promise<boolean> {
     const { pending, metrics } = this.#options;
-    const takenBack = new Recalls();
-    // when it was looked at, the wheel's time may have been behind by nearly two slots
-    const travellers = new RolledCopies(this.#options.rollWindowMs() - 2 * pending.precisionMs);
-    const marks = await this.#walk(timeMs, takenBack, slices);
+    const recalls = new Recalls();
+    // At intake, the wheel's time may have lagged by almost two slots.
+    const rolledCopies = new RolledCopies(this.#options.rollWindowMs() - 2 * pending.precisionMs);
+    const marks = await this.#walk(timeMs, recalls, slices);
     if (marks === undefined) {
       await this.#rebuild();
       return false;
     }
     let lastOffset = -1;
-    // An Apache slave puts a message twice when it has come as far as its master meanwhile.
+    // An Apache slave enqueues a message twice if it catches up with its master at that moment.
     const isNew = ({ physicalOffset }: TimerUnit) => {
-      const isAgain = physicalOffset === lastOffset;
+      const isRepeat = physicalOffset === lastOffset;
       lastOffset = physicalOffset;
-      return !isAgain;
+      return !isRepeat;
     };
     for (let index = marks.length - 1; index >= 0; index--) {
       const piece: TimerUnit[] = [];
@@ -135,19 +135,15 @@ export class TimerDelivery {
       if (!walkBack(pending, marks[index], timeMs, visit)) {
         throw new Error(`the timer log can't be read any more at ${marks[index]}`);
       }
-      if (!await this.#deliverPiece(piece.reverse().filter(isNew), takenBack, travellers)) return false;
+      if (!await this.#deliverPiece(piece.reverse().filter(isNew), recalls, rolledCopies)) return false;
     }
-    // Wishes were subtracted when they came.
-    for (const [topic, count] of takenBack.surplus()) if (count !== 0) metrics.add(topic, count);
+    // Each recall was subtracted at intake, whether or not it matches a message.
+    for (const [topic, count] of recalls.surplus()) if (count !== 0) metrics.add(topic, count);
     return true;
   }
 
-  /** @returns positions of units, from the last one of the slot to the first; undefined where its chain is broken */
-  async #walk(
-    timeMs: number,
-    takenBack: Recalls,
-    slices: Slices,
-  ): Promise<number[] | undefined> {
+  /** @returns the position of each piece, newest first; undefined if the chain is broken */
+  async #walk(timeMs: number, recalls: Recalls, slices: Slices): Promise<number[] | undefined> {
     const { pending } = this.#options;
     const marks: number[] = [];
     let position = pending.slot(timeMs)?.lastPosition ?? -1;
@@ -162,7 +158,7 @@ export class TimerDelivery {
         return ++count < PIECE_UNITS;
       });
       if (!isWhole) return undefined;
-      for (const unit of deletes) takenBack.add(await this.#options.reader.read(unit));
+      for (const unit of deletes) recalls.add(await this.#options.reader.read(unit));
       position = next;
       if (slices.isOver) await slices.pause();
     }
@@ -171,8 +167,8 @@ export class TimerDelivery {
 
   async #deliverPiece(
     units: readonly TimerUnit[],
-    takenBack: Recalls,
-    travellers: RolledCopies,
+    recalls: Recalls,
+    rolledCopies: RolledCopies,
   ): Promise<boolean> {
     const { copier, reader, metrics, pause, isStopped } = this.#options;
     let isForeign = false;
@@ -184,11 +180,11 @@ export class TimerDelivery {
         (unit) => {
           const draftOf = (message: TimedMessage | undefined) => {
             if (message?.realTopic !== undefined) topics.set(unit, message.realTopic);
-            if (message !== undefined && isBefore(unit, message, this.#options.pending.precisionMs)) {
+            if (message !== undefined && isStale(unit, message, this.#options.pending.precisionMs)) {
               isForeign = true;
               return undefined;
             }
-            return message && this.#copyOf(unit, message, takenBack, travellers);
+            return message && this.#copyOf(unit, message, recalls, rolledCopies);
           };
           const message = reader.read(unit);
           return message instanceof Promise ? message.then(draftOf) : draftOf(message);
@@ -217,32 +213,29 @@ export class TimerDelivery {
   #copyOf(
     unit: TimerUnit,
     message: TimedMessage,
-    takenBack: Recalls,
-    travellers: RolledCopies,
+    recalls: Recalls,
+    rolledCopies: RolledCopies,
   ): MessageDraft | undefined {
     const nowMs = this.#options.clock.nowMs();
-    if (travellers.hasCome(message)) return undefined;
+    if (rolledCopies.isDuplicate(message)) return undefined;
     if ((unit.magic & UnitMagic.ROLL) !== 0) return rolledCopy(message, unit.writeTimeMs, nowMs);
-    if (takenBack.has(message)) return undefined;
+    if (recalls.has(message)) return undefined;
     return deliveredCopy(message, unit.writeTimeMs, nowMs);
   }
 }
 
-/** Whether a unit has its message come before its time: it belongs to another one that lay there. */
-function isBefore(unit: TimerUnit, { properties }: TimedMessage, precisionMs: number): boolean {
+/** Whether a unit would deliver its message early, which means it refers to a lost message at that offset. */
+function isStale(unit: TimerUnit, { properties }: TimedMessage, precisionMs: number): boolean {
   if ((unit.magic & UnitMagic.ROLL) !== 0) return false;
   return Number(properties.get(Property.TIMER_OUT_MS)) >= unit.slotTimeMs + precisionMs;
 }
 
-/** Whether the unit's message takes back another one of its slot. One that goes round again does so later. */
+/** Whether the unit cancels a message of this slot. A rolling recall takes effect in a later slot. */
 function isRecall({ magic }: TimerUnit): boolean {
   return (magic & UnitMagic.DELETE) !== 0 && (magic & UnitMagic.ROLL) === 0;
 }
 
-/**
- * Visits units of a slot from a position backwards, until `visit` wants no more or there are no more.
- * @returns false where the chain is broken
- */
+/** Visits a slot's units backwards until `visit` returns false. @returns false if the chain is broken */
 function walkBack(
   pending: PendingTimers,
   from: number,
@@ -274,53 +267,55 @@ function unitAt(pending: PendingTimers, position: number, slotTimeMs: number): T
   }
 }
 
-/** The messages that are taken back from a slot, by the key that names them. */
+/** The recalls of one slot, by message key. */
 class Recalls {
-  #keys = new Map<string, { topic: string; wishes: number; places: Set<number> }>();
+  #keys = new Map<string, { topic: string; recallCount: number; offsets: Set<number> }>();
 
   add(message: TimedMessage | undefined): void {
     if (message?.deletes === undefined || message.realTopic === undefined) return;
     const known = this.#keys.get(message.deletes);
-    if (known !== undefined) known.wishes++;
-    else this.#keys.set(message.deletes, { topic: message.realTopic, wishes: 1, places: new Set() });
+    if (known !== undefined) known.recallCount++;
+    else this.#keys.set(message.deletes, { topic: message.realTopic, recallCount: 1, offsets: new Set() });
   }
 
-  /** Keys name the topic, too, or only the message. [RMQ buildDeleteKey, appendTopicForTimerDeleteKey] */
+  /** A key may or may not include the topic. [RMQ buildDeleteKey, appendTopicForTimerDeleteKey] */
   has({ realTopic, properties, record }: TimedMessage): boolean {
     if (this.#keys.size === 0) return false;
     const key = properties.get(Property.UNIQ_KEY);
     if (key === undefined) return false;
     const found = this.#keys.get(key) ?? this.#keys.get(`${realTopic}+${key}`);
-    found?.places.add(record.physicalOffset);
+    found?.offsets.add(record.physicalOffset);
     return found !== undefined;
   }
 
-  /** How many wishes there were beyond the messages that they took back. Either may have come twice. */
+  /** The number of recalls minus the number of messages they cancelled. Either may be duplicated. */
   *surplus(): Generator<[topic: string, count: number]> {
-    for (const { topic, wishes, places } of this.#keys.values()) yield [topic, wishes - places.size];
+    for (const { topic, recallCount, offsets } of this.#keys.values()) {
+      yield [topic, recallCount - offsets.size];
+    }
   }
 }
 
 /**
- * Messages of a slot that came too early for it. They went round, and what is there is a later copy; but where the wheel
- * was made again, they are there themselves, and the copies count no more.
+ * Detects duplicates of rolled messages. Normally a slot holds only the latest copy, but after a rebuild it
+ * can also hold the original, and the later copies must then be dropped.
  */
 class RolledCopies {
   #rounds = new Map<string, number>();
   #aheadMs: number;
 
-  /** @param aheadMs before its moment a message has to have come */
+  /** @param aheadMs a message stored more than this long before its due time may have been rolled */
   constructor(aheadMs: number) {
     this.#aheadMs = aheadMs;
   }
 
-  /** Whether the message has come as it was some rounds before. */
-  hasCome({ realTopic, properties, record }: TimedMessage): boolean {
+  /** Whether an earlier roll of the message was already seen. */
+  isDuplicate({ realTopic, properties, record }: TimedMessage): boolean {
     const due = properties.get(Property.TIMER_OUT_MS);
     const isEarly = Number(due) - record.storeTimestampMs > this.#aheadMs;
     const uniqueKey = properties.get(Property.UNIQ_KEY);
     if (uniqueKey === undefined || !(isEarly || this.#rounds.size > 0)) return false;
-    // Senders that use a message again send another one with its key, perhaps for another moment.
+    // Producers that reuse a message object send different messages with the same key.
     const key = [realTopic, uniqueKey, due, record.bornTimestampMs, record.bodyCrc].join(" ");
     const rounds = Number(properties.get(Property.TIMER_ROLL_TIMES) ?? 0);
     const before = this.#rounds.get(key);

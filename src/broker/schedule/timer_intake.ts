@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Takes messages from the timer topic, in their order, and puts each into the slot of its moment; one whose moment
- * is over is delivered. Progress is said when everything before is put or stored. [RMQ TimerMessageStore.enqueue]
+ * Reads the timer topic in order and puts each message into its slot, or delivers it if it is overdue.
+ * Progress advances once all earlier messages are enqueued or stored. [RMQ TimerMessageStore.enqueue]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -20,7 +20,7 @@ import { TIMER_TOPIC } from "./timer_request.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** Messages looked at before others are served. */
+/** Messages per batch; requests are served between batches. */
 const BATCH = 256;
 
 export interface IntakeStore {
@@ -42,32 +42,32 @@ export interface TimerIntakeOptions {
   metrics: TimerMetrics;
   watch: PlaceWatch;
   clock: Clock;
-  /** Slots from this moment on are not due yet. */
+  /** Slots from this time on are not due yet. */
   writeTimeMs: () => number;
-  /** Slots from this moment on can still take messages: nobody has begun to deliver them. */
+  /** Slots from this time on still accept messages, because their delivery has not started. */
   openFromMs: () => number;
-  /** A message that is further away goes round. */
+  /** A message due further ahead than this is rolled. */
   rollWindowMs: () => number;
-  /** Resolves after a pause in which the store may have recovered, or at once when everything stops. */
+  /** Waits before a retry; resolves immediately on shutdown. */
   pause: () => Promise<void>;
   isStopped: () => boolean;
 }
 
 export class TimerIntake {
   #options: TimerIntakeOptions;
-  /** The next message to look at; those before `pending.queueOffset` are done. */
+  /** The next offset to read. Offsets before `pending.queueOffset` are done. */
   #nextOffset: number;
-  /** Messages that were due when they were looked at, and are not stored yet. */
+  /** Overdue messages whose copies are not stored yet. */
   #late: MessagePlace[] = [];
   #running: Promise<void> | undefined;
   #failure: string | undefined;
   /** The next message waits for a slot to be delivered. */
-  #isHeldUp = false;
-  /** Grows with each `restart`: what was begun before does not count. */
+  #isBlocked = false;
+  /** Incremented by `restart` to invalidate work in progress. */
   #restartCount = 0;
   takenCount = 0;
 
-  /** Messages before this one were there at the start. */
+  /** The end of the timer queue at startup. */
   #startOffset: number;
 
   constructor(options: TimerIntakeOptions) {
@@ -77,21 +77,21 @@ export class TimerIntake {
   }
 
   /**
-   * Whether messages of a former life are still to be put: until then no slot is complete. Where the next one waits for a
-   * slot to be delivered, that has to be delivered all the same.
+   * Whether previously enqueued messages are still being replayed, so slots are incomplete. False while
+   * intake waits for a slot to be delivered, which would otherwise deadlock.
    */
   get isCatchingUp(): boolean {
     const { pending } = this.#options;
-    return pending.queueOffset < pending.masterQueueOffset && !this.#isHeldUp;
+    return pending.queueOffset < pending.masterQueueOffset && !this.#isBlocked;
   }
 
-  /** Whether it takes what came last before the start: that may take back others, which are due since. */
-  get isTakingFirst(): boolean {
+  /** Whether the backlog from before startup is being read. It may contain recalls for slots now due. */
+  get isReadingBacklog(): boolean {
     const isBehind = this.#options.pending.queueOffset < this.#startOffset;
-    return isBehind && this.#running !== undefined && this.#failure === undefined && !this.#isHeldUp;
+    return isBehind && this.#running !== undefined && this.#failure === undefined && !this.#isBlocked;
   }
 
-  /** Messages of the timer topic that nobody has looked at. */
+  /** The number of unread messages in the timer topic. */
   get behindCount(): number {
     return Math.max(0, this.#options.store.maxOffset(TIMER_TOPIC, 0) - this.#nextOffset);
   }
@@ -100,11 +100,11 @@ export class TimerIntake {
   restart(): void {
     this.#nextOffset = this.#options.pending.queueOffset;
     this.#late = [];
-    this.#isHeldUp = false;
+    this.#isBlocked = false;
     this.#restartCount++;
   }
 
-  /** Takes what there is; a call while it does so changes nothing. */
+  /** Processes the backlog. Concurrent calls share one run. */
   run(): Promise<void> {
     return this.#running ??= this.#run().finally(() => this.#running = undefined);
   }
@@ -119,7 +119,7 @@ export class TimerIntake {
     } catch (error) {
       const failure = String(error);
       if (failure !== this.#failure) {
-        logger.error("timed messages can't be put into the wheel, it is tried again: {error}", { error });
+        logger.error("timed messages can't be put into the wheel, will retry: {error}", { error });
       }
       this.#failure = failure;
     }
@@ -148,7 +148,7 @@ export class TimerIntake {
     } catch (error) {
       failure = error;
     }
-    this.#isHeldUp = !hasTaken;
+    this.#isBlocked = !hasTaken;
     pending.write();
     const restartCount = this.#restartCount;
     if (this.#late.length > 0 && !await this.#deliverLate()) return false;
@@ -159,38 +159,35 @@ export class TimerIntake {
     return hasTaken && this.#nextOffset < store.maxOffset(TIMER_TOPIC, 0);
   }
 
-  /** @returns false where the message has to wait, because its slot holds others */
+  /** @returns false if the message must wait because its slot is occupied by another time */
   #take(queueOffset: number): boolean {
     const { pending } = this.#options;
     const found = this.#read(queueOffset);
     if (found === "GIVEN_UP") return true;
     const { entry, message } = found;
     if (entry === undefined || message === undefined) {
-      logger.error("the timed message {queueOffset} can't be found; it is left out", { queueOffset });
+      logger.error("the timed message {queueOffset} can't be found; skipped", { queueOffset });
       return true;
     }
     if (message.realTopic === undefined) {
-      logger.warn("{topic} holds a message ({queueOffset}) that does not say where it belongs; left out", {
-        topic: TIMER_TOPIC,
-        queueOffset,
-      });
+      logger.warn("the timed message {queueOffset} has no destination; skipped", { queueOffset });
       return true;
     }
     const place = { physicalOffset: entry.physicalOffset, messageBytes: entry.size };
-    const isFromFormerLife = queueOffset < pending.masterQueueOffset;
+    const isReplayed = queueOffset < pending.masterQueueOffset;
     if (pending.isKnown(place.physicalOffset)) return true;
     const dueMs = dueTimeOf(message);
-    if (isFromFormerLife && dueMs < pending.masterReadTimeMs) return true;
-    // What is due by now keeps its turn among the others of its moment, as long as they wait.
+    if (isReplayed && dueMs < pending.masterReadTimeMs) return true;
+    // A due message still joins its slot if that is undelivered, which preserves the order.
     if (dueMs < this.#options.openFromMs()) {
       if (message.deletes === undefined) this.#late.push(place);
-      else logger.warn("a message can't be taken back: its moment is over");
+      else logger.warn("ignoring a recall: the message is already due");
       return true;
     }
-    return this.#put(message, place, dueMs, isFromFormerLife);
+    return this.#put(message, place, dueMs, isReplayed);
   }
 
-  /** A message of the timer topic; one that can't be read for long is left out. @throws what the disk says */
+  /** Reads a message, or skips it if it has stayed unreadable. @throws I/O errors until then */
   #read(queueOffset: number) {
     const { store, watch } = this.#options;
     let place = entryPlace(`the entry of the timed message ${queueOffset}`, TIMER_TOPIC, 0, queueOffset);
@@ -217,7 +214,7 @@ export class TimerIntake {
     if (beyondMs >= 0) {
       magic |= UnitMagic.ROLL;
       const slots = rollWindowMs / precisionMs;
-      // what is left then must not be too little for another round
+      // Leave enough time after the roll to enqueue the message again.
       const isNear = beyondMs < Math.floor(slots / 3) * precisionMs;
       slotTimeMs = writeTimeMs + (isNear ? Math.floor(slots / 2) : slots) * precisionMs;
     }
@@ -230,7 +227,7 @@ export class TimerIntake {
     return true;
   }
 
-  /** @returns false when everything stops */
+  /** @returns false on shutdown */
   async #deliverLate(): Promise<boolean> {
     const { copier, reader, clock, pause, isStopped } = this.#options;
     const draftOf = (message: TimedMessage | undefined) =>
@@ -254,7 +251,7 @@ export class TimerIntake {
   }
 }
 
-/** One that does not say when is due at once. */
+/** A message without a valid due time is due immediately. */
 function dueTimeOf({ properties }: TimedMessage): number {
   const text = properties.get(Property.TIMER_OUT_MS) ?? "";
   return /^[0-9]{1,15}$/.test(text) ? Number(text) : 0;

@@ -1,22 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Timed messages counted: `config/timermetrics`, and what Prometheus is told. [RMQ TimerMetrics] */
+/** Statistics of timed messages, for `config/timermetrics` and Prometheus. [RMQ TimerMetrics] */
 import type { Clock } from "../../base/clock.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import type { JsonFile } from "../files/json_file.ts";
 import { Buckets } from "../stats/buckets.ts";
 import { TopicCounts } from "../stats/topic_counts.ts";
 
-/** How long messages are to wait: a minute, ten, an hour, twelve, a day, three. */
+/** Delay buckets, from one minute to three days. */
 const DELAY_BOUNDS_S = [60, 600, 3600, 43_200, 86_400, 259_200];
 
-/** Of one topic, since the start. */
+/** Totals for one topic since startup. */
 export interface TimerTotals {
   taken: number;
   delivered: number;
   readonly delaysS: Buckets;
 }
 
-/** How many messages of each topic wait for their moment, and how many came and went. */
+/** Counts pending, enqueued and delivered messages per topic. */
 export class TimerMetrics extends TopicCounts {
   readonly #totals = new Map<string, TimerTotals>();
 
@@ -29,7 +29,7 @@ export class TimerMetrics extends TopicCounts {
     return this.#totals;
   }
 
-  /** A message was put into the wheel that is due so long after it was sent. */
+  /** Counts a message that entered the wheel. @param delayMs from its born time to its due time */
   onTaken(topic: string, delayMs: number): void {
     const totals = this.#totalsOf(topic);
     totals.taken++;
@@ -41,8 +41,8 @@ export class TimerMetrics extends TopicCounts {
   }
 
   /**
-   * Corrects the counts by what really waits, which a crash may have put them off.
-   * @param counts by the hash of the topic; topics that share one keep theirs
+   * Corrects drift after a crash, using the wheel's actual counts.
+   * @param counts by topic hash; topics whose hashes collide are left unchanged
    */
   correct(counts: ReadonlyMap<number, number>): void {
     const topics = Map.groupBy([...this.counts()].map(([topic]) => topic), (topic) => javaHashCode(topic));

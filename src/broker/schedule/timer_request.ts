@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages that ask for a moment of delivery wait in the topic `rmq_sys_wheel_timer`; where they belong, and when
- * they are due, is kept in their properties. [RMQ HookUtils.transformTimerMessage]
+ * Timed messages wait in the topic `rmq_sys_wheel_timer`. Their destination and due time are saved in their
+ * properties. [RMQ HookUtils.transformTimerMessage]
  */
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -12,20 +12,18 @@ import { SystemTopic } from "../../protocol/topic_name.ts";
 
 export const TIMER_TOPIC = SystemTopic.WHEEL_TIMER;
 
-/** What a broker allows. */
 export interface TimerRules {
   readonly timersEnabled: boolean;
   readonly timerPrecisionMs: number;
   readonly timerMaxDelayMs: number;
-  /** Messages that one moment takes before it begins to refuse. */
+  /** Flow control starts when a slot holds more messages than this. */
   readonly timerSlotMaxMessages: number;
 }
 
 /**
- * A draft that asks for a moment, as it is stored: for a moment to come it goes to the timer topic; one that is over
- * means at once.
- * @param countAt messages that wait for a moment
- * @throws ResponseError with Apache's code and remark, where the broker does not take it
+ * Redirects a timed message to the timer topic. A time in the past means immediate delivery.
+ * @param countAt the number of messages in a slot
+ * @throws ResponseError with Apache's code and remark if the message is rejected
  */
 export function withTimer(
   draft: MessageDraft,
@@ -51,28 +49,22 @@ export function withTimer(
   return timerDraft(draft, slotTimeMs);
 }
 
-/** The draft as it waits for a moment, which has to be one of the wheel's. */
+/** The draft for the timer topic. `slotTimeMs` must be a multiple of the wheel's precision. */
 export function timerDraft(draft: MessageDraft, slotTimeMs: number): MessageDraft {
   const propertyMap = new Map(draft.propertyMap);
   propertyMap.set(Property.TIMER_OUT_MS, String(slotTimeMs));
   propertyMap.set(Property.REAL_TOPIC, draft.topic);
   propertyMap.set(Property.REAL_QUEUE_ID, String(draft.queueId));
-  return {
-    ...draft,
-    topic: TIMER_TOPIC,
-    queueId: 0,
-    propertyMap,
-    properties: encodeProperties(propertyMap),
-  };
+  return { ...draft, topic: TIMER_TOPIC, queueId: 0, propertyMap, properties: encodeProperties(propertyMap) };
 }
 
-/** The last moment of the wheel before a time: a slot is delivered when its moment is over, so never too early. */
+/** The last slot that starts before `deliverMs`. A slot is delivered when it ends, so never early. */
 export function slotTimeOf(deliverMs: number, precisionMs: number): number {
   const rest = deliverMs % precisionMs;
   return deliverMs - (rest === 0 ? precisionMs : rest);
 }
 
-/** Whether a message asks for a moment. A delay level counts more; who has waited before does not wait again. */
+/** Whether a message needs a timer. A delay level takes precedence, and a message is timed only once. */
 export function isTimed({ topic, propertyMap }: MessageDraft): boolean {
   const asks = propertyMap.has(Property.TIMER_DELIVER_MS) || propertyMap.has(Property.TIMER_DELAY_MS) ||
     propertyMap.has(Property.TIMER_DELAY_SEC);
@@ -80,7 +72,7 @@ export function isTimed({ topic, propertyMap }: MessageDraft): boolean {
     !(delayLevelOf(propertyMap) > 0);
 }
 
-/** NaN where it can't be read. */
+/** NaN if the property is malformed. */
 function deliveryTimeOf(properties: ReadonlyMap<string, string>, nowMs: number): number {
   const seconds = properties.get(Property.TIMER_DELAY_SEC);
   if (seconds !== undefined) return nowMs + javaLong(seconds) * 1000;
@@ -97,7 +89,7 @@ function javaLong(text: string): number {
   return value >= -LONG_LIMIT && value < LONG_LIMIT ? Number(value) : NaN;
 }
 
-/** Beyond the limit the more are refused the more there are, and from twice the limit on all. [RMQ isReject] */
+/** Rejects at random above the limit, and always from twice the limit. [RMQ isReject] */
 function isCongested(count: number, limit: number): boolean {
   if (count <= limit) return false;
   return count >= 2 * limit || Math.random() > (count - limit) / limit;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages for any moment: what waits for which moment (`PendingTimers`), who puts it there (`TimerIntake`) and
- * who delivers it (`TimerDelivery`), kept going here. [RMQ TimerMessageStore]
+ * Runs timed messages: `PendingTimers` holds the wheel, `TimerIntake` fills it and `TimerDelivery` drains it.
+ * [RMQ TimerMessageStore]
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
@@ -25,25 +25,25 @@ import { isTimed, TIMER_TOPIC, withTimer } from "./timer_request.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** The timer topic is looked at so often, and due slots. */
-const LOOK_INTERVAL_MS = 500;
-/** While messages come. */
-const BUSY_LOOK_MS = 100;
+/** How often the timer topic and due slots are polled. */
+const POLL_INTERVAL_MS = 500;
+/** The poll interval while messages are arriving. */
+const BUSY_POLL_MS = 100;
 const CLEAN_INTERVAL_MS = 30_000;
 const METRICS_INTERVAL_MS = 5000;
-/** What could not be stored is tried again after so long. */
+/** Retry interval for failed writes. */
 const PAUSE_MS = 500;
-/** A stop waits so long for a slot that is half delivered, for the rest of it would come twice. */
+/** How long shutdown waits for a partly delivered slot, which would otherwise cause duplicates. */
 const LAST_SLOT_MS = 3000;
-/** Slots that no message is put into ahead of time, so that the wheel's end does not meet its beginning. */
+/** Slots kept empty so that the wheel does not wrap onto itself. */
 const BLANK_SLOTS = 60;
 
 export interface TimersStore extends IntakeStore, MessageReaderStore {
   readonly minPhysicalOffset: number;
   readonly maxPhysicalOffset: number;
-  /** Store time of a message; -1 where it can't be read. */
+  /** Store time of a message; -1 if it can't be read. */
   storeTimestampOf(topic: string, queueId: number, queueOffset: number): number;
-  /** Resolves when what was appended before is durable. @throws when a flush has failed */
+  /** Resolves once all earlier appends are durable. @throws when a flush has failed */
   flush(): Promise<void>;
 }
 
@@ -53,22 +53,22 @@ export interface TimersOptions {
   clock: Clock;
   storeDirectory: string;
   /**
-   * A slave puts and delivers nothing until it is started, in its master's place: then all is made again of the
-   * CommitLog, less what its master had delivered.
+   * A slave is idle until it is started as acting master. It then rebuilds the wheel from the CommitLog,
+   * without the messages that its master delivered.
    */
   isSlave?: boolean;
-  /** As at the start, and what may change while the broker runs. */
+  /** Some of these can change at runtime. */
   settings: () => TimerSettings & Pick<BrokerSettings, "fileReservedHours">;
   whenStored: CopierOptions["whenStored"];
   /** Stores a message that is due. */
   append: CopierOptions["append"];
   unreadable: Pick<UnreadablePlaces, "watch">;
   hasTopic: (topic: string) => boolean;
-  /** Of the wheel, for tests. */
+  /** The size of the wheel, for tests. */
   slotCount?: number;
 }
 
-/** What operators are shown. */
+/** Runtime statistics for operators. */
 export interface TimerStatus {
   /** How long the oldest due slot has been due. */
   readBehindMs: number;
@@ -80,16 +80,16 @@ export interface TimerStatus {
   dequeueTps: number;
 }
 
-/** What a slave copies of its master. */
+/** Receives the master's timer state on a slave. */
 export type TimersCopy = Pick<CopiedTimers, "adoptMetrics" | "adoptCheckpoint">;
 
-/** How many messages wait, by how soon they are due. */
+/** The number of pending messages in one due-time bucket. */
 export interface TimerBound {
   readonly boundS: number;
   readonly count: number;
 }
 
-/** Five seconds, a minute, five, a quarter of an hour, one, four, eight hours, a day. [RMQ TimerMetrics.timerDist] */
+/** Due-time buckets, from five seconds to one day. [RMQ TimerMetrics.timerDist] */
 const BOUNDS_S = [5, 60, 300, 900, 3600, 14_400, 28_800, 86_400];
 
 const IDLE: TimerStatus = { readBehindMs: 0, offsetBehind: 0, pendingCount: 0, enqueueTps: 0, dequeueTps: 0 };
@@ -99,25 +99,23 @@ export class Timers {
   #wheel: RunningWheel | undefined;
   #copy: CopiedTimers | undefined;
 
-  /** Opens what waits, unless timers are off. @throws what the disk says */
+  /** Opens the wheel, unless timers are off. @throws I/O errors */
   constructor(options: TimersOptions) {
     this.#options = options;
     const { files, storeDirectory, isSlave } = options;
     if (isSlave) this.#copy = this.#openCopy();
     else if (options.settings().timersEnabled) this.#wheel = new RunningWheel(options);
     else if (files.stat(join(storeDirectory, "timerlog")) !== undefined) {
-      logger.warn(
-        "timerWheelEnable is false: messages that wait for their moment are not delivered until it is true again",
-      );
+      logger.warn("timerWheelEnable is false: pending timed messages are not delivered until it is true");
     }
   }
 
-  /** On a slave: in its master's place. @throws what the disk says */
+  /** On a slave, starts delivery as acting master. @throws I/O errors */
   start(): void {
     const { isSlave, settings, store } = this.#options;
     if (isSlave && this.#wheel === undefined && settings().timersEnabled) {
       if (this.#copy?.checkpoint() === undefined && store.maxOffset(TIMER_TOPIC, 0) > 0) {
-        logger.warn("the master has not told which timed messages it has delivered: they wait for it");
+        logger.warn("no timer checkpoint from the master: timed messages wait until it returns");
         return;
       }
       this.close();
@@ -131,7 +129,7 @@ export class Timers {
     this.#wheel?.start();
   }
 
-  /** Stops, and keeps everything. A slave goes on to follow its master. */
+  /** Stops and saves all state. A slave resumes following its master. */
   async stop(): Promise<void> {
     await this.#wheel?.stop();
     if (!this.#options.isSlave || this.#wheel === undefined) return;
@@ -139,16 +137,13 @@ export class Timers {
     this.#copy = this.#openCopy();
   }
 
-  /** After the last stop. */
+  /** Call after the final `stop`. */
   close(): void {
     this.#copy?.close();
     this.#copy = undefined;
   }
 
-  /**
-   * The draft as it is to be stored: one that asks for a moment to come goes to the timer topic.
-   * @throws ResponseError where the broker does not take it
-   */
+  /** Redirects a draft with a future due time to the timer topic. @throws ResponseError if it is rejected */
   draftFor(draft: MessageDraft): MessageDraft {
     if (!isTimed(draft)) return draft;
     const { settings, clock } = this.#options;
@@ -159,52 +154,49 @@ export class Timers {
     return this.#wheel?.status() ?? IDLE;
   }
 
-  /** Of a slave: takes what its master says, while it does not do its work. */
+  /** Saves the master's state on a slave. Does nothing while the slave is acting master. */
   readonly copy: TimersCopy = {
-    adoptMetrics: (answer) => this.#copy?.adoptMetrics(answer),
-    adoptCheckpoint: (answer) => this.#copy?.adoptCheckpoint(answer),
+    adoptMetrics: (body) => this.#copy?.adoptMetrics(body),
+    adoptCheckpoint: (body) => this.#copy?.adoptCheckpoint(body),
   };
 
-  /** How many messages are due within each time, and not within the one before; up to a day. */
+  /** Pending messages by due time, in non-cumulative buckets up to one day. */
   snapshot(): TimerBound[] {
     return this.#wheel?.snapshot() ?? [];
   }
 
-  /** For how long the oldest message has waited that is not in the wheel yet. */
+  /** The age of the oldest message that is not in the wheel yet. */
   intakeBehindMs(): number {
     return this.#wheel?.intakeBehindMs() ?? 0;
   }
 
-  /** What was stored by this time, and was due by then, is in its queue. */
+  /** Every timed message stored and due by this time has been delivered. */
   deliveredUpToMs(): number {
     return this.#wheel?.deliveredUpToMs() ?? this.#options.clock.nowMs();
   }
 
-  /** As answered to GET_TIMER_CHECK_POINT; undefined where timers are off. */
+  /** The response body for GET_TIMER_CHECK_POINT; undefined if timers are off. */
   checkpoint(): Uint8Array | undefined {
     if (this.#copy !== undefined) return this.#copy.checkpoint();
     return this.#wheel && encodeTimerCheckpoint(this.#wheel.pending.checkpoint);
   }
 
-  /** Messages that wait, by topic; undefined where timers are off. */
+  /** Messages that wait, by topic; undefined if timers are off. */
   metrics(): TimerMetrics | undefined {
     return this.#wheel?.metrics;
   }
 
   #openCopy(): CopiedTimers {
     const { files, clock, storeDirectory } = this.#options;
-    return new CopiedTimers(
-      files,
-      storeDirectory,
-      new JsonFile(files, clock, join(storeDirectory, "config", "timermetrics")),
-    );
+    const metrics = new JsonFile(files, clock, join(storeDirectory, "config", "timermetrics"));
+    return new CopiedTimers(files, storeDirectory, metrics);
   }
 }
 
-/** Two thirds, as the defaults of both keys are to each other; whole slots of any precision. */
+/** Two thirds of an hour, the default ratio of roll window to retention. A multiple of every precision. */
 const ROLL_MS_PER_RESERVED_HOUR = 2_400_000;
 
-/** After so many slots a message goes round again whose moment is further away. */
+/** The effective roll window in slots. Messages due further ahead are rolled. */
 export function rollWindowSlots(wanted: number, slotCount = WHEEL_SLOTS): number {
   const half = slotCount / 2 - BLANK_SLOTS;
   return wanted >= 2 && wanted <= half ? wanted : half;
@@ -243,12 +235,12 @@ class RunningWheel {
     });
     this.#fitQueue();
     if (pending.countsByTopic !== undefined) metrics.correct(pending.countsByTopic);
-    this.#writeTimeMs = this.#momentNow();
+    this.#writeTimeMs = this.#currentSlotMs();
     const copier = this.#copier = new Copier({ append, whenStored, clock });
     const rollWindowMs = rollWindowSlots(timerRollWindowSlots, slotCount) * precisionMs;
     const common = {
       ...{ store, pending, copier, metrics, clock },
-      // a message must go round before its log file expires
+      // A message must roll before its log file expires.
       rollWindowMs: () =>
         Math.min(rollWindowMs, Math.max(1, options.settings().fileReservedHours) * ROLL_MS_PER_RESERVED_HOUR),
       reader: new MessageReader(store, unreadable.watch()),
@@ -268,12 +260,12 @@ class RunningWheel {
   start(): void {
     const { clock, settings } = this.#options;
     this.#timers.push(
-      clock.every(LOOK_INTERVAL_MS, () => this.#look()),
+      clock.every(POLL_INTERVAL_MS, () => this.#poll()),
       clock.every(settings().timerFlushIntervalMs, () => void this.#flush()),
       clock.every(CLEAN_INTERVAL_MS, () => void this.#clean()),
       clock.every(METRICS_INTERVAL_MS, () => void this.#persistMetrics()),
     );
-    this.#look();
+    this.#poll();
   }
 
   async stop(): Promise<void> {
@@ -306,7 +298,7 @@ class RunningWheel {
   }
 
   snapshot(): TimerBound[] {
-    const nowMs = this.#momentNow();
+    const nowMs = this.#currentSlotMs();
     let fromMs = nowMs;
     return BOUNDS_S.map((boundS) => {
       const beforeMs = nowMs + boundS * 1000;
@@ -345,37 +337,37 @@ class RunningWheel {
     this.pending.fitQueue(store.minOffset(TIMER_TOPIC, 0), store.maxOffset(TIMER_TOPIC, 0));
   }
 
-  /** Moves time on, and lets intake and delivery see what is new. */
-  #look(): void {
+  /** Advances the wheel's time and runs intake and delivery. */
+  #poll(): void {
     const { clock, settings } = this.#options;
     const { precisionMs } = this.pending;
-    const momentMs = this.#momentNow();
-    if (momentMs > this.#writeTimeMs) this.#writeTimeMs = momentMs;
-    else if (momentMs < this.#writeTimeMs - precisionMs && !this.#delivery.isRunning) {
-      this.#turnBack(momentMs);
+    const slotMs = this.#currentSlotMs();
+    if (slotMs > this.#writeTimeMs) this.#writeTimeMs = slotMs;
+    else if (slotMs < this.#writeTimeMs - precisionMs && !this.#delivery.isRunning) {
+      this.#turnBack(slotMs);
     }
     const isBusy = this.#intake.behindCount > 0;
     if (!settings().timerIntakeStopped) void this.#intake.run();
     void this.#delivery.run();
     const toSlotMs = this.#writeTimeMs + precisionMs - clock.nowMs();
-    const toNextMs = isBusy ? Math.min(toSlotMs, BUSY_LOOK_MS) : toSlotMs;
+    const toNextMs = isBusy ? Math.min(toSlotMs, BUSY_POLL_MS) : toSlotMs;
     this.#tick?.cancel();
-    if (toNextMs < LOOK_INTERVAL_MS) this.#tick = clock.after(Math.max(1, toNextMs), () => this.#look());
+    if (toNextMs < POLL_INTERVAL_MS) this.#tick = clock.after(Math.max(1, toNextMs), () => this.#poll());
   }
 
-  /** The clock was set back: nothing is to come earlier by that than it should. */
-  #turnBack(momentMs: number): void {
+  /** Rewinds the wheel after the clock was set back, so that nothing is delivered early. */
+  #turnBack(slotMs: number): void {
     logger.warn("the clock was set back: timed messages are delivered from {from} on", {
-      from: new Date(momentMs).toISOString(),
+      from: new Date(slotMs).toISOString(),
     });
-    this.pending.turnBack(momentMs);
-    this.#writeTimeMs = momentMs;
+    this.pending.turnBack(slotMs);
+    this.#writeTimeMs = slotMs;
     if (this.pending.hasTooLate) {
-      this.#delivery.rebuildFirst("messages wait from when the clock was far ahead");
+      this.#delivery.rebuildFirst("messages were enqueued while the clock was far ahead");
     }
   }
 
-  /** The first slot that may be under way is the first that is not delivered. */
+  /** The first undelivered slot, or the next one if delivery is running. */
   #openFromMs(): number {
     const { readTimeMs, precisionMs } = this.pending;
     return this.#delivery.isRunning ? Math.min(readTimeMs + precisionMs, this.#writeTimeMs) : readTimeMs;
@@ -383,8 +375,8 @@ class RunningWheel {
 
   #mayDeliver(): boolean {
     const { timerDeliveryStopped } = this.#options.settings();
-    const { isCatchingUp, isTakingFirst } = this.#intake;
-    return !this.#isStopping && !timerDeliveryStopped && !isCatchingUp && !isTakingFirst;
+    const { isCatchingUp, isReadingBacklog } = this.#intake;
+    return !this.#isStopping && !timerDeliveryStopped && !isCatchingUp && !isReadingBacklog;
   }
 
   async #flush(): Promise<void> {
@@ -394,7 +386,7 @@ class RunningWheel {
     } catch (error) {
       const failure = String(error);
       if (failure !== this.#flushFailure) {
-        logger.error("the progress of timed messages can't be kept, so they may come twice: {error}", {
+        logger.error("can't save the progress of timed messages; duplicates are possible: {error}", {
           error,
         });
       }
@@ -415,11 +407,11 @@ class RunningWheel {
       this.metrics.keepOnly(this.#options.hasTopic);
       await this.metrics.persist();
     } catch (error) {
-      logger.error("the counts of timed messages can't be kept: {error}", { error });
+      logger.error("can't save the counts of timed messages: {error}", { error });
     }
   }
 
-  #momentNow(): number {
+  #currentSlotMs(): number {
     const nowMs = this.#options.clock.nowMs();
     return nowMs - nowMs % this.pending.precisionMs;
   }
@@ -438,7 +430,7 @@ class RunningWheel {
   }
 }
 
-/** How fast a count grows, seen between two looks that are not too near each other. */
+/** The growth rate of a counter, measured between samples at least a second apart. */
 class Rate {
   #count = 0;
   #sinceMs = 0;

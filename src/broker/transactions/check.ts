@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Asks producers about transactions that they have left open. A round goes once through the open halves. One that
- * is due is stored anew, with one more question counted, and a producer of its group is asked; the answer is an
- * END_TRANSACTION. One that was asked about too often is stored where operators find it.
- * [RMQ TransactionalMessageServiceImpl.check]
+ * Transaction checks. Each round scans the open half messages. A due one is renewed (stored again with its
+ * check count incremented) and sent to a producer of its group, which responds with END_TRANSACTION. After
+ * too many checks it moves to TRANS_CHECK_MAX_TIME_TOPIC. [RMQ TransactionalMessageServiceImpl.check]
  *
- * Apache counts a question also where no producer was there to be asked, and so gives up the transactions of an
- * application that is away for some minutes; here they wait, uncounted, until one comes or log files expire.
+ * Apache counts a check even if no producer is connected, so it gives up the transactions of an application
+ * that is offline for a few minutes. In rmq they wait, uncounted, until a producer connects or log files
+ * expire.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -34,7 +34,7 @@ import {
 } from "./half.ts";
 import { type CheckSettings, judge, nextLookMs } from "./judge.ts";
 import type { Transactions, TransactionStore } from "./transactions.ts";
-import { isNearStart, isWide, type Place, Waiting } from "./waiting.ts";
+import { type HalfQueueExtent, isNearStart, isWide, Waiting } from "./waiting.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -46,10 +46,10 @@ export interface CheckOptions {
   transactions: Transactions;
   producers: {
     hasProducer(group: string): boolean;
-    /** A producer of the group that has at most so many bytes to read, each in its turn. */
+    /** Picks, round-robin, a producer of the group with at most `maxUnsentBytes` queued. */
     nextProducer(group: string, maxUnsentBytes: number): Connection | undefined;
   };
-  /** Makes the topic of halves that are given up. */
+  /** Creates TRANS_CHECK_MAX_TIME_TOPIC. */
   makeGivenUpTopic: () => void;
   metrics: { onGivenUp(topic: string): void };
   clock: Clock;
@@ -58,19 +58,19 @@ export interface CheckOptions {
   settings: () => CheckSettings;
 }
 
-/** An operator may have made the pause between rounds shorter meanwhile. */
+/** Wake this often in case the check interval was shortened. */
 const MAX_SLEEP_MS = 10_000;
-/** A round that takes longer is gone on with at the next one. [RMQ MAX_PROCESS_TIME_LIMIT] */
+/** Time limit for a round; the next round does the rest. [RMQ MAX_PROCESS_TIME_LIMIT] */
 const MAX_ROUND_MS = 60_000;
-/** A producer that has so much to read is not asked more for a moment. */
+/** A producer with more queued bytes is congested and gets no checks. */
 const MAX_UNSENT_BYTES = 1 << 20;
 const CONGESTED_PAUSE_MS = 20;
-/** So long a round waits for the producers of one group to read; then others go on, and it is asked at the next one. */
+/** How long a round waits for a congested group before leaving it to the next round. */
 const MAX_CONGESTED_MS = 2000;
-/** Halves read, stored and asked about at a time; others are served in between. */
+/** Half messages processed per event loop turn. */
 const BATCH_COUNT = 32;
-/** Halves of a round that can't be read: where there are more, it is not their places. */
-const MAX_PASSED = 32;
+/** More read errors than this in one round suggest a failing disk rather than bad sectors. */
+const MAX_UNREADABLE = 32;
 
 export class TransactionCheck {
   #options: CheckOptions;
@@ -78,11 +78,11 @@ export class TransactionCheck {
   #endPause: (() => void) | undefined;
   #round: Promise<void> | undefined;
   #isStopped = false;
-  /** Halves before this one were there at the last round. */
+  /** The end of the half queue in the last round. */
   #lastEnd = 0;
-  /** What waited at the end of the last round. */
+  /** The half messages that the last round left waiting. */
   #waiting: Waiting | undefined;
-  /** How long was waited for groups whose producers did not read, until they do. */
+  /** Time already spent waiting for each congested group. */
   readonly #congestedMs = new Map<string, number>();
   #watch: PlaceWatch;
 
@@ -91,7 +91,7 @@ export class TransactionCheck {
     this.#watch = options.unreadable.watch();
   }
 
-  /** @param fromMs when the pause before the next round has begun, by the monotonic clock */
+  /** @param fromMs monotonic time at which the interval began */
   start(fromMs = this.#options.clock.monotonicMs()): void {
     if (this.#isStopped) return;
     const { clock, settings } = this.#options;
@@ -102,7 +102,7 @@ export class TransactionCheck {
     });
   }
 
-  /** Ends after the batch that is under way. */
+  /** Stops after the current batch. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -117,67 +117,60 @@ export class TransactionCheck {
       await this.#walk();
       transactions.keepProgress();
     } catch (error) {
-      // the store itself says why it takes nothing
+      // The store logs its own rejections.
       if (error instanceof StoreRefusedError) return;
-      logger.error(
-        "a round of questions about transactions has failed, and goes on at the next one: {error}",
-        {
-          error,
-        },
-      );
+      logger.error("a round of transaction checks failed, will retry: {error}", { error });
     }
   }
 
   async #walk(): Promise<void> {
     const { store, transactions, clock } = this.#options;
     const end = store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID);
-    this.#leaveOutExpired();
+    this.#skipExpired();
     for (const group of this.#congestedMs.keys()) {
       if (!this.#isCongested(group)) this.#congestedMs.delete(group);
     }
     const waiting = this.#stillWaiting() ?? new Waiting(transactions.firstOpen);
     this.#waiting = undefined;
-    const isCrowded = isWide(this.#place());
+    const isCrowded = isWide(this.#extent());
     const deadlineMs = clock.monotonicMs() + MAX_ROUND_MS;
     for (let isOver = false; !isOver && !this.#isStopped;) {
       const offset = transactions.nextOpen(waiting.end, end);
       waiting.end = offset;
       if (offset < store.minOffset(HALF_TOPIC, HALF_QUEUE_ID)) {
-        this.#leaveOutExpired();
+        this.#skipExpired();
         continue;
       }
       if (offset === end || clock.monotonicMs() > deadlineMs) break;
       const result = await this.#read(offset, end, waiting);
-      if (result === "PASSED") continue;
+      if (result === "SKIPPED") continue;
       if (result.nextBeginOffset <= offset) break;
       const next = Math.min(result.nextBeginOffset, end);
-      isOver = await this.#serve(waiting, next, result.records, isCrowded);
+      isOver = await this.#processBatch(waiting, next, result.records, isCrowded);
       await nextTurn();
     }
     if (waiting.isKept) this.#waiting = waiting;
     this.#lastEnd = end;
   }
 
-  /** Halves whose log files are deleted are left out together: there may be millions of them. */
-  #leaveOutExpired(): void {
+  /** Skips half messages of deleted log files in bulk: there may be millions. */
+  #skipExpired(): void {
     const { store, transactions } = this.#options;
     const minOffset = store.minOffset(HALF_TOPIC, HALF_QUEUE_ID);
     if (minOffset <= transactions.firstOpen) return;
     const count = transactions.leaveOutBefore(minOffset);
-    logger.error(
-      "{count} half messages before {minOffset} have gone with their log files: they are left out",
-      {
-        count,
-        minOffset,
-      },
-    );
+    logger.error("skipping {count} half messages before {minOffset}: log files deleted", {
+      count,
+      minOffset,
+    });
   }
 
   /**
-   * Reads halves from one on. One that can't be read keeps those behind it from nothing: the next rounds try again.
-   * @throws what the disk says where that may be something else
+   * Reads half messages from `offset`. An unreadable or corrupt one stays open for later rounds to retry, and
+   * does not block the rest.
+   * @throws errors that are not specific to one record
    */
-  async #read(offset: number, end: number, waiting: Waiting): Promise<QueueRead | "PASSED"> {
+  async #read(offset: number, end: number, waiting: Waiting): Promise<QueueRead | "SKIPPED"> {
     const { store, transactions } = this.#options;
     const maxCount = transactions.openRun(offset, end, BATCH_COUNT);
     try {
@@ -188,17 +181,17 @@ export class TransactionCheck {
       if (this.#watch.givesUp(placeOfMessage(store, what, HALF_TOPIC, offset), error)) {
         transactions.leaveOut(offset);
       } else {
-        logger.error("{what} can't be read now, those behind it go on: {error}", { what, error });
-        if (waiting.passOver() > MAX_PASSED) throw error;
+        logger.error("{what} can't be read, will retry in the next round: {error}", { what, error });
+        if (waiting.passOver() > MAX_UNREADABLE) throw error;
       }
       waiting.end = offset + 1;
       await nextTurn();
-      return "PASSED";
+      return "SKIPPED";
     }
   }
 
-  /** Serves the open halves from `waiting.end` to `next`. True: those behind them are too young. */
-  async #serve(
+  /** Processes open half messages from `waiting.end` to `next`. Returns true if the round should end. */
+  async #processBatch(
     waiting: Waiting,
     next: number,
     records: readonly MessageRecord[],
@@ -207,7 +200,7 @@ export class TransactionCheck {
     const { transactions, clock, producers } = this.#options;
     const settings = this.#options.settings();
     const byOffset = new Map(records.map((record) => [record.queueOffset, record]));
-    const underWay: Promise<unknown>[] = [];
+    const inFlight: Promise<unknown>[] = [];
     let isOver = false;
     while (!isOver && (waiting.end = transactions.nextOpen(waiting.end, next)) < next) {
       const offset = waiting.end;
@@ -225,30 +218,30 @@ export class TransactionCheck {
         break;
       }
       const wait = () => this.#wait(half!, waiting, settings);
-      if (verdict === "ASK") isOver = !await this.#ask(half!, wait, underWay);
-      else if (verdict === "GIVE_UP") track(underWay, this.#giveUp(half!));
-      else if (verdict === "WAIT") this.#letWait(half!, wait, isCrowded, underWay);
+      if (verdict === "ASK") isOver = !await this.#check(half!, wait, inFlight);
+      else if (verdict === "GIVE_UP") track(inFlight, this.#giveUp(half!));
+      else if (verdict === "WAIT") this.#letWait(half!, wait, isCrowded, inFlight);
       if (!isOver) waiting.end = offset + 1;
     }
-    await Promise.all(underWay);
+    await Promise.all(inFlight);
     return isOver;
   }
 
-  /** Whether its log file has gone, and its queue does not know yet: a later round leaves out all of these together. */
+  /** Whether the log file is deleted but the queue is not yet trimmed. A later round skips these in bulk. */
   #isBeingDeleted(offset: number): boolean {
     const { store } = this.#options;
     const entry = store.queueEntry(HALF_TOPIC, HALF_QUEUE_ID, offset);
     return entry !== undefined && entry.physicalOffset < store.minPhysicalOffset;
   }
 
-  /** The half at a queue offset; one that can't be, or is settled by its first copy, is left out. */
+  /** Parses a half message. Skips it if it is invalid or a copy of a settled one. */
   #halfAt(offset: number, record: MessageRecord | undefined): Half | undefined {
     const { transactions } = this.#options;
     const half = record && halfOf(record);
     if (half === undefined) {
-      logger.error("the half message {offset} of a transaction {problem}: it is left out", {
+      logger.error("skipping half message {offset}, which {problem}", {
         offset,
-        problem: record ? "does not say where it belongs" : "can't be read",
+        problem: record ? "has no valid destination or producer group" : "can't be read",
       });
       transactions.leaveOut(offset);
       return undefined;
@@ -265,17 +258,17 @@ export class TransactionCheck {
   }
 
   /**
-   * Stores the half anew and asks a producer of its group. False: the broker stops.
-   * @param wait called where the half stays where it is, and has to be looked at again
+   * Renews the half message and sends a check to a producer. Returns false if the broker is stopping.
+   * @param wait called if the half message stays at its offset and must be revisited
    */
-  async #ask(half: Half, wait: () => void, underWay: Promise<unknown>[]): Promise<boolean> {
+  async #check(half: Half, wait: () => void, inFlight: Promise<unknown>[]): Promise<boolean> {
     const { transactions, producers } = this.#options;
     const { queueOffset } = half.record;
     let producer = producers.nextProducer(half.producerGroup, MAX_UNSENT_BYTES);
     if (producer === undefined) {
       await this.#waitForReader(half.producerGroup);
       if (this.#isStopped) return false;
-      // decided meanwhile: stored anew it would be open again, and its message could come twice
+      // If it was decided meanwhile, renewing would reopen it and could deliver the message twice.
       if (transactions.nextOpen(queueOffset, queueOffset + 1) !== queueOffset) return true;
       producer = producers.nextProducer(half.producerGroup, MAX_UNSENT_BYTES);
     }
@@ -287,26 +280,26 @@ export class TransactionCheck {
     const draft = toRenewed(half, checkTimesOf(half) + 1);
     const renewed = transactions.renew(queueOffset, draft);
     track(
-      underWay,
+      inFlight,
       renewed.then(
-        (appended) => this.#sendQuestion(asked, half, draft, appended),
+        (appended) => this.#sendCheck(asked, half, draft, appended),
         (error) => {
           warnOfIllegal(half, error);
           wait();
-          this.#sendQuestion(asked, half, draftOf(half), half.record);
+          this.#sendCheck(asked, half, draftOf(half), half.record);
         },
       ),
     );
     return true;
   }
 
-  /** Whether the group has producers, but none that reads. */
+  /** Whether the group has producers, but none of them is reading. */
   #isCongested(group: string): boolean {
     const { producers } = this.#options;
     return producers.hasProducer(group) && producers.nextProducer(group, MAX_UNSENT_BYTES) === undefined;
   }
 
-  /** Waits for a producer of the group to read, but not for ever: others want to be asked, too. */
+  /** Waits for a producer of the group to read, with a time limit so that other groups get checked. */
   async #waitForReader(group: string): Promise<void> {
     const { clock } = this.#options;
     const startMs = clock.monotonicMs() - (this.#congestedMs.get(group) ?? 0);
@@ -318,7 +311,7 @@ export class TransactionCheck {
     this.#congestedMs.set(group, waitedMs);
   }
 
-  #sendQuestion(producer: Connection, half: Half, draft: MessageDraft, place: RecordPlace): void {
+  #sendCheck(producer: Connection, half: Half, draft: MessageDraft, place: RecordPlace): void {
     const { queueOffset, physicalOffset } = place;
     const uniqueKey = half.properties.get(Property.UNIQ_KEY);
     producer.notify({
@@ -339,14 +332,9 @@ export class TransactionCheck {
   #giveUp(half: Half): Promise<unknown> {
     const { record, realTopic, producerGroup } = half;
     logger.warn(
-      "the transaction {offset} of {group} for {topic} is given up after {times} questions that no producer " +
-        "has decided (transactionCheckMax); its message is kept in TRANS_CHECK_MAX_TIME_TOPIC",
-      {
-        offset: record.queueOffset,
-        group: producerGroup,
-        topic: realTopic,
-        times: checkTimesOf(half),
-      },
+      "giving up transaction {offset} of {group} for {topic}: still undecided after {times} checks " +
+        "(transactionCheckMax); its message is kept in TRANS_CHECK_MAX_TIME_TOPIC",
+      { offset: record.queueOffset, group: producerGroup, topic: realTopic, times: checkTimesOf(half) },
     );
     this.#options.makeGivenUpTopic();
     const { transactions, metrics } = this.#options;
@@ -356,13 +344,13 @@ export class TransactionCheck {
     }).then(() => metrics.onGivenUp(realTopic));
   }
 
-  /** Leaves a half where it is, or stores it anew where it would be in the way, or go with its file. */
-  #letWait(half: Half, wait: () => void, isCrowded: boolean, underWay: Promise<unknown>[]): void {
+  /** Leaves a half message waiting, or renews it if it holds back progress or its log file may expire. */
+  #letWait(half: Half, wait: () => void, isCrowded: boolean, inFlight: Promise<unknown>[]): void {
     const { queueOffset, physicalOffset } = half.record;
-    if (!isCrowded && !isNearStart(this.#place(), physicalOffset)) return wait();
+    if (!isCrowded && !isNearStart(this.#extent(), physicalOffset)) return wait();
     const renewed = this.#options.transactions.renew(queueOffset, toRenewed(half, checkTimesOf(half)));
     track(
-      underWay,
+      inFlight,
       renewed.catch((error) => {
         warnOfIllegal(half, error);
         wait();
@@ -370,24 +358,24 @@ export class TransactionCheck {
     );
   }
 
-  /** Notes a half that is open still, and behind which the next rounds begin. */
+  /** Records a half message that stays open, so that later rounds can start after it. */
   #wait(half: Half, waiting: Waiting, settings: CheckSettings): void {
     const wakeAtMs = nextLookMs(half, this.#options.clock.nowMs(), settings);
     waiting.add(half.producerGroup, wakeAtMs, half.record.physicalOffset);
   }
 
-  /** What waited at the end of the last round, if all of it waits still. */
+  /** The last round's waiting range, unless any of it needs attention. */
   #stillWaiting(): Waiting | undefined {
     const waiting = this.#waiting;
-    const place = this.#place();
-    if (waiting === undefined || waiting.end < place.firstOpen || waiting.count === 0) return undefined;
+    const extent = this.#extent();
+    if (waiting === undefined || waiting.end < extent.firstOpen || waiting.count === 0) return undefined;
     if (waiting.wakeAtMs <= this.#options.clock.nowMs()) return undefined;
-    if (isNearStart(place, waiting.minPhysicalOffset) || isWide(place)) return undefined;
+    if (isNearStart(extent, waiting.minPhysicalOffset) || isWide(extent)) return undefined;
     for (const group of waiting.groups) if (this.#options.producers.hasProducer(group)) return undefined;
     return waiting;
   }
 
-  #place(): Place {
+  #extent(): HalfQueueExtent {
     const { store, transactions } = this.#options;
     return {
       firstOpen: transactions.firstOpen,
@@ -407,20 +395,18 @@ export class TransactionCheck {
   }
 }
 
-/** Work that is waited for later: that it has failed is not for the process to die of meanwhile. */
-function track(underWay: Promise<unknown>[], work: Promise<unknown>): void {
+/** Collects work to await later, without an unhandled rejection in the meantime. */
+function track(inFlight: Promise<unknown>[], work: Promise<unknown>): void {
   work.catch(() => {});
-  underWay.push(work);
+  inFlight.push(work);
 }
 
 /**
- * A half that is too long to be stored once more (its properties are full, or less is allowed now) stays where it is:
- * it must not keep those behind it from being asked about. @throws any other error
+ * A half message too large to store again (its properties are full, or the limit was lowered) stays at its
+ * offset and must not block later checks.
+ * @throws any other error
  */
 function warnOfIllegal({ record }: Half, error: unknown): void {
   if (!(error instanceof MessageIllegalError)) throw error;
-  logger.warn("the half message {offset} of a transaction can't be stored anew: {error}", {
-    offset: record.queueOffset,
-    error,
-  });
+  logger.warn("half message {offset} can't be stored again: {error}", { offset: record.queueOffset, error });
 }

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Which halves are settled: committed, rolled back, stored anew or given up. One bit for each half from the first
- * open one on, so a million open transactions, and those behind them, cost some hundred kilobytes.
+ * The set of settled half messages: committed, rolled back, renewed or given up. It uses one bit per offset
+ * from the first open one, so a million transactions take a few hundred kilobytes at most.
  */
 export class FinishedHalves {
   /** Offset of bit 0; a multiple of 8. */
   #base: number;
   #first: number;
   #bits = new Uint8Array(1024);
-  /** Settled halves behind the first open one. */
+  /** The number of settled offsets after the first open one. */
   #aheadCount = 0;
 
   /** @param first everything before is settled */
@@ -34,7 +34,7 @@ export class FinishedHalves {
     return at < this.#bits.length * 8 && (this.#bits[at >> 3] & (1 << (at & 7))) !== 0;
   }
 
-  /** Notes that a half is settled. The offset must be that of a message: memory grows up to it. */
+  /** The offset must exist in the queue, because the bit set grows to reach it. */
   add(offset: number): void {
     if (this.has(offset)) return;
     this.#set(offset);
@@ -42,10 +42,10 @@ export class FinishedHalves {
     if (offset === this.#first) this.#advance();
   }
 
-  /** Notes that all halves before one are settled, which the queue has, or which comes next. */
+  /** Marks all offsets before `end` as settled. `end` must not exceed the queue's max offset. */
   addAllBefore(end: number): void {
     for (let offset = this.#first; offset < end;) {
-      // the first one may have passed many that were settled: bits of those are gone
+      // `#first` may have jumped ahead, discarding the bits before it.
       offset = Math.max(offset, this.#first);
       const at = offset - this.#base;
       if ((at & 7) !== 0 || offset + 8 > end) {
@@ -61,7 +61,7 @@ export class FinishedHalves {
     if (this.#aheadCount > 0 && this.has(this.#first)) this.#advance();
   }
 
-  /** The first open offset from `from` on, `end` where there is none before it. */
+  /** The first open offset in [from, end), or `end` if there is none. */
   nextOpen(from: number, end: number): number {
     let offset = Math.max(from, this.#first);
     while (offset < end && this.has(offset)) {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A message of a transaction in each of its places. A producer's *half* message waits in
- * `RMQ_SYS_TRANS_HALF_TOPIC`, where no consumer of its real topic sees it. A commit stores it once more, where it
- * belongs. A half that is asked about is stored anew each time, so that its log file may expire; one that was
- * asked about too often goes to `TRANS_CHECK_MAX_TIME_TOPIC`. [RMQ TransactionalMessageBridge]
+ * The forms of a transactional message. A half message waits in `RMQ_SYS_TRANS_HALF_TOPIC`, hidden from
+ * consumers. A commit copies it to its real topic. Each transaction check stores it again, so that its old
+ * log file can expire. After too many checks it moves to `TRANS_CHECK_MAX_TIME_TOPIC`.
+ * [RMQ TransactionalMessageBridge]
  */
 import { Buffer } from "node:buffer";
 import {
@@ -21,14 +21,14 @@ import { SystemTopic } from "../../protocol/topic_name.ts";
 
 export const HALF_TOPIC = SystemTopic.TRANS_HALF;
 export const GIVEN_UP_TOPIC = SystemTopic.TRANS_CHECK_MAX_TIME;
-/** Halves and what is noted of them have one queue. */
+/** The half topic and the op topic each have a single queue. */
 export const HALF_QUEUE_ID = 0;
-/** The group whose offsets say how far halves are settled. */
+/** The group whose consumer offsets record how far transactions are settled. */
 export const TRANSACTION_GROUP = "CID_RMQ_SYS_TRANS";
 
 /**
- * Whether a message is a half message. A consumer that sends one back keeps its TRAN_MSG: with a delay and a
- * count of tries it is a retry. [RMQ SendMessageProcessor.sendMessage]
+ * Whether a sent message is a half message. A consumer's retry also carries TRAN_MSG, but has a delay level
+ * and a reconsume count. [RMQ SendMessageProcessor.sendMessage]
  */
 export function isHalf(reconsumeTimes: number, properties: ReadonlyMap<string, string>): boolean {
   const prepared = properties.get(Property.TRANSACTION_PREPARED);
@@ -36,7 +36,7 @@ export function isHalf(reconsumeTimes: number, properties: ReadonlyMap<string, s
   return !(reconsumeTimes > 0 && delayLevelOf(properties) > 0);
 }
 
-/** A send as its half message: where it belongs is kept in its properties. */
+/** Converts a draft into a half message, saving its destination in the properties. */
 export function toHalf(draft: MessageDraft): MessageDraft {
   const propertyMap = new Map(draft.propertyMap);
   const uniqueKey = propertyMap.get(Property.UNIQ_KEY);
@@ -62,7 +62,7 @@ export interface Half {
   readonly producerGroup: string;
 }
 
-/** Undefined where the record does not say where it belongs, or whom to ask. */
+/** Undefined if the record has no valid destination or no producer group. */
 export function halfOf(record: MessageRecord): Half | undefined {
   const properties = parseProperties(record.properties);
   const place = realPlaceOf(properties, HALF_TOPIC);
@@ -72,8 +72,8 @@ export function halfOf(record: MessageRecord): Half | undefined {
 }
 
 /**
- * The committed message. Its properties stay those of the half, but for where it was to go: consumers read the
- * transaction's id from TRAN_MSG and UNIQ_KEY. [RMQ 5.4 EndTransactionProcessor.endMessageTransaction]
+ * The committed message. It keeps all properties except the destination, because consumers derive the
+ * transaction id from TRAN_MSG and UNIQ_KEY. [RMQ 5.4 EndTransactionProcessor.endMessageTransaction]
  */
 export function toCommitted(half: Half): MessageDraft {
   const { record } = half;
@@ -92,8 +92,8 @@ export function toCommitted(half: Half): MessageDraft {
 }
 
 /**
- * The half once more, with the number of times that its producers were asked about it; also where that is 0, which tells
- * that its store time says nothing of its age.
+ * A copy with the given check count. Even a count of 0 is stored: it marks a copy, whose store time is not
+ * the transaction's start.
  */
 export function toRenewed(half: Half, checkTimes: number): MessageDraft {
   const before = half.properties.get(Property.TRANSACTION_CHECK_TIMES);
@@ -105,19 +105,18 @@ export function toRenewed(half: Half, checkTimes: number): MessageDraft {
   return { ...draftOf(half), propertyMap, properties };
 }
 
-/** The half where operators find those that no producer wanted to decide on. */
+/** A copy for the topic where operators find transactions that were never decided. */
 export function toGivenUp(half: Half): MessageDraft {
   return { ...draftOf(half), topic: GIVEN_UP_TOPIC, queueId: 0 };
 }
 
-/** How often a half's producers were asked. */
 export function checkTimesOf(half: Half): number {
   const text = half.properties.get(Property.TRANSACTION_CHECK_TIMES);
   if (text === undefined) return 0;
   return /^-?[0-9]{1,9}$/.test(text) ? Math.max(0, Number(text)) : 0;
 }
 
-/** The half as producers are shown it when they are asked: a record with its real topic and queue. */
+/** The body of a transaction check: the record with its real topic and queue. */
 export function recordForProducer(
   half: Half,
   draft: MessageDraft,
@@ -130,7 +129,7 @@ export function recordForProducer(
   return bytes;
 }
 
-/** The half as it is. */
+/** An unchanged copy. */
 export function draftOf({ record, properties }: Half): MessageDraft {
   return draftOfRecord(record, { topic: HALF_TOPIC, queueId: HALF_QUEUE_ID }, properties, record.properties);
 }

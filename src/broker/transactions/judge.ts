@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a round of questions does with an open half. [RMQ TransactionalMessageServiceImpl.check] */
+/** Decides what a check round does with an open half message. [RMQ TransactionalMessageServiceImpl.check] */
 import { Property } from "../../protocol/message/properties.ts";
 import { checkTimesOf, type Half } from "./half.ts";
 
@@ -11,18 +11,18 @@ export interface CheckSettings {
 }
 
 /**
- * - `YOUNG`: its time has not come, nor that of those behind it;
- * - `WAIT`: not now, but others behind it may be due;
- * - `ASK`: a producer of its group is asked;
- * - `GIVE_UP`: it was asked about too often, or is older than log files are kept.
+ * - `YOUNG`: not due, and neither are later ones;
+ * - `WAIT`: can't be checked now, but later ones may be due;
+ * - `ASK`: check with a producer of its group;
+ * - `GIVE_UP`: checked too often, or older than the log retention.
  */
 export type Verdict = "YOUNG" | "WAIT" | "ASK" | "GIVE_UP";
 
 const HOUR_MS = 3_600_000;
 
 /**
- * @param isNew it came since the last round: where the clock was set back, nothing else tells how old one is of a time to
- * come
+ * @param isNew true if stored since the last round. After the clock is set back, this is the only clue to the
+ * age of a message with a future timestamp.
  */
 export function judge(
   half: Half,
@@ -32,46 +32,46 @@ export function judge(
   isNew = false,
 ): Verdict {
   if (checkTimesOf(half) >= Math.max(1, settings.transactionCheckMax)) return "GIVE_UP";
-  const isThere = hasProducer(half.producerGroup);
-  // who is there is asked first: its clock may be days behind
-  const oldestMs = isThere ? half.record.storeTimestampMs : bornMsOf(half);
+  const isOnline = hasProducer(half.producerGroup);
+  // Don't give up on a connected producer because of the born time: its clock may be days behind.
+  const oldestMs = isOnline ? half.record.storeTimestampMs : bornMsOf(half);
   if (nowMs - oldestMs > settings.fileReservedHours * HOUR_MS) return "GIVE_UP";
   const immunityMs = immunityMsOf(half);
-  const sinceMs = leftAloneSinceMs(half, nowMs);
-  const isToCome = sinceMs > nowMs;
-  const isOld = isToCome
+  const sinceMs = timeoutStartMs(half, nowMs);
+  const isFuture = sinceMs > nowMs;
+  const isOld = isFuture
     ? !isNew && immunityMs === undefined
     : nowMs - sinceMs > (immunityMs ?? settings.transactionTimeoutMs);
-  // of a time to come: those behind it may be older
-  if (!isOld) return immunityMs === undefined && !isToCome ? "YOUNG" : "WAIT";
-  return isThere ? "ASK" : "WAIT";
+  // After a future timestamp, later messages may still be due.
+  if (!isOld) return immunityMs === undefined && !isFuture ? "YOUNG" : "WAIT";
+  return isOnline ? "ASK" : "WAIT";
 }
 
-/** When a half that waits may have something done with it, whoever is there. */
+/** When a waiting half message must be revisited even if no producer connects. */
 export function nextLookMs(half: Half, nowMs: number, settings: CheckSettings): number {
-  const immuneUntilMs = leftAloneSinceMs(half, nowMs) + (immunityMsOf(half) ?? 0);
+  const immuneUntilMs = timeoutStartMs(half, nowMs) + (immunityMsOf(half) ?? 0);
   return immuneUntilMs >= nowMs
     ? immuneUntilMs + 1
     : bornMsOf(half) + settings.fileReservedHours * HOUR_MS + 1;
 }
 
 /**
- * From when on the time counts that a producer has to decide by itself: by our clock, for one whose own is behind would
- * be asked while it is still at work. The store time of one that was stored anew, which its count of questions tells, is
- * later; and when our clock was set back, store times stand still for as long.
+ * When the transaction timeout starts. The store time is preferred, since a producer with a slow clock would
+ * be checked too early. The born time is used for a renewed copy, whose store time is too late, and after the
+ * clock was set back, when store times stand still.
  */
-function leftAloneSinceMs(half: Half, nowMs: number): number {
+function timeoutStartMs(half: Half, nowMs: number): number {
   const { storeTimestampMs } = half.record;
   const isFirst = !half.properties.has(Property.TRANSACTION_CHECK_TIMES);
   return isFirst && storeTimestampMs <= nowMs ? storeTimestampMs : bornMsOf(half);
 }
 
-/** A producer whose clock is ahead does not make its halves younger than they are. */
+/** Capped at the store time, in case the producer's clock is ahead. */
 function bornMsOf({ record }: Half): number {
   return Math.min(record.bornTimestampMs, record.storeTimestampMs);
 }
 
-/** How long the producer wants not to be asked; undefined: as long as all are left alone. */
+/** The producer's own delay before the first check; undefined for the default timeout. */
 function immunityMsOf(half: Half): number | undefined {
   const text = half.properties.get(Property.CHECK_IMMUNITY_TIME);
   if (text === undefined || !/^[0-9]{1,9}$/.test(text)) return undefined;
@@ -79,11 +79,11 @@ function immunityMsOf(half: Half): number | undefined {
 }
 
 /**
- * Whether a producer's own decision comes too late: after the time that it asked for, it is asked, and decides by
- * its answer. [RMQ EndTransactionProcessor.rejectCommitOrRollback]
+ * Whether an unprompted commit or rollback is too late. After the immunity time, only the response to a check
+ * decides. [RMQ EndTransactionProcessor.rejectCommitOrRollback]
  */
 export function isTooLate(half: Half, nowMs: number, timeoutMs: number): boolean {
   const text = half.properties.get(Property.CHECK_IMMUNITY_TIME);
   if (text === undefined || text === "") return false;
-  return nowMs - leftAloneSinceMs(half, nowMs) > Math.max(immunityMsOf(half) ?? 0, timeoutMs);
+  return nowMs - timeoutStartMs(half, nowMs) > Math.max(immunityMsOf(half) ?? 0, timeoutMs);
 }

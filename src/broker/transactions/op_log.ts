@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The topic of op messages: what is on its way there, and how far it has done its service.
+ * Writes op messages and tracks which of them are still needed.
  *
- * With `opBatchIntervalMs` 0, what is settled is noted at once, one message for each half, which every broker can
- * read, and no crash forgets. Otherwise it is gathered in memory for so long, or until the list has
- * `opMessageMaxBytes`; a crash forgets what is gathered, and the producers are asked once more.
+ * With `opBatchIntervalMs` 0, each settled half message gets its own op message immediately; every broker
+ * version can read these, and they survive a crash. Otherwise offsets are batched for that interval, or up to
+ * `opMessageMaxBytes`. A crash loses the batch, and its transactions are checked again.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -28,23 +28,23 @@ export interface OpLogSettings {
   readonly opBatchIntervalMs: number;
 }
 
-/** How long what the store has refused waits for its next try. */
+/** Retry interval for rejected writes. */
 const RETRY_MS = 1000;
 
 export class OpLog {
   #options: OpLogOptions;
-  #gathered: number[] = [];
-  #gatheredBytes = 0;
+  #batch: number[] = [];
+  #batchBytes = 0;
   #timer: Timer | undefined;
   #progress: OpProgress;
 
-  /** @param nextOffset queue offset of the first op message that matters still */
+  /** @param nextOffset queue offset of the first op message that is still needed */
   constructor(options: OpLogOptions, nextOffset: number) {
     this.#options = options;
     this.#progress = new OpProgress(nextOffset);
   }
 
-  /** Whether what is settled goes to the log at once, together with what settled it. */
+  /** Whether op messages are written immediately instead of batched. */
   get writesAtOnce(): boolean {
     return this.#options.settings().opBatchIntervalMs === 0;
   }
@@ -54,7 +54,7 @@ export class OpLog {
     return opMessage([halfOffset], this.#options.storeHost, this.#options.clock.nowMs());
   }
 
-  /** Notes an op message that is stored, whoever wrote it. */
+  /** Records an op message that was stored or replayed by the caller. */
   noteStored(opOffset: number, halfOffsets: readonly number[]): void {
     this.#progress.note(opOffset, halfOffsets);
   }
@@ -64,28 +64,28 @@ export class OpLog {
     return this.#progress.advance(firstOpen);
   }
 
-  /** Gathers the offset of a half that is settled. */
+  /** Adds the offset of a settled half message to the batch. */
   gather(halfOffset: number): void {
     const { settings, clock } = this.#options;
     const { opBatchIntervalMs, opMessageMaxBytes } = settings();
-    this.#gathered.push(halfOffset);
-    this.#gatheredBytes += opBytesOf(halfOffset);
-    if (this.#gatheredBytes >= opMessageMaxBytes) this.flush();
+    this.#batch.push(halfOffset);
+    this.#batchBytes += opBytesOf(halfOffset);
+    if (this.#batchBytes >= opMessageMaxBytes) this.flush();
     else this.#timer ??= clock.after(opBatchIntervalMs || RETRY_MS, () => this.flush());
   }
 
-  /** Writes what is gathered; what the store does not take is tried again later. */
+  /** Writes the batch. Rejected writes are retried later. */
   flush(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    while (this.#gathered.length > 0) {
+    while (this.#batch.length > 0) {
       const offsets = this.#next();
       try {
         this.#append(offsets);
       } catch (error) {
-        this.#takeBack(offsets);
+        this.#requeue(offsets);
         if (!(error instanceof StoreRefusedError)) {
-          logger.error("settled transactions can't be noted, it is tried again: {error}", { error });
+          logger.error("can't write op messages for settled transactions, will retry: {error}", { error });
         }
         return;
       }
@@ -102,12 +102,12 @@ export class OpLog {
     const { opMessageMaxBytes, opBatchIntervalMs } = this.#options.settings();
     let count = 0;
     let bytes = 0;
-    do bytes += opBytesOf(this.#gathered[count++]); while (
-      opBatchIntervalMs > 0 && count < this.#gathered.length &&
-      bytes + opBytesOf(this.#gathered[count]) <= opMessageMaxBytes
+    do bytes += opBytesOf(this.#batch[count++]); while (
+      opBatchIntervalMs > 0 && count < this.#batch.length &&
+      bytes + opBytesOf(this.#batch[count]) <= opMessageMaxBytes
     );
-    this.#gatheredBytes -= bytes;
-    return this.#gathered.splice(0, count);
+    this.#batchBytes -= bytes;
+    return this.#batch.splice(0, count);
   }
 
   #append(offsets: number[]): void {
@@ -115,7 +115,7 @@ export class OpLog {
     const appended = store.append(opMessage(offsets, storeHost, clock.nowMs()));
     whenStored(appended.endOffset, (outcome) => {
       if (outcome instanceof Error) {
-        this.#takeBack(offsets);
+        this.#requeue(offsets);
         return;
       }
       this.#progress.note(appended.queueOffset, offsets);
@@ -123,17 +123,17 @@ export class OpLog {
     });
   }
 
-  #takeBack(offsets: readonly number[]): void {
-    this.#gathered = [...offsets, ...this.#gathered];
-    for (const offset of offsets) this.#gatheredBytes += opBytesOf(offset);
+  #requeue(offsets: readonly number[]): void {
+    this.#batch = [...offsets, ...this.#batch];
+    for (const offset of offsets) this.#batchBytes += opBytesOf(offset);
     this.#timer ??= this.#options.clock.after(RETRY_MS, () => this.flush());
   }
 }
 
-/** Op messages taken together, so that millions of them cost little. */
+/** Op messages are tracked in chunks to bound memory. */
 const CHUNK_MESSAGES = 1024;
 
-/** Which op messages name no half that is open, or behind an open one, any more. */
+/** Finds the op messages that refer only to offsets before the first open half message. */
 class OpProgress {
   #chunks: { firstOffset: number; endOffset: number; maxHalfOffset: number }[] = [];
   #head = 0;

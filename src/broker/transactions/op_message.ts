@@ -14,7 +14,7 @@ import { HALF_QUEUE_ID } from "./half.ts";
 export const OP_TOPIC = SystemTopic.TRANS_OP_HALF;
 const SETTLED_TAG = "d";
 
-/** One offset alone is written in the form that every broker reads. */
+/** A single offset is written without a comma, so that Apache 4.9 can read it. */
 export function opMessage(halfOffsets: readonly number[], host: StoredHost, nowMs: number): MessageDraft {
   const text = halfOffsets.length === 1 ? String(halfOffsets[0]) : halfOffsets.join(",") + ",";
   const propertyMap = new Map([
@@ -42,7 +42,7 @@ export function opBytesOf(halfOffset: number): number {
   return String(halfOffset).length + 1;
 }
 
-/** The offsets that an op message names; what is none is left out, whatever its bytes are. */
+/** The offsets in an op message. Malformed items are ignored. */
 export function halfOffsetsOf(record: MessageRecord): number[] {
   if (parseProperties(record.properties).get(Property.TAGS) !== SETTLED_TAG) return [];
   const offsets: number[] = [];

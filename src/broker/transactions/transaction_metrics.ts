@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Transactions counted: how many of each topic are open, in `config/transactionMetrics`, and what came of the others
- * since the start. Nothing depends on it. [RMQ TransactionMetrics, BrokerMetricsManager]
+ * Transaction statistics per topic: open transactions, saved in `config/transactionMetrics`, and outcomes
+ * since startup. They are informational only. [RMQ TransactionMetrics, BrokerMetricsManager]
  */
 import type { Clock } from "../../base/clock.ts";
 import type { JsonFile } from "../files/json_file.ts";
 import { Buckets } from "../stats/buckets.ts";
 import { TopicCounts } from "../stats/topic_counts.ts";
 
-/** How long producers take to commit: five seconds, a minute, ten, an hour, twelve, a day. */
+/** Commit latency buckets, from five seconds to one day. */
 const LATENCY_BOUNDS_S = [5, 60, 600, 3600, 43_200, 86_400];
 
-/** Of one topic, since the start. */
+/** Totals for one topic since startup. */
 export interface TransactionTotals {
   committed: number;
   rolledBack: number;
@@ -36,7 +36,6 @@ export class TransactionMetrics extends TopicCounts {
     this.add(topic, 1);
   }
 
-  /** A producer has decided. */
   onEnded(topic: string, decision: "COMMIT" | "ROLLBACK", bornTimestampMs: number): void {
     this.add(topic, -1);
     let totals = this.#totals.get(topic);
@@ -52,12 +51,11 @@ export class TransactionMetrics extends TopicCounts {
     totals.commitLatenciesS.add(Math.max(0, Math.trunc((this.#clock.nowMs() - bornTimestampMs) / 1000)));
   }
 
-  /** Nobody is asked about it any more. */
   onGivenUp(topic: string): void {
     this.add(topic, -1);
   }
 
-  /** Corrects what a crash, or halves that could not be read, have put off, as far as it can be known. */
+  /** Corrects drift from crashes or unreadable half messages, as far as the total allows. */
   correct(openCount: number): void {
     const wrong = [...this.counts()].filter(([, count]) => count !== 0);
     const isOnly = wrong.length === 1;

@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The state of all transactions: which halves are open, and what becomes of them.
+ * Tracks which half messages are open, and settles them.
  *
- * The log holds everything: the halves, the messages that commits have made, and op messages that name the halves
- * which are settled. A half counts as settled when what settles it is stored, in this order: first the final
- * message, then the op message; so a crash between the two asks the producers again, and skips nothing.
+ * All state is in the log: half messages, committed messages, and op messages that list the settled offsets.
+ * The final message is stored before its op message, so a crash between the two repeats a check but loses
+ * nothing.
  *
- * How far all are settled is kept as the offsets of the group `CID_RMQ_SYS_TRANS`, as Apache keeps it. They are
- * moved only when everything that they rely on is flushed: the loss of power may bring questions again, but loses
- * no transaction.
+ * As in Apache, progress is saved as the consumer offsets of `CID_RMQ_SYS_TRANS`. They advance only after the
+ * records they depend on are flushed, so a power failure may repeat checks but loses no transaction.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -47,7 +46,7 @@ export interface TransactionStore extends ReadableQueues {
 
 export interface TransactionsOptions {
   store: TransactionStore;
-  /** Calls back when the record that ends at an offset is as safe as a sender may expect. */
+  /** Calls back once the log up to `endOffset` is as durable as a send requires. */
   whenStored: (endOffset: number, settle: (outcome: Outcome) => void) => void;
   offsets: {
     query(group: string, topic: string, queueId: number): number;
@@ -64,36 +63,36 @@ export interface TransactionsOptions {
 
 type OnEnd = (outcome: Outcome, counts: boolean) => void;
 
-/** How often the progress is looked at; consumer offsets are written as often. */
+/** How often progress is committed; matches the flush interval of consumer offsets. */
 const PROGRESS_INTERVAL_MS = 5000;
-/** Halves stored elsewhere whose former place is still known. */
+/** Size limit of `#moved`. */
 const MAX_MOVED = 100_000;
-/** Halves of former lives whose decision is still known, should it come again. */
+/** Size limit of `#decided`. */
 const MAX_DECIDED = 100_000;
 const GIVEN_UP = -1;
-/** Offsets of settled halves before the progress that are kept; Apache's copies refer to them. */
+/** Limit on remembered settled offsets before the first open one; Apache's copies refer to them. */
 const MAX_SETTLED_BEFORE = 1_000_000;
 
 export class Transactions {
   #options: TransactionsOptions;
   #settled: FinishedHalves;
   #ops: OpLog;
-  /** Halves whose end is on its way to the disk. */
+  /** Half messages whose outcome is being written. */
   #ending = new Set<number>();
-  /** Halves that are just being stored elsewhere, and the ends that came meanwhile. */
+  /** Half messages being renewed or given up, with the decisions that arrived meanwhile. */
   #moving = new Map<number, (() => void)[]>();
-  /** Where a half is now that was stored anew, by its former place; -1: where nobody is asked about it. */
+  /** Maps a moved half message's old offset to its new one, or to `GIVEN_UP`. */
   #moved = new Map<number, number>();
-  /** Halves from here on that are settled and did not move were settled by their producer. */
+  /** From this offset on, a half message that is settled and not in `#moved` was decided by its producer. */
   #knownFrom: number;
-  /** Halves before that which their producer has decided since the start. */
+  /** Offsets before `#knownFrom` that were decided since startup, to detect repeated decisions. */
   #decided = new Set<number>();
   #settledBefore = new Set<number>();
-  /** Op messages before this one are not read yet. */
+  /** The range of op messages still to replay. */
   #opsAtStart: { offset: number; end: number };
   #recovering: Promise<void> | undefined;
   #due: { half: number; op: number; writtenOffset: number } | undefined;
-  #kept: { half: number; op: number };
+  #committed: { half: number; op: number };
   #timer: Timer | undefined;
   #isStopped = false;
   #watch: PlaceWatch;
@@ -101,13 +100,13 @@ export class Transactions {
   constructor(options: TransactionsOptions) {
     this.#options = options;
     this.#watch = options.unreadable.watch();
-    const half = this.#keptOffset(HALF_TOPIC);
-    const op = this.#keptOffset(OP_TOPIC);
+    const half = this.#committedOffset(HALF_TOPIC);
+    const op = this.#committedOffset(OP_TOPIC);
     this.#settled = new FinishedHalves(half);
     this.#ops = new OpLog({ ...options, onStored: (appended) => this.#count(OP_TOPIC, appended) }, op);
     this.#knownFrom = options.store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID);
     this.#opsAtStart = { offset: op, end: options.store.maxOffset(OP_TOPIC, HALF_QUEUE_ID) };
-    this.#kept = { half, op };
+    this.#committed = { half, op };
   }
 
   start(): void {
@@ -115,7 +114,7 @@ export class Transactions {
     this.recovered().catch((error) => logger.error("op messages can't be read yet: {error}", { error }));
   }
 
-  /** Writes what is gathered, and keeps the progress once everything is flushed. */
+  /** Writes batched op messages, flushes and commits the progress. */
   async stop(): Promise<void> {
     if (this.#isStopped) return;
     this.#isStopped = true;
@@ -126,9 +125,7 @@ export class Transactions {
       await this.#options.store.flush();
       this.keepProgress();
     } catch (error) {
-      logger.error("producers may be asked again about settled transactions at the next start: {error}", {
-        error,
-      });
+      logger.error("settled transactions may be checked again after the next start: {error}", { error });
     }
   }
 
@@ -137,44 +134,40 @@ export class Transactions {
     return this.#settled.first;
   }
 
-  /** How many halves are open. */
   get openCount(): number {
     return this.#settled.openCount(this.#options.store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID));
   }
 
-  /** The first open half from `from` on whose end is not under way; `end` where there is none before it. */
+  /** The first offset in [from, end) that is open and not being settled, or `end` if there is none. */
   nextOpen(from: number, end: number): number {
     let offset = this.#settled.nextOpen(from, end);
     while (offset < end && this.#ending.has(offset)) offset = this.#settled.nextOpen(offset + 1, end);
     return offset;
   }
 
-  /** How many halves from `from` on are open one after the other, up to `max`. */
+  /** The number of consecutive open offsets starting at `from`, at most `max`. */
   openRun(from: number, end: number, max: number): number {
     let count = 1;
     while (count < max && from + count < end && this.nextOpen(from + count, end) === from + count) count++;
     return count;
   }
 
-  /**
-   * Resolves when it is known which halves of former lives are settled: nobody may be asked before.
-   * @throws what the store says when it can't be read
-   */
+  /** Resolves once the op messages are replayed. No check may be sent earlier. @throws read errors */
   recovered(): Promise<void> {
-    return this.#recovering ??= this.#readOps().catch((error) => {
+    return this.#recovering ??= this.#replayOps().catch((error) => {
       this.#recovering = undefined;
       throw error;
     });
   }
 
   /**
-   * Settles the half at a queue offset by its producer's decision. `final` is the message that a commit makes.
-   * The first decision counts; one that comes again changes nothing, as far as this process knows.
-   * @param onEnd also told whether this was the decision that counts
-   * @throws what the store says when it does not take the final message; the half is open still
+   * Applies a producer's decision. `final` is the committed message, or undefined for a rollback. The first
+   * decision wins; repeats are ignored as long as this process remembers it.
+   * @param onEnd also receives whether this decision took effect
+   * @throws if the store rejects the final message; the transaction stays open
    */
   end(halfOffset: number, final: MessageDraft | undefined, onEnd: OnEnd): void {
-    const offset = this.#placeOf(halfOffset);
+    const offset = this.#currentOffsetOf(halfOffset);
     const waiting = this.#moving.get(offset);
     if (waiting !== undefined) {
       waiting.push(() => this.#endLater(offset, final, onEnd));
@@ -185,43 +178,43 @@ export class Transactions {
     this.#settle(offset, final, (outcome) => {
       const counts = !(outcome instanceof Error);
       if (counts && offset < this.#knownFrom) this.#noteDecided(offset);
-      // what was given up is decided now
+      // A transaction that was given up can be decided only once.
       if (counts && this.#moved.get(offset) === GIVEN_UP) this.#moved.delete(offset);
       onEnd(outcome, counts);
     });
   }
 
-  /** Stores a half anew, in place of the one at a queue offset. @throws what the store says */
+  /** Replaces a half message with a new copy. @throws store errors */
   renew(halfOffset: number, draft: MessageDraft): Promise<Appended> {
     return this.#move(halfOffset, draft, true);
   }
 
-  /** Stores a half where nobody is asked about it any more. @throws what the store says */
+  /** Moves a half message out of the half topic, which ends its checks. @throws store errors */
   giveUp(halfOffset: number, draft: MessageDraft): Promise<Appended> {
     return this.#move(halfOffset, draft, false);
   }
 
-  /** Leaves out a half that can't be read. */
+  /** Marks a half message as settled without writing an op message. */
   leaveOut(halfOffset: number): void {
     this.#settled.add(halfOffset);
   }
 
-  /** Leaves out the halves before one: their log files are deleted. @returns how many of them were open */
+  /** Skips all earlier half messages, whose log files are deleted. @returns how many were open */
   leaveOutBefore(halfOffset: number): number {
     const openCount = this.#settled.openCount(halfOffset);
     this.#settled.addAllBefore(halfOffset);
     return openCount;
   }
 
-  /** Asks nobody any more about a half that can't be stored elsewhere; should its producer decide, that counts. */
+  /** Stops checking a half message that can't be moved. Its producer can still decide it. */
   abandon(halfOffset: number): void {
     this.#noteMoved(halfOffset, GIVEN_UP);
     this.#settled.add(halfOffset);
   }
 
   /**
-   * Takes into account that a half of Apache's is a copy: its producer names the first one. Returns whether that
-   * one is settled.
+   * Handles a copy made by Apache, whose producer still refers to the original at `firstOffset`. Returns
+   * whether the original is settled.
    */
   isCopyOfSettled(halfOffset: number, firstOffset: number): boolean {
     if (firstOffset >= this.#settled.first) return this.#settled.has(firstOffset);
@@ -230,13 +223,13 @@ export class Transactions {
     return false;
   }
 
-  /** Moves the group's offsets to what is settled and flushed. */
+  /** Commits the progress that is settled and flushed. */
   keepProgress(): void {
     this.#commitDue();
     if (this.#opsAtStart.offset < this.#opsAtStart.end) return;
     const half = this.#settled.first;
     const op = this.#ops.progress(half);
-    if (this.#due !== undefined || (half === this.#kept.half && op === this.#kept.op)) return;
+    if (this.#due !== undefined || (half === this.#committed.half && op === this.#committed.op)) return;
     this.#due = { half, op, writtenOffset: this.#options.store.writtenOffset };
     this.#commitDue();
   }
@@ -245,40 +238,40 @@ export class Transactions {
     const due = this.#due;
     if (due === undefined || this.#options.store.flushedOffset < due.writtenOffset) return;
     this.#due = undefined;
-    this.#kept = due;
+    this.#committed = due;
     const { offsets } = this.#options;
     offsets.commit(TRANSACTION_GROUP, HALF_TOPIC, HALF_QUEUE_ID, due.half);
     offsets.commit(TRANSACTION_GROUP, OP_TOPIC, HALF_QUEUE_ID, due.op);
   }
 
-  /** The group's offset in one of the two topics, brought into what its queue holds. */
-  #keptOffset(topic: string): number {
+  /** The committed offset in the half or op topic, clamped to the queue's range. */
+  #committedOffset(topic: string): number {
     const { store, offsets } = this.#options;
     const kept = offsets.query(TRANSACTION_GROUP, topic, HALF_QUEUE_ID);
     const min = store.minOffset(topic, HALF_QUEUE_ID);
     return Math.max(min, Math.min(kept, store.maxOffset(topic, HALF_QUEUE_ID)));
   }
 
-  async #readOps(): Promise<void> {
-    const place = this.#opsAtStart;
+  async #replayOps(): Promise<void> {
+    const range = this.#opsAtStart;
     const slices = new Slices(this.#options.clock);
     let opCount = 0;
-    while (place.offset < place.end && !this.#isStopped) {
-      const result = await this.#opsFrom(place.offset);
+    while (range.offset < range.end && !this.#isStopped) {
+      const result = await this.#opsFrom(range.offset);
       if (result === undefined) {
-        place.offset++;
+        range.offset++;
         continue;
       }
       for (const record of result.records) {
-        if (record.queueOffset >= place.end) break;
+        if (record.queueOffset >= range.end) break;
         const halfOffsets = halfOffsetsOf(record);
-        // Anybody can send to this topic, and memory grows up to the last half that is settled.
+        // Any client can send to this topic, and a huge offset would inflate the bit set.
         const end = this.#options.store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID);
         for (const offset of halfOffsets) if (offset < end) this.#noteSettled(offset);
         this.#ops.noteStored(record.queueOffset, halfOffsets);
         opCount++;
       }
-      place.offset = Math.max(place.offset + 1, result.nextBeginOffset);
+      range.offset = Math.max(range.offset + 1, result.nextBeginOffset);
       if (slices.isOver) await slices.pause();
     }
     const open = this.#knownFrom - this.#settled.first;
@@ -292,27 +285,28 @@ export class Transactions {
   }
 
   /**
-   * Op messages; undefined for one that can't be read for long: producers are asked again about what it has settled.
-   * @throws what the disk says
+   * Undefined if the op message has stayed unreadable and must be skipped; its transactions are then checked
+   * again.
+   * @throws read errors until then
    */
   async #opsFrom(offset: number): Promise<QueueRead | undefined> {
     const { store } = this.#options;
     try {
       return decodeQueueRead(await store.getMessages(OP_TOPIC, HALF_QUEUE_ID, offset, { maxCount: 32 }));
     } catch (error) {
-      const what = `the note ${offset} of settled transactions`;
+      const what = `the transaction op message ${offset}`;
       if (this.#watch.givesUp(placeOfMessage(store, what, OP_TOPIC, offset), error)) return undefined;
       throw error;
     }
   }
 
-  /** The half has to be there, though it may not be flushed yet. */
+  /** The half message must exist, but need not be flushed. */
   #noteSettled(offset: number): void {
     if (offset >= this.#settled.first) this.#settled.add(offset);
     else if (this.#settledBefore.size < MAX_SETTLED_BEFORE) this.#settledBefore.add(offset);
   }
 
-  /** Stores `message`, then that the half is settled. */
+  /** Stores `message`, then the op message. */
   #settle(
     offset: number,
     message: MessageDraft | undefined,
@@ -345,8 +339,8 @@ export class Transactions {
   }
 
   /**
-   * Where the store takes no more behind the final message, what is settled is noted later.
-   * @throws what the store says, where it has given up the final message, too: it was not written yet
+   * Undefined if the store kept the final message but rejected the op message, which is then written later.
+   * @throws the store's error if there is no final message, or the store discarded it too
    */
   #appendOp(offset: number, final: Appended | undefined): Appended | undefined {
     const { store } = this.#options;
@@ -375,7 +369,7 @@ export class Transactions {
     });
   }
 
-  /** For an end that had to wait: what the store says is its outcome. */
+  /** Applies a deferred decision, passing store errors to `onEnd`. */
   #endLater(offset: number, final: MessageDraft | undefined, onEnd: OnEnd): void {
     try {
       this.end(offset, final, onEnd);
@@ -393,7 +387,7 @@ export class Transactions {
     if (this.#moved.size <= MAX_MOVED) return;
     const [oldest] = this.#moved.keys();
     this.#moved.delete(oldest);
-    // Of halves up to there we can't say any more who settled them.
+    // Up to this offset, a moved half message can no longer be told from a decided one.
     this.#knownFrom = Math.max(this.#knownFrom, oldest + 1);
   }
 
@@ -404,16 +398,10 @@ export class Transactions {
     this.#decided.delete(oldest);
   }
 
-  /** Where the half is now that a producer knows by its offset. */
-  #placeOf(halfOffset: number): number {
+  /** Follows renewals from the offset that a producer knows to the current one. */
+  #currentOffsetOf(halfOffset: number): number {
     let offset = halfOffset;
-    for (
-      let next = this.#moved.get(offset);
-      next !== undefined && next > offset;
-      next = this.#moved.get(offset)
-    ) {
-      offset = next;
-    }
+    while ((this.#moved.get(offset) ?? offset) > offset) offset = this.#moved.get(offset)!;
     return offset;
   }
 

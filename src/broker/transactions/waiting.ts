@@ -1,41 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Halves that wait at the beginning of the queue: for a producer of their group, or until their time comes. As long
- * as nothing of that happens, rounds begin behind them; so a million halves of an application that is away are read
- * once, and cost nothing but their bits.
+ * The leading range of half messages that wait for a producer or for their immunity time. Rounds start after
+ * this range until either arrives, so a million half messages of an offline application are read only once.
  */
 export class Waiting {
-  /** Everything open before this queue offset waits. */
+  /** Every open half message before this queue offset is waiting. */
   end: number;
   count = 0;
-  /** When the first of them may have something done with it. */
+  /** The earliest time at which one of them needs attention. */
   wakeAtMs = Infinity;
-  /** Where the log's oldest of them lies. */
+  /** The log offset of the oldest one. */
   minPhysicalOffset = Infinity;
-  #passedCount = 0;
+  #unreadableCount = 0;
   readonly #groups = new Set<string>();
 
   constructor(end: number) {
     this.end = end;
   }
 
-  /** The next round looks at all of them again. */
+  /** Makes the next round rescan the range. */
   lookAgain(): void {
     this.wakeAtMs = -Infinity;
   }
 
-  /** One could not be read: the next round looks at all of them again. @returns how many there were */
+  /** Records an unreadable half message and forces a rescan. @returns the count so far */
   passOver(): number {
     this.lookAgain();
-    return ++this.#passedCount;
+    return ++this.#unreadableCount;
   }
 
-  /** Groups for whose producers halves wait. */
+  /** The producer groups being waited for. */
   get groups(): Iterable<string> {
     return this.#groups;
   }
 
-  /** False: too much would have to be remembered, so the next round looks at all of them again. */
+  /** False if there are too many groups to track; the next round then rescans the range. */
   get isKept(): boolean {
     return this.#groups.size <= MAX_GROUPS;
   }
@@ -50,8 +49,8 @@ export class Waiting {
 
 const MAX_GROUPS = 1000;
 
-/** What decides whether halves may wait where they are. */
-export interface Place {
+/** The bounds of the half queue and the log, which decide whether waiting messages must be renewed. */
+export interface HalfQueueExtent {
   firstOpen: number;
   openCount: number;
   maxOffset: number;
@@ -60,18 +59,18 @@ export interface Place {
 }
 
 /**
- * Whether so much that is settled lies behind the first half that waits that those who wait should be stored anew:
- * a start reads it all. Many that wait make it dearer, so it is done the less often.
+ * Whether so many settled offsets follow the first open one that the waiting messages should be renewed,
+ * because startup replays that whole range. The threshold grows with the number of messages to renew.
  */
-export function isWide({ firstOpen, maxOffset, openCount }: Place): boolean {
+export function isWide({ firstOpen, maxOffset, openCount }: HalfQueueExtent): boolean {
   return maxOffset - firstOpen > MAX_WINDOW + 4 * openCount;
 }
 
 const MAX_WINDOW = 1_000_000;
 
-/** Whether a record lies so near the log's start that its file may be the next that has to go. */
+/** Whether a record is so close to the start of the log that its file may be deleted soon. */
 export function isNearStart(
-  { minPhysicalOffset, maxPhysicalOffset }: Place,
+  { minPhysicalOffset, maxPhysicalOffset }: HalfQueueExtent,
   physicalOffset: number,
 ): boolean {
   return minPhysicalOffset > 0 &&

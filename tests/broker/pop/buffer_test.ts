@@ -239,7 +239,7 @@ test("a check point that the store does not take is kept until it does", async (
     throw new Error("not now");
   };
   const lines = await logged(() => parts.pass(15 * SECOND));
-  assert.equal(lines.filter((line) => line.includes("check point can't be written")).length, 1);
+  assert.equal(lines.filter((line) => line.includes("write a pop checkpoint")).length, 1);
   assert.equal(committed(parts), 0);
   store.append = append;
   await parts.pass(20 * SECOND);

@@ -311,7 +311,7 @@ test("an entry whose sector can't be read any more is left out in the end, and t
   parts = await PopParts.open({ files, clock, pairs: ["reviveQueueNum=1"] });
   badRecord(parts.parts, REVIVE_TOPIC, 0, 0);
   const lines = await logged(() => parts.pass(50 * SECOND));
-  assert.equal(lines.filter((line) => line.includes("looking failed")).length, 1);
+  assert.equal(lines.filter((line) => line.includes("scan failed")).length, 1);
   assert.deepEqual(await parts.parts.bodies("%RETRY%G_T"), []);
   await parts.pass(20 * SECOND);
   assert.deepEqual(await parts.parts.bodies("%RETRY%G_T"), ["b"]);

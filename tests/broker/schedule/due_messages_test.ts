@@ -145,7 +145,7 @@ describe("queues that can't be opened", () => {
       }
     });
     assert.equal(told.length, 1);
-    assert.match(told[0], /^bad, queue 0: .* others wait behind it until it can: .*a bad sector/);
+    assert.match(told[0], /^bad, queue 0: .* blocks later ones: .*a bad sector/);
   });
 });
 

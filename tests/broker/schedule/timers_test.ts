@@ -936,7 +936,7 @@ describe("a slave in its master's place", () => {
       await pass(3000);
       await slave.stop();
     });
-    assert.match(lines[0], /the master has not told/);
+    assert.match(lines[0], /no timer checkpoint from the master/);
     assert.deepEqual(await broker.bodies("T"), []);
     slave.close();
   });
