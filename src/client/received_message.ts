@@ -15,9 +15,9 @@ export interface ReceivedMessage {
   messageId: string;
   tags: string | undefined;
   properties: ReadonlyMap<string, string>;
-  /** Compressed where `sysFlag` says so: as administrators are shown it, or where `bodyProblem` says why. */
+  /** Still compressed if `sysFlag` says so: in admin queries, or when `bodyProblem` is set. */
   body: Uint8Array;
-  /** Why a consumer is handed a body as it is stored. */
+  /** Why the body could not be decompressed. */
   bodyProblem?: string;
   /** Bits of `SysFlag`. */
   sysFlag: number;
@@ -28,13 +28,13 @@ export interface ReceivedMessage {
   reconsumeTimes: number;
 }
 
-/** Where a message comes from or is stored; `ip` has 4 or 16 bytes. */
+/** The address of a producer or broker; `ip` has 4 or 16 bytes. */
 export interface MessageHost {
   readonly ip: Uint8Array;
   readonly port: number;
 }
 
-/** The messages of a pull's, view's or query's answer. @throws ResponseError when the body can't be read */
+/** Decodes the body of a pull, view or query response. @throws ResponseError if it is corrupt */
 export function messagesOf(body: Uint8Array): ReceivedMessage[] {
   try {
     return mapRecords([body], messageAt);
@@ -68,7 +68,7 @@ function messageAt(bytes: Uint8Array, at: number): ReceivedMessage {
   };
 }
 
-/** A message as its consumer is handed it: what its sender has compressed is unpacked. */
+/** Decompresses the body for a consumer. */
 export function withPlainBody(message: ReceivedMessage): ReceivedMessage {
   if ((message.sysFlag & SysFlag.COMPRESSED) === 0) return message;
   const { body, problem } = plainBodyOf(message);

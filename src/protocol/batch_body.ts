@@ -8,7 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { MalformedError } from "./header.ts";
-import { asBuffer } from "./message/record.ts";
+import { asBuffer, MAX_PROPERTIES_BYTES } from "./message/record.ts";
 
 export interface BatchPart {
   flag: number;
@@ -17,12 +17,10 @@ export interface BatchPart {
   properties: string;
 }
 
-/** Bytes of a message of a batch beside its body and properties. */
+/** The fixed overhead of each message in a batch. */
 export const BATCH_PART_BYTES = 22;
-/** What two signed bytes can tell. */
-const MAX_PROPERTIES_BYTES = 32767;
 
-/** @throws MalformedError where a length does not fit */
+/** @throws MalformedError if a length is inconsistent */
 export function decodeBatch(bytes: Uint8Array): BatchPart[] {
   const source = asBuffer(bytes);
   const parts: BatchPart[] = [];
@@ -47,7 +45,7 @@ export function decodeBatch(bytes: Uint8Array): BatchPart[] {
   return parts;
 }
 
-/** @throws RangeError where the properties of a message are longer than the format can tell */
+/** @throws RangeError if a message's properties are too long */
 export function encodeBatch(parts: readonly BatchPart[]): Buffer {
   return Buffer.concat(parts.map((part, index) => {
     const propertiesBytes = Buffer.byteLength(part.properties);

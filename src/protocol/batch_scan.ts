@@ -4,7 +4,7 @@ import { BATCH_PART_BYTES } from "./batch_body.ts";
 import type { DescribedProperties } from "./message/properties.ts";
 import { PropertyScan } from "./message/property_scan.ts";
 
-/** What is known of a message of a batch. */
+/** The location of one message within a batch. */
 export interface DescribedPart extends DescribedProperties {
   flag: number;
   body: Uint8Array;
@@ -12,27 +12,23 @@ export interface DescribedPart extends DescribedProperties {
   bodyEnd: number;
 }
 
-/** Beyond it, the answer that names each message may be longer than a frame. */
+/** With more messages, the response listing their ids might not fit in a frame. */
 const MAX_PARTS = 100_000;
-/** Places that are kept of each message. */
-const PLACES = 11;
+/** Integers stored per message. */
+const FIELDS_PER_PART = 11;
 
-/**
- * Looks through the body of a batch (see `batch_body.ts`) without copying anything, and finds the messages in it as
- * long as none asks for more than to be stored.
- */
+/** Locates the messages in a batch body (see `batch_body.ts`) without copying, for the fast path. */
 export class BatchScan {
   readonly #properties = new PropertyScan(0);
   #source: Buffer | undefined;
-  #places = new Int32Array(PLACES * 64);
+  #fields = new Int32Array(FIELDS_PER_PART * 64);
   #longestBodyBytes = 0;
   #longestPropertiesBytes = 0;
-  /** Messages that were found. */
   count = 0;
 
   /**
-   * Reads `source[start..end)`.
-   * @returns false where it can't be read, is empty or very long, or a message asks for more: `decodeBatch` knows
+   * Scans `source[start..end)`. Returns false if the batch is malformed, empty, too long or has special
+   * properties; the caller then uses `decodeBatch`.
    */
   read(source: Buffer, start: number, end: number): boolean {
     this.count = this.#longestBodyBytes = this.#longestPropertiesBytes = 0;
@@ -55,57 +51,57 @@ export class BatchScan {
     return this.count > 0;
   }
 
-  /** Tells of one of the messages. */
+  /** Fills `message` with the location of the message at `index`. */
   describe(index: number, message: DescribedPart): void {
     const source = this.#source!;
-    const places = this.#places;
-    const at = index * PLACES;
-    const bodyAt = places[at + 1];
-    const propertiesAt = places[at + 3];
-    message.flag = places[at];
+    const fields = this.#fields;
+    const at = index * FIELDS_PER_PART;
+    const bodyAt = fields[at + 1];
+    const propertiesAt = fields[at + 3];
+    message.flag = fields[at];
     message.body = message.properties = source;
     message.bodyStart = bodyAt;
-    message.bodyEnd = bodyAt + places[at + 2];
+    message.bodyEnd = bodyAt + fields[at + 2];
     message.propertiesStart = propertiesAt;
-    message.propertiesEnd = propertiesAt + places[at + 4];
-    message.uniqueKeyStart = places[at + 5];
-    message.uniqueKeyEnd = places[at + 6];
-    message.tagsStart = places[at + 7];
-    message.tagsEnd = places[at + 8];
-    message.keysStart = places[at + 9];
-    message.keysEnd = places[at + 10];
+    message.propertiesEnd = propertiesAt + fields[at + 4];
+    message.uniqueKeyStart = fields[at + 5];
+    message.uniqueKeyEnd = fields[at + 6];
+    message.tagsStart = fields[at + 7];
+    message.tagsEnd = fields[at + 8];
+    message.keysStart = fields[at + 9];
+    message.keysEnd = fields[at + 10];
   }
 
-  /** Tells of a message that is in no way shorter than any of them. */
+  /** Fills `message` with the longest body and properties in the batch, for checking limits. */
   describeLongest(message: DescribedPart): void {
     message.body = message.properties = this.#source!;
     message.bodyStart = message.propertiesStart = 0;
     message.bodyEnd = this.#longestBodyBytes;
-    // One more, as a property string without an end may get one.
+    // +1 for the terminator that may be appended to the properties.
     message.propertiesEnd = this.#longestPropertiesBytes + 1;
   }
 
   #add(flag: number, bodyAt: number, bodyBytes: number, propertiesAt: number, propertiesBytes: number): void {
-    const at = this.count++ * PLACES;
-    if (at + PLACES > this.#places.length) {
-      const larger = new Int32Array(this.#places.length * 2);
-      larger.set(this.#places);
-      this.#places = larger;
+    const at = this.count++ * FIELDS_PER_PART;
+    if (at + FIELDS_PER_PART > this.#fields.length) {
+      const larger = new Int32Array(this.#fields.length * 2);
+      larger.set(this.#fields);
+      this.#fields = larger;
     }
     if (bodyBytes > this.#longestBodyBytes) this.#longestBodyBytes = bodyBytes;
     if (propertiesBytes > this.#longestPropertiesBytes) this.#longestPropertiesBytes = propertiesBytes;
-    const places = this.#places;
+    const fields = this.#fields;
     const properties = this.#properties;
-    places[at] = flag;
-    places[at + 1] = bodyAt;
-    places[at + 2] = bodyBytes;
-    places[at + 3] = propertiesAt;
-    places[at + 4] = propertiesBytes;
-    places[at + 5] = properties.uniqueKeyStart;
-    places[at + 6] = properties.uniqueKeyEnd;
-    places[at + 7] = properties.tagsStart;
-    places[at + 8] = properties.tagsEnd;
-    places[at + 9] = properties.keysStart;
-    places[at + 10] = properties.keysEnd;
+    fields[at] = flag;
+    fields[at + 1] = bodyAt;
+    fields[at + 2] = bodyBytes;
+    fields[at + 3] = propertiesAt;
+    fields[at + 4] = propertiesBytes;
+    fields[at + 5] = properties.uniqueKeyStart;
+    fields[at + 6] = properties.uniqueKeyEnd;
+    fields[at + 7] = properties.tagsStart;
+    fields[at + 8] = properties.tagsEnd;
+    fields[at + 9] = properties.keysStart;
+    fields[at + 10] = properties.keysEnd;
   }
 }

@@ -12,7 +12,7 @@
 /** Field names to values, as on the wire: every value is a string. */
 export type Fields = Record<string, string>;
 
-/** A field or body that is missing or is not what it should be. Answered with SYSTEM_ERROR and this message. */
+/** A missing or invalid field or body. The response is SYSTEM_ERROR with this message. */
 export class MalformedError extends Error {
   override name = "MalformedError";
 }
@@ -69,8 +69,8 @@ export const int: FieldType<number> = {
 };
 
 /**
- * A signed 64-bit integer as a number. Peers really send `Long.MAX_VALUE`; what lies beyond the safe
- * range of a number becomes the nearest safe number, so that comparisons still hold.
+ * A signed 64-bit integer. Peers do send `Long.MAX_VALUE`, so values are clamped to the safe integer range,
+ * which keeps comparisons valid.
  */
 export const long: FieldType<number> = {
   read: (value, name) => integer(value, name, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER, true),
@@ -91,7 +91,6 @@ export function optional<T>(type: FieldType<T>): FieldType<T | undefined> {
   };
 }
 
-/** A field with a value for when it is absent. */
 export function withDefault<T>(type: FieldType<T>, fallback: T): FieldType<T> {
   return {
     read: (value, name) => value === undefined ? fallback : type.read(value, name),

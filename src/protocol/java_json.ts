@@ -9,7 +9,7 @@ import { MalformedError } from "./header.ts";
 
 export type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
 
-/** A map whose keys are objects or numbers, written `{{…}:value,…}` or `{0:value,…}`: as fastjson does, and no JSON. */
+/** A map with unquoted object or number keys, as fastjson writes it. The result is not valid JSON. */
 export class ObjectKeyedMap<K = unknown, V = unknown> {
   constructor(readonly entries: readonly (readonly [K, V])[]) {}
 }
@@ -17,8 +17,8 @@ export class ObjectKeyedMap<K = unknown, V = unknown> {
 const utf8 = new TextDecoder();
 
 /**
- * Parses what a peer or a file holds. Plain JSON takes the built-in parser; only what that refuses is
- * read leniently. An object that is a key becomes its own JSON text as a string key.
+ * Parses with the built-in parser, falling back to a lenient one. An object used as a key becomes a string
+ * key holding its JSON text.
  * @throws MalformedError
  */
 export function parseJson(source: string | Uint8Array): Json {
@@ -59,7 +59,7 @@ export function stringifyJson(value: unknown): string {
   }
 }
 
-/** Tables have ten thousands of entries with the same names in them, so nothing is made here but text. */
+/** Allocates only strings, because tables can have tens of thousands of entries. */
 function textOf(value: object): string {
   let text = "";
   if (Array.isArray(value) || value instanceof Set) {
@@ -75,7 +75,7 @@ function textOf(value: object): string {
       if (isPresent(item)) text += `${text && ","}${JSON.stringify(`${key}`)}:${stringifyJson(item)}`;
     }
   } else {
-    // three times as fast as over `Object.keys`
+    // Three times faster than `Object.keys`.
     for (const name in value) {
       const item = (value as Record<string, unknown>)[name];
       if (isPresent(item)) text += `${text && ","}${quoted(name)}:${stringifyJson(item)}`;
@@ -88,9 +88,9 @@ function isPresent(item: unknown): boolean {
   return item !== undefined && item !== null;
 }
 
-/** Names of members with their quotes. */
+/** A cache of quoted member names. */
 const quotedNames = new Map<string, string>();
-/** Beyond it all are forgotten: peers may choose some. */
+/** The cache is cleared at this size, since peers choose some names. */
 const MAX_NAMES = 4096;
 
 function quoted(name: string): string {
@@ -107,8 +107,8 @@ export function encodeJson(value: unknown): Uint8Array {
 }
 
 /**
- * The text of `stringifyJson`, an entry of a table at a time, for there may be very many; each begins a line, for
- * people who look into files, and for `grep`.
+ * Like `stringifyJson`, but yields one table entry at a time, for large tables. Each entry starts a new line,
+ * so that files are easy to read and grep.
  */
 export function* jsonPieces(value: unknown): Iterable<string> {
   if (!hasMembers(value)) return yield stringifyJson(value);
@@ -126,12 +126,12 @@ export function* jsonPieces(value: unknown): Iterable<string> {
   yield "}";
 }
 
-/** Whether it has entries of one kind, maybe very many. An iterator makes them when it is their turn. */
+/** Whether a value is a table: a Map, or an iterator that generates entries lazily. */
 function isTable(value: object): value is Iterable<[key: unknown, item: unknown]> {
   return value instanceof Map || value instanceof Iterator;
 }
 
-/** Whether it is written as an object with names. */
+/** Whether a value is written as an object with string keys. */
 function hasMembers(value: unknown): value is object {
   return typeof value === "object" && value !== null &&
     !(Array.isArray(value) || value instanceof Set || value instanceof ObjectKeyedMap);

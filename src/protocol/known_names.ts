@@ -3,24 +3,24 @@ import { Buffer } from "node:buffer";
 import { isText } from "../base/ascii.ts";
 import { javaHashOfAscii } from "./message/java_string.ts";
 
-/** A name that keeps coming, such as a topic's. */
+/** An interned name, such as a topic's. */
 export interface KnownName {
   readonly text: string;
-  /** UTF-8, which is ASCII. */
+  /** ASCII. */
   readonly bytes: Uint8Array;
 }
 
-/** Longer ones are none that keep coming: no topic has them. */
+/** Longer names are not cached: no topic is that long. */
 const MAX_BYTES = 255;
 
-/** Finds the string of a name by its bytes, so that it is made once and not for every message. */
+/** Interns names by their bytes, to avoid creating a string for every message. */
 export class KnownNames {
   readonly #maxCount: number;
   readonly #names = new Map<number, KnownName[]>();
   #count = 0;
   #last: KnownName | undefined;
 
-  /** @param maxCount beyond it all are forgotten: peers choose names */
+  /** @param maxCount the cache is cleared at this size, since peers choose the names */
   constructor(maxCount: number) {
     this.#maxCount = maxCount;
   }

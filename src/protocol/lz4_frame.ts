@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Unpacks LZ4 frames, as Java clients 5.x write them who choose LZ4 for long bodies. Checksums in a frame are not
- * looked at: the message has its own.
+ * Decompresses LZ4 frames, which Java 5.x clients can use for long bodies. Frame checksums are ignored,
+ * because the message has its own.
  *
  * ```
  * frame   magic 4 │ flags 1 │ block size 1 │ [content size 8] │ [dictionary 4] │ header checksum 1 │ blocks │ 0 (4)
@@ -21,7 +21,7 @@ const DICTIONARY = 0x01;
 const STORED = 0x80000000;
 const MIN_MATCH = 4;
 
-/** @throws MalformedError where it is none, is cut short, or grows beyond `maxBytes` */
+/** @throws MalformedError if the frame is invalid, truncated or larger than `maxBytes` when decompressed */
 export function unpackLz4Frame(frame: Uint8Array, maxBytes: number): Uint8Array {
   const source = Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength);
   const target = new Target(maxBytes);
@@ -34,12 +34,12 @@ export function unpackLz4Frame(frame: Uint8Array, maxBytes: number): Uint8Array 
   return target.bytes;
 }
 
-/** @throws MalformedError; RangeError where it ends too soon */
+/** @throws MalformedError, or RangeError if the frame is truncated */
 function unpack(source: Buffer, target: Target): void {
-  if (source.readUInt32LE(0) !== MAGIC) throw new MalformedError("no LZ4 frame begins here");
+  if (source.readUInt32LE(0) !== MAGIC) throw new MalformedError("not an LZ4 frame");
   const flags = source.readUInt8(4);
   if ((flags & VERSION_MASK) !== VERSION || (flags & DICTIONARY) !== 0) {
-    throw new MalformedError("an LZ4 frame of a kind that nobody sends");
+    throw new MalformedError("unsupported LZ4 frame version or dictionary");
   }
   let at = 6 + ((flags & CONTENT_SIZE) === 0 ? 0 : 8) + 1;
   for (;;) {
@@ -47,7 +47,7 @@ function unpack(source: Buffer, target: Target): void {
     at += 4;
     if (size === 0) return;
     const end = at + (size & ~STORED);
-    if (end > source.length) throw new RangeError("a block goes on behind the frame");
+    if (end > source.length) throw new RangeError("a block extends past the frame");
     if ((size & STORED) !== 0) target.literals(source, at, end);
     else unpackBlock(source, at, end, target);
     at = end + ((flags & BLOCK_CHECKSUM) === 0 ? 0 : 4);
@@ -66,7 +66,7 @@ function unpackBlock(source: Buffer, from: number, end: number, target: Target):
   while (at < end) {
     const token = source.readUInt8(at++);
     const literals = lengthOf(token >> 4);
-    if (at + literals > end) throw new RangeError("literals go on behind their block");
+    if (at + literals > end) throw new RangeError("literals extend past their block");
     target.literals(source, at, at + literals);
     at += literals;
     // the last sequence has no match
@@ -91,16 +91,16 @@ class Target {
   }
 
   literals(source: Buffer, from: number, end: number): void {
-    this.#makeRoom(end - from);
+    this.#reserve(end - from);
     this.#length += source.copy(this.#buffer, this.#length, from, end);
   }
 
-  /** Bytes that stand so far back, once more; they may go on into what is written here. */
+  /** Repeats output from `distance` bytes back. The source may overlap the bytes being written. */
   match(distance: number, length: number): void {
     if (distance === 0 || distance > this.#length) {
       throw new MalformedError("an LZ4 frame points before its beginning");
     }
-    this.#makeRoom(length);
+    this.#reserve(length);
     for (const end = this.#length + length; this.#length < end;) {
       const from = this.#length - distance;
       const bytes = Math.min(distance, end - this.#length);
@@ -109,7 +109,7 @@ class Target {
     }
   }
 
-  #makeRoom(bytes: number): void {
+  #reserve(bytes: number): void {
     const needed = this.#length + bytes;
     if (needed > this.#maxBytes) {
       throw new MalformedError(`an LZ4 frame holds more than ${this.#maxBytes} bytes`);

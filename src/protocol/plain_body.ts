@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Bodies as their senders wrote them: clients compress long ones. [RMQ CompressionType] */
+/** Decompresses message bodies; clients compress long ones. [RMQ CompressionType] */
 import * as zlib from "node:zlib";
 import { unpackLz4Frame } from "./lz4_frame.ts";
 import { SysFlag } from "./message/sys_flag.ts";
 
-/** A body that grows beyond that is left as it is stored. */
+/** A body that would decompress to more than this stays compressed. */
 const MAX_BODY_BYTES = 32 << 20;
-/** How a compressed body is compressed; 0 is what clients before 5.0 write. */
+/** The compression type in the sysFlag; clients before 5.0 write 0. */
 const COMPRESSION_MASK = 0x700;
 
 interface Method {
   readonly name: string;
-  /** Undefined where the runtime can't. */
+  /** Undefined if the runtime lacks support. */
   readonly unpack: ((body: Uint8Array) => Uint8Array) | undefined;
 }
 
 const LIMIT = { maxOutputLength: MAX_BODY_BYTES };
 const ZLIB: Method = { name: "ZLIB", unpack: (body) => zlib.inflateSync(body, LIMIT) };
-/** Runtimes have it since 2025 only. */
+/** Missing in runtimes from before 2025. */
 const zstdDecompressSync = (zlib as { zstdDecompressSync?: typeof zlib.inflateSync }).zstdDecompressSync;
 
 const METHODS: ReadonlyMap<number, Method> = new Map([
@@ -27,10 +27,9 @@ const METHODS: ReadonlyMap<number, Method> = new Map([
   [0x300, ZLIB],
 ]);
 
-/** A body, or why it can't be had. */
+/** A decompressed body, or the reason why decompression failed. */
 export type PlainBody = { body: Uint8Array; problem?: undefined } | { body: undefined; problem: string };
 
-/** The body as its sender wrote it. */
 export function plainBodyOf({ body, sysFlag }: { body: Uint8Array; sysFlag: number }): PlainBody {
   if ((sysFlag & SysFlag.COMPRESSED) === 0) return { body };
   const type = sysFlag & COMPRESSION_MASK;

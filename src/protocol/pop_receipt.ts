@@ -1,20 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a consumer is told of messages that it popped, and gives back to acknowledge them.
+ * Pop receipts, which a consumer sends back to acknowledge messages. [RMQ ExtraInfoUtil]
  *
- * The receipt (property `POP_CK`, header field `extraInfo`) is eight words with blanks between:
- * `startOffset popTime invisibleTime reviveQueueId retry brokerName queueId queueOffset`. Clients make it of the
- * answer's header, except for messages that already carry one.
+ * A receipt (property `POP_CK`, header field `extraInfo`) has eight space-separated fields:
+ * `startOffset popTime invisibleTime reviveQueueId retry brokerName queueId queueOffset`.
+ * Clients build it from the response header, unless the message already carries one.
  *
- * The answer's info strings are items with `;` between, each of words with blanks between:
- * `startOffsetInfo`: `retry queueId startOffset` · `msgOffsetInfo`: `retry queueId offset,offset,…` ·
- * `orderCountInfo`: `retry queueId count` and `retry qo<queueId>%<offset> count`. A client takes an item that
- * comes twice for an error, so a queue may be read only once for an answer. [RMQ ExtraInfoUtil]
+ * The header's info strings are lists of items separated by `;`:
+ * - `startOffsetInfo`: `retry queueId startOffset`
+ * - `msgOffsetInfo`: `retry queueId offset,offset,…`
+ * - `orderCountInfo`: `retry queueId count` and `retry qo<queueId>%<offset> count`
+ *
+ * Clients reject duplicate items, so a pop may read each queue only once.
  */
 import { MalformedError } from "./header.ts";
 import { isRetryTopic, popRetryTopicV1, popRetryTopicV2 } from "./message/retry_topic.ts";
 
-/** Which kind of topic holds a message: the one that was asked for, or a retry topic of the old or new form. */
+/** Whether a message came from the requested topic or from a V1 or V2 retry topic. */
 export const RetryFlag = { NORMAL: "0", V1: "1", V2: "2" } as const;
 
 /** One of `RetryFlag`. */
@@ -23,7 +25,7 @@ export function retryFlagOf(topic: string): string {
   return topic.includes("+") ? RetryFlag.V2 : RetryFlag.V1;
 }
 
-/** The topic that holds messages with such a flag. */
+/** The topic that a `RetryFlag` refers to; undefined for an unknown flag. */
 export function topicOfFlag(topic: string, group: string, retryFlag: string): string | undefined {
   switch (retryFlag) {
     case RetryFlag.NORMAL:
@@ -37,16 +39,16 @@ export function topicOfFlag(topic: string, group: string, retryFlag: string): st
   }
 }
 
-/** In place of a revive queue: the messages were popped in order. [RMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE] */
+/** The revive queue id that marks an ordered pop. [RMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE] */
 export const ORDER_REVIVE_QUEUE = 999;
 
 export interface PopReceipt {
-  /** Where the reading of the queue began that gave this message: names the check point. */
+  /** The offset at which the read started; part of the checkpoint's key. */
   startOffset: number;
   /** By the broker's clock. */
   popTimeMs: number;
   invisibleMs: number;
-  /** Queue of the revive topic that has the check point. */
+  /** Queue of the revive topic that has the checkpoint. */
   reviveQueueId: number;
   /** One of `RetryFlag`. */
   retry: string;
@@ -64,7 +66,7 @@ export function encodeReceipt(receipt: PopReceipt): string {
     .join(SEPARATOR);
 }
 
-/** The part of a receipt that names the check point; what follows it may be missing. */
+/** The part of a receipt that identifies the checkpoint; clients may omit the rest. */
 export type CheckPointName = Omit<PopReceipt, "queueId" | "queueOffset">;
 
 /** @throws MalformedError */
@@ -89,12 +91,12 @@ export function messageOffsetsItem(retry: string, queueId: number, offsets: read
   return `${retry} ${queueId} ${offsets.join(",")}`;
 }
 
-/** How often all messages of a queue in this answer were given out before. */
+/** The lowest redelivery count among a queue's messages in the response. */
 export function queueCountItem(retry: string, queueId: number, count: number): string {
   return `${retry} ${queueId} ${count}`;
 }
 
-/** How often one message was. */
+/** The redelivery count of one message. */
 export function offsetCountItem(retry: string, queueId: number, queueOffset: number, count: number): string {
   return `${retry} qo${queueId}%${queueOffset} ${count}`;
 }
@@ -104,13 +106,13 @@ export function joinItems(items: readonly string[]): string {
   return items.join(";");
 }
 
-/** `retry@queueId` to its numbers: of `startOffsetInfo` one each, of `msgOffsetInfo` all offsets. @throws MalformedError */
+/** Parses `startOffsetInfo` or `msgOffsetInfo` into offsets by `retry@queueId`. @throws MalformedError */
 export function decodeOffsetInfo(text: string): Map<string, number[]> {
   const queues = new Map<string, number[]>();
   for (const item of text.split(";")) {
     if (item === "") continue;
     const words = item.split(SEPARATOR);
-    if (words.length !== 3) throw new MalformedError(`${item.slice(0, 64)} is no item of offsets`);
+    if (words.length !== 3) throw new MalformedError(`invalid offset item: ${item.slice(0, 64)}`);
     queues.set(`${words[0]}@${words[1]}`, words[2].split(",").map((word) => integer(word, "offset")));
   }
   return queues;
@@ -119,7 +121,7 @@ export function decodeOffsetInfo(text: string): Map<string, number[]> {
 function integer(word: string, name: string): number {
   const value = /^-?[0-9]{1,19}$/.test(word) ? Number(word) : NaN;
   if (!Number.isSafeInteger(value)) {
-    throw new MalformedError(`the receipt's ${name} is no number: ${word.slice(0, 32)}`);
+    throw new MalformedError(`the receipt's ${name} is not a number: ${word.slice(0, 32)}`);
   }
   return value;
 }

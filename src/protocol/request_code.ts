@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Codes of requests that some peer of ours sends or answers. [RMQ RequestCode] */
+/** The request codes that rmq or its peers use. [RMQ RequestCode] */
 export const RequestCode = {
   SEND_MESSAGE: 10,
   PULL_MESSAGE: 11,
@@ -137,7 +137,7 @@ export const RequestCode = {
 
 export type RequestCode = typeof RequestCode[keyof typeof RequestCode];
 
-/** By code, for people. */
+/** Names by code, for display. */
 export const REQUEST_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(RequestCode).map(([name, code]) => [code, name]),
 );

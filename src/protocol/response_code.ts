@@ -36,7 +36,7 @@ export const ResponseCode = {
 
 export type ResponseCode = typeof ResponseCode[keyof typeof ResponseCode];
 
-/** By code, for people. */
+/** Names by code, for display. */
 export const RESPONSE_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(ResponseCode).map(([name, code]) => [code, name]),
 );

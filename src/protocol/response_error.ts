@@ -3,12 +3,12 @@ import { messageOf } from "../base/message_of.ts";
 import type { Fields } from "./header.ts";
 import { ResponseCode } from "./response_code.ts";
 
-/** An outcome that a client is told by code and remark. Handlers throw it; `Dispatch` alone answers it. */
+/** An error with a response code and remark. Handlers throw it, and `Dispatch` turns it into a response. */
 export class ResponseError extends Error {
   /** Not the name of the class: clients written for earlier versions compare it. */
   override name = "RemotingError";
 
-  /** Fields of the answer, where the client expects any with this code. */
+  /** Response header fields that the client expects with this code. */
   readonly fields: Fields | undefined;
 
   constructor(
@@ -21,12 +21,12 @@ export class ResponseError extends Error {
   }
 }
 
-/** For what has no code of its own: only the remark says what is wrong. */
+/** A SYSTEM_ERROR, for rejections without a specific code. */
 export function refused(remark: string): ResponseError {
   return new ResponseError(ResponseCode.SYSTEM_ERROR, remark);
 }
 
-/** What `attempt` gives. The sentence of an error is what the peer is told. @throws ResponseError */
+/** Runs `attempt`, rethrowing any error as a SYSTEM_ERROR with the same message. */
 export function orRefuse<T>(attempt: () => T): T {
   try {
     return attempt();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Which names topics and groups may have, and which of them have a meaning of their own. [RMQ TopicValidator, MixAll] */
+/** Validation of topic and group names, and the reserved names. [RMQ TopicValidator, MixAll] */
 import { DEFAULT_TOPIC } from "./bodies/topic_config.ts";
 import { ResponseCode } from "./response_code.ts";
 import { isDlqTopic, isRetryTopic } from "./message/retry_topic.ts";
@@ -22,18 +22,18 @@ export const SystemTopic = {
   WHEEL_TIMER: "rmq_sys_wheel_timer",
 } as const;
 
-/** Any topic whose name begins so is a system topic. */
+/** Every topic with this prefix is a system topic. */
 export const SYSTEM_TOPIC_PREFIX = "rmq_sys_";
 
-/** Groups that may be made by looking them up even where others may not. */
+/** Groups with this prefix are created on first use even if automatic creation is off. */
 const SYSTEM_GROUP_PREFIX = "CID_RMQ_SYS_";
 
-/** Whether a group is one of brokers themselves. */
+/** Whether a group is internal to brokers. */
 export function isOfBroker(group: string): boolean {
   return group.startsWith(SYSTEM_GROUP_PREFIX);
 }
 
-const GROUPS_OF_TOOLS: ReadonlySet<string> = new Set([
+const TOOL_GROUPS: ReadonlySet<string> = new Set([
   "DEFAULT_CONSUMER",
   "TOOLS_CONSUMER",
   "SCHEDULE_CONSUMER",
@@ -46,12 +46,12 @@ const GROUPS_OF_TOOLS: ReadonlySet<string> = new Set([
   "CID_ONSAPI_PULL",
 ]);
 
-/** Whether a group is one that brokers and tools keep for themselves. They may pull where others may not. */
+/** Whether a group is reserved for brokers and tools, and so exempt from some pull restrictions. */
 export function isSystemGroup(group: string): boolean {
-  return GROUPS_OF_TOOLS.has(group) || isOfBroker(group);
+  return TOOL_GROUPS.has(group) || isOfBroker(group);
 }
 
-/** System topics of every broker; `Topics` knows the ones that depend on names. */
+/** The fixed system topics. `Topics` adds those named after the broker or cluster. */
 export const SYSTEM_TOPICS: ReadonlySet<string> = new Set(Object.values(SystemTopic));
 
 const MAX_TOPIC_LENGTH = 127;
@@ -76,7 +76,7 @@ export function isForbiddenToSend(topic: string): boolean {
   return NOT_FOR_CLIENTS.has(topic);
 }
 
-/** What is wrong with a topic's name, in Apache's words; undefined if nothing is. */
+/** Apache's error message for an invalid topic name; undefined if it is valid. */
 export function topicNameProblem(topic: string): string | undefined {
   if (isBlank(topic)) return "The specified topic is blank.";
   if (!LEGAL_NAME.test(topic)) return illegalCharacters("topic", topic);
@@ -90,7 +90,7 @@ export function topicNameProblem(topic: string): string | undefined {
   return topic.length > MAX_TOPIC_LENGTH ? tooLong("topic", topic, MAX_TOPIC_LENGTH) : undefined;
 }
 
-/** What is wrong with a group's name, in Apache's words; undefined if nothing is. */
+/** Apache's error message for an invalid group name; undefined if it is valid. */
 export function groupNameProblem(group: string): string | undefined {
   if (isBlank(group)) return "The specified group is blank.";
   if (!LEGAL_NAME.test(group)) return illegalCharacters("group", group);
@@ -125,12 +125,15 @@ function tooLong(kind: string, name: string, max: number): string {
   return `The specified ${kind}: ${shown(name)}, is longer than ${kind} max length: ${max}`;
 }
 
-/** As much of a stranger's name as an answer should carry. */
+/** Truncates an untrusted name for use in a remark. */
 function shown(name: string): string {
   return name.slice(0, 512);
 }
 
-/** Whether a topic or a group is a light one (`enableLmq`): it needs no configuration. [RMQ MixAll.isLmq] */
+/**
+ * Whether a name belongs to a light queue or its group (`enableLmq`); these need no configuration.
+ * [RMQ MixAll.isLmq]
+ */
 export function isLightName(name: string): boolean {
   return name.startsWith("%LMQ%") && name.length > "%LMQ%".length;
 }

@@ -6,7 +6,7 @@
 export const Version = {
   V3_0_11: 37,
   V3_1_8_SNAPSHOT: 62,
-  /** Since then consumers say themselves how often they try. */
+  /** From this version on, consumers send their own retry limit. */
   V3_4_9: 121,
   V4_9_0: 393,
   V4_9_4: 401,
@@ -14,10 +14,10 @@ export const Version = {
   V5_4_0: 493,
 } as const;
 
-/** What we say of ourselves: the release whose behaviour we follow. */
+/** The version that rmq reports: the Apache release whose behaviour it follows. */
 export const CURRENT_VERSION: number = Version.V5_4_0;
 
-/** The name that mqadmin prints for a version number, such as `V5_4_0`; the number itself where it is older than 4.9. */
+/** A version's name as mqadmin prints it, such as `V5_4_0`; the bare number before 4.9. */
 export function versionName(version: number): string {
   const patches = Math.floor((version - Version.V4_9_0) / 2);
   if (version < Version.V4_9_0 || version > 612) return String(version);

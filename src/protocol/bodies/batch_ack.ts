@@ -12,10 +12,10 @@ import { Buffer } from "node:buffer";
 import { encodeJson, parseJsonObject } from "../java_json.ts";
 import { asArray, asInteger, asObject, asText } from "./json_fields.ts";
 
-/** Messages of one check point that are acknowledged. */
+/** Acknowledged messages of one checkpoint. */
 export interface BatchAck {
   readonly group: string;
-  /** The topic that was asked for, whichever topic holds the messages. */
+  /** The requested topic, even for messages from a retry topic. */
   readonly topic: string;
   /** One of `RetryFlag`. */
   readonly retry: string;
@@ -33,10 +33,10 @@ export interface BatchAckRequest {
   readonly acks: readonly BatchAck[];
 }
 
-/** No client acknowledges more of one check point; further bits are not looked at. */
+/** More than any client sends for one checkpoint; further bits are ignored. */
 const MAX_BITS = 4096;
 
-/** Absent members are empty or 0. @throws MalformedError when it is no JSON object */
+/** Absent members are empty or 0. @throws MalformedError if it is not a JSON object */
 export function decodeBatchAckRequest(body: Uint8Array): BatchAckRequest {
   const object = parseJsonObject(body);
   return {

@@ -3,7 +3,7 @@ import { encodeJson, parseJsonObject } from "../java_json.ts";
 import { asObject, asText } from "./json_fields.ts";
 import { brokerAddrsFromJson } from "./topic_route.ts";
 
-/** The members of one broker group that are alive, the answer to GET_BROKER_MEMBER_GROUP. */
+/** The members of one broker group that are alive, the response to GET_BROKER_MEMBER_GROUP. */
 export interface BrokerMemberGroup {
   readonly cluster: string;
   readonly brokerName: string;
@@ -17,7 +17,7 @@ export function encodeBrokerMemberGroup(group: BrokerMemberGroup): Uint8Array {
   return encodeJson({ brokerMemberGroup: { brokerAddrs, brokerName, cluster } });
 }
 
-/** @throws MalformedError when it is no JSON object; absent members are empty. */
+/** @throws MalformedError if it is not a JSON object; absent members are empty. */
 export function decodeBrokerMemberGroup(body: Uint8Array | null): BrokerMemberGroup {
   const group = asObject(parseJsonObject(body).brokerMemberGroup);
   return {

@@ -9,7 +9,7 @@ export interface BrokerStatsItem {
   readonly tps: number;
 }
 
-/** The answer to VIEW_BROKER_STATS_DATA. */
+/** The response to VIEW_BROKER_STATS_DATA. */
 export function encodeBrokerStats(
   windows: { day: BrokerStatsItem; hour: BrokerStatsItem; minute: BrokerStatsItem },
 ): Uint8Array {
@@ -24,7 +24,7 @@ function itemToJson(item: BrokerStatsItem): Record<string, number> {
   return { avgpt: item.avgpt, sum: item.sum, tps: item.tps };
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeBrokerStats(
   body: Uint8Array | null,
 ): { day: BrokerStatsItem; hour: BrokerStatsItem; minute: BrokerStatsItem } {

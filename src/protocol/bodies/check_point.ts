@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What the revive topic holds: check points (tag `ck`), which say what was popped, and acknowledgements (`ack`,
+ * Entries of the revive topic: checkpoints (tag `ck`), which record a pop, and acknowledgements (`ack`,
  * `bAck`). [RMQ PopCheckPoint, AckMsg, BatchAckMsg]
  *
  * ```
@@ -14,19 +14,18 @@ import { MalformedError } from "../header.ts";
 import { encodeJson, parseJsonObject } from "../java_json.ts";
 import { asArray, asInteger, asText, type JsonObject } from "./json_fields.ts";
 
-/** Tags of the three kinds. */
 export const ReviveTag = { CHECK_POINT: "ck", ACK: "ack", BATCH_ACK: "bAck" } as const;
 
-/** Messages of one check point at most: as many as its bit map has bits. */
+/** Limited by the width of a checkpoint's ack bitmap. */
 export const MAX_CHECK_POINT_MESSAGES = 32;
 
-/** What check points and acknowledgements have in common; together it names a check point. */
+/** The fields that identify a checkpoint, shared with its acks. */
 export interface PoppedBatch {
-  /** The topic that was read: a retry topic where the messages came from there. */
+  /** The topic that was actually read, which may be a retry topic. */
   readonly topic: string;
   readonly group: string;
   readonly queueId: number;
-  /** Where reading began. */
+  /** The offset at which the read started. */
   readonly startOffset: number;
   readonly popTimeMs: number;
   readonly brokerName: string;
@@ -38,7 +37,7 @@ export interface CheckPoint extends PoppedBatch {
   readonly offsets: readonly number[];
   /** Bit n: message n is acknowledged. */
   acked: number;
-  /** How often the messages could not be given out again, and the check point was stored anew. */
+  /** How many times revival failed and the checkpoint was stored again. */
   readonly rePutTimes: number;
 }
 
@@ -50,7 +49,7 @@ export function reviveTimeMs(checkPoint: CheckPoint): number {
   return checkPoint.popTimeMs + checkPoint.invisibleMs;
 }
 
-/** The same for a check point and for all acknowledgements of its messages. */
+/** The key that matches acks to their checkpoint. */
 export function checkPointKey(batch: PoppedBatch): string {
   const { topic, group, queueId, startOffset, popTimeMs, brokerName } = batch;
   return `${topic}@${group}@${queueId}@${startOffset}@${popTimeMs}@${brokerName}`;
@@ -75,17 +74,17 @@ export function encodeCheckPoint(checkPoint: CheckPoint): Uint8Array {
   });
 }
 
-/** @throws MalformedError when it does not say what was popped */
+/** @throws MalformedError */
 export function decodeCheckPoint(body: Uint8Array): CheckPoint {
   const object = parseJsonObject(body);
   const batch = batchOf(object);
   const count = asInteger(object.n ?? object.num, 0);
   if (count < 0 || count > MAX_CHECK_POINT_MESSAGES) {
-    throw new MalformedError(`a check point can't have ${count} messages`);
+    throw new MalformedError(`a checkpoint can't have ${count} messages`);
   }
   const distances = asArray(object.d ?? object.queueOffsetDiff).map((distance) => asInteger(distance, NaN));
-  if (distances.some(Number.isNaN)) throw new MalformedError("a distance is no number");
-  // Brokers before 5.0 left the distances out where there were no gaps.
+  if (distances.some(Number.isNaN)) throw new MalformedError("a distance is not a number");
+  // Brokers before 5.0 omit the distances if the offsets are consecutive.
   const offsets = distances.length === 0
     ? Array.from({ length: count }, (_, index) => batch.startOffset + index)
     : distances.slice(0, count).map((distance) => batch.startOffset + distance);

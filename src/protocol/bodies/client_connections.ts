@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Who is connected, as GET_CONSUMER_CONNECTION_LIST and its like answer. */
+/** Responses to GET_CONSUMER_CONNECTION_LIST and related requests. */
 import { encodeJson, type Json, parseJsonObject } from "../java_json.ts";
 import { asArray, asInteger, asObject, asText } from "./json_fields.ts";
 import { type SubscriptionData, subscriptionDataFromJson } from "./subscription_data.ts";
@@ -48,7 +48,7 @@ export function encodeProducerConnection(connections: Iterable<ClientConnection>
   return encodeJson({ connectionSet: [...connections].map(connectionToJson) });
 }
 
-/** The answer to GET_ALL_PRODUCER_INFO: producer groups and their clients. */
+/** The response to GET_ALL_PRODUCER_INFO: producer groups and their clients. */
 export function encodeProducerTable(
   groups: Iterable<readonly [group: string, producers: readonly ProducerInfo[]]>,
 ): Uint8Array {
@@ -56,13 +56,8 @@ export function encodeProducerTable(
   return encodeJson({ data });
 }
 
-function connectionToJson(connection: ClientConnection): Record<string, unknown> {
-  return {
-    clientAddr: connection.clientAddr,
-    clientId: connection.clientId,
-    language: connection.language,
-    version: connection.version,
-  };
+function connectionToJson({ clientAddr, clientId, language, version }: ClientConnection) {
+  return { clientAddr, clientId, language, version };
 }
 
 function producerToJson(producer: ProducerInfo): Record<string, unknown> {
@@ -75,7 +70,7 @@ function producerToJson(producer: ProducerInfo): Record<string, unknown> {
   };
 }
 
-/** What a broker says of a consumer group that is online. */
+/** An online consumer group, as reported by a broker. */
 export interface OnlineGroup {
   readonly connections: readonly ClientConnection[];
   readonly consumeType: string;
@@ -84,7 +79,7 @@ export interface OnlineGroup {
   readonly subscriptions: ReadonlyMap<string, SubscriptionData>;
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeConsumerConnection(body: Uint8Array | null): OnlineGroup {
   const object = parseJsonObject(body);
   return {
@@ -101,12 +96,12 @@ export function decodeConsumerConnection(body: Uint8Array | null): OnlineGroup {
   };
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeProducerConnection(body: Uint8Array | null): ClientConnection[] {
   return asArray(parseJsonObject(body).connectionSet).map(connectionFromJson);
 }
 
-/** Producer groups and their clients. @throws MalformedError when it is no JSON object */
+/** Producer groups and their clients. @throws MalformedError if it is not a JSON object */
 export function decodeProducerTable(body: Uint8Array | null): Map<string, ProducerInfo[]> {
   const data = asObject(parseJsonObject(body).data);
   return new Map(

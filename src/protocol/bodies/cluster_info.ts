@@ -3,7 +3,7 @@ import { encodeJson, parseJsonObject } from "../java_json.ts";
 import { asObject, asTextList, isObject } from "./json_fields.ts";
 import { type BrokerData, brokerDataFromJson, brokerDataToJson } from "./topic_route.ts";
 
-/** All brokers and clusters, the answer to GET_BROKER_CLUSTER_INFO. Readers need both tables, even empty. */
+/** All brokers and clusters, the response to GET_BROKER_CLUSTER_INFO. Readers need both tables, even empty. */
 export interface ClusterInfo {
   /** brokerName to its group. */
   readonly brokerAddrTable: ReadonlyMap<string, BrokerData>;
@@ -18,7 +18,7 @@ export function encodeClusterInfo(info: ClusterInfo): Uint8Array {
   });
 }
 
-/** @throws MalformedError when it is no JSON object; absent tables are empty. */
+/** @throws MalformedError if it is not a JSON object; absent tables are empty. */
 export function decodeClusterInfo(body: Uint8Array | null): ClusterInfo {
   const object = parseJsonObject(body);
   const brokerAddrTable = new Map<string, BrokerData>();

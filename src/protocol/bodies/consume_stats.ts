@@ -3,23 +3,23 @@ import { type Json, parseJsonObject, stringifyJson } from "../java_json.ts";
 import { asArray, asInteger, asNumber, asObject, asText } from "./json_fields.ts";
 import { type MessageQueue, messageQueueToJson, queueKeyedEntries } from "./message_queue.ts";
 
-/** Where a group stands in a queue. [RMQ OffsetWrapper] */
+/** A group's progress in one queue. [RMQ OffsetWrapper] */
 export interface GroupPosition {
   readonly brokerOffset: number;
   readonly consumerOffset: number;
   /** When the last consumed message was stored, 0 if that is not known. */
   readonly lastTimestamp: number;
-  /** How far the group has read, consumed or not. */
+  /** How far the group has pulled, whether or not it has committed. */
   readonly pullOffset: number;
 }
 
-/** Where a group stands. [RMQ ConsumeStats] */
+/** A group's progress in all its queues. [RMQ ConsumeStats] */
 export interface ConsumeStats {
   readonly consumeTps: number;
   readonly offsetTable: readonly (readonly [MessageQueue, GroupPosition])[];
 }
 
-/** Where all groups of a broker stand, each by topic. [RMQ ConsumeStatsList] */
+/** The progress of all groups of a broker, by topic. [RMQ ConsumeStatsList] */
 export interface ConsumeStatsList {
   readonly brokerAddr: string;
   readonly groups: Iterable<readonly [group: string, byTopic: readonly ConsumeStats[]]>;
@@ -27,13 +27,13 @@ export interface ConsumeStatsList {
   readonly totalInflightDiff: number;
 }
 
-/** What is encoded; positions may be made when it is their turn. */
+/** Input for encoding; entries may be generated lazily. */
 export interface ConsumeStatsSource {
   readonly consumeTps: number;
   readonly offsetTable: Iterable<readonly [MessageQueue, GroupPosition]>;
 }
 
-/** The sums are read last. */
+/** The totals are read after `groups` has been iterated. */
 export interface ConsumeStatsListSource {
   readonly brokerAddr: string;
   readonly groups: Iterable<readonly [group: string, byTopic: Iterable<ConsumeStatsSource>]>;
@@ -41,18 +41,18 @@ export interface ConsumeStatsListSource {
   readonly totalInflightDiff: number;
 }
 
-/** The answer to GET_CONSUME_STATS, a position at a time. */
+/** The response to GET_CONSUME_STATS, one queue at a time. */
 export function* consumeStatsPieces({ consumeTps, offsetTable }: ConsumeStatsSource): Iterable<string> {
   yield `{"consumeTps":${consumeTps},"offsetTable":{`;
   let separator = "";
-  for (const [queue, position] of offsetTable) {
-    yield `${separator}${stringifyJson(messageQueueToJson(queue))}:${stringifyJson(position)}`;
+  for (const [queue, progress] of offsetTable) {
+    yield `${separator}${stringifyJson(messageQueueToJson(queue))}:${stringifyJson(progress)}`;
     separator = ",";
   }
   yield "}}";
 }
 
-/** The answer to GET_BROKER_CONSUME_STATS, a position at a time: there may be a million of them. */
+/** The response to GET_BROKER_CONSUME_STATS, one queue at a time: there may be a million of them. */
 export function* consumeStatsListPieces(list: ConsumeStatsListSource): Iterable<string> {
   yield `{"brokerAddr":${stringifyJson(list.brokerAddr)},"consumeStatsList":[`;
   let separator = "";
@@ -70,12 +70,12 @@ export function* consumeStatsListPieces(list: ConsumeStatsListSource): Iterable<
   yield `],"totalDiff":${list.totalDiff},"totalInflightDiff":${list.totalInflightDiff}}`;
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeConsumeStats(body: Uint8Array | null): ConsumeStats {
   return fromJson(parseJsonObject(body));
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeConsumeStatsList(body: Uint8Array | null): ConsumeStatsList {
   const object = parseJsonObject(body);
   const groups = asArray(object.consumeStatsList).flatMap((item) =>
@@ -92,13 +92,13 @@ export function decodeConsumeStatsList(body: Uint8Array | null): ConsumeStatsLis
 function fromJson(value: Json): ConsumeStats {
   const object = asObject(value);
   const offsetTable = queueKeyedEntries(object.offsetTable).map(([queue, item]) => {
-    const position = asObject(item);
-    const consumerOffset = asInteger(position.consumerOffset, 0);
+    const progress = asObject(item);
+    const consumerOffset = asInteger(progress.consumerOffset, 0);
     return [queue, {
-      brokerOffset: asInteger(position.brokerOffset, 0),
+      brokerOffset: asInteger(progress.brokerOffset, 0),
       consumerOffset,
-      lastTimestamp: asInteger(position.lastTimestamp, 0),
-      pullOffset: asInteger(position.pullOffset, consumerOffset),
+      lastTimestamp: asInteger(progress.lastTimestamp, 0),
+      pullOffset: asInteger(progress.pullOffset, consumerOffset),
     }] as const;
   });
   return { consumeTps: asNumber(object.consumeTps, 0), offsetTable };

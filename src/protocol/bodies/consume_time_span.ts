@@ -2,7 +2,7 @@
 import { encodeJson } from "../java_json.ts";
 import { type MessageQueue, messageQueueToJson } from "./message_queue.ts";
 
-/** From when to when a queue holds messages, and where in that a group stands. [RMQ QueueTimeSpan] */
+/** The time span of a queue's messages, and a group's progress within it. [RMQ QueueTimeSpan] */
 export interface QueueTimeSpan {
   readonly queue: MessageQueue;
   readonly minTimestampMs: number;
@@ -12,7 +12,7 @@ export interface QueueTimeSpan {
   readonly delayMs: number;
 }
 
-/** The answer to QUERY_CONSUME_TIME_SPAN. */
+/** The response to QUERY_CONSUME_TIME_SPAN. */
 export function encodeConsumeTimeSpans(spans: readonly QueueTimeSpan[]): Uint8Array {
   return encodeJson({
     consumeTimeSpanSet: spans.map((span) => ({

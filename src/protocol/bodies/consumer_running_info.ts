@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a consumer says of itself: its answer to GET_CONSUMER_RUNNING_INFO. [RMQ ConsumerRunningInfo] */
+/** A consumer's response to GET_CONSUMER_RUNNING_INFO. [RMQ ConsumerRunningInfo] */
 import { parseJsonObject } from "../java_json.ts";
 import { asBoolean, asInteger, asNumber, asObject, asText, asTextMap } from "./json_fields.ts";
 import { type MessageQueue, queueKeyedEntries } from "./message_queue.ts";
 
 export interface ConsumerRunningInfo {
-  /** Settings and facts by the client's own names, such as `PROP_CLIENT_VERSION`. */
+  /** Settings and state under the client's own keys, such as `PROP_CLIENT_VERSION`. */
   readonly properties: ReadonlyMap<string, string>;
-  /** The queues that it has now, and how far it is in them. */
+  /** The assigned queues and their progress. */
   readonly queues: readonly (readonly [MessageQueue, ProcessQueueInfo])[];
   /** By topic. */
   readonly statuses: ReadonlyMap<string, ConsumeStatus>;
-  /** Stacks of its threads, where they were asked for. */
+  /** Thread dumps, if requested. */
   readonly jstack: string | undefined;
 }
 
@@ -26,10 +26,9 @@ export interface ProcessQueueInfo {
 }
 
 export interface ConsumeStatus {
-  /** Milliseconds that a pull and a consumption take. */
+  /** Pull and consume latency. */
   readonly pullMs: number;
   readonly consumeMs: number;
-  /** Per second. */
   readonly pulledPerSecond: number;
   readonly consumedPerSecond: number;
   readonly failedPerSecond: number;
@@ -37,7 +36,7 @@ export interface ConsumeStatus {
   readonly failed: number;
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeConsumerRunningInfo(body: Uint8Array | null): ConsumerRunningInfo {
   const object = parseJsonObject(body);
   const queues = queueKeyedEntries(object.mqTable).map(([queue, value]) => {

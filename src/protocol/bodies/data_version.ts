@@ -3,9 +3,9 @@ import type { Json } from "../java_json.ts";
 import { asInteger, asObject } from "./json_fields.ts";
 
 /**
- * The version of a broker's table (topics, groups, …). Readers only ask whether it differs from what they
- * have; the order is used where two masters of one broker are compared. A value: changes give a new one.
- * Written as `{"counter":3,"stateVersion":0,"timestamp":1700000000000}`. [RMQ DataVersion]
+ * The immutable version of a broker table (topics, groups, …). Most readers only test equality; ordering is
+ * used to compare two masters of the same broker name. [RMQ DataVersion]
+ * Encoded as `{"counter":3,"stateVersion":0,"timestamp":1700000000000}`.
  */
 export class DataVersion {
   constructor(
@@ -14,7 +14,7 @@ export class DataVersion {
     readonly counter: number,
   ) {}
 
-  /** What a name server keeps of a broker that registers without any table. */
+  /** The version of a broker that registers without a table. */
   static readonly ZERO: DataVersion = new DataVersion(0, 0, 0);
 
   /** The version of a table that was never changed. */

@@ -3,8 +3,8 @@ import type { Json } from "../java_json.ts";
 import { asInteger, asObject } from "./json_fields.ts";
 
 /**
- * Where a broker's log ended when topics were deleted, by topic: `deletedTopics` beside the table of topics that slaves are
- * given. Apache's brokers neither tell nor read it.
+ * Maps each deleted topic to the log's end offset at its deletion. Sent to slaves as `deletedTopics` with the
+ * topic table. Apache neither sends nor reads it.
  */
 export function deletedTopicsFromJson(value: Json | undefined): Map<string, number> {
   return new Map(Object.entries(asObject(value)).map(([topic, end]) => [topic, asInteger(end, 0)]));

@@ -34,7 +34,7 @@ const FOLLOWS_NONE: FollowingRuntimeInfo = {
   transferredByteInSecond: 0,
 };
 
-/** The answer of a master to GET_BROKER_HA_STATUS. */
+/** The response of a master to GET_BROKER_HA_STATUS. */
 export function encodeMasterRuntimeInfo(
   master: { commitLogMaxOffset: number; slaves: readonly SlaveRuntimeInfo[] },
 ): Uint8Array {
@@ -54,7 +54,7 @@ export function encodeMasterRuntimeInfo(
   });
 }
 
-/** The answer of a slave. */
+/** The response of a slave to GET_BROKER_HA_STATUS. */
 export function encodeSlaveRuntimeInfo(slave: FollowingRuntimeInfo): Uint8Array {
   return encodeJson({
     haClientRuntimeInfo: slave,
@@ -65,12 +65,12 @@ export function encodeSlaveRuntimeInfo(slave: FollowingRuntimeInfo): Uint8Array 
   });
 }
 
-/** How a broker replicates, as it tells it. */
+/** A broker's replication status. */
 export type HaRuntimeInfo =
   | { readonly isMaster: true; readonly maxOffset: number; readonly slaves: readonly SlaveRuntimeInfo[] }
   | { readonly isMaster: false; readonly following: FollowingRuntimeInfo };
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeHaRuntimeInfo(body: Uint8Array | null): HaRuntimeInfo {
   const object = parseJsonObject(body);
   if (asBoolean(object.master, false)) {

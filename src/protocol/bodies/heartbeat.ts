@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a client says of itself every 30 seconds: the body of HEART_BEAT, and of CHECK_CLIENT_CONFIG.
+ * The bodies of HEART_BEAT, which clients send every 30 seconds, and of CHECK_CLIENT_CONFIG.
  * [RMQ HeartbeatData, CheckClientRequestBody]
  *
  * ```
@@ -34,7 +34,7 @@ export type ConsumeType = typeof CONSUME_TYPES[number];
 export type MessageModel = typeof MESSAGE_MODELS[number];
 export type ConsumeFromWhere = typeof CONSUME_FROM_WHERES[number];
 
-/** What a client says of one of its consumers. */
+/** One consumer of a client. */
 export interface ConsumerData {
   readonly groupName: string;
   readonly consumeType: ConsumeType;
@@ -48,9 +48,9 @@ export interface Heartbeat {
   readonly clientId: string;
   readonly producerGroups: readonly string[];
   readonly consumers: readonly ConsumerData[];
-  /** Hash of the client's subscriptions; 0 from clients that don't know this (version 1). */
+  /** Hash of the client's subscriptions; 0 in version 1 heartbeats. */
   readonly fingerprint: number;
-  /** The subscriptions are left out, because they are those of the heartbeat before. */
+  /** The subscriptions are omitted because they have not changed. */
   readonly withoutSubscriptions: boolean;
 }
 
@@ -62,8 +62,8 @@ export interface CheckClientRequest {
 }
 
 /**
- * @param nowMs stands for the version of subscriptions that have none
- * @throws MalformedError when it is no object, the client has no id, or a group has no name
+ * @param nowMs the default version for subscriptions
+ * @throws MalformedError if it is not an object, the client has no id, or a group has no name
  */
 export function decodeHeartbeat(body: Uint8Array | null, nowMs: number): Heartbeat {
   const object = parseJsonObject(body);
@@ -89,7 +89,7 @@ export function encodeHeartbeat(heartbeat: Heartbeat): Uint8Array {
   });
 }
 
-/** An absent body asks nothing. @throws MalformedError when it is no object */
+/** Without a body there is nothing to check. @throws MalformedError if it is not an object */
 export function decodeCheckClientRequest(body: Uint8Array | null, nowMs: number): CheckClientRequest {
   if (body === null) return { clientId: "", group: "" };
   const object = parseJsonObject(body);
@@ -141,7 +141,7 @@ function nameOf(object: { [key: string]: Json }, key: string): string {
   return name;
 }
 
-/** By name in any case, or by ordinal; what is neither is given as the fallback, for administrators' tools fail on null. */
+/** Accepts a case-insensitive name or an ordinal. Never returns null, which breaks admin tools. */
 function enumOf<T extends string>(value: Json | undefined, names: readonly T[], fallback: T): T {
   if (typeof value === "number") return names[value] ?? fallback;
   if (typeof value !== "string") return fallback;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Reads members of a parsed body as forgivingly as fastjson does: numbers may come as strings and strings as
- * numbers, and what is absent, null or of another kind is given as the fallback.
+ * Reads members of a parsed body as leniently as fastjson: numbers and strings are interchangeable, and a
+ * missing, null or mistyped value yields the fallback.
  */
 import { MalformedError } from "../header.ts";
 import type { Json } from "../java_json.ts";
@@ -10,7 +10,7 @@ export type JsonObject = { [key: string]: Json };
 
 const NOTHING: JsonObject = Object.freeze(Object.create(null));
 
-/** The value as an object; an empty one where it is none. */
+/** An empty object for any other type. */
 export function asObject(value: Json | undefined): JsonObject {
   return isObject(value) ? value : NOTHING;
 }
@@ -20,27 +20,26 @@ export function isObject(value: Json | undefined): value is JsonObject {
 }
 
 /**
- * The table that a stored object is about; empty where the object is.
- * @throws MalformedError where it holds something else only: that is another file, and nothing of it can be trusted
+ * The main table of a stored file; empty if the file holds `{}`.
+ * @throws MalformedError if the table is missing or invalid, which suggests the wrong file
  */
 export function storedTable(object: JsonObject, name: string): JsonObject {
   const table = object[name];
   if (isObject(table)) return table;
   if ((table === undefined || table === null) && Object.keys(object).length === 0) return NOTHING;
-  throw new MalformedError(table === undefined ? `it has no ${name}` : `${name} is no JSON object`);
+  throw new MalformedError(table === undefined ? `it has no ${name}` : `${name} is not a JSON object`);
 }
 
 export function asArray(value: Json | undefined): Json[] {
   return Array.isArray(value) ? value : [];
 }
 
-/** A whole number; fractions are cut off as Java does when it narrows. */
+/** Truncates fractions, like a Java cast. */
 export function asInteger(value: Json | undefined, fallback: number): number {
   const number = typeof value === "string" && value.trim() !== "" ? Number(value) : value;
   return typeof number === "number" && Number.isFinite(number) ? Math.trunc(number) : fallback;
 }
 
-/** A number, whole or not. */
 export function asNumber(value: Json | undefined, fallback: number): number {
   const number = typeof value === "string" && value.trim() !== "" ? Number(value) : value;
   return typeof number === "number" && Number.isFinite(number) ? number : fallback;

@@ -7,7 +7,7 @@ export function encodeKvTable(table: ReadonlyMap<string, string>): Uint8Array {
   return encodeJson({ table });
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeKvTable(body: Uint8Array | null): Map<string, string> {
   return asTextMap(parseJsonObject(body).table);
 }

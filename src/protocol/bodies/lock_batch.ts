@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Bodies of LOCK_BATCH_MQ and UNLOCK_BATCH_MQ, and the answer to the first.
+ * Bodies of LOCK_BATCH_MQ and UNLOCK_BATCH_MQ, and the response to the first.
  * [RMQ LockBatchRequestBody, UnlockBatchRequestBody, LockBatchResponseBody]
  *
  * ```
@@ -16,12 +16,12 @@ import { type MessageQueue, messageQueueFromJson, messageQueueToJson } from "./m
 export interface LockBatch {
   readonly consumerGroup: string;
   readonly clientId: string;
-  /** Asked by another broker, so that it must not be passed on. */
+  /** Set by a broker that forwards the request, so that it is not forwarded again. */
   readonly onlyThisBroker: boolean;
   readonly queues: readonly MessageQueue[];
 }
 
-/** @throws MalformedError when it is no object, or names queues but no group or client */
+/** @throws MalformedError if it is not an object, or names queues but no group or client */
 export function decodeLockBatch(body: Uint8Array | null): LockBatch {
   const object = parseJsonObject(body);
   const consumerGroup = asText(object.consumerGroup);
@@ -47,12 +47,12 @@ export function encodeLockBatch(batch: LockBatch): Uint8Array {
   });
 }
 
-/** Clients compare all three members, so each queue is given back as it was asked for. */
+/** Clients compare all three members, so each queue is echoed unchanged. */
 export function encodeLockedQueues(queues: readonly MessageQueue[]): Uint8Array {
   return encodeJson({ lockOKMQSet: queues.map(messageQueueToJson) });
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeLockedQueues(body: Uint8Array | null): MessageQueue[] {
   return asArray(parseJsonObject(body).lockOKMQSet).map(messageQueueFromJson);
 }

@@ -32,12 +32,12 @@ export function queueKeyedMap(entries: Iterable<readonly [MessageQueue, unknown]
 
 /**
  * The entries of such a map after `parseJson`, which leaves each key as the text of an object.
- * @throws MalformedError when a key is no object
+ * @throws MalformedError if a key is not an object
  */
 export function queueKeyedEntries(value: Json | undefined): [MessageQueue, Json][] {
   return Object.entries(asObject(value)).map(([key, item]) => {
     const queue = parseJson(key);
-    if (!isObject(queue)) throw new MalformedError("a key of the map is no message queue");
+    if (!isObject(queue)) throw new MalformedError("a key of the map is not a message queue");
     return [messageQueueFromJson(queue), item];
   });
 }

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * `config/consumerOrderInfo.json`: what was popped in order and is not acknowledged yet. [RMQ ConsumerOrderInfoManager]
+ * `config/consumerOrderInfo.json`: the last ordered pop per group and queue. [RMQ ConsumerOrderInfoManager]
  *
  * ```
  * {"table":{"topic@group":{"0":{"a":"attemptId","cm":0,"i":60000,"l":1700000000200,"o":[10,1,2],
  *                               "oc":{"10":1},"ot":{"11":1700000009000},"popTime":1700000000100}}}}
  * ```
  * `o`: the first queue offset, then distances to it · `cm`: bit n is message n, acknowledged · `oc`: how often a
- * message was given out before · `ot`: when a message may be given out again, unless at `popTime` + `i` ·
+ * message was delivered before · `ot`: when a message may be delivered again, unless at `popTime` + `i` ·
  * `l`: when it was written.
  */
 import { MalformedError } from "../header.ts";
@@ -22,9 +22,9 @@ export interface OrderInfo {
   offsets: readonly number[];
   /** Bit n: message n is acknowledged. */
   acked: number;
-  /** Queue offset to how often the message was given out before; those that never were are not here. */
+  /** Previous deliveries by queue offset; omits first deliveries. */
   counts: ReadonlyMap<number, number>;
-  /** Queue offset to when the message may be given out again, where that was changed. */
+  /** Changed visibility deadlines, by queue offset. */
   visibleAtMs: Map<number, number>;
   updatedMs: number;
 }
@@ -62,10 +62,10 @@ export function orderTableToJson(entries: Iterable<QueueOrder>): Record<string, 
   return { table };
 }
 
-/** `topic@group` to queueId to what was popped. */
+/** Keyed by `topic@group`, then by queue id. */
 export type OrderTableJson = Map<string, Map<number, unknown>>;
 
-/** Adds what was popped of one queue, as it is now. */
+/** Adds the current state of one queue. */
 export function addOrder(table: OrderTableJson, { topic, group, queueId, info }: QueueOrder): void {
   const key = topic + SEPARATOR + group;
   let queues = table.get(key);
@@ -83,10 +83,10 @@ export function addOrder(table: OrderTableJson, { topic, group, queueId, info }:
   });
 }
 
-/** Undefined where it names no messages. */
+/** Undefined for an empty batch. */
 function orderInfoOf(object: JsonObject): OrderInfo | undefined {
   const numbers = asArray(object.o).map((offset) => asInteger(offset, NaN));
-  if (numbers.some(Number.isNaN)) throw new MalformedError("an offset is no number");
+  if (numbers.some(Number.isNaN)) throw new MalformedError("an offset is not a number");
   if (numbers.length === 0) return undefined;
   if (numbers.length > MAX_MESSAGES) throw new MalformedError(`${numbers.length} messages in one batch`);
   const [first] = numbers;

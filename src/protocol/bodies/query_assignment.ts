@@ -22,7 +22,7 @@ export interface AssignmentRequest {
   readonly messageModel: string;
 }
 
-/** Absent members are empty. @throws MalformedError when it is no JSON object */
+/** Absent members are empty. @throws MalformedError if it is not a JSON object */
 export function decodeAssignmentRequest(body: Uint8Array | null): AssignmentRequest {
   const object = parseJsonObject(body);
   return {
@@ -34,7 +34,7 @@ export function decodeAssignmentRequest(body: Uint8Array | null): AssignmentRequ
   };
 }
 
-/** Undefined tells the client to keep what it has, an empty list to give up everything. */
+/** Undefined tells the client to keep its queues; an empty list, to release them all. */
 export function encodeAssignments(
   queues: readonly MessageQueue[] | undefined,
   mode: RequestMode,

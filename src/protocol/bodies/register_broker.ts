@@ -37,16 +37,16 @@ import {
 } from "./topic_queue_mapping.ts";
 
 export interface RegisterBrokerBody {
-  /** Absent where the sender gave none: then every registration counts as a change. */
+  /** If absent, every registration counts as a change. */
   readonly dataVersion?: DataVersion | undefined;
   readonly topicConfigTable: ReadonlyMap<string, TopicConfig>;
-  /** Absent leaves what was registered before; empty removes it. */
+  /** If absent, the registered list is kept; an empty list clears it. */
   readonly filterServerList?: readonly string[] | undefined;
-  /** Of static topics. */
+  /** For static topics. */
   readonly topicQueueMappingInfoMap: ReadonlyMap<string, TopicQueueMappingInfo>;
 }
 
-/** What a registration without any body means. */
+/** Stands in for a missing body. */
 export const EMPTY_REGISTRATION: RegisterBrokerBody = {
   dataVersion: DataVersion.ZERO,
   topicConfigTable: new Map(),
@@ -54,7 +54,7 @@ export const EMPTY_REGISTRATION: RegisterBrokerBody = {
   topicQueueMappingInfoMap: new Map(),
 };
 
-/** More than a hundred thousand topics; a compressed body must not be able to fill the memory. */
+/** Enough for over 100,000 topics, while keeping a compressed body from exhausting memory. */
 const MAX_INFLATED_BYTES = 64 * 1024 * 1024;
 
 /** The checksum as it goes into the header: CRC-32 without the sign bit. */
@@ -70,7 +70,7 @@ export function encodeRegisterBroker(body: RegisterBrokerBody): Uint8Array {
   return encodeJson(registerBrokerToJson(body));
 }
 
-/** What is encoded; of topics only their entries are needed. */
+/** Input for encoding; the topics may be any iterable. */
 export interface RegisterBrokerSource extends Omit<RegisterBrokerBody, "topicConfigTable"> {
   readonly topicConfigTable: Iterable<readonly [string, TopicConfig]>;
 }
@@ -93,9 +93,9 @@ export function registerBrokerToJson(body: RegisterBrokerSource): Record<string,
 }
 
 /**
- * @param compressed what the request header says. A 5.x broker says false of a body that it did compress,
- *   so the first byte counts too: JSON never starts with that of a zlib stream.
- * @param version of the sender, which decides the form
+ * @param compressed the header's flag. A 5.x broker sends false for a compressed body, so the first byte is
+ * checked too: JSON never starts like a zlib stream.
+ * @param version the sender's version, which determines the format
  * @throws MalformedError
  */
 export function decodeRegisterBroker(
@@ -175,7 +175,7 @@ function topicOfLine(bytes: Uint8Array): TopicConfig {
   });
 }
 
-/** What can't be read as attributes is no reason to refuse the broker. */
+/** Malformed attributes are ignored rather than failing the registration. */
 function attributesOf(text: string | undefined): Map<string, string> {
   try {
     return asTextMap(text ? parseJson(text) : undefined);
@@ -184,7 +184,7 @@ function attributesOf(text: string | undefined): Map<string, string> {
   }
 }
 
-/** Counts and length-prefixed pieces, one after the other. */
+/** Reads a sequence of counts and length-prefixed pieces. */
 class Pieces {
   #view: DataView;
   #at = 0;
@@ -193,7 +193,7 @@ class Pieces {
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
-  /** A count can't be greater than the bytes that are left, so that a wrong one is found at once. */
+  /** Rejects a count larger than the remaining bytes, so that corrupt input fails early. */
   count(): number {
     if (this.#at + 4 > this.bytes.length) throw tooShort();
     const count = this.#view.getInt32(this.#at);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How a group gets the messages of a topic: the body of SET_MESSAGE_REQUEST_MODE, the answer to
+ * How a group gets the messages of a topic: the body of SET_MESSAGE_REQUEST_MODE, the response to
  * GET_ALL_MESSAGE_REQUEST_MODE and `config/messageRequestMode.json`.
  * [RMQ SetMessageRequestModeRequestBody, MessageRequestModeSerializeWrapper]
  *

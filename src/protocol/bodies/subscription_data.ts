@@ -12,7 +12,7 @@ export interface SubscriptionData {
   readonly codeSet: readonly number[];
   /** Grows when the subscription changes; a time in ms. */
   readonly subVersion: number;
-  /** `TAG` or `SQL92`; whatever else a client names is kept, so that it can be told. */
+  /** `TAG` or `SQL92`. Unknown types are kept for error messages. */
   readonly expressionType: string;
   readonly classFilterMode: boolean;
 }
@@ -20,7 +20,7 @@ export interface SubscriptionData {
 /** The expression that every message matches. */
 export const ALL_TAGS = "*";
 
-/** The expression type of tags, and what an absent or empty one means. */
+/** The expression type for tags, which is the default. */
 export const TAG_EXPRESSION = "TAG";
 
 /** The expression type of conditions over a message's properties. */
@@ -43,7 +43,7 @@ export function subscriptionDataToJson(data: SubscriptionData): Record<string, u
   };
 }
 
-/** C++ clients leave out what is empty and write the version as a string; `nowMs` stands for an absent one. */
+/** C++ clients omit empty members and send the version as a string. `nowMs` is the default version. */
 export function subscriptionDataFromJson(value: Json | undefined, nowMs: number): SubscriptionData {
   const object = asObject(value);
   return {

@@ -17,7 +17,6 @@ import { encodeJson, type Json, parseJsonObject } from "../java_json.ts";
 import { MalformedError } from "../header.ts";
 import { DataVersion } from "./data_version.ts";
 import {
-  asArray,
   asBoolean,
   asInteger,
   asObject,
@@ -27,7 +26,7 @@ import {
   type JsonObject,
 } from "./json_fields.ts";
 
-/** What a broker knows of one consumer group. */
+/** The configuration of a consumer group. */
 export interface GroupConfig {
   readonly groupName: string;
   readonly consumeEnable: boolean;
@@ -36,7 +35,7 @@ export interface GroupConfig {
   readonly consumeMessageOrderly: boolean;
   readonly retryQueueNums: number;
   readonly retryMaxTimes: number;
-  /** Read only by the proxy; kept as it came. */
+  /** Read only by Apache's proxy; stored unchanged. */
   readonly groupRetryPolicy: JsonObject;
   readonly brokerId: number;
   readonly whichBrokerWhenConsumeSlowly: number;
@@ -44,7 +43,7 @@ export interface GroupConfig {
   readonly groupSysFlag: number;
   readonly consumeTimeoutMinute: number;
   readonly attributes: ReadonlyMap<string, string>;
-  /** Members that we don't know, kept for those who do. */
+  /** Unknown members, preserved for other readers. */
   readonly unknown: JsonObject;
 }
 
@@ -76,7 +75,7 @@ const DEFAULTS = {
 
 const KNOWN = new Set([...Object.keys(DEFAULTS), "groupName", "groupRetryPolicy", "attributes"]);
 
-/** A group with Apache's defaults for what `given` leaves out. */
+/** Fills in Apache's defaults. */
 export function groupConfig(
   groupName: string,
   given: Partial<Omit<GroupConfig, "groupName">> = {},
@@ -126,7 +125,7 @@ export function groupConfigFromJson(value: Json | undefined, groupName = ""): Gr
   };
 }
 
-/** The body of UPDATE_AND_CREATE_SUBSCRIPTIONGROUP. @throws MalformedError when it is no JSON object */
+/** The body of UPDATE_AND_CREATE_SUBSCRIPTIONGROUP. @throws MalformedError if it is not a JSON object */
 export function decodeGroupConfig(body: Uint8Array | null): GroupConfig {
   return groupConfigFromJson(parseJsonObject(body));
 }
@@ -135,14 +134,14 @@ export function encodeGroupConfig(config: GroupConfig): Uint8Array {
   return encodeJson(groupConfigToJson(config));
 }
 
-/** The body of UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST. @throws MalformedError when it is no such list */
+/** The body of UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST. @throws MalformedError */
 export function decodeGroupConfigList(body: Uint8Array | null): GroupConfig[] {
   const list = parseJsonObject(body).groupConfigList;
   if (!Array.isArray(list)) throw new MalformedError("the body lacks groupConfigList");
-  return asArray(list).map((item) => groupConfigFromJson(item));
+  return list.map((item) => groupConfigFromJson(item));
 }
 
-/** What is stored, and the answer to GET_ALL_SUBSCRIPTIONGROUP_CONFIG: a value for one `stringifyJson`. */
+/** The stored table and the response to GET_ALL_SUBSCRIPTIONGROUP_CONFIG. Can be stringified only once. */
 export function groupTableToJson(table: GroupTable): Record<string, unknown> {
   return {
     dataVersion: table.dataVersion.toJson(),
@@ -154,7 +153,7 @@ export function groupTableToJson(table: GroupTable): Record<string, unknown> {
   };
 }
 
-/** Entries that are null are left out. @throws MalformedError when a table is no object */
+/** Entries that are null are left out. @throws MalformedError if a table is not an object */
 export function groupTableFromJson(object: JsonObject): GroupTable {
   const groups = new Map<string, GroupConfig>();
   for (const [name, value] of Object.entries(table(object, "subscriptionGroupTable"))) {
@@ -170,7 +169,7 @@ export function groupTableFromJson(object: JsonObject): GroupTable {
   return { dataVersion: DataVersion.fromJson(object.dataVersion), groups, forbidden };
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeGroupTable(body: Uint8Array | null): GroupTable {
   return groupTableFromJson(parseJsonObject(body));
 }
@@ -178,6 +177,6 @@ export function decodeGroupTable(body: Uint8Array | null): GroupTable {
 function table(object: JsonObject, name: string): JsonObject {
   const value = object[name];
   if (value === undefined || value === null) return {};
-  if (!isObject(value)) throw new MalformedError(`${name} is no JSON object`);
+  if (!isObject(value)) throw new MalformedError(`${name} is not a JSON object`);
   return value;
 }

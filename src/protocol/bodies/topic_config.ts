@@ -2,7 +2,7 @@
 import { type Json, parseJsonObject } from "../java_json.ts";
 import { asBoolean, asInteger, asObject, asText, asTextMap } from "./json_fields.ts";
 
-/** What a broker knows of one topic, in `topics.json`, registrations and admin requests. [RMQ TopicConfig] */
+/** A topic's configuration, as in `topics.json`, registrations and admin requests. [RMQ TopicConfig] */
 export interface TopicConfig {
   readonly topicName: string;
   readonly readQueueNums: number;
@@ -13,18 +13,18 @@ export interface TopicConfig {
   /** Bits of `TopicSysFlag`. */
   readonly topicSysFlag: number;
   readonly order: boolean;
-  /** Such as `message.type` to `FIFO`; without the signs that requests put before names. */
+  /** Such as `message.type` to `FIFO`, without the `+` or `-` prefix used in requests. */
   readonly attributes: ReadonlyMap<string, string>;
 }
 
-/** The template after which a send makes topics. [RMQ TopicValidator.AUTO_CREATE_TOPIC_KEY_TOPIC] */
+/** The template for automatically created topics. [RMQ TopicValidator.AUTO_CREATE_TOPIC_KEY_TOPIC] */
 export const DEFAULT_TOPIC = "TBW102";
 
 export type TopicFilterType = "SINGLE_TAG" | "MULTI_TAG";
 
 /** Permissions of a topic or a broker. `PRIORITY` and beyond are never configured. [RMQ PermName] */
 export const Perm = {
-  /** New topics may be made after this one. */
+  /** The topic can be a template for new topics. */
   INHERIT: 1,
   WRITE: 2,
   READ: 4,
@@ -63,7 +63,7 @@ export function hasUnitSub(topicSysFlag: number): boolean {
   return (topicSysFlag & TopicSysFlag.UNIT_SUB) !== 0;
 }
 
-/** A configuration with Apache's defaults for what `given` leaves out: 16 queues each way, readable and writable. */
+/** Fills in Apache's defaults: 16 read and write queues, readable and writable. */
 export function topicConfig(
   topicName: string,
   given: { [K in Exclude<keyof TopicConfig, "topicName">]?: TopicConfig[K] | undefined } = {},
@@ -108,7 +108,7 @@ export function topicConfigFromJson(value: Json | undefined, topicName = ""): To
   });
 }
 
-/** A value for one `stringifyJson`: `{"<topic>":{…},…}`, the `topicConfigTable` of several bodies and of `topics.json`. */
+/** The `topicConfigTable` of several bodies and of `topics.json`. Can be stringified only once. */
 export function topicConfigTableToJson(
   table: Iterable<readonly [string, TopicConfig]>,
 ): Iterable<[string, unknown]> {
@@ -124,7 +124,7 @@ export function topicConfigTableFromJson(value: Json | undefined): Map<string, T
   return table;
 }
 
-/** The topics in an answer to GET_ALL_TOPIC_CONFIG. @throws MalformedError when it is no JSON object */
+/** The topics in a response to GET_ALL_TOPIC_CONFIG. @throws MalformedError if it is not a JSON object */
 export function decodeTopicConfigs(body: Uint8Array | null): Map<string, TopicConfig> {
   return topicConfigTableFromJson(parseJsonObject(body).topicConfigTable);
 }

@@ -4,7 +4,7 @@ import { asText, asTextList } from "./json_fields.ts";
 
 export interface TopicList {
   readonly topicList: Iterable<string>;
-  /** Of a broker that can be asked for its own system topics. */
+  /** A broker to query for its own system topics. */
   readonly brokerAddr?: string | undefined;
 }
 
@@ -12,7 +12,7 @@ export function encodeTopicList(list: TopicList): Uint8Array {
   return encodeJson({ brokerAddr: list.brokerAddr, topicList: [...list.topicList] });
 }
 
-/** @throws MalformedError when it is no JSON object */
+/** @throws MalformedError if it is not a JSON object */
 export function decodeTopicList(
   body: Uint8Array | null,
 ): { topicList: string[]; brokerAddr?: string | undefined } {

@@ -21,15 +21,8 @@ export const GLOBAL_SCOPE = "__global__";
 
 /** The value for `stringifyJson`. */
 export function topicQueueMappingInfoToJson(info: TopicQueueMappingInfo): Record<string, unknown> {
-  return {
-    bname: info.bname,
-    currIdMap: info.currIdMap,
-    dirty: info.dirty,
-    epoch: info.epoch,
-    scope: info.scope,
-    topic: info.topic,
-    totalQueues: info.totalQueues,
-  };
+  const { bname, currIdMap, dirty, epoch, scope, topic, totalQueues } = info;
+  return { bname, currIdMap, dirty, epoch, scope, topic, totalQueues };
 }
 
 export function topicQueueMappingInfoFromJson(value: Json | undefined): TopicQueueMappingInfo {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Where a topic lives: the body of GET_ROUTEINFO_BY_TOPIC and REGISTER_TOPIC_IN_NAMESRV.
+ * A topic's route: the body of GET_ROUTEINFO_BY_TOPIC and REGISTER_TOPIC_IN_NAMESRV.
  *
- * No white space may stand inside `brokerAddrs` (Go clients cut it by hand), and an absent `orderTopicConf` must
- * be left out, for an empty one changes what Java clients do.
+ * `brokerAddrs` must contain no whitespace, because Go clients parse it by hand. An absent `orderTopicConf`
+ * must be omitted, because an empty one changes the behaviour of Java clients.
  */
 import { encodeJson, type Json, ObjectKeyedMap, parseJsonObject } from "../java_json.ts";
 import { asArray, asBoolean, asInteger, asObject, asText, asTextList, isObject } from "./json_fields.ts";
@@ -42,13 +42,13 @@ export interface TopicRouteData {
   readonly brokerDatas: readonly BrokerData[];
   /** Broker address to the addresses of its filter servers. */
   readonly filterServerTable: ReadonlyMap<string, readonly string[]>;
-  /** brokerName to mapping; only of static topics. */
+  /** Keyed by broker name; only for static topics. */
   readonly topicQueueMappingByBroker?: ReadonlyMap<string, TopicQueueMappingInfo> | undefined;
 }
 
 /**
- * @param bareIds ids of brokers are not quoted: Go clients up to 2.1.1 take each quoted one for 0, and so a slave for
- * the master
+ * @param bareIds leave broker ids unquoted. Go clients up to 2.1.1 read every quoted id as 0 and mistake a
+ * slave for the master.
  */
 export function encodeTopicRoute(route: TopicRouteData, bareIds = false): Uint8Array {
   const mappings = route.topicQueueMappingByBroker;
@@ -65,7 +65,7 @@ export function encodeTopicRoute(route: TopicRouteData, bareIds = false): Uint8A
   });
 }
 
-/** @throws MalformedError when it is no JSON object; absent members are empty. */
+/** @throws MalformedError if it is not a JSON object; absent members are empty. */
 export function decodeTopicRoute(body: Uint8Array | null): TopicRouteData {
   const object = parseJsonObject(body);
   const filterServerTable = new Map<string, string[]>();
@@ -86,14 +86,8 @@ export function decodeTopicRoute(body: Uint8Array | null): TopicRouteData {
   };
 }
 
-function queueDataToJson(queueData: QueueData): Record<string, unknown> {
-  return {
-    brokerName: queueData.brokerName,
-    perm: queueData.perm,
-    readQueueNums: queueData.readQueueNums,
-    topicSysFlag: queueData.topicSysFlag,
-    writeQueueNums: queueData.writeQueueNums,
-  };
+function queueDataToJson({ brokerName, perm, readQueueNums, topicSysFlag, writeQueueNums }: QueueData) {
+  return { brokerName, perm, readQueueNums, topicSysFlag, writeQueueNums };
 }
 
 /** Releases before 4.9 spell the flag `topicSynFlag`. */
@@ -110,13 +104,8 @@ function queueDataFromJson(value: Json): QueueData {
 
 /** The value for `stringifyJson`. */
 export function brokerDataToJson(brokerData: BrokerData): Record<string, unknown> {
-  return {
-    brokerAddrs: brokerData.brokerAddrs,
-    brokerName: brokerData.brokerName,
-    cluster: brokerData.cluster,
-    enableActingMaster: brokerData.enableActingMaster,
-    zoneName: brokerData.zoneName,
-  };
+  const { brokerAddrs, brokerName, cluster, enableActingMaster, zoneName } = brokerData;
+  return { brokerAddrs, brokerName, cluster, enableActingMaster, zoneName };
 }
 
 export function brokerDataFromJson(value: Json | undefined): BrokerData {
@@ -130,7 +119,7 @@ export function brokerDataFromJson(value: Json | undefined): BrokerData {
   };
 }
 
-/** Entries whose key is no number or whose address is no text are left out. */
+/** Skips entries without a numeric key and a string address. */
 export function brokerAddrsFromJson(value: Json | undefined): Map<number, string> {
   const addrs = new Map<number, string>();
   for (const [id, addr] of Object.entries(asObject(value))) {

@@ -3,7 +3,7 @@ import { encodeJson, parseJsonObject } from "../java_json.ts";
 import { asInteger, asNumber, asObject } from "./json_fields.ts";
 import { type MessageQueue, queueKeyedEntries, queueKeyedMap } from "./message_queue.ts";
 
-/** How far a queue reaches. */
+/** The offset range of a queue. */
 export interface TopicOffset {
   readonly minOffset: number;
   readonly maxOffset: number;
@@ -11,7 +11,7 @@ export interface TopicOffset {
   readonly lastUpdateTimestamp: number;
 }
 
-/** The answer to GET_TOPIC_STATS_INFO. [RMQ TopicStatsTable] */
+/** The response to GET_TOPIC_STATS_INFO. [RMQ TopicStatsTable] */
 export interface TopicStatsTable {
   readonly offsetTable: Iterable<readonly [MessageQueue, TopicOffset]>;
   readonly topicPutTps: number;
@@ -22,7 +22,7 @@ export function encodeTopicStats(table: TopicStatsTable): Uint8Array {
   return encodeJson({ offsetTable: queueKeyedMap(table.offsetTable), topicPutTps: table.topicPutTps });
 }
 
-/** Brokers of 4.9 tell no rate: 0. @throws MalformedError when it is no JSON object */
+/** The rate is 0 from 4.9 brokers, which omit it. @throws MalformedError */
 export function decodeTopicStats(body: Uint8Array | null): TopicStatsTable {
   const object = parseJsonObject(body);
   const offsetTable = queueKeyedEntries(object.offsetTable).map(([queue, value]) => {

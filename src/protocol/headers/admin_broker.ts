@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask about a broker itself. */
+/** Headers of admin requests about the broker itself. */
 import { header, int, long, text, withDefault } from "../header.ts";
 
 /** VIEW_BROKER_STATS_DATA. */
@@ -8,7 +8,7 @@ export const brokerStatsRequest = header({
   statsKey: withDefault(text, ""),
 });
 
-/** The answer to GET_BROKER_CONFIG: the version of the configuration as JSON. */
+/** The response to GET_BROKER_CONFIG: the version of the configuration as JSON. */
 export const brokerConfigResponse = header({ version: text });
 
 /** QUERY_CONSUME_QUEUE. */

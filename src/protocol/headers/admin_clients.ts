@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask about the clients of a broker, and what the broker hands on to them. */
+/** Headers of admin requests about clients, some of which the broker relays. */
 import { bool, header, long, optional, text, withDefault } from "../header.ts";
 
 /** GET_CONSUMER_CONNECTION_LIST. */
@@ -8,7 +8,7 @@ export const consumerGroupRequest = header({ consumerGroup: withDefault(text, ""
 /** GET_PRODUCER_CONNECTION_LIST. */
 export const producerGroupRequest = header({ producerGroup: withDefault(text, "") });
 
-/** GET_CONSUMER_RUNNING_INFO: what the broker reads of it before it hands it on. */
+/** GET_CONSUMER_RUNNING_INFO: the fields that the broker needs to relay it. */
 export const consumerClientRequest = header({
   consumerGroup: withDefault(text, ""),
   clientId: withDefault(text, ""),

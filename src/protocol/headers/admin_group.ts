@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask a broker about its consumer groups. */
+/** Headers of admin requests about consumer groups. */
 import { bool, header, int, optional, text, withDefault } from "../header.ts";
 
 /** GET_SUBSCRIPTIONGROUP_CONFIG, QUERY_TOPICS_BY_CONSUMER. */
@@ -8,7 +8,7 @@ export const groupRequest = header({ group: withDefault(text, "") });
 /** DELETE_SUBSCRIPTIONGROUP. */
 export const deleteGroupRequest = header({ groupName: withDefault(text, ""), cleanOffset: bool });
 
-/** GET_ALL_SUBSCRIPTIONGROUP_CONFIG; without any field the whole table is wanted at once. */
+/** GET_ALL_SUBSCRIPTIONGROUP_CONFIG; without any field the whole table is returned. */
 export const allGroupConfigRequest = header({
   groupSeq: optional(int),
   dataVersion: optional(text),

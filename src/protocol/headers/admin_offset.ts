@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask about the positions of groups. */
+/** Headers of admin requests about consumer offsets. */
 import { bool, header, type HeaderOf, int, long, text, withDefault } from "../header.ts";
 
 /** GET_CONSUME_STATS. */
 export const consumeStatsRequest = header({
   consumerGroup: withDefault(text, ""),
   topic: withDefault(text, ""),
-  /** Topics separated by `;`, wanted whether the group subscribes to them or not. */
+  /** Topics separated by `;`, reported even if the group does not subscribe to them. */
   topicList: withDefault(text, ""),
 });
 
@@ -21,9 +21,9 @@ export const resetOffsetRequest = header({
   queueId: withDefault(int, -1),
   /** For one queue only; -1 or absent: by `timestamp`. */
   offset: withDefault(long, -1),
-  /** Before 1970: to the end. */
+  /** A negative value resets to the end of the queue. */
   timestamp: withDefault(long, -1),
-  /** Forwards too, not only back. */
+  /** Allows moving forwards as well as back. */
   isForce: bool,
 });
 export type ResetOffsetRequest = HeaderOf<typeof resetOffsetRequest>;
@@ -37,6 +37,6 @@ export const cloneOffsetRequest = header({
   destGroup: withDefault(text, ""),
   /** Absent: every topic of the source. */
   topic: withDefault(text, ""),
-  /** Take topics too that the source does not subscribe to now. */
+  /** Also clone topics that the source group is not currently subscribed to. */
   offline: bool,
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What administrators ask a broker about its topics. Tools leave fields out that handlers can do without. */
+/** Headers of admin requests about topics. Tools omit fields that are not essential. */
 import { bool, header, int, optional, text, withDefault } from "../header.ts";
 
 /** UPDATE_AND_CREATE_TOPIC. [RMQ CreateTopicRequestHeader] */
@@ -19,11 +19,11 @@ export const updateTopicRequest = header({
 /** DELETE_TOPIC_IN_BROKER, GET_TOPIC_STATS_INFO, GET_TOPIC_CONFIG, QUERY_TOPIC_CONSUME_BY_WHO. */
 export const topicRequest = header({ topic: withDefault(text, "") });
 
-/** GET_ALL_TOPIC_CONFIG; without any field the whole table is wanted at once. */
+/** GET_ALL_TOPIC_CONFIG; without any field the whole table is returned. */
 export const allTopicConfigRequest = header({
-  /** Position in the table, sorted by name, from which to answer. */
+  /** Index of the page's first topic, in name order. */
   topicSeq: optional(int),
-  /** The version whose parts the sender already has, as JSON; empty at the first part. */
+  /** The table version of the earlier pages, as JSON; empty for the first page. */
   dataVersion: optional(text),
   maxTopicNum: optional(int),
 });

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What clients and administrators ask name servers. */
+/** Headers of client and admin requests to name servers. */
 import { bool, header, int, optional, text } from "../header.ts";
 
 export const routeRequest = header({
-  /** Absent is answered like an unknown topic. */
+  /** A missing topic is treated as unknown. */
   topic: optional(text),
-  /** What readers of strict JSON set. */
+  /** Set by clients with a strict JSON parser. */
   acceptStandardJsonOnly: optional(bool),
   __ZONE_MODE: bool,
   __ZONE_NAME: optional(text),
@@ -27,5 +27,5 @@ export const registerTopicRequest = header({ topic: text });
 export const topicsByClusterRequest = header({ cluster: text });
 export const memberGroupRequest = header({ clusterName: text, brokerName: text });
 
-/** Order topics to `brokerName:queues;…`: the one namespace with a meaning of its own. */
+/** Maps ordered topics to `brokerName:queues;…`. The only namespace that name servers interpret. */
 export const ORDER_NAMESPACE = "ORDER_TOPIC_CONFIG";

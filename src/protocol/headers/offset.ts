@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Headers of requests about positions in queues. */
+/** Headers of requests about queue and consumer offsets. */
 import { bool, header, int, long, optional, text } from "../header.ts";
 
 /** QUERY_CONSUMER_OFFSET. An absent `setZeroIfNotFound` means true. [RMQ QueryConsumerOffsetRequestHeader] */
@@ -10,7 +10,10 @@ export const queryOffsetRequest = header({
   setZeroIfNotFound: optional(bool),
 });
 
-/** UPDATE_CONSUMER_OFFSET. What may be absent is refused by its own code. [RMQ UpdateConsumerOffsetRequestHeader] */
+/**
+ * UPDATE_CONSUMER_OFFSET. The handler rejects missing fields with specific codes.
+ * [RMQ UpdateConsumerOffsetRequestHeader]
+ */
 export const updateOffsetRequest = header({
   consumerGroup: optional(text),
   topic: optional(text),
@@ -19,9 +22,9 @@ export const updateOffsetRequest = header({
 });
 
 /**
- * What a slave adds to UPDATE_CONSUMER_OFFSET that hands over what a group has committed there: the version of its
- * master's table that it knew then, a DataVersion in JSON. A master that has moved the group since answers
- * ILLEGAL_OPERATION. rmq's own: Apache's brokers pass over it.
+ * An rmq extension to UPDATE_CONSUMER_OFFSET, ignored by Apache. A slave that forwards a commit adds the
+ * version of the master's table that it knew at the time (a DataVersion as JSON). If the offset was reset
+ * since, the master responds with ILLEGAL_OPERATION.
  */
 export const handOverOffset = header({ knownVersion: optional(text) });
 
@@ -36,8 +39,8 @@ export const searchOffsetRequest = header({
   boundaryType: optional(text),
 });
 
-/** The answer to all that ask for an offset. */
+/** The response to every offset query. */
 export const offsetResponse = header({ offset: long });
 
-/** The answer to GET_EARLIEST_MSG_STORETIME. */
+/** The response to GET_EARLIEST_MSG_STORETIME. */
 export const timestampResponse = header({ timestamp: long });

@@ -6,7 +6,7 @@
  */
 import { bool, header, type HeaderOf, int, long, optional, text, withDefault } from "../header.ts";
 
-/** In place of the number of a queue. */
+/** The queue id that stands for all queues of a topic. */
 export const ALL_QUEUES = -1;
 
 export const popRequest = header({
@@ -15,19 +15,19 @@ export const popRequest = header({
   /** Or `ALL_QUEUES`. */
   queueId: int,
   maxMsgNums: int,
-  /** Milliseconds for which nobody else is given the messages. */
+  /** How long the messages are hidden from other consumers, in ms. */
   invisibleTime: long,
-  /** Milliseconds for which the request may wait for messages, from `bornTime` on. */
+  /** The long-polling timeout in ms, counted from `bornTime`. */
   pollTime: long,
-  /** By the client's clock; 0: when it comes in. */
+  /** By the client's clock; 0 means the time of arrival. */
   bornTime: withDefault(long, 0),
   /** Where a new group begins, see `PopInitMode`. */
   initMode: int,
   expType: optional(text),
   exp: optional(text),
-  /** Messages of a queue are given out only when those before them are acknowledged. */
+  /** Deliver a queue's messages only after the earlier ones are acknowledged. */
   order: bool,
-  /** A client that repeats a request in order says so by the same id. */
+  /** A retried ordered pop repeats this id. */
   attemptId: optional(text),
 });
 export type PopRequest = HeaderOf<typeof popRequest>;
@@ -39,9 +39,9 @@ export const popResponse = header({
   popTime: long,
   invisibleTime: long,
   reviveQid: int,
-  /** Messages that are there beside those in the answer. */
+  /** Messages left after this response. */
   restNum: long,
-  /** See `pop_receipt.ts` for the three. */
+  /** See `pop_receipt.ts` for the format of these three fields. */
   startOffsetInfo: optional(text),
   msgOffsetInfo: optional(text),
   orderCountInfo: optional(text),
@@ -49,7 +49,7 @@ export const popResponse = header({
 
 export const ackRequest = header({
   consumerGroup: text,
-  /** The topic that holds the message: its retry topic where it was read from there. */
+  /** The topic that was actually read, which may be a retry topic. */
   topic: text,
   queueId: int,
   /** The receipt, see `pop_receipt.ts`. */

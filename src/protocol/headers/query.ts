@@ -8,9 +8,9 @@ export const queryMessageRequest = header({
   maxNum: int,
   beginTimestamp: long,
   endTimestamp: long,
-  /** "true": `key` is a unique key, and the broker's own maximum holds. */
+  /** If "true", `key` is a unique key and the broker's own limit applies. */
   _UNIQUE_KEY_QUERY: optional(text),
-  /** "T": `key` is what the messages have for tags; otherwise one of their keys. Since 5.4. */
+  /** If "T", `key` is a tag rather than a message key. Since 5.4. */
   indexType: optional(text),
 });
 

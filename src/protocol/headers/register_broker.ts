@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What brokers tell name servers about themselves. */
+/** Headers of broker registration and membership requests. */
 import { bool, header, type HeaderOf, int, long, optional, text, withDefault } from "../header.ts";
 
 export const registerBrokerRequest = header({
@@ -8,7 +8,7 @@ export const registerBrokerRequest = header({
   clusterName: text,
   haServerAddr: optional(text),
   brokerId: long,
-  /** After how long without a sign of life the broker is given up; absent: two minutes. */
+  /** The broker expires after this long without a heartbeat; two minutes by default. */
   heartbeatTimeoutMillis: optional(long),
   /** Absent in requests of brokers older than 5.0. */
   enableActingMaster: optional(bool),
@@ -19,7 +19,7 @@ export const registerBrokerRequest = header({
 });
 export type RegisterBrokerRequest = HeaderOf<typeof registerBrokerRequest>;
 
-/** Both are there only in the answer to a slave whose master is alive. */
+/** Both fields are set only for a slave whose master is online. */
 export const registerBrokerResponse = header({ haServerAddr: optional(text), masterAddr: optional(text) });
 export type RegisterBrokerResponse = HeaderOf<typeof registerBrokerResponse>;
 
@@ -35,7 +35,7 @@ export type BrokerIdentityRequest = HeaderOf<typeof brokerIdentityRequest>;
 /** The body is the version that the name server has, if it has one. */
 export const queryDataVersionResponse = header({ changed: withDefault(bool, true) });
 
-/** BROKER_HEARTBEAT; only what a name server reads of it. */
+/** BROKER_HEARTBEAT; only the fields that a name server reads. */
 export const brokerHeartbeatRequest = header({ brokerName: text, brokerAddr: text });
 
 /** NOTIFY_MIN_BROKER_ID_CHANGE, from a name server to brokers. */
@@ -47,10 +47,7 @@ export const minBrokerIdChange = header({
 });
 export type MinBrokerIdChange = HeaderOf<typeof minBrokerIdChange>;
 
-/**
- * EXCHANGE_BROKER_HA_INFO between members of a brokerName, and its answer: a master tells of itself, or, where nothing
- * is told, is asked to.
- */
+/** EXCHANGE_BROKER_HA_INFO and its response. A master announces itself; an empty request asks it to. */
 export const haInfo = header({
   masterHaAddress: optional(text),
   masterFlushOffset: optional(long),
@@ -58,5 +55,5 @@ export const haInfo = header({
 });
 export type HaInfo = HeaderOf<typeof haInfo>;
 
-/** What a master of rmq adds when it tells of itself: whose master it is. Apache's brokers pass over it. */
+/** An rmq extension, ignored by Apache: the broker name of the announcing master. */
 export const haInfoName = header({ brokerName: optional(text) });

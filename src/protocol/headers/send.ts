@@ -57,7 +57,7 @@ export function decodeSendV1(fields: Fields | null): SendRequest {
   return sendV1.decode(fields);
 }
 
-/** Field by field, since every message of a modern client passes here. */
+/** Unrolled for speed: all modern clients send V2. */
 export function decodeSendV2(fields: Fields | null): SendRequest {
   const f = fields ?? NO_FIELDS;
   return {
@@ -77,7 +77,6 @@ export function decodeSendV2(fields: Fields | null): SendRequest {
   };
 }
 
-/** For our own producer, which speaks V2. */
 export function encodeSendV2(request: SendRequest): Fields {
   const fields: Fields = {
     a: request.producerGroup,
@@ -99,13 +98,13 @@ export function encodeSendV2(request: SendRequest): Fields {
 
 const NO_FIELDS: Fields = {};
 
-/** Answer to a stored message. */
+/** Response to a stored message. */
 export const sendResponse = header({
   msgId: text,
   queueId: int,
   queueOffset: long,
   transactionId: optional(text),
-  /** Of a message that waits for its moment: takes it back. */
+  /** Set for a timed message, to recall it. */
   recallHandle: optional(text),
 });
 

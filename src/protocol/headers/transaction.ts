@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { bool, header, type HeaderOf, int, long, optional, text } from "../header.ts";
 
-/** END_TRANSACTION (37): what a producer has decided about a half message. [RMQ EndTransactionRequestHeader] */
+/** END_TRANSACTION (37): a producer's commit or rollback. [RMQ EndTransactionRequestHeader] */
 export const endTransactionRequest = header({
   topic: optional(text),
   producerGroup: text,
@@ -19,7 +19,7 @@ export type EndTransactionRequest = HeaderOf<typeof endTransactionRequest>;
 
 /** CHECK_TRANSACTION_STATE (39), to a producer; the body is the half message. [RMQ CheckTransactionStateRequestHeader] */
 export const checkTransactionStateRequest = header({
-  /** The topic in which the half message lies. */
+  /** The topic that stores the half message. */
   topic: text,
   tranStateTableOffset: long,
   commitLogOffset: long,

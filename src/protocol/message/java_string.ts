@@ -6,11 +6,11 @@ export function javaHashCode(text: string, seed = 0): number {
   return hash;
 }
 
-/** The same for ASCII text in `bytes[start..end)`. */
+/** `String.hashCode()` of the ASCII text in `bytes[start..end)`. */
 export function javaHashOfAscii(bytes: Uint8Array, start: number, end: number, seed = 0): number {
   let hash = seed;
   let at = start;
-  // Four at a time, as each step has to wait for the one before.
+  // Four bytes per step shortens the dependency chain.
   for (; at + 4 <= end; at += 4) {
     const next = Math.imul(bytes[at], 31 ** 3) + Math.imul(bytes[at + 1], 31 ** 2) + bytes[at + 2] * 31;
     hash = (Math.imul(hash, 31 ** 4) + next + bytes[at + 3]) | 0;
@@ -19,12 +19,12 @@ export function javaHashOfAscii(bytes: Uint8Array, start: number, end: number, s
   return hash;
 }
 
-/** Hash of `topic#`, from which that of a key of the topic goes on in the index. [RMQ IndexService.buildKey] */
+/** The hash of `topic#`, which seeds the index hash of the topic's keys. [RMQ IndexService.buildKey] */
 export function topicHashOf(topic: string): number {
   return javaHashCode("#", javaHashCode(topic));
 }
 
-/** What a queue entry holds for the `TAGS` property of a message; 0 where there is none. */
+/** The queue entry's code for a `TAGS` property; 0 without one. */
 export function tagsCodeOf(tags: string | undefined): number {
   return tags ? javaHashCode(tags) : 0;
 }

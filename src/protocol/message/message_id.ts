@@ -11,7 +11,7 @@ export function offsetMessageId(host: { ip: Uint8Array; port: number }, physical
   return hostPrefix(host) + hex32(Math.floor(physicalOffset / 0x100000000)) + hex32(physicalOffset >>> 0);
 }
 
-/** Address and physical offset of an offset message id; undefined where the text is none. */
+/** Undefined if the text is not an offset message id. */
 export function parseOffsetMessageId(
   id: string,
 ): { ip: Uint8Array; port: number; physicalOffset: number } | undefined {
@@ -24,7 +24,7 @@ export function parseOffsetMessageId(
   return { ip: bytes.subarray(0, ipLength), port: view.getInt32(ipLength), physicalOffset };
 }
 
-/** Whether a client means the message at a place of the log, which has this unique key: old ones know its place alone. */
+/** Whether `id` identifies a message, by unique key or, for old clients, by offset message id. */
 export function isIdOf(id: string | undefined, uniqueKey: string, physicalOffset: number): boolean {
   return id === uniqueKey || (!!id && parseOffsetMessageId(id)?.physicalOffset === physicalOffset);
 }

@@ -15,14 +15,14 @@ export const Property = {
   DELAY: "DELAY",
   RETRY_TOPIC: "RETRY_TOPIC",
   REAL_TOPIC: "REAL_TOPIC",
-  /** Of messages that are to stay in order. */
+  /** Set on ordered messages. */
   SHARDING_KEY: "__SHARDINGKEY",
   REAL_QUEUE_ID: "REAL_QID",
   TRANSACTION_PREPARED: "TRAN_MSG",
   PRODUCER_GROUP: "PGROUP",
   TRANSACTION_ID: "__transactionId__",
   TRANSACTION_CHECK_TIMES: "TRANSACTION_CHECK_TIMES",
-  /** Of a half that Apache has stored anew while it was too young to be asked about: the offset of the first. */
+  /** The original's offset, on a half message that Apache stored again during its immunity time. */
   TRANSACTION_PREPARED_QUEUE_OFFSET: "TRAN_PREPARED_QUEUE_OFFSET",
   CHECK_IMMUNITY_TIME: "CHECK_IMMUNITY_TIME_IN_SECONDS",
   REPLY_TO_CLIENT: "REPLY_TO_CLIENT",
@@ -54,7 +54,7 @@ const NAME_END = "\u0001";
 const ITEM_END = "\u0002";
 const ITEM_END_CODE = 2;
 
-/** How the items of the properties that are asked for begin: few names, asked for millions of times. */
+/** Precomputed search prefixes: these few names are looked up for every message. */
 const ITEM_STARTS = new Map(Object.values(Property).map((name) => [name as string, name + NAME_END]));
 
 function itemStart(name: string): string {
@@ -77,17 +77,16 @@ export function parseProperties(text: string): Map<string, string> {
   return properties;
 }
 
-/** A property string of which mostly one or two properties are asked for: it is parsed only for more than that. */
+/** A lazy map over a property string. Single lookups search the text; other operations parse it. */
 export class PropertyText implements ReadonlyMap<string, string> {
   #text: string | undefined;
   #parsed: Map<string, string> | undefined;
 
-  /** Without a text, `read` is asked for it when somebody wants to know. */
+  /** Without `text`, `read` supplies it on first use. */
   constructor(text?: string) {
     this.#text = text;
   }
 
-  /** The text that the constructor was not given. */
   protected read(): string {
     return "";
   }
@@ -99,7 +98,7 @@ export class PropertyText implements ReadonlyMap<string, string> {
     const at = text.indexOf(item);
     if (at === -1) return undefined;
     const isItem = at === 0 || text.charCodeAt(at - 1) === ITEM_END_CODE;
-    // Of items with one name the last counts; and what looks like an item may be a part of another.
+    // The last duplicate wins, and a match may be part of another item.
     if (!isItem || text.indexOf(item, at + 1) !== -1) return this.#all().get(name);
     const from = at + item.length;
     const end = text.indexOf(ITEM_END, from);
@@ -142,13 +141,13 @@ export class PropertyText implements ReadonlyMap<string, string> {
   }
 }
 
-/** What a store wants to know of properties. */
+/** The locations of the properties that the store needs. */
 export interface DescribedProperties {
-  /** ASCII; from one place to another. */
+  /** ASCII, in the range [propertiesStart, propertiesEnd). */
   properties: Uint8Array;
   propertiesStart: number;
   propertiesEnd: number;
-  /** Where the unique key stands in these bytes, the tags, and the keys; from 0 to 0 where there are none. */
+  /** Ranges of the unique key, tags and keys within `properties`; 0 to 0 if absent. */
   uniqueKeyStart: number;
   uniqueKeyEnd: number;
   tagsStart: number;
@@ -157,7 +156,7 @@ export interface DescribedProperties {
   keysEnd: number;
 }
 
-/** To be filled in. */
+/** An empty description, to be filled in. */
 export function nothingDescribed(): DescribedProperties {
   return {
     properties: new Uint8Array(0),

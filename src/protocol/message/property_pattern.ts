@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * One sender's messages mostly have the same properties, with values of the same lengths. Whether a string is laid out
- * like one before it is told by words, which takes a fraction of the time of looking for its items.
+ * A producer's messages usually have the same property names and value lengths. Comparing a string to a known
+ * layout word by word is much faster than scanning its items.
  */
 import type { Buffer } from "node:buffer";
 import { wordsOf } from "./words.ts";
@@ -12,12 +12,12 @@ const ITEM_END = 2;
 export class PropertyPattern {
   readonly #bytes: number;
   readonly #words: Int32Array;
-  /** 0 for the bits of values that may be others. */
+  /** Bits are 0 where values may differ. */
   readonly #masks: Int32Array;
 
   /**
-   * @param properties of at least four bytes, each of them a name and a value
-   * @param fixedStart where a value begins that may be no other one
+   * @param properties at least four bytes of well-formed items
+   * @param fixedStart the start of the one value that must match exactly
    */
   constructor(properties: Uint8Array, fixedStart: number) {
     this.#bytes = properties.length;
@@ -33,7 +33,7 @@ export class PropertyPattern {
     this.#masks = wordsOf(masks);
   }
 
-  /** Whether `source[start..end)` differs in nothing but values, all of them ASCII and of the same lengths. */
+  /** Whether `source[start..end)` differs only in its values, which must be ASCII and equally long. */
   fits(source: Buffer, start: number, end: number): boolean {
     if (end - start !== this.#bytes) return false;
     const words = this.#words;
@@ -51,7 +51,7 @@ function isLike(word: number, expected: number, mask: number): boolean {
   return ((word ^ expected) & mask) === 0 && isOrdinary(word & ~mask | 0x20202020 & mask);
 }
 
-/** Whether each of four bytes is ASCII and more than what ends names and items. */
+/** Whether all four bytes are ASCII and above the separator codes. */
 export function isOrdinary(bytes: number): boolean {
   return ((bytes | (bytes - 0x03030303)) & 0x80808080) === 0;
 }

@@ -1,27 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Looks through the properties of a message as they came, in bytes, and copies them: most messages have none that
- * asks the broker for anything, and then they are stored as they are, without a string made of them.
+ * Scans message properties as raw bytes, for the fast path. Most messages have no property that needs special
+ * handling, and are stored without creating a string.
  */
 import { Buffer } from "node:buffer";
 import { isWorthATry } from "../../base/retries.ts";
 import { hexDigit, isText } from "../../base/ascii.ts";
 import { type DescribedProperties, Property } from "./properties.ts";
 import { isOrdinary, PropertyPattern } from "./property_pattern.ts";
-
-/** Longest property string that is looked at: what a record can hold. */
-const MAX_BYTES = 0x7fff;
+import { MAX_PROPERTIES_BYTES } from "./record.ts";
 
 const NAME_END = 1;
 const ITEM_END = 2;
 const ESCAPE = 0x5c;
 
-/** How many strings are remembered, each of another length. */
+/** The number of cached layouts, indexed by length. */
 const PATTERNS = 64;
-/** Of one that is remembered. */
 const MIN_PATTERN_BYTES = 4;
 
-/** What a name means to a broker that stores a message. */
+/** Kinds of property names. */
 const OTHER = 0;
 const UNIQUE_KEY = 1;
 const KEYS = 2;
@@ -39,16 +36,16 @@ const MEANINGS: readonly (readonly [name: string, meaning: number])[] = [
   [Property.SHARDING_KEY, SHARDING_KEY],
 ];
 
-/** The bytes that JSON escapes by one character behind a backslash; -1 at what is none. */
+/** Maps the character after a backslash to its byte; -1 for an invalid JSON escape. */
 const UNESCAPED = new Int8Array(256).fill(-1);
 for (const [char, byte] of ['""', "\\\\", "//", "b\b", "f\f", "n\n", "r\r", "t\t"]) {
   UNESCAPED[char.charCodeAt(0)] = byte.charCodeAt(0);
 }
 
-/** A string that was looked through, and where in it things are. */
-interface KnownString {
+/** The cached layout of a scanned string. */
+interface Layout {
   readonly pattern: PropertyPattern;
-  /** Where it began; the places below count from the same byte. */
+  /** The string's start in its buffer; the offsets below refer to the same buffer. */
   readonly start: number;
   readonly uniqueKeyStart: number;
   readonly uniqueKeyEnd: number;
@@ -61,13 +58,13 @@ interface KnownString {
 }
 
 export class PropertyScan {
-  /** The properties as they are stored, `bytes[0..length)`, each with its end; there is room behind for more. */
+  /** The terminated properties to store, in `bytes[0..length)`, followed by spare space. */
   readonly bytes: Buffer;
   length = 0;
-  /** Where the unique key stands in `bytes`; from 0 to 0: there is none. So of the others. */
+  /** `…Start` and `…End` give a value's range in `bytes`; 0 to 0 if absent. */
   uniqueKeyStart = 0;
   uniqueKeyEnd = 0;
-  /** Where it stands in what was read, as long as no byte of it is escaped; -1 otherwise. So of the others. */
+  /** `…Source` is a value's offset in the input; -1 if it is absent or contains escapes. */
   uniqueKeySource = -1;
   keysStart = 0;
   keysEnd = 0;
@@ -75,37 +72,36 @@ export class PropertyScan {
   tagsStart = 0;
   tagsEnd = 0;
   tagsSource = -1;
-  /** WAIT is absent or true: who sends waits for the flush. */
+  /** WAIT is absent or true, so the producer waits for the flush. */
   mayWait = true;
   hasShardingKey = false;
-  /** In which the places are. */
+  /** The buffer that the ranges refer to. */
   #text: Buffer;
   #seen = 0;
-  /** Where the value of WAIT stands; 0 without one. */
+  /** The offset of WAIT's value; 0 if absent. */
   #waitStart = 0;
-  readonly #knownStrings: (KnownString | undefined)[] = new Array(PATTERNS).fill(undefined);
-  /** How many strings of a length were not known since the last one that was. */
-  readonly #unknownStrings = new Uint32Array(PATTERNS);
-  /** The names that mean something, by their length. */
+  readonly #layouts: (Layout | undefined)[] = new Array(PATTERNS).fill(undefined);
+  /** Consecutive cache misses per slot. */
+  readonly #missCounts = new Uint32Array(PATTERNS);
+  /** Recognized names, indexed by length. */
   readonly #known: readonly (readonly KnownProperty[] | undefined)[];
 
   /**
-   * @param room bytes that may be added behind
-   * @param special what is not looked for here: a string that has one of these is left to others. By default
-   * everything that a broker reads or writes.
+   * @param spareBytes space for `append`
+   * @param special names that make the scan fail; by default all others that a broker reads or writes
    */
-  constructor(room: number, special: readonly string[] = Object.values(Property)) {
-    this.#text = this.bytes = Buffer.alloc(MAX_BYTES + room + 1);
+  constructor(spareBytes: number, special: readonly string[] = Object.values(Property)) {
+    this.#text = this.bytes = Buffer.alloc(MAX_PROPERTIES_BYTES + spareBytes + 1);
     this.#known = knownProperties(special);
   }
 
   /**
-   * Reads the inside of a JSON string, `source[start..end)`.
-   * @returns false where a property asks for more than to be stored, or is none: `parseProperties` knows
+   * Scans and copies the contents of a JSON string, `source[start..end)`. Returns false for a special or
+   * malformed property; the caller then uses `parseProperties`.
    */
   readJson(source: Buffer, start: number, end: number): boolean {
     this.#begin(this.bytes);
-    if (end - start > MAX_BYTES * 6) return false;
+    if (end - start > MAX_PROPERTIES_BYTES * 6) return false;
     const bytes = this.bytes;
     let to = 0;
     let nameStart = 0;
@@ -127,7 +123,7 @@ export class PropertyScan {
       } else if (byte < 0x20 || byte >= 0x80) {
         return false;
       }
-      if (to >= MAX_BYTES) return false;
+      if (to >= MAX_PROPERTIES_BYTES) return false;
       bytes[to++] = byte;
       if (byte === NAME_END) {
         if (nameEnd !== -1) return false;
@@ -143,28 +139,25 @@ export class PropertyScan {
     return this.#end(nameStart, nameEnd, to, isEscaped ? -1 : valueSource);
   }
 
-  /**
-   * Looks through a string that is not escaped, `source[start..end)`, and copies nothing: what is found is told by
-   * places in `source`, and `length` is 0.
-   */
+  /** Scans unescaped bytes without copying. The ranges then refer to `source`, and `length` is 0. */
   readPlain(source: Buffer, start: number, end: number): boolean {
     this.#begin(source);
     const slot = (end - start) % PATTERNS;
-    const known = this.#knownStrings[slot];
+    const known = this.#layouts[slot];
     if (known !== undefined && known.pattern.fits(source, start, end)) {
-      this.#unknownStrings[slot] = 0;
-      this.#takeFrom(known, start);
+      this.#missCounts[slot] = 0;
+      this.#applyLayout(known, start);
       return true;
     }
-    if (!this.#lookThrough(source, start, end)) return false;
-    if (end - start >= MIN_PATTERN_BYTES && isWorthATry(this.#unknownStrings[slot]++)) {
+    if (!this.#scan(source, start, end)) return false;
+    if (end - start >= MIN_PATTERN_BYTES && isWorthATry(this.#missCounts[slot]++)) {
       this.#remember(slot, source, start, end);
     }
     return true;
   }
 
-  #lookThrough(source: Buffer, start: number, end: number): boolean {
-    if (end - start > MAX_BYTES) return false;
+  #scan(source: Buffer, start: number, end: number): boolean {
+    if (end - start > MAX_PROPERTIES_BYTES) return false;
     let nameStart = start;
     let nameEnd = -1;
     for (let at = start; at < end;) {
@@ -185,12 +178,12 @@ export class PropertyScan {
         }
       }
     }
-    // The last item may lack its end.
+    // The last item may lack its terminator.
     return nameStart === end || this.#item(nameStart, nameEnd, end, nameEnd + 1);
   }
 
   #remember(slot: number, source: Buffer, start: number, end: number): void {
-    this.#knownStrings[slot] = {
+    this.#layouts[slot] = {
       pattern: new PropertyPattern(source.subarray(start, end), this.#waitStart - start),
       start,
       uniqueKeyStart: this.uniqueKeyStart,
@@ -204,32 +197,32 @@ export class PropertyScan {
     };
   }
 
-  /** Things are where they were, only `start` is another one. */
-  #takeFrom(known: KnownString, start: number): void {
-    const further = start - known.start;
+  /** Applies a cached layout, shifted to `start`. */
+  #applyLayout(known: Layout, start: number): void {
+    const shift = start - known.start;
     if (known.uniqueKeyEnd > 0) {
-      this.uniqueKeyStart = this.uniqueKeySource = known.uniqueKeyStart + further;
-      this.uniqueKeyEnd = known.uniqueKeyEnd + further;
+      this.uniqueKeyStart = this.uniqueKeySource = known.uniqueKeyStart + shift;
+      this.uniqueKeyEnd = known.uniqueKeyEnd + shift;
     }
     if (known.keysEnd > 0) {
-      this.keysStart = this.keysSource = known.keysStart + further;
-      this.keysEnd = known.keysEnd + further;
+      this.keysStart = this.keysSource = known.keysStart + shift;
+      this.keysEnd = known.keysEnd + shift;
     }
     if (known.tagsEnd > 0) {
-      this.tagsStart = this.tagsSource = known.tagsStart + further;
-      this.tagsEnd = known.tagsEnd + further;
+      this.tagsStart = this.tagsSource = known.tagsStart + shift;
+      this.tagsEnd = known.tagsEnd + shift;
     }
     this.mayWait = known.mayWait;
     this.hasShardingKey = known.hasShardingKey;
   }
 
-  /** Adds properties at the end. @param encoded as `encodeProperties` gives them, no more than there is room for */
+  /** @param encoded output of `encodeProperties`, which must fit in the spare space */
   append(encoded: Uint8Array): void {
     this.bytes.set(encoded, this.length);
     this.length += encoded.length;
   }
 
-  /** Tells what was found in all of the properties, or between two places of what was looked through. */
+  /** Copies the scan result into `into`. After `readPlain`, pass the scanned range. */
   describe(into: DescribedProperties, start = 0, end = this.length): void {
     into.properties = this.#text;
     into.propertiesStart = start;
@@ -244,22 +237,15 @@ export class PropertyScan {
 
   #begin(text: Buffer): void {
     this.#text = text;
-    this.length =
-      this.uniqueKeyStart =
-      this.uniqueKeyEnd =
-      this.keysStart =
-      this.keysEnd =
-      this.tagsStart =
-      this.tagsEnd =
-      this.#seen =
-      this.#waitStart =
-        0;
+    this.length = this.#seen = this.#waitStart = 0;
+    this.uniqueKeyStart = this.keysStart = this.tagsStart = 0;
+    this.uniqueKeyEnd = this.keysEnd = this.tagsEnd = 0;
     this.uniqueKeySource = this.keysSource = this.tagsSource = -1;
     this.mayWait = true;
     this.hasShardingKey = false;
   }
 
-  /** The last item may lack its end. */
+  /** The last item may lack its terminator. */
   #end(nameStart: number, nameEnd: number, to: number, valueSource: number): boolean {
     if (nameStart < to) {
       if (!this.#item(nameStart, nameEnd, to, valueSource)) return false;
@@ -271,7 +257,7 @@ export class PropertyScan {
 
   #item(nameStart: number, nameEnd: number, valueEnd: number, valueSource: number): boolean {
     const valueStart = nameEnd + 1;
-    // Java drops those without a name or a value.
+    // Java drops items with an empty name or value.
     if (nameEnd <= nameStart || valueStart >= valueEnd) return false;
     const meaning = this.#meaningOf(nameStart, nameEnd);
     if (meaning === OTHER) return true;
@@ -320,7 +306,7 @@ export class PropertyScan {
 const TRUE = Buffer.from("true");
 const FALSE = Buffer.from("false");
 
-/** The value of four hexadecimal digits; -1 where they are none. */
+/** The value of four hex digits; -1 if invalid. */
 function unicode(source: Uint8Array, at: number): number {
   let value = 0;
   for (let i = 0; i < 4; i++) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The stored message: what the CommitLog holds and what pulls, views and queries answer, byte for byte.
+ * The stored message: the same bytes in the CommitLog and in pull, view and query responses.
  * All numbers big-endian. [RMQ MessageExtEncoder, CommitLog.checkMessageAndReturnSize]
  *
  * ```
@@ -25,10 +25,13 @@ export const MAGIC_BLANK = 0xcbd43194 | 0;
 /** A blank needs its size and magic. */
 export const BLANK_BYTES = 8;
 
-/** Bytes of a v1 record with IPv4 hosts beside body, topic and properties. */
+/** The size of a v1 record with IPv4 hosts, excluding body, topic and properties. */
 export const FIXED_BYTES = 91;
 
-/** What `writeRecord` needs to know; texts may be given as their UTF-8 bytes. */
+/** The length of the properties is stored as a signed 16-bit integer. */
+export const MAX_PROPERTIES_BYTES = 32_767;
+
+/** The input of `writeRecord`. Strings may be given as UTF-8 bytes. */
 export interface RecordFields {
   topic: string | Uint8Array;
   queueId: number;
@@ -41,14 +44,14 @@ export interface RecordFields {
   preparedTransactionOffset: number;
   body: Uint8Array;
   properties: string | Uint8Array;
-  /** Where body and properties stand in their bytes, if these are not all: to make a view of a part takes longer. */
+  /** Optional ranges within `body` and `properties`; cheaper than creating views. */
   bodyStart?: number;
   bodyEnd?: number;
   propertiesStart?: number;
   propertiesEnd?: number;
 }
 
-/** Where a record goes, known only at the moment of appending. */
+/** The fields assigned when a record is appended. */
 export interface RecordPlace {
   queueOffset: number;
   physicalOffset: number;
@@ -59,14 +62,14 @@ export interface RecordPlace {
 export interface RecordLengths {
   bodyBytes: number;
   topicBytes: number;
-  /** With `crcBytes`. */
+  /** Includes `crcBytes`. */
   propertiesBytes: number;
   totalBytes: number;
-  /** Of the checksum over the whole record; 0: it gets none. */
+  /** The size of the whole-record checksum; 0 without one. */
   crcBytes: number;
 }
 
-/** @param withCrc whether the record gets a checksum over all of it, see `record_crc.ts` */
+/** @param withCrc whether to add a whole-record checksum; see `record_crc.ts` */
 export function measureRecord(fields: RecordFields, withCrc = false): RecordLengths {
   const { body, bodyStart = 0, bodyEnd = body.length } = fields;
   const { properties, propertiesStart = 0, propertiesEnd = properties.length } = fields;
@@ -92,10 +95,10 @@ function byteLength(text: string | Uint8Array): number {
   return typeof text === "string" ? Buffer.byteLength(text) : text.length;
 }
 
-/** Bodies up to this length are copied for their checksum, where they are part of something longer. */
+/** A body up to this size that is part of a larger buffer is copied to compute its checksum. */
 const SHORT_BODY_BYTES = 4096;
 const shortBody = Buffer.allocUnsafeSlow(SHORT_BODY_BYTES);
-/** Views of its first bytes, by their number: to make one takes longer than to copy what is in it. */
+/** Cached views of `shortBody` by length: creating a view costs more than the copy. */
 const shortBodies: (Buffer | undefined)[] = [];
 
 /** The CRC as stored: over the (compressed) body, without the sign bit; 0 for an empty body. */
@@ -160,10 +163,10 @@ export interface MessageRecord extends RecordFields, RecordPlace {
   bodyCrc: number;
 }
 
-/** Why bytes are no record. */
+/** Why bytes are not a valid record. */
 export type RecordDefect = "TRUNCATED" | "NO_MAGIC" | "BLANK" | "LENGTHS" | "BODY_CRC";
 
-/** What every reader of the log needs of a record, without allocating for the rest. */
+/** The fields that every log reader needs, with ranges instead of allocations for the rest. */
 export interface RecordFrame {
   totalBytes: number;
   queueId: number;
@@ -198,9 +201,9 @@ export function emptyFrame(): RecordFrame {
 }
 
 /**
- * Checks one record at `at` and finds its parts. All lengths are checked against each other and against the
- * bytes at hand before anything is read by them, so any bytes may be given.
- * @param reused is filled and returned, in place of a new frame for each record
+ * Validates the record at `at` and locates its parts. Safe for arbitrary bytes: every length is checked
+ * before it is used.
+ * @param reused filled and returned instead of a new frame
  */
 export function frameRecord(
   bytes: Buffer,
@@ -257,7 +260,7 @@ export function frameRecord(
   return frame;
 }
 
-/** Decodes a whole record. @returns the defect where the bytes are none */
+/** Decodes a whole record, or returns its defect. */
 export function decodeRecord(bytes: Uint8Array, at = 0, checkBodyCrc = true): MessageRecord | RecordDefect {
   const buffer = asBuffer(bytes);
   const frame = frameRecord(buffer, at, checkBodyCrc);
@@ -292,13 +295,13 @@ export function asBuffer(bytes: Uint8Array): Buffer {
   return bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** Writes a safe integer as 8 bytes, two's complement; what `readLong` gives for others does no harm. */
+/** Writes a safe integer as 8 bytes, two's complement. Accepts any result of `readLong` without throwing. */
 export function writeLong(target: Buffer, value: number, at: number): void {
   target.writeInt32BE(Math.min(Math.floor(value / 0x100000000), 0x7fffffff), at);
   target.writeInt32BE(value | 0, at + 4);
 }
 
-/** Reads 8 bytes; beyond the safe range the nearest number, which no caller takes for a place or a time. */
+/** Reads 8 bytes. Values outside the safe range are rounded; no valid offset or time is that large. */
 export function readLong(source: Buffer, at: number): number {
   return source.readInt32BE(at) * 0x100000000 + source.readUInt32BE(at + 4);
 }
@@ -314,7 +317,7 @@ function writeText(
   else copy(target, text, at, start, end);
 }
 
-/** For a few bytes a loop takes less time than a call out of the language. */
+/** For a few bytes, a loop is faster than a native call. */
 function copy(target: Buffer, source: Uint8Array, at: number, start: number, end: number): void {
   if (end - start > 32) {
     if (end - start === source.length) target.set(source, at);

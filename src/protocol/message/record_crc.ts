@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The checksum over a whole record that Apache 5.x can put at the end of its properties, as the format itself has
- * one of the body only. [RMQ MessageExtEncoder, CommitLog.checkMessageAndReturnSize: enabledAppendPropCRC]
+ * The optional whole-record checksum that Apache 5.x appends to the properties. The record's own CRC
+ * covers only the body. [RMQ MessageExtEncoder, CommitLog.checkMessageAndReturnSize: enabledAppendPropCRC]
  *
  * ```
  * (0x02 if the properties don't end with one) · "__CRC32#" 0x01 · ten digits, the last one first · 0x02
@@ -18,14 +18,14 @@ const START = `${Property.CRC32}\u0001`;
 const SEPARATOR = 0x02;
 const DIGITS = 10;
 
-/** Bytes that a checksum adds to the properties that stand between two places. */
+/** The bytes that a checksum adds to `properties[start..end)`. */
 export function crcBytesFor(properties: string | Uint8Array, start: number, end: number): number {
   const last = typeof properties === "string" ? properties.charCodeAt(end - 1) : properties[end - 1];
   const needsSeparator = end > start && last !== SEPARATOR;
   return CRC_ITEM_BYTES + (needsSeparator ? 1 : 0);
 }
 
-/** Writes the item into the last `crcBytes` of the record at `at`; all before them must be there. */
+/** Writes the checksum into the last `crcBytes` of an otherwise complete record. */
 export function writeRecordCrc(target: Buffer, at: number, totalBytes: number, crcBytes: number): void {
   const itemAt = at + totalBytes - CRC_ITEM_BYTES;
   if (crcBytes > CRC_ITEM_BYTES) target[itemAt - 1] = SEPARATOR;
@@ -38,7 +38,7 @@ export function writeRecordCrc(target: Buffer, at: number, totalBytes: number, c
   target[at + totalBytes - 1] = SEPARATOR;
 }
 
-/** Whether a record has its checksum, and it is right; undefined where it has none. */
+/** Whether a record's checksum is correct; undefined if it has none. */
 export function isRecordCrcRight(bytes: Buffer, at: number, totalBytes: number): boolean | undefined {
   const itemAt = at + totalBytes - CRC_ITEM_BYTES;
   if (itemAt < at || bytes.toString("latin1", itemAt, itemAt + START.length) !== START) return undefined;

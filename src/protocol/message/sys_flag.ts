@@ -12,7 +12,7 @@ export const SysFlag = {
   INNER_BATCH: 0x80,
 } as const;
 
-/** The two bits that say what part a message plays in a transaction; 0 is a plain message. */
+/** The two bits of the transaction type; 0 for a plain message. */
 export const TRANSACTION_MASK = 0xc;
 
 /** Bits of a pull request's sysFlag. [RMQ PullSysFlag] */

@@ -169,6 +169,6 @@ test("a queue as a key may be text or an object, and nothing else", () => {
   const key = JSON.stringify(messageQueueToJson(queue));
   assert.deepEqual(queueKeyedEntries(parseJson(`{${key}:1}`)), [[queue, 1]]);
   assert.deepEqual(queueKeyedEntries(parseJson(JSON.stringify({ [key]: 1 }))), [[queue, 1]]);
-  assert.throws(() => queueKeyedEntries({ "5": 1 }), /no message queue/);
+  assert.throws(() => queueKeyedEntries({ "5": 1 }), /not a message queue/);
   assert.throws(() => queueKeyedEntries({ "{": 1 }), /JSON/);
 });
