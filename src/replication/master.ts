@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The master's end of replication: a port at which slaves fetch the log, and what they have of it.
+ * The master side of replication: serves the log to slaves and tracks their acknowledgements.
  *
- * It knows nothing of who waits for slaves, or how many of them: it tells what each has acknowledged. A slave that
- * says it has more than the master is sent nothing, and never counts. [RMQ DefaultHAService]
+ * Quorum rules are the caller's concern. A slave that reports more than the master has receives nothing and
+ * never counts. [RMQ DefaultHAService]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../base/clock.ts";
@@ -14,23 +14,23 @@ import type { SlaveState } from "./types.ts";
 
 const logger = getLogger(["rmq", "replication"]);
 
-/** How often silent connections are looked at, as a part of the shorter of their two intervals. */
-const LOOKS_PER_INTERVAL = 4;
-/** Further connections are closed at once: nobody has so many slaves, and each may cost two buffers. */
+/** Idle checks per heartbeat or housekeeping interval, whichever is shorter. */
+const CHECKS_PER_INTERVAL = 4;
+/** More than any real replica set needs. Each connection may cost two buffers. */
 const MAX_CONNECTIONS = 64;
 
 export interface ReplicationMasterOptions extends TransferOptions {
   host: string;
-  /** 0 lets the system choose; `ReplicationMaster.port` tells. */
+  /** 0 picks a free port; see `ReplicationMaster.port`. */
   port: number;
-  /** A slave that has said nothing for so long is disconnected. */
+  /** A slave that is silent for this long is disconnected. */
   housekeepingIntervalMs: number;
   network?: Network | undefined;
 }
 
 export class ReplicationMaster {
   readonly #options: ReplicationMasterOptions;
-  /** End of the log when this process began with it: nobody waits for what is before. */
+  /** The end of the log at startup. No send waits for earlier bytes. */
   readonly #initialEnd: number;
   readonly #connections = new Set<SlaveConnection>();
   readonly #listeners: (() => void)[] = [];
@@ -38,7 +38,7 @@ export class ReplicationMaster {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  /** @throws the system's error (`EADDRINUSE`, …) when the port can't be had */
+  /** @throws the system error, such as `EADDRINUSE`, if the port is unavailable */
   static async listen(options: ReplicationMasterOptions): Promise<ReplicationMaster> {
     const master = new ReplicationMaster(options);
     const { network = tcpNetwork, host, port } = options;
@@ -52,25 +52,24 @@ export class ReplicationMaster {
     const { store, clock, heartbeatIntervalMs, housekeepingIntervalMs } = options;
     if (options.sends === "WRITTEN") store.onWritten(() => this.#push());
     else store.onWatermark(() => this.#push());
-    const lookMs = Math.max(1, Math.min(heartbeatIntervalMs, housekeepingIntervalMs) / LOOKS_PER_INTERVAL);
-    this.#timer = clock.every(lookMs, () => {
+    const checkMs = Math.max(1, Math.min(heartbeatIntervalMs, housekeepingIntervalMs) / CHECKS_PER_INTERVAL);
+    this.#timer = clock.every(checkMs, () => {
       for (const connection of this.#connections) connection.keepAlive(housekeepingIntervalMs);
     });
   }
 
-  /** The port in use. */
   get port(): number {
     return this.#server!.port;
   }
 
-  /** The slaves that are connected, in the order in which they came; also those that have not reported yet. */
+  /** The connected slaves in connection order, including those that have not reported yet. */
   slaves(): SlaveState[] {
     return [...this.#connections].map((connection) => connection.state);
   }
 
   /**
-   * The offset up to which at least `count` connected slaves have the log; -1 with fewer slaves. It falls when one
-   * leaves: who waits has to remember what was reached.
+   * The offset that at least `count` connected slaves have acknowledged; -1 with fewer slaves. It can
+   * decrease when a slave disconnects, so callers must remember the maximum.
    */
   ackedBy(count: number): number {
     if (count === 1) {
@@ -82,19 +81,18 @@ export class ReplicationMaster {
     return proven.sort((a, b) => b - a)[count - 1] ?? -1;
   }
 
-  /** How many slaves are connected and lack less than the operator's limit. */
+  /** How many connected slaves lag by less than `maxGapBytes`. */
   inSyncCount(): number {
     let count = 0;
     for (const connection of this.#connections) if (connection.isInSync) count++;
     return count;
   }
 
-  /** Calls `listener` when a slave has acknowledged more, has come or has gone. */
+  /** Calls `listener` when a slave acknowledges more, connects or disconnects. */
   onAcked(listener: () => void): void {
     this.#listeners.push(listener);
   }
 
-  /** Closes all connections, and takes no more. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
@@ -110,16 +108,12 @@ export class ReplicationMaster {
     if (this.#isClosed) return pipe.close();
     if (this.#connections.size >= MAX_CONNECTIONS) {
       logger.error(
-        "{address} is not taken as a slave: {count} are connected already. Look what else connects to " +
-          "this port (haListenPort)",
-        {
-          address: pipe.remote,
-          count: this.#connections.size,
-        },
+        "rejected slave {address}: {count} are connected already. Check what else connects to haListenPort",
+        { address: pipe.remote, count: this.#connections.size },
       );
       return pipe.close();
     }
-    const connection = new SlaveConnection(this.#options, this.#initialEnd, pipe, () => this.#tell());
+    const connection = new SlaveConnection(this.#options, this.#initialEnd, pipe, () => this.#notify());
     this.#connections.add(connection);
     pipe.listen({
       onData: (bytes) => connection.onData(bytes),
@@ -127,13 +121,13 @@ export class ReplicationMaster {
         connection.onClosed();
         this.#connections.delete(connection);
         if (this.#isClosed) return;
-        logger.info("slave {address} has gone: {reason}", { address: connection.address, reason });
-        this.#tell();
+        logger.info("slave {address} disconnected: {reason}", { address: connection.address, reason });
+        this.#notify();
       },
     });
   }
 
-  #tell(): void {
+  #notify(): void {
     for (const listener of this.#listeners) listener();
   }
 }

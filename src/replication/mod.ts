@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What other rooms use of replication. */
+/** The public interface of this folder. */
 export type { Network } from "./pipe.ts";
 export { ReplicationMaster, type ReplicationMasterOptions } from "./master.ts";
 export { type MasterToFollow, ReplicationSlave, type ReplicationSlaveOptions } from "./slave.ts";

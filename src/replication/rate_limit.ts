@@ -3,7 +3,7 @@ import type { Clock } from "../base/clock.ts";
 
 const WINDOW_MS = 1000;
 
-/** Counts bytes by the second, and says how many more may go in this one. */
+/** Measures and limits throughput in one-second windows. */
 export class RateLimit {
   readonly #clock: Clock;
   readonly #maxBytesPerSecond: number;
@@ -11,26 +11,26 @@ export class RateLimit {
   #windowBytes = 0;
   #lastWindowBytes = 0;
 
-  /** @param maxBytesPerSecond Infinity: only count */
+  /** @param maxBytesPerSecond Infinity to measure without a limit */
   constructor(clock: Clock, maxBytesPerSecond: number) {
     this.#clock = clock;
     this.#maxBytesPerSecond = maxBytesPerSecond;
     this.#windowStartMs = clock.monotonicMs();
   }
 
-  /** Bytes of the last whole second. */
+  /** Bytes in the last complete window. */
   get bytesPerSecond(): number {
     this.#turn();
     return this.#lastWindowBytes;
   }
 
-  /** Bytes that may still go in this second. */
+  /** Bytes still allowed in the current window. */
   get allowance(): number {
     this.#turn();
     return Math.max(0, this.#maxBytesPerSecond - this.#windowBytes);
   }
 
-  /** When the next second begins, in milliseconds from now; more than 0. */
+  /** Always positive. */
   get msToNextWindow(): number {
     return Math.max(1, this.#windowStartMs + WINDOW_MS - this.#clock.monotonicMs());
   }

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The slave's end of replication: fetches the master's log and appends it, byte for byte. [RMQ DefaultHAClient]
+ * The slave side of replication: appends the master's log byte for byte. [RMQ DefaultHAClient]
  *
- * Before it follows a master it compares the logs, and follows only if its own is a part of the master's; otherwise
- * it says so again and again, and waits for an operator. It reports what is *written*, under SYNC flush what is
- * *flushed*, of whole records only, as soon as that has grown. Lost connections are made again.
+ * The slave follows only if its log is a prefix of the master's; otherwise it logs an error periodically and
+ * waits for an operator. It reports the end of its last whole record as soon as that is *written*, or
+ * *flushed* under SYNC flush. It reconnects automatically.
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
@@ -19,50 +19,49 @@ import { FrameReader, REPORT_BYTES, writeOffset } from "./wire.ts";
 const logger = getLogger(["rmq", "replication"]);
 
 const CONNECT_TIMEOUT_MS = 5000;
-/** A lost connection is made again at once, then less and less often. */
+/** Exponential backoff for reconnecting. */
 const FIRST_RETRY_MS = 100;
 const MAX_RETRY_MS = 5000;
-/** Of a master that is away: until its slave is there, nobody else has what it stores when it is back. */
-const MAX_AWAY_MS = 1000;
-/** What only an operator can mend is said again after so long. */
+/** Backoff limit for an offline master: once it returns, its writes have no replica until the reconnect. */
+const MAX_OFFLINE_RETRY_MS = 1000;
+/** Interval for repeating an error that needs an operator. */
 const REPEAT_PROBLEM_MS = 60_000;
-/** A master that is being started again is soon there; who can't be reached for longer needs somebody's help. */
+/** An outage longer than a normal restart is logged as an error. */
 const UNREACHABLE_MS = 10_000;
-/** A master that has not flushed yet does not show its newest messages: a difference is looked at so many times. */
-const LOOKS_AT_DIFFERENCE = 2;
-const SECOND_LOOK_MS = 1000;
-/** Where so much comes at once, more is under way. While a slave catches up, a report for all of it only costs time. */
+/** A mismatch must be seen this many times, because a master hides messages that it has not flushed. */
+const MISMATCH_CHECKS = 2;
+const RECHECK_MS = 1000;
+/** A read this large means that more is in flight. While catching up, reporting every read wastes time. */
 const BULK_BYTES = 60 << 10;
-/** In bulk a report leaves when so much more is safe, or after so long. */
+/** While catching up, report after this many bytes or this delay. */
 const BULK_REPORT_BYTES = 256 << 10;
 const BULK_REPORT_MS = 1;
 /** Under SYNC flush, how far the network may run ahead of the disk. */
 const MAX_UNFLUSHED_BYTES = 64 << 20;
-/** The first byte of a log is the highest one of a length, which is 0 unless a message has 16 MiB. */
+/** A log starts with the high byte of a record length, which is 0 for records under 16 MiB. */
 const FIRST_BYTE = Buffer.of(0);
 
 export interface ReplicationSlaveOptions {
   store: ReplicaLog;
   clock: Clock;
-  /** SYNC: only what is flushed is reported. */
+  /** SYNC reports only flushed bytes. */
   flushMode: "SYNC" | "ASYNC";
-  /** At least so often the master is sent a report. */
+  /** The longest interval between reports. */
   heartbeatIntervalMs: number;
-  /** A master that has sent nothing for so long is taken for gone. */
+  /** A master that is silent for this long counts as offline. */
   housekeepingIntervalMs: number;
-  /** Without data, begin with the master's last file and not with its oldest one. */
+  /** If empty, start at the master's last file instead of its first. */
   startAtLastFile: boolean;
   /**
-   * The master had another log when the two were last compared: so it is taken to have until they are again. Otherwise a
-   * restart while it is away would have consumers served what it does not have.
+   * The logs had diverged at the last comparison; assume so until the next one. Otherwise a restart while the
+   * master is offline would serve consumers messages that the master does not have.
    */
   hasOtherLog?: boolean | undefined;
   network?: Network | undefined;
 }
 
-/** Whom a slave follows. */
 export interface MasterToFollow {
-  /** `host:port` of its replication port. */
+  /** The master's replication address, as `host:port`. */
   haAddress: string;
   probe: MasterProbe;
 }
@@ -78,9 +77,8 @@ export class ReplicationSlave {
   #complaint = "";
   #complaintMs = -Infinity;
   #differences = 0;
-  /** Since when no connection could be made. */
   #unreachableSinceMs: number | undefined;
-  /** Changes when the master or the connection does: what was begun for another one ends. */
+  /** Incremented when the master or connection changes, which cancels older attempts. */
   #attempt = 0;
   #pipe: BytePipe | undefined;
   #retryMs = FIRST_RETRY_MS;
@@ -88,12 +86,12 @@ export class ReplicationSlave {
   #timer: Timer;
   #isPaused = false;
   #isClosed = false;
-  /** What the master was asked for, until it has answered. */
+  /** The requested start offset, until the first frame arrives. */
   #startOffset: number | undefined;
   /** The end of the log when the connection was made. */
   #connectedEnd = 0;
   #reported = -1;
-  /** From the connection on, until the master has nothing more at once: nobody can wait for what is under way. */
+  /** True during the initial catch-up, when no send can be waiting for the bytes in flight. */
   #isBulk = false;
   #bulkReport: Timer | undefined;
   #lastReportMs = 0;
@@ -108,8 +106,8 @@ export class ReplicationSlave {
     const { clock, heartbeatIntervalMs, housekeepingIntervalMs, store } = options;
     if (options.hasOtherLog) this.#phase = "REFUSING";
     this.#rate = new RateLimit(clock, Infinity);
-    const lookMs = Math.max(1, Math.min(heartbeatIntervalMs, housekeepingIntervalMs) / 4);
-    this.#timer = clock.every(lookMs, () => this.#keepAlive());
+    const checkMs = Math.max(1, Math.min(heartbeatIntervalMs, housekeepingIntervalMs) / 4);
+    this.#timer = clock.every(checkMs, () => this.#keepAlive());
     if (options.flushMode === "ASYNC") store.onWritten(() => this.#reportGrowth());
     else store.onWatermark(() => this.#reportGrowth());
   }
@@ -130,7 +128,7 @@ export class ReplicationSlave {
     this.#listeners.push(listener);
   }
 
-  /** Follows this master from now on, and tries for as long as it takes; undefined: none. The same one again is no change. */
+  /** Follows `master`, retrying indefinitely; undefined stops. The same address keeps the connection. */
   follow(master: MasterToFollow | undefined): void {
     if (this.#isClosed) return;
     const isSame = master !== undefined && master.haAddress === this.#master?.haAddress;
@@ -158,7 +156,7 @@ export class ReplicationSlave {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Ends what is under way, and what it may have half received. */
+  /** Cancels the current attempt and drops any partial record. */
   #disconnect(): void {
     this.#attempt++;
     this.#retry?.cancel();
@@ -178,18 +176,18 @@ export class ReplicationSlave {
     if (this.#phase !== "REFUSING") this.#enter("SEEKING");
     void this.#connect(attempt).catch((error) => {
       if (attempt !== this.#attempt) return;
-      // a log that can't be flushed can't be compared either
+      // A log that can't be flushed can't be compared either.
       const { refusal } = this.#options.store;
       this.#onLost(refusal?.message ?? (error as Error).message, refusal !== undefined);
     });
   }
 
-  /** Compares, connects and asks for what comes next. */
+  /** Compares the logs, connects and sends the first report. */
   async #connect(attempt: number): Promise<void> {
     const { store, startAtLastFile } = this.#options;
     const { haAddress, probe } = this.#master!;
     const isOver = () => attempt !== this.#attempt;
-    // The master goes on where the first report says: everything that is here has to be in it.
+    // The master resumes at the first report, so that must cover the whole local log.
     await store.flush();
     if (isOver()) return;
     const wasRefused = this.#phase === "REFUSING";
@@ -201,7 +199,7 @@ export class ReplicationSlave {
       this.#problem = undefined;
       this.#enter("SEEKING");
     }
-    // Senders at the master would wait for a slave that can take nothing, at each try anew.
+    // Don't connect while the store is unwritable: each attempt would make sends on the master wait in vain.
     if (store.refusal !== undefined) return this.#onLost(store.refusal.message, true);
     const pipe = await this.#network.connect(haAddress, CONNECT_TIMEOUT_MS);
     if (isOver()) return pipe.close();
@@ -220,14 +218,12 @@ export class ReplicationSlave {
       },
     });
     this.#lastReadMs = this.#options.clock.monotonicMs();
-    logger.info("following the master {haAddress} from offset {start} on", {
-      haAddress,
-      start: compared.startOffset,
-    });
-    this.#begin(compared.startOffset, compared.masterEnd);
+    const { startOffset: start, masterEnd } = compared;
+    logger.info("following the master {haAddress} from offset {start}", { haAddress, start });
+    this.#begin(start, masterEnd);
   }
 
-  /** The first report. Apache's master takes 0 for "from the last file on": one that begins at 0 is asked for byte 1. */
+  /** Sends the first report. Apache reads 0 as "start at the last file", so ask for byte 1 instead. */
   #begin(startOffset: number, masterEnd: number): void {
     const { store, startAtLastFile } = this.#options;
     this.#startOffset = startOffset;
@@ -253,7 +249,7 @@ export class ReplicationSlave {
       this.#enter("FOLLOWING");
       return;
     }
-    throw new Error(`the master goes on at offset ${physicalOffset}, not at ${store.replicatedOffset}`);
+    throw new Error(`the master sent offset ${physicalOffset}, expected ${store.replicatedOffset}`);
   }
 
   #onData(frames: FrameReader, bytes: Buffer): void {
@@ -285,7 +281,7 @@ export class ReplicationSlave {
     else this.#pipe?.resume();
   }
 
-  /** Says what is safe here, if that is more than the master knows. */
+  /** Reports the safe offset if it has advanced. */
   #reportGrowth(): void {
     const offset = this.#safeOffset();
     if (this.#pipe === undefined || offset <= this.#reported) return;
@@ -321,21 +317,18 @@ export class ReplicationSlave {
     const nowMs = clock.monotonicMs();
     const silentMs = nowMs - this.#lastReadMs;
     if (silentMs > housekeepingIntervalMs && !this.#isPaused) {
-      this.#onLost(`it has said nothing for ${Math.round(silentMs)} ms`);
+      this.#onLost(`silent for ${Math.round(silentMs)} ms`);
     } else if (nowMs - this.#lastReportMs >= heartbeatIntervalMs) {
       this.#send(Math.max(this.#reported, this.#safeOffset()));
-      // it has lasted, though nothing came
+      // The connection is idle but stable, so reset the backoff.
       this.#retryMs = FIRST_RETRY_MS;
     }
   }
 
-  /** The logs do not fit: said loudly now and then, and looked at again, since an operator may mend the master. */
+  /** Reports a log mismatch and keeps comparing, since an operator may repair the master. */
   #refuse(problem: string): void {
-    if (++this.#differences < LOOKS_AT_DIFFERENCE) {
-      this.#retryAfter(SECOND_LOOK_MS);
-      return;
-    }
-    this.#complain("not following the master {master}: {reason}", problem);
+    if (++this.#differences < MISMATCH_CHECKS) return this.#retryAfter(RECHECK_MS);
+    this.#logProblem("not following the master {master}: {reason}", problem);
     this.#problem = problem;
     this.#enter("REFUSING");
     this.#retryAfter(MAX_RETRY_MS);
@@ -345,35 +338,33 @@ export class ReplicationSlave {
     const master = this.#master?.haAddress;
     const wasFollowing = this.#pipe !== undefined;
     this.#disconnect();
-    if (isSevere) this.#complain("lost the master {master}: {reason}", reason);
+    if (isSevere) this.#logProblem("lost the master {master}: {reason}", reason);
     else if (wasFollowing) logger.warn("lost the master {master}: {reason}", { master, reason });
     else this.#onUnreachable(reason);
     if (this.#phase !== "REFUSING") {
       this.#problem = reason;
       this.#enter("SEEKING");
     }
-    const maxMs = isSevere || wasFollowing ? MAX_RETRY_MS : MAX_AWAY_MS;
+    const maxMs = isSevere || wasFollowing ? MAX_RETRY_MS : MAX_OFFLINE_RETRY_MS;
     this.#retryAfter(Math.min(maxMs, this.#retryMs));
     this.#retryMs = Math.min(maxMs, this.#retryMs * 2);
   }
 
   #onUnreachable(reason: string): void {
-    logger.debug("can't follow the master {master} yet: {reason}", {
-      master: this.#master?.haAddress,
-      reason,
-    });
+    const master = this.#master?.haAddress;
+    logger.debug("can't follow the master {master} yet: {reason}", { master, reason });
     const nowMs = this.#options.clock.monotonicMs();
     this.#unreachableSinceMs ??= nowMs;
     if (nowMs - this.#unreachableSinceMs < UNREACHABLE_MS) return;
-    this.#complain(
-      "can't follow the master {master}: {reason}. If it runs: its ports, listenPort and the one above it, must be " +
-        "reachable from here, at the address that its brokerIP2 says (or haMasterAddress here)",
+    this.#logProblem(
+      "can't follow the master {master}: {reason}. If it is running, check that its listenPort and " +
+        "haListenPort are reachable at its brokerIP2 (or at this slave's haMasterAddress)",
       reason,
     );
   }
 
-  /** Tells an operator, and again when it has not gone after a while. */
-  #complain(message: string, reason: string): void {
+  /** Logs an error, repeating the same one at most every `REPEAT_PROBLEM_MS`. */
+  #logProblem(message: string, reason: string): void {
     const nowMs = this.#options.clock.monotonicMs();
     if (reason === this.#complaint && nowMs - this.#complaintMs < REPEAT_PROBLEM_MS) return;
     this.#complaint = reason;

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A master's side of the connection to one slave: pushes the log from where the slave's first report says, and
- * keeps what later reports acknowledge. Nothing is sent before that first report. [RMQ DefaultHAConnection]
+ * The master's connection to one slave. It sends nothing until the first report, then pushes the log from
+ * that offset and tracks later reports as acknowledgements. [RMQ DefaultHAConnection]
  *
- * Bytes are read in blocks, from memory where the slave keeps up, and leave with one write per block. As long as
- * the kernel has not taken two blocks, the log is not read: a slow slave costs two buffers.
+ * The log is read in blocks, from memory if the slave keeps up, and sent with one write per block. Reading
+ * pauses while two blocks wait for the kernel, so a slow slave costs two buffers.
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
@@ -16,30 +16,29 @@ import { FRAME_HEAD_BYTES, MAX_BODY_BYTES, ReportReader, writeFrameHead } from "
 
 const logger = getLogger(["rmq", "replication"]);
 
-/** Read and sent at once. */
 const BLOCK_BYTES = 512 << 10;
-/** Of each connection; while the kernel takes one, the next is read. */
+/** Per connection: one block is read while the other is sent. */
 const BUFFERS = 2;
-/** Apache allows so little that a body could be empty; that would be a sign of life. */
+/** Apache's setting allows a size so small that a body could be empty, which would be a heartbeat. */
 const MIN_BODY_BYTES = 256;
 
-/** Timers of those who wait may come later than they should. */
+/** Allows for send timeouts that fire late. */
 const TIMER_MARGIN_MS = 1000;
 
 export interface TransferOptions {
   store: SourceLog;
   clock: Clock;
-  /** Which end of the log slaves may have. */
+  /** The watermark up to which the log is sent. */
   sends: "WRITTEN" | "FLUSHED";
   /** Bytes in one frame. */
   batchBytes: number;
-  /** Each connection sends no more; Infinity: as much as it can. */
+  /** Per connection; Infinity for no limit. */
   maxBytesPerSecond: number;
-  /** A connection on which nothing was sent for so long gets a sign of life. */
+  /** An idle connection gets a heartbeat after this long. */
   heartbeatIntervalMs: number;
-  /** A slave that lacks as much is not in sync. */
+  /** A slave that lags by this much is out of sync. */
   maxGapBytes: number;
-  /** A slave without data begins with the last file, as Apache has it, not with the oldest one. */
+  /** An empty slave starts at the last file, as in Apache, instead of the first. */
   startAtLastFile: boolean;
   /** No sender waits longer than this for slaves. */
   longestWaitMs: number;
@@ -58,7 +57,7 @@ export class SlaveConnection {
   /** Where the next frame begins; undefined before the first report. */
   #nextOffset: number | undefined;
   #ackedOffset = 0;
-  /** While it runs, nothing that the slave says is believed: see `#believeLater`. */
+  /** Acknowledgements don't count while this timer runs; see `#startProbation`. */
   #probation: Timer | undefined;
   #isClosed = false;
   #isReading = false;
@@ -67,7 +66,7 @@ export class SlaveConnection {
   #lastSentMs: number;
 
   /**
-   * @param initialEnd nobody waits for slaves to have what is before this offset
+   * @param initialEnd no send waits for bytes before this offset
    * @param onAcked called when the slave has acknowledged more
    */
   constructor(options: TransferOptions, initialEnd: number, pipe: BytePipe, onAcked: () => void) {
@@ -84,12 +83,12 @@ export class SlaveConnection {
     return this.#pipe.remote;
   }
 
-  /** Whether its first report has come. */
+  /** Whether the first report has arrived. */
   get isKnown(): boolean {
     return this.#nextOffset !== undefined;
   }
 
-  /** Up to where the slave surely has what anybody waits for; -1 while that is not known. Never falls. */
+  /** The acknowledged offset that waiting sends can rely on; -1 until known. Never decreases. */
   get provenOffset(): number {
     return this.isKnown && this.#probation === undefined ? this.#ackedOffset : -1;
   }
@@ -128,7 +127,7 @@ export class SlaveConnection {
     this.#probation?.cancel();
   }
 
-  /** Sends what the slave may have and does not. To be called when there is more. */
+  /** Sends the bytes that the slave lacks. Call when the log grows. */
   push = (): void => {
     while (this.#canRead()) {
       const buffer = this.#buffers.pop() ?? this.#newBuffer();
@@ -153,16 +152,16 @@ export class SlaveConnection {
     }
   };
 
-  /** Ends a connection that is silent, and gives a sign of life; to be called now and then. */
+  /** Closes a silent connection, or sends a heartbeat. Call periodically. */
   keepAlive(housekeepingIntervalMs: number): void {
     const nowMs = this.#options.clock.monotonicMs();
     if (nowMs - this.#lastReadMs > housekeepingIntervalMs) {
-      return this.#close(`it has said nothing for ${Math.round(nowMs - this.#lastReadMs)} ms`, "warn");
+      return this.#close(`silent for ${Math.round(nowMs - this.#lastReadMs)} ms`, "warn");
     }
     if (this.#nextOffset === undefined || nowMs - this.#lastSentMs < this.#options.heartbeatIntervalMs) {
       return;
     }
-    // What was not taken yet keeps the slave's connection alive as well.
+    // Data in flight serves as a heartbeat.
     if (this.#bufferCount > this.#buffers.length) return;
     this.#sendHeartbeat();
   }
@@ -172,7 +171,7 @@ export class SlaveConnection {
     this.#pipe.close();
   }
 
-  /** The first report says where the slave wants to go on. */
+  /** Handles the first report, which sets the start offset. */
   #begin(report: number): void {
     const { store, startAtLastFile } = this.#options;
     const { minPhysicalOffset: minOffset, maxPhysicalOffset: endOffset } = store;
@@ -182,31 +181,31 @@ export class SlaveConnection {
       start = startAtLastFile ? endOffset - endOffset % store.logFileBytes : minOffset;
     } else if (report < minOffset) {
       return this.#close(
-        `it has the log up to offset ${report}, and what follows has been deleted here (the log begins at ` +
-          `${minOffset}). Stop it, move its store away and start it again: then it copies everything that is left`,
+        `it has the log up to offset ${report}, but the next bytes have been deleted here (the log begins at ` +
+          `${minOffset}). To resynchronize, stop the slave, move its store away and start it again`,
         "error",
       );
     }
-    // One that has a part of a file has what is before; one that asks for a whole file may be empty.
-    if (start > this.#initialEnd && report % store.logFileBytes === 0) this.#believeLater();
+    // A slave that resumes within a file has the earlier bytes; one at a file boundary may be empty.
+    if (start > this.#initialEnd && report % store.logFileBytes === 0) this.#startProbation();
     this.#nextOffset = start;
     this.#ackedOffset = report;
-    logger.info("slave {address} follows from offset {start} on, {gap} bytes behind", {
+    logger.info("slave {address} follows from offset {start}, {gap} bytes behind", {
       address: this.address,
       start,
       gap: endOffset - start,
     });
     this.#onAcked();
     this.push();
-    // One that has everything learns at once that it follows.
+    // Let a slave that is already caught up know at once that it was accepted.
     if (this.#bufferCount === 0) this.#sendHeartbeat();
   }
 
   /**
-   * An empty slave that begins with the last file does not have what is before. Its reports read as if it had, so
-   * they don't count as long as a sender may wait for any of that.
+   * An empty slave that starts at the last file lacks the earlier bytes, although its reports imply them.
+   * Ignore its reports until every send that waits for those bytes has timed out.
    */
-  #believeLater(): void {
+  #startProbation(): void {
     this.#probation = this.#options.clock.after(this.#options.longestWaitMs + TIMER_MARGIN_MS, () => {
       this.#probation = undefined;
       if (!this.#isClosed) this.#onAcked();
@@ -219,16 +218,15 @@ export class SlaveConnection {
     this.#onAcked();
   }
 
-  /** A slave can't have more than its master: its log is another one. It is not counted, and never cut. */
+  /** A slave that reports more than the master has diverged. It is disconnected, never truncated. */
   #isPossible(report: number): boolean {
     const { maxPhysicalOffset: endOffset } = this.#options.store;
-    const sentEnd = this.#nextOffset === undefined ? endOffset : this.#nextOffset;
+    const sentEnd = this.#nextOffset ?? endOffset;
     if (report >= 0 && report <= endOffset && report <= Math.max(sentEnd, this.#ackedOffset)) return true;
+    const limit = report > endOffset ? `the log ends at ${endOffset} here` : `the transfer is at ${sentEnd}`;
     this.#close(
-      `it says that it has the log up to offset ${report}, but ${
-        report > endOffset ? `the log ends at ${endOffset} here` : `only what is before ${sentEnd} was sent`
-      }. It may hold messages that this master has lost, so nothing is sent to it. If they are not wanted, stop ` +
-        "it, move its store away and start it again",
+      `it reports the log up to offset ${report}, but ${limit}. It may hold messages that this master has ` +
+        "lost, so nothing is sent to it. To discard them, stop it, move its store away and start it again",
       "error",
     );
     return false;
@@ -243,12 +241,8 @@ export class SlaveConnection {
   }
 
   #canRead(): boolean {
-    if (
-      this.#nextOffset === undefined || this.#isClosed || this.#isReading || this.#waitsForRate !== undefined
-    ) {
-      return false;
-    }
-    if (this.#nextOffset >= this.#limit()) return false;
+    if (this.#isClosed || this.#isReading || this.#waitsForRate !== undefined) return false;
+    if (this.#nextOffset === undefined || this.#nextOffset >= this.#limit()) return false;
     if (this.#rate.allowance > 0) return true;
     this.#waitsForRate = this.#options.clock.after(this.#rate.msToNextWindow, () => {
       this.#waitsForRate = undefined;
@@ -270,7 +264,7 @@ export class SlaveConnection {
     );
   }
 
-  /** What goes with the next write: of one file, whole frames if there is enough. */
+  /** The size of the next write: within one file, and whole frames if possible. */
   #wantedBytes(): number {
     const offset = this.#nextOffset!;
     const { logFileBytes } = this.#options.store;
@@ -289,13 +283,14 @@ export class SlaveConnection {
   }
 
   /**
-   * Sends what was read behind the room for `bodies` heads: each frame's body is moved to its head.
-   * @returns false where the log did not have it
+   * Frames and sends `count` bytes that were read in after space for `bodies` headers, moving each body next
+   * to its header.
+   * @returns false if the log no longer has the bytes
    */
   #send(buffer: Buffer, bodies: number, count: number): boolean {
     const offset = this.#nextOffset!;
     if (count <= 0) {
-      this.#close(`what follows offset ${offset} has been deleted here; it has to begin anew`, "error");
+      this.#close(`the log at offset ${offset} has been deleted here; the slave must resynchronize`, "error");
       return false;
     }
     const bodyBytes = this.#bodyBytes;

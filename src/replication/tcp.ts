@@ -39,10 +39,10 @@ export const tcpNetwork: Network = {
   },
 };
 
-/** `host:port`, an IPv6 host in brackets. @throws where it is none */
+/** Parses `host:port`, with an IPv6 host in brackets. @throws if it is malformed */
 export function splitAddress(address: string): { host: string; port: number } {
   const match = /^(?:\[([^\]]+)\]|([^:]+)):([0-9]{1,5})$/.exec(address);
-  if (match === null) throw new Error(`${JSON.stringify(address)} is no host:port`);
+  if (match === null) throw new Error(`${JSON.stringify(address)} is not a host:port address`);
   return { host: match[1] ?? match[2], port: Number(match[3]) };
 }
 

@@ -1,99 +1,92 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What replication needs of others, and tells them. */
+/** The interfaces between replication and the broker. */
 import type { Buffer } from "node:buffer";
 
-/** What a master needs of its store. */
-export interface SourceLog {
+interface Log {
   /** Start of the oldest file. */
   readonly minPhysicalOffset: number;
   /** End of the log as appended. */
   readonly maxPhysicalOffset: number;
   readonly writtenOffset: number;
   readonly flushedOffset: number;
-  /** Length of each file of the log; no frame goes beyond the end of one. */
+  /** The size of each log file. A frame never crosses a file boundary. */
   readonly logFileBytes: number;
-  /**
-   * Copies up to `bytes` written bytes of one file into `target`; by promise where they are not in memory.
-   * @returns how many there were; 0 where the log does not have them (any more)
-   * @throws what the disk says
-   */
-  readLog(target: Buffer, at: number, offset: number, bytes: number): number | Promise<number>;
-  /** Calls `listener` as soon as more is written, before consumers are shown it. */
+  /** Calls `listener` as soon as more is written, before consumers see it. */
   onWritten(listener: () => void): void;
-  /** Calls `listener` after each growth of *written* or *flushed*. */
+  /** Calls `listener` when *written* or *flushed* advances. */
   onWatermark(listener: () => void): void;
 }
 
-/** What a slave needs of its store. */
-export interface ReplicaLog {
-  readonly minPhysicalOffset: number;
-  readonly maxPhysicalOffset: number;
-  readonly writtenOffset: number;
-  readonly flushedOffset: number;
-  readonly logFileBytes: number;
-  /** Where the next byte must come from: the log's end and what waits there of an unfinished record. */
+/** The master's store. */
+export interface SourceLog extends Log {
+  /**
+   * Copies up to `bytes` written bytes of one file into `target`, asynchronously if they are not in memory.
+   * @returns the number of bytes copied; 0 if the log does not have them
+   * @throws on an I/O error
+   */
+  readLog(target: Buffer, at: number, offset: number, bytes: number): number | Promise<number>;
+}
+
+/** The slave's store. */
+export interface ReplicaLog extends Log {
+  /** The offset of the next expected byte: the end of the log plus any partial record. */
   readonly replicatedOffset: number;
-  /** Where the last whole record begins; -1 without any. */
+  /** The offset of the last whole record; -1 if there is none. */
   readonly lastRecordOffset: number;
-  /** Why nothing is taken now; undefined where it is. */
+  /** Why the store rejects writes; undefined if it is writable. */
   readonly refusal: { readonly message: string } | undefined;
   /**
-   * Takes bytes of the master's log that lie within one of its files. Whole records are appended in memory, as
-   * they are; what is left of an unfinished one waits for its rest. `writeReplicated` hands them on.
-   * @throws ReplicaError where these bytes can't stand there; StoreRefusedError
+   * Accepts bytes from within one file of the master's log. Whole records are appended in memory unchanged,
+   * for `writeReplicated`; a partial record is buffered.
+   * @throws ReplicaError if the bytes are invalid at this offset; StoreRefusedError
    */
   appendReplicated(physicalOffset: number, bytes: Buffer): void;
-  /** Hands what was appended to the kernel, at once. @throws StoreRefusedError where it can't; it is forgotten then */
+  /** Writes the appended records at once. @throws StoreRefusedError on failure, which discards them */
   writeReplicated(): void;
-  /** Forgets what waits of an unfinished record: its master will send it again. */
+  /** Drops the buffered partial record; the master will resend it. */
   dropUnfinished(): void;
-  /** Resolves when what was appended before is durable. @throws when a flush has failed */
+  /** Resolves when all earlier appends are durable. @throws if a flush has failed */
   flush(): Promise<void>;
-  /** The whole record at an offset, whether or not consumers may see it; undefined where none begins. */
+  /** The record that starts at an offset, if any, even if consumers can't see it yet. */
   readRecord(physicalOffset: number): Uint8Array | undefined;
-  onWritten(listener: () => void): void;
-  onWatermark(listener: () => void): void;
 }
 
 /**
- * Asks a master about its log before a slave follows it, by GET_BROKER_RUNTIME_INFO (28), VIEW_MESSAGE_BY_ID (33) and
- * GET_BROKER_CONFIG (26), which Apache serves too. Whoever starts the slave provides it, for the master of
- * now. A rejected promise means that the master could not be asked; the slave then waits and tries again.
+ * Queries the master's log before replication starts, with requests that Apache also serves. A rejection
+ * means that the master is unreachable; the slave retries later.
  */
 export interface MasterProbe {
-  /** `commitLogMinOffset` and `commitLogMaxOffset` of 28. */
+  /** `commitLogMinOffset` and `commitLogMaxOffset` from GET_BROKER_RUNTIME_INFO. */
   range(): Promise<{ minOffset: number; endOffset: number }>;
-  /** The record that begins at an offset, as stored, by 33; undefined where the master says that there is none. */
+  /** The stored record from VIEW_MESSAGE_BY_ID; undefined if the master has none at this offset. */
   record(physicalOffset: number): Promise<Uint8Array | undefined>;
-  /** `mappedFileSizeCommitLog` of 26; undefined where the master does not tell. */
+  /** `mappedFileSizeCommitLog` from GET_BROKER_CONFIG, if present. */
   logFileBytes(): Promise<number | undefined>;
 }
 
 /** A slave as its master sees it. */
 export interface SlaveState {
-  /** `ip:port` of its end of the connection. */
+  /** The remote `ip:port` of the connection. */
   readonly address: string;
-  /** What it says that it has; 0 before its first report, and where it has nothing. */
+  /** 0 before the first report, and for an empty slave. */
   readonly ackedOffset: number;
-  /** What was handed to its socket. */
+  /** The end of the bytes written to the socket. */
   readonly transferredOffset: number;
-  /** Bytes of the master's log that it lacks. */
+  /** The lag behind the master's log. */
   readonly gapBytes: number;
   /** Whether the gap is below the operator's limit (`haMaxGapNotInSync`). */
   readonly isInSync: boolean;
-  /** Of the last second that was counted. */
   readonly transferredBytesPerSecond: number;
 }
 
-/** What a slave is doing. */
 export type SlavePhase =
   /** There is no master to follow. */
   | "IDLE"
-  /** Connecting, comparing, or waiting for the next try. */
+  /** Connecting, comparing logs or backing off. */
   | "SEEKING"
-  /** Bytes come, or may come at any time. */
+  /** Connected and replicating. */
   | "FOLLOWING"
-  /** The logs do not fit: an operator has to decide. Asked again now and then. */
+  /** The logs don't match and an operator must decide. The comparison is repeated periodically. */
   | "REFUSING";
 
 /** A slave as it sees itself. */
@@ -101,11 +94,10 @@ export interface FollowerState {
   readonly phase: SlavePhase;
   /** `host:port` of the master's replication port; undefined without one. */
   readonly masterAddress: string | undefined;
-  /** Why it does not follow, for an operator; undefined where it does, or has only just begun. */
+  /** Why the slave is not following; undefined while following or on the first attempt. */
   readonly problem: string | undefined;
-  /** Wall clock of the last bytes from the master and of the last report to it; 0 without any. */
+  /** Wall-clock times of the last read and the last report; 0 if there was none. */
   readonly lastReadMs: number;
   readonly lastReportMs: number;
-  /** Bytes of the log that came in the last second that was counted. */
   readonly receivedBytesPerSecond: number;
 }

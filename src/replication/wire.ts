@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What goes over a replication connection. [RMQ DefaultHAConnection, DefaultHAClient]
+ * The replication wire format. [RMQ DefaultHAConnection, DefaultHAClient]
  *
  * ```
  * slave → master   report: slaveMaxOffset 8
- * master → slave   frame:  physicalOffset 8 · bodyBytes 4 · body (bytes of the log; none: a sign of life)
+ * master → slave   frame:  physicalOffset 8 · bodyBytes 4 · body (log bytes; empty in a heartbeat)
  * ```
  * A body lies within one file of the log and may begin and end anywhere in a record.
  */
@@ -12,7 +12,7 @@ import { Buffer } from "node:buffer";
 
 export const REPORT_BYTES = 8;
 export const FRAME_HEAD_BYTES = 12;
-/** Apache's slave has a buffer of 4 MiB and waits for ever for a frame that does not fit. */
+/** Apache's slave has a 4 MiB buffer and hangs on a larger frame. */
 export const MAX_BODY_BYTES = (4 << 20) - FRAME_HEAD_BYTES;
 
 export function writeOffset(target: Buffer, offset: number, at: number): void {
@@ -20,7 +20,7 @@ export function writeOffset(target: Buffer, offset: number, at: number): void {
   target.writeUInt32BE(offset % 0x100000000, at + 4);
 }
 
-/** Beyond the safe range a number that is no offset of any log. */
+/** Inexact beyond the safe integer range, which no real log reaches. */
 export function readOffset(source: Buffer, at: number): number {
   return source.readInt32BE(at) * 0x100000000 + source.readUInt32BE(at + 4);
 }
@@ -30,12 +30,12 @@ export function writeFrameHead(target: Buffer, physicalOffset: number, bodyBytes
   target.writeInt32BE(bodyBytes, at + 8);
 }
 
-/** Finds the last whole report in what a slave sends; reports come in pieces, and several at once. */
+/** Extracts the latest report from a slave's stream, in which reports may be split or coalesced. */
 export class ReportReader {
   #rest = Buffer.alloc(REPORT_BYTES);
   #restBytes = 0;
 
-  /** @returns the newest whole report of these bytes; undefined without one */
+  /** @returns the newest complete report, if any */
   read(bytes: Buffer): number | undefined {
     const total = this.#restBytes + bytes.length;
     const wholeEnd = total - total % REPORT_BYTES;
@@ -44,7 +44,7 @@ export class ReportReader {
       this.#restBytes = total;
       return undefined;
     }
-    // The last report begins in what was kept only if nothing but its own rest has come.
+    // Negative if the last complete report starts in the buffered remainder.
     const lastAt = wholeEnd - REPORT_BYTES - this.#restBytes;
     let report: number;
     if (lastAt < 0) {
@@ -60,20 +60,19 @@ export class ReportReader {
   }
 }
 
-/** Whom a `FrameReader` tells of what it finds. */
 export interface FrameListener {
-  /** A frame begins. Throws to refuse it. */
+  /** Called at the start of a frame. Throw to reject it. */
   onHead(physicalOffset: number, bodyBytes: number): void;
-  /** A part of its body, or all of it. */
+  /** Called with each piece of the body. */
   onBody(physicalOffset: number, bytes: Buffer): void;
 }
 
-/** Cuts a master's bytes into frames. Bodies are passed on as they come, in pieces, so nothing is gathered here. */
+/** Splits the master's stream into frames. Bodies are passed on in pieces, without buffering. */
 export class FrameReader {
   readonly #listener: FrameListener;
   #head = Buffer.alloc(FRAME_HEAD_BYTES);
   #headBytes = 0;
-  /** Where the next byte of the frame's body belongs. */
+  /** The log offset of the next body byte. */
   #bodyOffset = 0;
   #bodyRest = 0;
 
@@ -81,7 +80,7 @@ export class FrameReader {
     this.#listener = listener;
   }
 
-  /** @throws what the listener throws; nothing can be read any more then */
+  /** @throws the listener's error, after which the reader is unusable */
   read(bytes: Buffer): void {
     for (let at = 0; at < bytes.length;) {
       at += this.#bodyRest > 0 ? this.#takeBody(bytes, at) : this.#takeHead(bytes, at);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The broker itself, its counts, its files and its metadata. [RMQ AdminBrokerProcessor] */
+/** Admin requests for the broker's status, statistics, files and metadata. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { encodeBrokerStats } from "../../protocol/bodies/broker_stats.ts";
@@ -16,43 +16,31 @@ import type { Handler, Request } from "../../remoting/request.ts";
 import { slicedJson } from "../files/text_parts.ts";
 import type { ItemStats } from "../stats/statistics.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
+import type { MessageStore } from "../../store/message_store.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-export interface AdminStore {
-  /** Topics that have queues on disk. */
-  topics(): string[];
-  deleteExpiredFiles(): void;
-  queueIdsOf(topic: string): number[];
-  minOffset(topic: string, queueId: number): number;
-  maxOffset(topic: string, queueId: number): number;
-  queueEntry(
-    topic: string,
-    queueId: number,
-    queueOffset: number,
-  ): { physicalOffset: number; size: number; tagsCode: number } | undefined;
-}
+export type AdminStore = Pick<
+  MessageStore,
+  "topics" | "deleteExpiredFiles" | "queueIdsOf" | "minOffset" | "maxOffset" | "queueEntry"
+>;
 
 export interface AdminBrokerOptions {
   clock: Clock;
   store: AdminStore;
   topics: { get(topic: string): unknown; isSystemTopic(topic: string): boolean };
-  /** Forgets positions, queues and counts of a topic. */
+  /** Deletes a topic's consumer offsets, queues and statistics. */
   forgetTopic: (topic: string) => void;
   clients: { subscription(group: string, topic: string): AskedSubscription | undefined };
   statistics: { view(name: string, key: string): ItemStats | undefined };
-  /** The answer to GET_BROKER_RUNTIME_INFO. */
   runtimeInfo: () => ReadonlyMap<string, string>;
-  /** The answer to GET_BROKER_HA_STATUS. */
   haStatus: () => Uint8Array;
-  /** Values for `stringifyJson`: what slaves copy. */
+  /** The tables that slaves copy, as values for `stringifyJson`. */
   consumerOffsets: () => unknown;
   delayOffsets: () => unknown;
 }
 
-/** What a group wants of a topic. */
 export interface AskedSubscription extends SubscriptionData {
-  /** Whether a queue entry with this tags code is wanted. */
   matches(tagsCode: number): boolean;
 }
 
@@ -62,7 +50,7 @@ export function adminBrokerHandlers(options: AdminBrokerOptions): [number, Handl
     [RequestCode.VIEW_BROKER_STATS_DATA, (request) => viewStats(options, request)],
     [RequestCode.CLEAN_UNUSED_TOPIC, (request) => cleanUnusedTopics(options, request)],
     [RequestCode.DELETE_EXPIRED_COMMITLOG, (request) => deleteExpiredLog(options, request)],
-    [RequestCode.CLEAN_EXPIRED_CONSUMEQUEUE, () => SUCCESS_BY_ITSELF],
+    [RequestCode.CLEAN_EXPIRED_CONSUMEQUEUE, () => ALREADY_CLEAN],
     [RequestCode.QUERY_CONSUME_QUEUE, (request) => queryConsumeQueue(options, request)],
     [RequestCode.GET_BROKER_HA_STATUS, () => success(options.haStatus())],
     [RequestCode.GET_BROKER_EPOCH_CACHE, () => NO_CONTROLLER],
@@ -72,22 +60,21 @@ export function adminBrokerHandlers(options: AdminBrokerOptions): [number, Handl
   ];
 }
 
-/** Also what a master answers to RESET_MASTER_FLUSH_OFFSET, which concerns slaves. */
+/** Also the response to RESET_MASTER_FLUSH_OFFSET, which a master ignores. */
 const SUCCESS: Response = { code: ResponseCode.SUCCESS };
 
-/** Queues follow the log: what the log has lost is cut off them whenever a log file is deleted. */
-const SUCCESS_BY_ITSELF: Response = {
+const ALREADY_CLEAN: Response = {
   code: ResponseCode.SUCCESS,
   remark: "queues are cleaned whenever a file of the CommitLog is deleted",
 };
 
-/** There is no controller here. The trailing blank is Apache's. */
+/** The trailing space is Apache's. */
 const NO_CONTROLLER: Response = {
   code: ResponseCode.SYSTEM_ERROR,
   remark: "this request only for controllerMode ",
 };
 
-/** Entries in one answer to QUERY_CONSUME_QUEUE. */
+/** Limits one QUERY_CONSUME_QUEUE response. */
 const MAX_QUEUE_ENTRIES = 10_000;
 
 async function allConsumerOffsets({ clock, consumerOffsets }: AdminBrokerOptions): Promise<Response> {
@@ -98,7 +85,7 @@ function success(body: Uint8Array): Response {
   return { code: ResponseCode.SUCCESS, body };
 }
 
-/** SYSTEM_ERROR is what tools and the exporter take for "not counted". */
+/** Tools and the exporter read SYSTEM_ERROR as "no such statistic". */
 function viewStats({ statistics }: AdminBrokerOptions, request: Request): Response {
   const { statsName, statsKey } = brokerStatsRequest.decode(request.fields);
   const stats = statistics.view(statsName, statsKey);
@@ -106,7 +93,7 @@ function viewStats({ statistics }: AdminBrokerOptions, request: Request): Respon
   return success(encodeBrokerStats(stats));
 }
 
-/** Removes what is left of topics that the table does not know: positions would make groups skip messages of a new one. */
+/** Removes leftovers of unknown topics, including offsets that would skip messages of a recreated topic. */
 function cleanUnusedTopics({ store, topics, forgetTopic }: AdminBrokerOptions, request: Request): Response {
   const unused = store.topics()
     .filter((topic) =>
@@ -123,13 +110,12 @@ function cleanUnusedTopics({ store, topics, forgetTopic }: AdminBrokerOptions, r
 
 function deleteExpiredLog({ store }: AdminBrokerOptions, request: Request): Response {
   store.deleteExpiredFiles();
-  logger.info("expired files are deleted now at the wish of {peer}", {
-    peer: formatAddress(request.connection.remote),
-  });
+  const peer = formatAddress(request.connection.remote);
+  logger.info("deleting expired files at the request of {peer}", { peer });
   return SUCCESS;
 }
 
-/** Entries of one queue from `index` on; with a group, whether each would be given to it. */
+/** A queue's entries from `index` on; with a group, also whether each matches its subscription. */
 function queryConsumeQueue({ store, clients }: AdminBrokerOptions, request: Request): Response {
   const { topic, queueId, index, count, consumerGroup } = queryConsumeQueueRequest.decode(request.fields);
   if (!store.queueIdsOf(topic).includes(queueId)) throw refused(`${queueId}@${topic} is not exist!`);
@@ -141,7 +127,7 @@ function queryConsumeQueue({ store, clients }: AdminBrokerOptions, request: Requ
   for (let at = Math.max(index, minQueueIndex); at < end; at++) {
     const entry = store.queueEntry(topic, queueId, at);
     if (entry === undefined) break;
-    // one that holds several messages is shown once
+    // Show a batch entry only once.
     if (entry.physicalOffset === queueData.at(-1)?.physicOffset) continue;
     queueData.push({
       eval: subscription?.matches(entry.tagsCode) ?? false,

@@ -13,28 +13,29 @@ import type { Handler, Request } from "../../remoting/request.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** The operator's configuration, made where it is loaded. */
+/** The configuration of the running broker. */
 export interface LiveConfig {
-  /** Grows with every change. */
+  /** Advances with every change. */
   readonly version: DataVersion;
-  /** Every key with its value now, defaults included. */
+  /** Every key with its current value, including defaults. */
   values(): Iterable<readonly [key: string, value: string]>;
-  /** Java properties, such as the body of a request, as keys and values. @throws Error with a sentence */
+  /** Parses Java properties text. @throws if it is malformed */
   parse(text: string): ReadonlyMap<string, string>;
   /**
-   * Applies and keeps what can be changed; keys that nobody knows are ignored. May say what the operator must
-   * know, such as that a key takes effect after a restart. @throws Error with a sentence: nothing was changed
+   * Applies and saves changes, ignoring unknown keys.
+   * @returns a note for the operator, such as that a key needs a restart
+   * @throws if the update fails; nothing is changed
    */
   update(changes: ReadonlyMap<string, string>): string | undefined;
 }
 
 export interface AdminConfigOptions {
   config: LiveConfig;
-  /** `configBlackList` as it was at start: keys that can't be changed by a request. */
+  /** `configBlackList` as of startup: keys that requests can't change. */
   blackList: readonly string[];
-  /** After `brokerPermission` was changed: what name servers know of all topics is out of date. */
+  /** Called after `brokerPermission` changes, which outdates every registered topic. */
   onPermissionChanged: () => void;
-  /** After `namesrvAddr` was changed. */
+  /** Called after `namesrvAddr` changes. */
   onNameServersChanged: () => void;
 }
 
@@ -46,7 +47,7 @@ export function adminConfigHandlers(options: AdminConfigOptions): [number, Handl
   ];
 }
 
-/** Keys by which a request could reach files that are none of its business. */
+/** These keys would give a request access to arbitrary files. */
 const ALWAYS_FORBIDDEN = ["brokerConfigPath", "rocketmqHome", "configBlackList"];
 
 /** An absent body changes nothing, and succeeds. */
@@ -70,7 +71,7 @@ function updateConfig(
   return { code: ResponseCode.SUCCESS, remark };
 }
 
-/** Lines `key=value`, sorted, nothing escaped, as tools have always been given them. */
+/** Sorted, unescaped `key=value` lines, as tools expect. */
 function getConfig({ config }: AdminConfigOptions): Response {
   const lines = [...config.values()].map(([key, value]) => `${key}=${value}\n`).sort();
   return {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * When a message may be acknowledged: when the log's watermarks that the policy names have passed its end.
- * SYNC flush waits for *flushed*, everything else for *written*; a SYNC_MASTER waits at the same time until slaves
- * have it. A message that says WAIT=false waits for *written* only. [RMQ CommitLog.handleDiskFlushAndHA]
+ * A message is acknowledged once the required watermarks have passed its end. SYNC flush waits for *flushed*,
+ * everything else for *written*. A SYNC_MASTER also waits for slaves, in parallel. A message with WAIT=false
+ * waits for *written* only. [RMQ CommitLog.handleDiskFlushAndHA]
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import { sendNow } from "../../base/turn.ts";
@@ -11,19 +11,18 @@ import type { StoreRefusedError } from "../../store/types.ts";
 import type { ReplicaPolicy, Replicas } from "./replica_policy.ts";
 
 /**
- * How waiting ended. FLUSH_TIMEOUT: stored, but not flushed in time. SLAVE_…: stored here, but no slave is known to
- * have it. An error: not stored.
+ * FLUSH_TIMEOUT: stored, but not flushed in time. SLAVE_…: stored locally, but not confirmed by slaves. An
+ * error: not stored.
  */
 export type Outcome = LocalOutcome | ReplicaOutcome;
 type LocalOutcome = "STORED" | "FLUSH_TIMEOUT" | StoreRefusedError;
 
-/** What is watched of the store. */
 export interface Watermarks {
   readonly writtenOffset: number;
   readonly flushedOffset: number;
   /** End of the log as appended. */
   readonly maxPhysicalOffset: number;
-  /** Hands to slaves what was appended, if it is much, before the turn ends. Tells nobody else. */
+  /** Sends a large backlog of appended bytes to slaves before the turn ends. Notifies no other listener. */
   writeEarly(): void;
   onWatermark(listener: () => void): void;
   onLoss(listener: (fromOffset: number, error: StoreRefusedError) => void): void;
@@ -36,11 +35,11 @@ export class Durability {
   #flushTimeoutMs: number;
   #forWritten = new WaiterQueue<LocalOutcome>();
   #forFlushed = new WaiterQueue<LocalOutcome>();
-  /** Who waits for slaves once it is written here. */
+  /** Waiters that move on to `#replicas` once their record is written. */
   #forSlaves = new WaiterQueue<Outcome>();
   #replicas: ReplicaWait | undefined;
   #timer: Timer | undefined;
-  /** Why records were taken back last. */
+  /** The cause of the last rollback. */
   #lost: StoreRefusedError | undefined;
 
   constructor(
@@ -49,7 +48,7 @@ export class Durability {
       clock: Clock;
       flushMode: "SYNC" | "ASYNC";
       syncFlushTimeoutMs: number;
-      /** Absent: nobody waits for slaves. */
+      /** Undefined if sends don't wait for slaves. */
       replication?: { policy: ReplicaPolicy; replicas: Replicas } | undefined;
     },
   ) {
@@ -66,23 +65,23 @@ export class Durability {
   }
 
   /**
-   * Calls `settle` once, when the record that ends at `endOffset` is as safe as the policy asks, or never will
-   * be. Records must be given in the order of the log.
-   * @param mayWait false: the sender does not want to wait for a flush, nor for slaves
+   * Calls `settle` once, when the record ending at `endOffset` meets the policy or has failed to. Call in log
+   * order.
+   * @param mayWait false skips waiting for the flush and for slaves
    */
   when(endOffset: number, mayWait: boolean, settle: (outcome: Outcome) => void): void {
     this.add({ endOffset, dueMs: 0, settle }, mayWait);
   }
 
-  /** The same for one who waits, without a function made for it. */
+  /** Like `when`, without allocating a closure. */
   add(waiter: Waiter<Outcome>, mayWait: boolean): void {
-    // Taken back before anybody waited, by a later one of the same request: others will have its place.
+    // A later record of the same request rolled this one back, and its offset will be reused.
     if (this.#lost !== undefined && waiter.endOffset > this.#store.maxPhysicalOffset) {
       return waiter.settle(this.#lost);
     }
-    if (this.#replicas === undefined || !mayWait) return this.#addHere(waiter, mayWait);
+    if (this.#replicas === undefined || !mayWait) return this.#addLocal(waiter, mayWait);
     if (this.#waitsForFlush) this.#addToBoth(waiter, this.#replicas);
-    // No slave has what is not written here, so that one comes after the other.
+    // Slaves only receive written bytes, so the two waits are sequential.
     else if (waiter.endOffset > this.#store.writtenOffset || !this.#forSlaves.isEmpty) {
       this.#forSlaves.push(waiter);
     } else this.#replicas.add(waiter);
@@ -92,29 +91,26 @@ export class Durability {
   /** Waits for disk and slaves at the same time. */
   #addToBoth(waiter: Waiter<Outcome>, replicas: ReplicaWait): void {
     const { endOffset } = waiter;
-    const both = new Both((outcome) => waiter.settle(outcome));
-    this.#addHere({ endOffset, dueMs: 0, settle: both.onHere }, true);
+    const both = new JoinedOutcome((outcome) => waiter.settle(outcome));
+    this.#addLocal({ endOffset, dueMs: 0, settle: both.onLocal }, true);
     replicas.add({ endOffset, dueMs: 0, settle: both.onReplicas });
   }
 
-  /** Waits for what concerns this broker's own disk. */
-  #addHere(waiter: Waiter<LocalOutcome>, mayWait: boolean): void {
+  /** Waits for the local disk. */
+  #addLocal(waiter: Waiter<LocalOutcome>, mayWait: boolean): void {
     const { endOffset } = waiter;
     if (!this.#waitsForFlush || !mayWait) {
       if (endOffset <= this.#store.writtenOffset) waiter.settle("STORED");
       else this.#forWritten.push(waiter);
       return;
     }
-    if (endOffset <= this.#store.flushedOffset) {
-      waiter.settle("STORED");
-      return;
-    }
+    if (endOffset <= this.#store.flushedOffset) return waiter.settle("STORED");
     waiter.dueMs = this.#clock.monotonicMs() + this.#flushTimeoutMs;
     this.#forFlushed.push(waiter);
     this.#timer ??= this.#clock.after(this.#flushTimeoutMs, () => this.#onTimeout());
   }
 
-  /** Stops the timer; who still waits is not answered. */
+  /** Stops the timers; pending waiters are never settled. */
   stop(): void {
     this.#timer?.cancel();
     this.#replicas?.stop();
@@ -147,10 +143,10 @@ export class Durability {
   }
 }
 
-/** Settles when both are known: with what slaves came to, if that is worse. What is not stored is told at once. */
-class Both {
+/** Joins the local and replica outcomes; a replica problem takes precedence. An error settles at once. */
+class JoinedOutcome {
   readonly #settle: (outcome: Outcome) => void;
-  #here: LocalOutcome | undefined;
+  #local: LocalOutcome | undefined;
   #replicas: ReplicaOutcome | undefined;
   #isSettled = false;
 
@@ -158,8 +154,8 @@ class Both {
     this.#settle = settle;
   }
 
-  readonly onHere = (outcome: LocalOutcome): void => {
-    this.#here = outcome;
+  readonly onLocal = (outcome: LocalOutcome): void => {
+    this.#local = outcome;
     this.#settleIfKnown();
   };
 
@@ -169,26 +165,26 @@ class Both {
   };
 
   #settleIfKnown(): void {
-    const here = this.#here;
+    const local = this.#local;
     const replicas = this.#replicas;
     if (this.#isSettled) return;
-    const failed = typeof here === "object" ? here : typeof replicas === "object" ? replicas : undefined;
-    if (failed === undefined && (here === undefined || replicas === undefined)) return;
+    const failed = typeof local === "object" ? local : typeof replicas === "object" ? replicas : undefined;
+    if (failed === undefined && (local === undefined || replicas === undefined)) return;
     this.#isSettled = true;
-    this.#settle(failed ?? (replicas !== "STORED" ? replicas! : here!));
+    this.#settle(failed ?? (replicas !== "STORED" ? replicas! : local!));
   }
 }
 
-/** Who waits until the log's watermark has reached `endOffset`. */
+/** Waits for a watermark to reach `endOffset`. */
 export interface Waiter<O> {
   readonly endOffset: number;
-  /** When waiting ends in any case; set by whoever keeps the queue. */
+  /** The deadline, set by the queue's owner. */
   dueMs: number;
   /** Called once. */
   settle(outcome: O): void;
 }
 
-/** Who waits for a watermark, in the order of offsets, and so of deadlines. */
+/** Waiters in offset order, which is also deadline order. */
 export class WaiterQueue<O> {
   #waiters: Waiter<O>[] = [];
   #head = 0;
@@ -205,9 +201,9 @@ export class WaiterQueue<O> {
     this.takeUpTo(offset, (waiter) => waiter.settle(outcome));
   }
 
-  /** Gives away those who wait for no more than `offset`. */
+  /** Removes the waiters up to `offset` and passes each to `take`. */
   takeUpTo(offset: number, take: (waiter: Waiter<O>) => void): void {
-    // Who is told may store more, which may fail, and then there is another array.
+    // Don't cache the array: a callback may append, and a failed append replaces it.
     while (this.#head < this.#waiters.length && this.#waiters[this.#head].endOffset <= offset) {
       take(this.#waiters[this.#head++]);
     }
@@ -221,7 +217,7 @@ export class WaiterQueue<O> {
     for (const waiter of waiters) if (waiter.endOffset > offset) waiter.settle(outcome);
   }
 
-  /** Settles those whose time is up. @returns when the next one is due; undefined without any */
+  /** Settles the expired waiters. @returns the next deadline, if any */
   expire(nowMs: number, outcome: O): number | undefined {
     while (this.#head < this.#waiters.length && this.#waiters[this.#head].dueMs <= nowMs) {
       this.#waiters[this.#head++].settle(outcome);
@@ -241,23 +237,23 @@ export class WaiterQueue<O> {
   }
 }
 
-/** What waiting for slaves came to. In each of the first three cases the message is stored. */
+/** The message is stored locally unless the outcome is an error. */
 export type ReplicaOutcome = "STORED" | "SLAVE_NOT_AVAILABLE" | "SLAVE_TIMEOUT" | StoreRefusedError;
 
-/** Who waits for a number of slaves. */
+/** The waiters that need the same number of slaves. */
 interface Waiting {
   readonly queue: WaiterQueue<ReplicaOutcome>;
-  /** How far the log was ever acknowledged by so many: what they have, they keep when they leave. */
+  /** The highest offset that this many slaves have acknowledged. It stays valid after they disconnect. */
   reachedOffset: number;
 }
 
-/** Senders that wait until enough slaves have their messages. */
+/** Holds sends until enough slaves have acknowledged them. */
 export class ReplicaWait {
   readonly #policy: ReplicaPolicy;
   readonly #replicas: Replicas;
   readonly #clock: Clock;
   readonly #nowMs: TurnValue<number>;
-  /** By the number of slaves that are waited for. */
+  /** Keyed by the number of slaves required. */
   readonly #waiting = new Map<number, Waiting>();
   #timer: Timer | undefined;
   /** Whether a slave is in sync. */
@@ -272,7 +268,7 @@ export class ReplicaWait {
     replicas.onAcked(() => this.#onAcked());
   }
 
-  /** Settles one who waits, once. Records must be given in the order of the log. */
+  /** Each waiter is settled once. Call in log order. */
   add(waiter: Waiter<ReplicaOutcome>): void {
     const { timeoutMs, tellsAtOnce } = this.#policy;
     const count = this.#policy.slaveCount(this.#replicas);

@@ -5,24 +5,19 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import { MessageIllegalError, StoreRefusedError } from "../../store/types.ts";
 import type { Outcome } from "./durability.ts";
 
-/** What a sender is told when the store did not take its message: an error of the store as code and remark. */
+/** Maps a store error to a response code and remark. Other errors pass through. */
 export function asResponseError(error: unknown): unknown {
   if (error instanceof MessageIllegalError) {
     return new ResponseError(ResponseCode.MESSAGE_ILLEGAL, error.message, { cause: error });
   }
   if (error instanceof StoreRefusedError) {
-    return new ResponseError(
-      ResponseCode.SERVICE_NOT_AVAILABLE,
-      `service not available now: ${error.message}`,
-      {
-        cause: error,
-      },
-    );
+    const remark = `service not available now: ${error.message}`;
+    return new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, remark, { cause: error });
   }
   return error;
 }
 
-/** What `attempt` gives. @throws ResponseError for what the store says */
+/** Runs `attempt`. @throws ResponseError in place of a store error */
 export function mapStoreErrors<T>(attempt: () => T): T {
   try {
     return attempt();
@@ -31,7 +26,7 @@ export function mapStoreErrors<T>(attempt: () => T): T {
   }
 }
 
-/** What is stored, but not as safely as was asked for: its status in Apache, and what the sender is told. */
+/** Outcomes for a message that is stored with less durability than configured. */
 const STORED_ONLY = {
   FLUSH_TIMEOUT: {
     code: ResponseCode.FLUSH_DISK_TIMEOUT,
@@ -41,21 +36,21 @@ const STORED_ONLY = {
   SLAVE_NOT_AVAILABLE: {
     code: ResponseCode.SLAVE_NOT_AVAILABLE,
     status: "SLAVE_NOT_AVAILABLE",
-    remark: "stored, but there is no slave that could have it in time",
+    remark: "stored, but no slave is in sync",
   },
   SLAVE_TIMEOUT: {
     code: ResponseCode.FLUSH_SLAVE_TIMEOUT,
     status: "FLUSH_SLAVE_TIMEOUT",
-    remark: "stored, but slaves did not say in time that they have it",
+    remark: "stored, but not acknowledged by slaves in time",
   },
 };
 
-/** Apache's name for an outcome that is not good enough. [RMQ PutMessageStatus] */
+/** Apache's name for an unsuccessful outcome. [RMQ PutMessageStatus] */
 export function statusName(outcome: Exclude<Outcome, "STORED">): string {
   return typeof outcome === "string" ? STORED_ONLY[outcome].status : outcome.message;
 }
 
-/** The answer to a send: `stored` where it is, with the code that says how safely. */
+/** The response to a send: `stored` with the outcome's code, or an error response. */
 export function sendAnswer(outcome: Outcome, stored: Response): Response {
   if (outcome === "STORED") return stored;
   if (typeof outcome === "string") {

@@ -1,50 +1,49 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How many slaves must have a message before its sender is told that it is stored.
+ * How many slaves must have a message before the send is acknowledged.
  *
- * Without `inSyncReplicas`, SYNC_MASTER means what 4.9 and the documents promise: one slave has it, and where none
- * can have it in time the sender is told so at once. With it, it means what 5.x makes of it: so many members, the
- * master included; 1 waits for nobody. [RMQ CommitLog.calcNeedAckNums; 4.9 CommitLog.submitReplicaRequest]
+ * Without `inSyncReplicas`, SYNC_MASTER works as in 4.9 and Apache's documentation: it waits for one slave,
+ * and responds at once if none is in sync. With the key, it works as in 5.x: the number includes the master,
+ * so 1 waits for no slave. [RMQ CommitLog.calcNeedAckNums; 4.9 CommitLog.submitReplicaRequest]
  */
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 
 export interface ReplicaSettings {
   readonly brokerRole: "ASYNC_MASTER" | "SYNC_MASTER" | "SLAVE";
-  /** `inSyncReplicas`; undefined where nobody has set it. */
+  /** Undefined if not configured. */
   readonly inSyncReplicas: number | undefined;
-  /** `minInSyncReplicas` */
   readonly minInSyncReplicas: number;
   /** `enableAutoInSyncReplicas` */
   readonly autoInSyncReplicas: boolean;
-  /** `enableSlaveActingMaster`: only then the two above count. */
+  /** `enableSlaveActingMaster`; required for `minInSyncReplicas` and `autoInSyncReplicas` to apply. */
   readonly slaveActingMaster: boolean;
   /** `slaveTimeout` */
   readonly slaveTimeoutMs: number;
 }
 
-/** What slaves have of the log. */
+/** The slaves' replication progress. */
 export interface Replicas {
   /** The offset up to which at least `count` slaves have the log; -1 with fewer slaves. */
   ackedBy(count: number): number;
   /** How many slaves are connected and not too far behind. */
   inSyncCount(): number;
-  /** Calls `listener` when slaves have more. */
+  /** Calls `listener` when a slave acknowledges more of the log. */
   onAcked(listener: () => void): void;
 }
 
 export interface ReplicaPolicy {
   /** How long a sender waits for slaves. */
   readonly timeoutMs: number;
-  /** Whether a sender is told at once when no slave is in sync. */
+  /** Whether to respond without waiting if no slave is in sync. */
   readonly tellsAtOnce: boolean;
-  /** Slaves that must have what is stored now; 0: none. */
+  /** How many slaves must acknowledge a message stored now. */
   slaveCount(replicas: Replicas): number;
-  /** @throws ResponseError where members are missing without which nothing may be stored; absent: never */
+  /** @throws ResponseError if too few replicas are in sync to accept a message */
   readonly requireMembers?: (replicas: Replicas) => void;
 }
 
-/** Undefined: nobody waits for slaves. */
+/** Undefined if sends don't wait for slaves. */
 export function replicaPolicy(settings: ReplicaSettings): ReplicaPolicy | undefined {
   const { inSyncReplicas, slaveTimeoutMs: timeoutMs } = settings;
   if (settings.brokerRole !== "SYNC_MASTER") return undefined;
@@ -54,7 +53,7 @@ export function replicaPolicy(settings: ReplicaSettings): ReplicaPolicy | undefi
   return { timeoutMs, tellsAtOnce: false, slaveCount: () => inSyncReplicas - 1 };
 }
 
-/** With fewer members than are needed nothing is stored; `autoInSyncReplicas` asks for fewer while some are missing. */
+/** Rejects sends without a quorum. `autoInSyncReplicas` lowers the quorum while replicas are missing. */
 function actingMasterPolicy(settings: ReplicaSettings): ReplicaPolicy {
   const { inSyncReplicas = 2, minInSyncReplicas, autoInSyncReplicas, slaveTimeoutMs: timeoutMs } = settings;
   const membersNeeded = (replicas: Replicas) => {

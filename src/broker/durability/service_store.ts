@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { MessageStore } from "../../store/message_store.ts";
 
-/** What the services of a master use of its store. */
+/** The part of the store that a master's services use. */
 export type ServiceStore = Pick<
   MessageStore,
   | "append"

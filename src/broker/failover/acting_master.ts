@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * When a slave does its master's work: from when its master is gone, as all name servers that answer say, and answers
- * nobody, until it comes back. A master that only name servers do not see (they may have been restarted, or a network
- * is torn) does its work itself. Of several slaves the one with the smallest id does. What must not overlap does not: the services of
- * one time have ended before those of the next begin. [RMQ BrokerController.changeSpecialServiceStatus]
+ * Decides when a slave acts as master: while no reachable name server lists the master and the master does
+ * not respond. A master that is merely unlisted (after a name server restart or a partition) keeps its role.
+ * Of several slaves, the one with the smallest id acts. Services stop completely before they start again.
+ * [RMQ BrokerController.changeSpecialServiceStatus]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** Something of a master that a slave does in its place. May be started again after each stop. */
+/** A service that an acting master runs. It can be restarted after each stop. */
 export interface ActingService {
   start(): void;
-  /** Ends what is under way, and keeps how far it has come. */
+  /** Finishes the work in flight and saves its progress. */
   stop(): Promise<void>;
 }
 
@@ -21,39 +21,39 @@ export interface ActingMasterOptions {
   clock: Clock;
   brokerId: number;
   /**
-   * How often it is looked who is there (`syncBrokerMemberGroupPeriod`), and how long nobody must have been: a name
-   * server that was just started may not have heard of the master yet.
+   * The polling interval (`syncBrokerMemberGroupPeriod`), and also how long the master must be absent: it may
+   * not have registered yet with a name server that has just started.
    */
   lookIntervalMs: number;
-  /** Whether this slave knows of no master, and none of its own with another log. */
+  /** Whether no master is known and the log has not diverged. */
   isFree: () => boolean;
-  /** Ids of the members that name servers know; undefined where none of them answers. */
+  /** The registered broker ids; undefined if no name server responds. */
   memberIds: () => Promise<ReadonlySet<number> | undefined>;
-  /** Whether the master says, where it was last, that it is there and does its work. Must end by itself. */
+  /** Whether the master is active at its last known address. Must time out by itself. */
   isMasterThere: () => Promise<boolean>;
   services: readonly ActingService[];
 }
 
-/** A pause for a master that has said that it comes back. */
+/** A pause in acting, for a master that has announced its return. */
 export interface Pause {
-  /** Resolves when this broker has done its last work for it. */
+  /** Resolves when all services have stopped. */
   readonly ready: Promise<void>;
-  /** It does not come after all. */
+  /** Ends the pause early, because the master is not returning. */
   end(): void;
 }
 
-/** A master that has said that it comes back, and does not, is waited for so long; several times, together. */
-const ANNOUNCED_MS = 60_000;
-/** Of the time after a pause, this part may be paused again. */
-const REGAINED_PART = 1 / 4;
-/** For less it is not worth while to begin and to end. */
+/** The pause budget: the total wait for masters that announce themselves but don't return. */
+const PAUSE_BUDGET_MS = 60_000;
+/** The budget refills by this fraction of the time since the last pause. */
+const REFILL_RATE = 1 / 4;
+/** A shorter pause is not worth restarting the services. */
 const SHORTEST_PAUSE_MS = 5000;
 
 export class ActingMaster {
   readonly #options: ActingMasterOptions;
   #timer: Timer | undefined;
-  #looking: Promise<void> | undefined;
-  /** What begins and ends, one after the other. */
+  #checking: Promise<void> | undefined;
+  /** Serializes starts and stops. */
   #work: Promise<void> = Promise.resolve();
   #isWanted = false;
   #isActing = false;
@@ -62,20 +62,19 @@ export class ActingMaster {
   #freeSinceMs: number | undefined;
   #isHidden = false;
   #pause: { readonly sinceMs: number; readonly untilMs: number } | undefined;
-  /** How long it may be paused for a master that does not come, and since when that grows. */
-  #leftMs = ANNOUNCED_MS;
+  /** The remaining pause budget, and when it began to refill. */
+  #leftMs = PAUSE_BUDGET_MS;
   #leftSinceMs = -Infinity;
 
   constructor(options: ActingMasterOptions) {
     this.#options = options;
   }
 
-  /** Whether this broker does its master's work now. */
   get isActing(): boolean {
     return this.#isActing && this.#isWanted;
   }
 
-  /** The same, and while it begins or ends. */
+  /** Like `isActing`, but also true while services start or stop. */
   get isBusy(): boolean {
     return this.#isActing || this.#isWanted || this.#isEnding;
   }
@@ -85,26 +84,25 @@ export class ActingMaster {
     this.#timer = clock.every(lookIntervalMs, () => this.look());
   }
 
-  /** To be called when the master may have come or gone. */
+  /** Call when the master may have gone offline or returned. */
   look(): void {
     if (this.#isStopped) return;
-    // whoever is being asked just now need not have answered
+    // Stop at once, without waiting for a check in flight.
     if (!this.#mayAct()) void this.#want(false);
-    this.#looking ??= this.#look().finally(() => this.#looking = undefined);
+    this.#checking ??= this.#check().finally(() => this.#checking = undefined);
   }
 
   /**
-   * The master is about to come back: this broker pauses for a minute at most, or until that is not true any more.
-   * @returns undefined where it was said too often, and no master came: then nothing changes
+   * Pauses for up to a minute, because the master is about to return.
+   * @returns undefined, without pausing, if false announcements have used up the budget
    */
   yield(): Pause | undefined {
     this.#endLapsedPause();
     const window = this.#pause ?? this.#nextPause();
     if (window === undefined) return undefined;
-    // its own, also where one takes over from another
+    // Copy the window, so that each announcement can end only its own pause.
     const pause = this.#pause = { ...window };
     const end = () => {
-      // another one may have begun since
       if (this.#pause === pause) this.#endPause();
     };
     return { ready: this.#want(false), end };
@@ -113,20 +111,20 @@ export class ActingMaster {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
-    await this.#looking;
+    await this.#checking;
     await this.#want(false);
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { isFree, clock, lookIntervalMs } = this.#options;
     this.#endLapsedPause();
     if (!isFree()) {
-      // a master that was announced has come, and may go again
+      // The announced master has returned, and may fail again.
       this.#pause = undefined;
-      this.#leftMs = ANNOUNCED_MS;
+      this.#leftMs = PAUSE_BUDGET_MS;
     }
     const isAlone = this.#mayAct() && await this.#isFirst() && !await this.#isMasterHidden();
-    // asked again: the master may have come meanwhile
+    // Check again: the master may have returned in the meantime.
     if (!isAlone || !this.#mayAct()) {
       this.#freeSinceMs = undefined;
       return await this.#want(false);
@@ -143,8 +141,8 @@ export class ActingMaster {
 
   #nextPause(): { sinceMs: number; untilMs: number } | undefined {
     const nowMs = this.#options.clock.monotonicMs();
-    const regainedMs = (nowMs - this.#leftSinceMs) * REGAINED_PART;
-    this.#leftMs = Math.min(ANNOUNCED_MS, this.#leftMs + regainedMs);
+    const regainedMs = (nowMs - this.#leftSinceMs) * REFILL_RATE;
+    this.#leftMs = Math.min(PAUSE_BUDGET_MS, this.#leftMs + regainedMs);
     this.#leftSinceMs = nowMs;
     return this.#leftMs < SHORTEST_PAUSE_MS ? undefined : { sinceMs: nowMs, untilMs: nowMs + this.#leftMs };
   }
@@ -166,16 +164,14 @@ export class ActingMaster {
 
   async #isFirst(): Promise<boolean> {
     const ids = await this.#options.memberIds();
-    // without name servers nobody knows: what goes on, goes on
+    // Without name servers, keep the current state.
     if (ids === undefined) return this.#isWanted;
     return !ids.has(0) && [...ids].every((id) => id >= this.#options.brokerId);
   }
 
   async #isMasterHidden(): Promise<boolean> {
     const isHidden = await this.#options.isMasterThere();
-    if (isHidden && !this.#isHidden) {
-      logger.warn("no name server knows the master, but it answers: it is left to its work");
-    }
+    if (isHidden && !this.#isHidden) logger.warn("the master is unregistered but responds: not taking over");
     return this.#isHidden = isHidden;
   }
 
@@ -189,15 +185,13 @@ export class ActingMaster {
 
   #begin(): void {
     if (this.#isActing) return;
-    logger.info(
-      "the master is gone: this slave does its work, and hands to other brokers what has to be stored",
-    );
+    logger.info("the master is offline: acting as master and forwarding writes to other brokers");
     this.#isActing = true;
     for (const service of this.#options.services) {
       try {
         service.start();
       } catch (error) {
-        logger.error("a part of the master's work can't be done here: {error}", { error });
+        logger.error("can't start an acting-master service: {error}", { error });
       }
     }
   }
@@ -206,13 +200,13 @@ export class ActingMaster {
     if (!this.#isActing) return;
     this.#isActing = false;
     this.#isEnding = true;
-    // side by side: the master waits for it
+    // Stop in parallel, because the master is waiting.
     const ends = await Promise.allSettled(this.#options.services.map((service) => service.stop()));
     for (const end of ends) {
       if (end.status === "fulfilled") continue;
-      logger.error("a part of the master's work does not end as it should: {error}", { error: end.reason });
+      logger.error("can't stop an acting-master service: {error}", { error: end.reason });
     }
     this.#isEnding = false;
-    logger.info("this slave does its master's work no longer");
+    logger.info("stopped acting as master");
   }
 }

@@ -1,12 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-import { ServiceStore } from "../durability/service_store.ts";
+import type { ServiceStore } from "../durability/service_store.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { EscapeLog } from "./escape_log.ts";
 
-/**
- * A slave's store for the services of its master: they read what is here, and what they append goes elsewhere. So
- * watermarks are those of what goes elsewhere.
- */
+/** The store of an acting master's services: reads are local, appends and watermarks use the `EscapeLog`. */
 export function actingStore(store: MessageStore, log: EscapeLog): ServiceStore {
   return {
     get minPhysicalOffset() {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A master says that it is about to come back. Nobody has to prove who he is, so a slave asks what it can: the name of
- * the set, and whether it knows the place, or the sender speaks of his own, or a master of that name answers there. It
- * pauses no longer than the connection lasts over which it was told: a master that dies again is not waited for.
+ * Handles a master's announcement that it is about to return. Announcements are not authenticated, so the
+ * slave checks plausibility: the brokerName must match, and the address must be known, be the sender's own,
+ * or respond as that master. The pause ends with the connection, in case the master fails again.
  */
 import { getLogger } from "@logtape/logtape";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -18,30 +18,27 @@ const logger = getLogger(["rmq", "broker"]);
 
 export interface AnnouncementOptions extends LivingMasterOptions {
   replicaSet: Pick<ReplicaSet, "announced" | "hasNoMaster" | "lastMaster">;
-  /** Absent where this slave does nothing in its master's place. */
+  /** Undefined if this slave never acts as master. */
   acting: Pick<ActingMaster, "yield"> | undefined;
 }
 
-/** What a slave does that is told of its master; resolves when it has done its last work for it. */
+/** The returned handler resolves once the slave has stopped acting as master. */
 export function onAnnouncement(options: AnnouncementOptions): HaInfoOptions["onAnnounced"] {
   const { acting, replicaSet } = options;
   return async (master, connection) => {
     if (!await isPlausible(options, master, connection)) {
-      logger.warn("{peer} says that the master is about to be at {address}, which is not believed", {
+      logger.warn("rejected an implausible announcement from {peer} of a master at {address}", {
         peer: formatAddress(connection.remote),
         address: master.address ?? master.haAddress,
       });
-      throw new ResponseError(
-        ResponseCode.NO_PERMISSION,
-        "this is not the master of this slave, as far as it can tell",
-      );
+      throw new ResponseError(ResponseCode.NO_PERMISSION, "not recognized as the master of this slave");
     }
     if (acting !== undefined) {
       const pause = acting.yield();
       if (pause === undefined) {
         throw new ResponseError(
           ResponseCode.SYSTEM_BUSY,
-          "the slave was told too often of a master that did not come",
+          "too many announcements without a master returning",
         );
       }
       connection.onClose(() => pause.end());
@@ -61,7 +58,7 @@ async function isPlausible(
   if (haAddress === lastMaster.haAddress || (address !== undefined && address === lastMaster.address)) {
     return true;
   }
-  // elsewhere; while name servers know a living master it is there and nowhere else
+  // A new address is plausible only while no master is registered.
   if (address === undefined || !hasNoMaster) return false;
   if (brokerName !== undefined && hostOf(address) === connection.remote.host) return true;
   return await isNamedMasterAt(options, address);

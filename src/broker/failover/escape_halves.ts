@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a slave that stands in for its master does with open transactions: it hands their halves to other masters,
- * which ask the producers. Nobody settles them here any more. [RMQ TransactionalMessageServiceImpl.check]
+ * An acting master forwards open half messages to other masters, which then run the transaction checks. A
+ * forwarded transaction is never finished locally. [RMQ TransactionalMessageServiceImpl.check]
  *
- * Apache hands over a half that nobody takes ten times and then leaves it out; here it waits, for another master or
- * its own.
+ * Apache drops a half message after ten failed attempts; rmq keeps it until a master is available.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -26,21 +25,21 @@ const logger = getLogger(["rmq", "broker"]);
 
 export interface EscapeHalvesOptions {
   store: Pick<TransactionStore, "maxOffset" | "getMessages">;
-  /** As they are when this broker begins to stand in. */
+  /** Loads the transaction state when this broker starts acting. */
   open: () => Transactions;
-  /** Resolves when another master has the half. */
+  /** Resolves when another master has stored the half message. */
   send: (draft: MessageDraft) => Promise<StoredElsewhere>;
   clock: Clock;
 }
 
-/** Halves of which it is remembered where they went, for producers that decide by themselves. */
+/** How many destinations are remembered, for producers that end their transaction without a check. */
 const MAX_PLACES = 100_000;
-/** Halves that nobody has taken are tried again after so long. */
+/** The minimum pause between rounds. */
 const PAUSE_MS = 2000;
-/** Pauses are so many times as long as the round before: it may read a million halves that nobody takes. */
+/** Scales the pause with the last round's duration: a round may read a million rejected half messages. */
 const PAUSE_FACTOR = 2;
 const BATCH_COUNT = 32;
-/** After so many halves of a topic, one after the other, that nobody took, a round leaves it alone. */
+/** A round skips a topic after this many consecutive rejections. */
 const MAX_REFUSED = 32;
 
 export class EscapeHalves {
@@ -59,18 +58,18 @@ export class EscapeHalves {
   start(): void {
     this.#isStopped = false;
     const transactions = this.#transactions = this.#options.open();
-    // what was handed over behind one that nobody takes is not told by the progress
+    // Saved progress stops at the first rejected half message, so it misses later ones that were forwarded.
     for (const queueOffset of this.#places.keys()) transactions.leaveOut(queueOffset);
     transactions.start();
     this.#run();
   }
 
-  /** Where the half at a queue offset went; undefined where it is still here, or it is not known any more. */
+  /** Where a half message was forwarded; undefined if it is still here or has been forgotten. */
   placeOf(queueOffset: number): StoredElsewhere | undefined {
     return this.#places.get(queueOffset);
   }
 
-  /** Ends after the halves that are under way. */
+  /** Waits for the half messages in flight. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -83,11 +82,7 @@ export class EscapeHalves {
     const { clock } = this.#options;
     const startMs = clock.monotonicMs();
     this.#round = this.#walk().catch((error) => {
-      if (!this.#hasFailed) {
-        logger.warn("open transactions can't be handed to another master, it is tried again: {error}", {
-          error,
-        });
-      }
+      if (!this.#hasFailed) logger.warn("can't forward open transactions, will retry: {error}", { error });
       this.#hasFailed = true;
     }).then(() => {
       this.#transactions?.keepProgress();

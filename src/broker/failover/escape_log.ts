@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The log of a slave that stands in for its master: what is appended is stored by other brokers, never here. To those
- * who append it looks like a log: offsets grow, a watermark follows them when messages are stored, and where one
- * could not be stored, all behind it that are not settled count as lost, as after a failed write. So a failure may
- * bring messages twice, and leaves none out.
+ * The log of an acting master: appended messages are stored by other brokers, never locally. It behaves like
+ * a real log: offsets grow, and a watermark follows as messages are stored. If one message fails, all later
+ * pending ones count as lost, as after a failed write. A failure can duplicate messages but skips none.
  *
- * A topic whose message nobody took is tried again alone, after a pause: nothing else goes on its way meanwhile, for
- * all that is behind it would be sent again and again.
+ * A rejected topic is retried after a backoff, with nothing else in flight. Otherwise the messages behind it
+ * would be sent again on every attempt.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -23,7 +22,7 @@ export interface EscapeLogOptions {
 
 interface Entry {
   readonly endOffset: number;
-  state: "UNDER_WAY" | "STORED" | "FAILED";
+  state: "IN_FLIGHT" | "STORED" | "FAILED";
   readonly settles: ((outcome: Outcome) => void)[];
 }
 
@@ -32,90 +31,87 @@ interface Pause {
   readonly delayMs: number;
 }
 
-/** Beyond all offsets of a real log: those who know both kinds take what lies there for stored. */
+/** Above every real log offset, so that real offsets compare as already stored. */
 const FIRST_OFFSET = 2 ** 52;
 const FIRST_PAUSE_MS = 500;
 const MAX_PAUSE_MS = 30_000;
 const MAX_TOPICS = 10_000;
-/** Bodies on their way, also of messages that count as lost. One alone may be longer. */
-const MAX_BYTES_UNDER_WAY = 32 << 20;
-/** So long others wait for a topic that is to be tried again: its next try comes sooner. */
+/** Includes messages that already count as lost. A single message may exceed the limit. */
+const MAX_BYTES_IN_FLIGHT = 32 << 20;
+/** How long other topics yield to a topic that is due for a retry; longer than its retry interval. */
 const TURN_MS = 1000;
 
 export class EscapeLog {
   readonly #options: EscapeLogOptions;
-  /** Not settled, in their order. */
+  /** Pending entries, in order. */
   #entries: Entry[] = [];
   #nextOffset = FIRST_OFFSET;
   #isOpen = false;
-  /** Of a topic whose messages nobody took before. */
+  /** The retry in flight for a rejected topic. */
   #probe: Entry | undefined;
-  /** Until then nothing else is taken, so that such a topic finds nothing under way. */
+  /** Other topics are rejected until then, so that the log drains for a retry. */
   #turnUntilMs = -Infinity;
-  #bytesUnderWay = 0;
+  #bytesInFlight = 0;
   readonly #pauses = new Map<string, Pause>();
   readonly #watermarkListeners: (() => void)[] = [];
   readonly #lossListeners: (() => void)[] = [];
-  #quiet: (() => void)[] = [];
+  #flushWaiters: (() => void)[] = [];
 
   constructor(options: EscapeLogOptions) {
     this.#options = options;
   }
 
-  /** From now on it takes messages. */
+  /** Starts accepting messages. */
   open(): void {
     this.#isOpen = true;
     this.#pauses.clear();
     this.#turnUntilMs = -Infinity;
   }
 
-  /** Takes nothing more; resolves when all that is under way is settled. */
+  /** Stops accepting messages and waits for those in flight. */
   async close(): Promise<void> {
     this.#isOpen = false;
     await this.flush();
   }
 
-  /** End of what was appended. */
   get writtenOffset(): number {
     return this.#nextOffset;
   }
 
-  /** Everything before is stored by other brokers, or counts as lost. */
+  /** Every earlier message is stored by another broker or counts as lost. */
   get flushedOffset(): number {
     return this.#entries.length === 0 ? this.#nextOffset : this.#entries[0].endOffset - 1;
   }
 
-  /** Resolves when everything that was appended before is settled. */
+  /** Resolves when no message is pending. */
   flush(): Promise<void> {
     if (this.#entries.length === 0) return Promise.resolve();
-    return new Promise((resolve) => this.#quiet.push(resolve));
+    return new Promise((resolve) => this.#flushWaiters.push(resolve));
   }
 
-  /** @throws StoreRefusedError while nothing can be taken, or nobody takes messages of this topic */
+  /** @throws StoreRefusedError if the log is closed or busy, or the topic is backing off */
   append(draft: MessageDraft): Appended {
     const { clock } = this.#options;
-    if (!this.#isOpen) throw refused("this broker is a slave, and its master does what it asks for");
-    if (this.#probe !== undefined) {
-      throw refused("it is just tried whether other brokers take messages again");
-    }
+    if (!this.#isOpen) throw refused("this broker is a slave and is not acting as master");
+    if (this.#probe !== undefined) throw refused("a retry to another broker is in flight");
     const pause = this.#pauses.get(draft.topic);
     this.#requireTurn(draft.topic, pause);
     const bytes = draft.body.length + draft.properties.length;
-    if (this.#bytesUnderWay > 0 && this.#bytesUnderWay + bytes > MAX_BYTES_UNDER_WAY) {
-      throw refused("so much is on its way to other brokers that no more is taken now");
+    if (this.#bytesInFlight > 0 && this.#bytesInFlight + bytes > MAX_BYTES_IN_FLIGHT) {
+      throw refused("too many bytes in flight to other brokers");
     }
     const physicalOffset = this.#nextOffset++;
-    const entry: Entry = { endOffset: this.#nextOffset, state: "UNDER_WAY", settles: [] };
+    const entry: Entry = { endOffset: this.#nextOffset, state: "IN_FLIGHT", settles: [] };
     this.#entries.push(entry);
     if (pause !== undefined) {
       this.#probe = entry;
       this.#turnUntilMs = -Infinity;
     }
-    this.#bytesUnderWay += bytes;
-    this.#options.send(draft).finally(() => this.#bytesUnderWay -= bytes).then(
+    this.#bytesInFlight += bytes;
+    this.#options.send(draft).finally(() => this.#bytesInFlight -= bytes).then(
       () => {
         if (this.#pauses.delete(draft.topic)) {
-          logger.info("other brokers take messages of {topic} again", { topic: draft.topic });
+          logger.info("other brokers accept messages for {topic} again", { topic: draft.topic });
         }
         this.#onEnd(entry, "STORED");
       },
@@ -127,25 +123,25 @@ export class EscapeLog {
     return { physicalOffset, queueOffset: 0, endOffset: entry.endOffset, storeTimestampMs: clock.nowMs() };
   }
 
-  /** @throws StoreRefusedError while a topic's pause lasts, or another one's pause is over, and that one is to be tried */
+  /** @throws StoreRefusedError while the topic is backing off, or another topic is due for a retry */
   #requireTurn(topic: string, pause: Pause | undefined): void {
     const nowMs = this.#options.clock.monotonicMs();
     if (pause === undefined) {
-      if (nowMs < this.#turnUntilMs) throw refused("a topic that nobody took is to be tried again first");
+      if (nowMs < this.#turnUntilMs) throw refused("waiting for the retry of another topic");
       return;
     }
     const isOver = nowMs >= pause.untilMs;
     if (isOver && this.#entries.length === 0) return;
-    // who waits for it comes again soon; where nobody does, the others go on
+    // Reserve a turn. It expires if the caller does not retry.
     if (isOver) this.#turnUntilMs = nowMs + TURN_MS;
-    throw refused(`no other broker takes messages of ${topic} now`);
+    throw refused(`no other broker accepts messages for ${topic}`);
   }
 
-  /** Calls back when all up to `endOffset` is stored, or one of it could not be. */
+  /** Calls `settle` when every message up to `endOffset` is stored, or one has failed. */
   when(endOffset: number, settle: (outcome: Outcome) => void): void {
     const [first] = this.#entries;
     const entry = first && this.#entries[endOffset - first.endOffset];
-    // an offset of the real log, or one that was settled before anybody asked
+    // The offset belongs to the real log or is already settled.
     if (entry === undefined) settle("STORED");
     else entry.settles.push(settle);
   }
@@ -168,21 +164,19 @@ export class EscapeLog {
     const lost = entries.length > 0 && entries[0].state === "FAILED" ? entries.splice(0) : [];
     for (const { settles } of stored) for (const settle of settles) settle("STORED");
     if (lost.length > 0) {
-      const error = refused("no other broker has stored it");
+      const error = refused("no other broker has stored the message");
       for (const listener of this.#lossListeners) listener();
       for (const { settles } of lost) for (const settle of settles) settle(error);
     }
     if (stored.length + lost.length > 0) { for (const listener of this.#watermarkListeners) listener(); }
-    if (entries.length === 0) { for (const resolve of this.#quiet.splice(0)) resolve(); }
+    if (entries.length === 0) { for (const resolve of this.#flushWaiters.splice(0)) resolve(); }
   }
 
   #pause(topic: string, error: unknown): void {
     const before = this.#pauses.get(topic);
     const nowMs = this.#options.clock.monotonicMs();
     if (before !== undefined && nowMs < before.untilMs) return;
-    if (before === undefined) {
-      logger.warn("no other broker takes a message of {topic}, so it waits: {error}", { topic, error });
-    }
+    if (before === undefined) logger.warn("can't forward to {topic}, will retry: {error}", { topic, error });
     if (this.#pauses.size >= MAX_TOPICS) this.#pauses.clear();
     const delayMs = Math.min(before === undefined ? FIRST_PAUSE_MS : before.delayMs * 2, MAX_PAUSE_MS);
     this.#pauses.set(topic, { untilMs: nowMs + delayMs, delayMs });

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A message that this broker may not store, as it is sent to another one. Its properties must ask there for nothing
- * that was done for it here: its delay is over, its moment has come. [RMQ EscapeBridge]
+ * Prepares a message for forwarding to another broker. Properties that were already handled here, such as an
+ * elapsed delay, are removed so that the target does not apply them again. [RMQ EscapeBridge]
  */
 import { DEFAULT_TOPIC } from "../../protocol/bodies/topic_config.ts";
 import type { SendRequest } from "../../protocol/headers/send.ts";
@@ -15,42 +15,41 @@ import { HALF_TOPIC } from "../transactions/half.ts";
 
 /** A message on its way to another broker. */
 export interface Escaping {
-  /** Where it belongs. */
   readonly topic: string;
-  /** The queue that it has to come to; undefined: any. */
+  /** Undefined for any queue. */
   readonly queueId: number | undefined;
-  /** Messages with the same text must come to the same broker; undefined: any broker that has the topic. */
+  /** Messages with the same key must reach the same broker; undefined for any broker with the topic. */
   readonly together: string | undefined;
-  /** Topics of which a broker must have one, in this order, where nobody has `topic`. */
+  /** Topics to route by, in order, if no broker has `topic`. */
   readonly besides: readonly string[];
   readonly sysFlag: number;
   readonly properties: string;
   readonly group: string | undefined;
 }
 
-/** What a broker says of a message it has put somewhere, and must not be told again elsewhere. */
-const OF_THIS_PLACE: readonly string[] = [
+/** Properties that are valid only on the broker that stored the message. */
+const LOCAL_PROPERTIES: readonly string[] = [
   Property.REAL_TOPIC,
   Property.REAL_QUEUE_ID,
   Property.INNER_MULTI_QUEUE_OFFSET,
   Property.CRC32,
 ];
-const OF_THE_WHEEL: readonly string[] = [
+const WHEEL_PROPERTIES: readonly string[] = [
   Property.TIMER_OUT_MS,
   Property.TIMER_ENQUEUE_MS,
   Property.TIMER_DEQUEUE_MS,
 ];
 
-/** @param reviveTopic where check points and acknowledgements of pops are */
+/** @param reviveTopic the topic of pop checkpoints and acks */
 export function escaping(draft: MessageDraft, reviveTopic: string): Escaping {
   const properties = new Map(draft.propertyMap);
   const { topic } = draft;
   if (topic === HALF_TOPIC) return escapingHalf(draft, properties);
   if (topic === TIMER_TOPIC) return escapingTimer(draft, properties);
-  for (const name of OF_THIS_PLACE) properties.delete(name);
+  for (const name of LOCAL_PROPERTIES) properties.delete(name);
   const group = properties.get(Property.PRODUCER_GROUP);
   if (topic === reviveTopic) return escapingRevive(draft, properties);
-  // it would wait once more, or be taken for the half of a transaction
+  // The target would delay the message again or treat it as a half message.
   for (const name of [Property.DELAY, Property.TRANSACTION_PREPARED, ...TIMER_REQUESTS]) {
     properties.delete(name);
   }
@@ -62,11 +61,11 @@ export function escaping(draft: MessageDraft, reviveTopic: string): Escaping {
   };
 }
 
-/** The other broker asks the producer about it. */
+/** The target runs the transaction check. */
 function escapingHalf(draft: MessageDraft, properties: Map<string, string>): Escaping {
   const topic = properties.get(Property.REAL_TOPIC) ?? draft.topic;
-  for (const name of OF_THIS_PLACE) properties.delete(name);
-  // it names a place in this broker's queue
+  for (const name of LOCAL_PROPERTIES) properties.delete(name);
+  // This offset refers to a local queue.
   properties.delete(Property.TRANSACTION_PREPARED_QUEUE_OFFSET);
   properties.set(Property.TRANSACTION_PREPARED, "true");
   return {
@@ -77,15 +76,15 @@ function escapingHalf(draft: MessageDraft, properties: Map<string, string>): Esc
   };
 }
 
-/** A message whose moment is too far away for the wheel: the other broker lets it wait on. */
+/** A timed message that is due beyond the wheel's range keeps waiting on the target. */
 function escapingTimer(draft: MessageDraft, properties: Map<string, string>): Escaping {
   const topic = properties.get(Property.REAL_TOPIC) ?? draft.topic;
   const outMs = Number(properties.get(Property.TIMER_OUT_MS));
-  for (const name of [...OF_THIS_PLACE, ...OF_THE_WHEEL, ...TIMER_REQUESTS]) properties.delete(name);
-  // one more than the moment of its slot, so that it comes to the same one
+  for (const name of [...LOCAL_PROPERTIES, ...WHEEL_PROPERTIES, ...TIMER_REQUESTS]) properties.delete(name);
+  // +1 ms rounds up to the same timer slot on the other broker.
   properties.set(Property.TIMER_DELIVER_MS, String(outMs + 1));
   return {
-    // one that takes back another must find it
+    // A recall must reach the same broker as the message it recalls.
     ...{ topic, queueId: undefined, together: topic },
     besides: besidesOf(topic, properties),
     group: properties.get(Property.PRODUCER_GROUP),
@@ -94,7 +93,7 @@ function escapingTimer(draft: MessageDraft, properties: Map<string, string>): Es
   };
 }
 
-/** Acknowledgements must come to their check point: to the same queue of the same broker. */
+/** Acks must reach the same broker and queue as their checkpoint. */
 function escapingRevive(draft: MessageDraft, properties: Map<string, string>): Escaping {
   const topic = poppedTopicOf(properties.get(Property.UNIQ_KEY)) ?? draft.topic;
   return {
@@ -107,22 +106,22 @@ function escapingRevive(draft: MessageDraft, properties: Map<string, string>): E
 }
 
 /**
- * Keys of check points and acknowledgements begin `topic@queueId@offset@group@`. A broker that has the topic itself can
- * give out again what was popped from its retry topic. [RMQ PopMessageUtil]
+ * Keys of checkpoints and acks start with `topic@queueId@offset@group@`. A broker that has the original topic
+ * can redeliver messages popped from its retry topic. [RMQ PopMessageUtil]
  */
 function poppedTopicOf(uniqueKey = ""): string | undefined {
   const [topic, , , group] = uniqueKey.split("@");
   return topic && group ? normalTopicOf(topic, group) : undefined;
 }
 
-/** A broker that has the topic which is retried makes the retry topic when something is sent to it. */
+/** A broker that has the original topic creates the retry topic on the first send. */
 function besidesOf(topic: string, properties: ReadonlyMap<string, string>): string[] {
   if (!isRetryTopic(topic)) return [];
   const retried = properties.get(Property.RETRY_TOPIC);
   return retried === undefined || retried === topic ? [] : [retried];
 }
 
-/** @param group who is said to send it where the message does not tell */
+/** @param group the producer group to use if the message has none */
 export function sendRequestOf(
   draft: MessageDraft,
   message: Escaping,
@@ -141,7 +140,7 @@ export function sendRequestOf(
     properties: message.properties,
     reconsumeTimes: draft.reconsumeTimes,
     unitMode: false,
-    // whether it is a dead letter was decided when it was given back
+    // The dead-letter decision was made when the message was sent back.
     maxReconsumeTimes: 0x7fffffff,
     batch: false,
   };

@@ -4,7 +4,7 @@ import { isWritable } from "../../protocol/bodies/topic_config.ts";
 import { MASTER_ID, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 
-/** A master of the cluster that takes messages of a topic. */
+/** A master in the cluster that accepts messages for a topic. */
 export interface EscapeTarget {
   readonly brokerName: string;
   readonly address: string;
@@ -14,29 +14,29 @@ export interface EscapeTarget {
 export interface EscapeRoutesOptions {
   clock: Clock;
   clusterName: string;
-  /** Of this broker: messages go elsewhere. */
+  /** This broker's name, which is never a target. */
   brokerName: string;
-  /** Asks a name server; undefined where the topic is nowhere. Rejects when none answers. */
+  /** Asks a name server; undefined if the topic has no route. Rejects if no name server responds. */
   route: (topic: string) => Promise<TopicRouteData | undefined>;
 }
 
-/** How long a route is believed. */
+/** How long a route is cached. */
 const FRESH_MS = 5000;
 const MAX_TOPICS = 10_000;
-/** A target that takes nothing for so long is given up: what has to stay together is better off elsewhere than nowhere. */
-const PATIENCE_MS = 5000;
+/** A sticky target is replaced after failing for this long: splitting messages beats not storing them. */
+const MAX_FAILING_MS = 5000;
 
 interface Chosen {
   readonly brokerName: string;
-  /** When it began to take nothing; undefined while it takes messages. */
+  /** When it started failing; undefined while it accepts messages. */
   refusesSinceMs: number | undefined;
 }
 
-/** Which other masters take messages of a topic. */
+/** Chooses the masters to which messages are forwarded. */
 export class EscapeRoutes {
   readonly #options: EscapeRoutesOptions;
   readonly #known = new Map<string, { askedMs: number; targets: Promise<readonly EscapeTarget[]> }>();
-  /** Where messages that must stay together went, by what keeps them together. */
+  /** The sticky target for each affinity key. */
   readonly #chosen = new Map<string, Chosen>();
   #turn = 0;
 
@@ -44,7 +44,7 @@ export class EscapeRoutes {
     this.#options = options;
   }
 
-  /** All masters of the topic but this broker's, sorted by name. Rejects when no name server answers. */
+  /** The other masters of a topic, sorted by name. Rejects if no name server responds. */
   targets(topic: string): Promise<readonly EscapeTarget[]> {
     const nowMs = this.#options.clock.monotonicMs();
     const known = this.#known.get(topic);
@@ -56,25 +56,25 @@ export class EscapeRoutes {
     return targets;
   }
 
-  /** Asks again next time. */
+  /** Drops the cached route. */
   forget(topic: string): void {
     this.#known.delete(topic);
   }
 
-  /** The targets in the order in which they are to be tried: each is first in its turn. */
+  /** The targets in round-robin order. */
   inTurn(targets: readonly EscapeTarget[]): EscapeTarget[] {
     if (targets.length === 0) return [];
     const first = this.#turn++ % targets.length;
     return [...targets.slice(first), ...targets.slice(0, first)];
   }
 
-  /** Always the same target for the same `together`, as long as it is there and takes messages. */
+  /** The same target for the same key, as long as it is listed and accepts messages. */
   together(targets: readonly EscapeTarget[], together: string): EscapeTarget | undefined {
     if (targets.length === 0) return undefined;
     const chosen = this.#chosen.get(together);
     const before = targets.findIndex(({ brokerName }) => brokerName === chosen?.brokerName);
     const refusesSinceMs = chosen?.refusesSinceMs ?? Infinity;
-    const isGivenUp = this.#options.clock.monotonicMs() - refusesSinceMs >= PATIENCE_MS;
+    const isGivenUp = this.#options.clock.monotonicMs() - refusesSinceMs >= MAX_FAILING_MS;
     if (before >= 0 && !isGivenUp) return targets[before];
     const at = before >= 0
       ? (before + 1) % targets.length
@@ -84,7 +84,7 @@ export class EscapeRoutes {
     return targets[at];
   }
 
-  /** To be told whether a target took a message that has to stay together with others. */
+  /** Records whether a sticky target accepted a message. */
   noteAnswer({ brokerName }: EscapeTarget, together: string, isTaken: boolean): void {
     const chosen = this.#chosen.get(together);
     if (chosen?.brokerName !== brokerName) return;
@@ -105,7 +105,7 @@ function targetsOf(
   return queueDatas.flatMap(({ brokerName, perm, writeQueueNums }) => {
     const broker = brokerDatas.find((data) => data.brokerName === brokerName && data.cluster === clusterName);
     const address = broker?.brokerAddrs.get(MASTER_ID);
-    // a slave that stands in for a master may not be written to
+    // An acting master is not writable.
     if (brokerName === own || address === undefined || !isWritable(perm) || writeQueueNums <= 0) return [];
     return [{ brokerName, address, writeQueueCount: writeQueueNums }];
   }).sort((a, b) => (a.brokerName < b.brokerName ? -1 : 1));

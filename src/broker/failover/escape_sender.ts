@@ -13,14 +13,14 @@ export interface EscapeSenderOptions {
   client: Pick<RemotingClient, "request">;
   routes: EscapeRoutes;
   reviveTopic: string;
-  /** Who is said to send messages that don't tell. */
+  /** The producer group for messages that have none. */
   group: string;
 }
 
 /** [RMQ EscapeBridge.SEND_TIMEOUT] */
 const TIMEOUT_MS = 3000;
 const MAX_TRIES = 3;
-/** The message is stored; all but the first say: less safely than the other broker would like. */
+/** All these codes mean stored, though only SUCCESS with the configured durability. */
 const STORED: readonly number[] = [
   ResponseCode.SUCCESS,
   ResponseCode.FLUSH_DISK_TIMEOUT,
@@ -28,15 +28,14 @@ const STORED: readonly number[] = [
   ResponseCode.SLAVE_NOT_AVAILABLE,
 ];
 
-/** Where a message went. */
+/** Where a message was forwarded. */
 export interface StoredElsewhere {
-  /** Of the broker that has it. */
   readonly address: string;
-  /** Its answer, as to any sender. */
+  /** The fields of the send response. */
   readonly fields: Fields | null;
 }
 
-/** Has messages stored by other masters of the cluster. */
+/** Forwards messages to other masters in the cluster. */
 export class EscapeSender {
   readonly #options: EscapeSenderOptions;
   #queueTurn = 0;
@@ -45,7 +44,7 @@ export class EscapeSender {
     this.#options = options;
   }
 
-  /** Resolves when another master has stored the message. Rejects with what the last one that was tried said. */
+  /** Resolves when another master has stored the message. Rejects with the last target's error. */
   async send(draft: MessageDraft): Promise<StoredElsewhere> {
     const { routes, reviveTopic } = this.#options;
     const message = escaping(draft, reviveTopic);
@@ -79,7 +78,7 @@ export class EscapeSender {
     return chosen === undefined ? [] : [chosen];
   }
 
-  /** Those that have another topic, too; where none has it, all. */
+  /** The targets that also have `topic`, or all of them if none has it. */
   async #withTopic(targets: readonly EscapeTarget[], topic: string): Promise<readonly EscapeTarget[]> {
     const names = new Set((await this.#options.routes.targets(topic)).map(({ brokerName }) => brokerName));
     const both = targets.filter(({ brokerName }) => names.has(brokerName));
@@ -89,7 +88,7 @@ export class EscapeSender {
   async #sendTo(target: EscapeTarget, draft: MessageDraft, message: Escaping): Promise<StoredElsewhere> {
     const { client, group } = this.#options;
     const queueId = (message.queueId ?? this.#queueTurn++) % target.writeQueueCount;
-    // a topic that is yet to be made has as many queues as the other broker likes
+    // The target picks the queue if it may have to create the topic.
     const request = sendRequestOf(draft, message, message.besides.length > 0 ? -1 : queueId, group);
     const answer = await client.request(target.address, {
       code: RequestCode.SEND_MESSAGE_V2,

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * One table of the broker as Apache keeps it: `config/<name>.json`, with the content before in `.bak`. Either
- * side reads what the other wrote. A table that can't be read is an error, never an empty table: a broker that
- * forgot its consumer offsets would skip or repeat everything.
+ * A broker table in Apache's format: `config/<name>.json`, with the previous content in `.bak`. An unreadable
+ * table is an error, never an empty table: a broker that lost its consumer offsets would skip or redeliver
+ * every message.
  */
 import { getLogger } from "@logtape/logtape";
 import { Buffer } from "node:buffer";
@@ -19,12 +19,11 @@ import { textParts } from "./text_parts.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** How long a write that failed waits for its next try. */
 const RETRY_MS = 5000;
-/** What is written soon waits for so many times as long as writing took last: a large table is much work. */
+/** A deferred write waits this many times the last write's duration, because large tables are costly. */
 const PAUSE_FACTOR = 10;
-/** Errors that say nothing of the content: it may well be good, and newer than the backup. */
-const OF_THIS_PROCESS = new Set(["EACCES", "EPERM", "EMFILE", "ENFILE"]);
+/** These errors say nothing about the content, which may be valid and newer than the backup. */
+const ACCESS_ERRORS = new Set(["EACCES", "EPERM", "EMFILE", "ENFILE"]);
 
 /** Neither the file nor its backup can be read. Nothing was changed. */
 export class ConfigFileError extends Error {
@@ -44,11 +43,11 @@ export class JsonFile {
   #replacesBackup = true;
   /** How long the last write took. */
   #tookMs = 0;
-  /** What is to be written soon, until it is durable; outdated where it has changed since that began. */
+  /** The deferred write, until it is durable. `isOutdated`: the content changed after the write began. */
   #pending: { content: () => unknown; timer: Timer; isOutdated: boolean } | undefined;
-  /** Resolves when nothing is written in pieces. */
+  /** Resolves when no `writeInPieces` is running. */
   #writing: Promise<void> = Promise.resolve();
-  /** Calls of `write` that have succeeded: what was being written in pieces is older. */
+  /** Counts successful `write` calls; each supersedes a running `writeInPieces`. */
   #writeCount = 0;
 
   constructor(files: Files, clock: Clock, path: string) {
@@ -59,9 +58,9 @@ export class JsonFile {
   }
 
   /**
-   * What `decode` makes of the file, or of its backup where the file is missing, empty or broken; undefined
-   * where there is neither. A `MalformedError` thrown by `decode` counts as broken.
-   * @throws ConfigFileError when there is something, but nothing that can be read, or this process may not
+   * Decodes the file, or its backup if the file is missing, empty or corrupt; undefined if neither exists. A
+   * `MalformedError` from `decode` counts as corruption.
+   * @throws ConfigFileError if neither is readable, or if this process can't open one
    */
   load<T>(decode: (object: JsonObject) => T): T | undefined {
     const main = this.#read(this.#path, decode);
@@ -71,8 +70,8 @@ export class JsonFile {
       this.#replacesBackup = false;
       const reason = main.kind === "broken" ? main.error.message : `it is ${main.kind}`;
       logger.warn(
-        "{path} can't be read ({reason}): its backup is used, so the last change may be missing. Look whether " +
-          "topics and groups are as they should be",
+        "{path} can't be read ({reason}): its backup is used, so the last change may be missing. " +
+          "Check your topics and groups",
         { path: this.#path, reason },
       );
       return backup.value;
@@ -85,25 +84,20 @@ export class JsonFile {
       throw new ConfigFileError(this.#path, message, { cause: broken.error });
     }
     if (main.kind === "empty" || backup.kind === "empty") {
-      logger.warn("{path} is empty and so is the table", { path: this.#path });
+      logger.warn("{path} is empty: starting with an empty table", { path: this.#path });
     }
     return undefined;
   }
 
-  /** Writes `value` (as for `stringifyJson`); durable on return. @throws ResponseError when it can't be written */
+  /** Serializes like `stringifyJson`; durable on return. @throws ResponseError if the write fails */
   write(value: unknown): void {
     const startMs = this.#clock.monotonicMs();
     const content = Buffer.from([...jsonPieces(value)].join(""));
     try {
       this.#files.replace(this.#path, content, this.#replacesBackup ? this.#backup : undefined);
     } catch (error) {
-      throw new ResponseError(
-        ResponseCode.SYSTEM_ERROR,
-        `${this.#path} can't be written: ${messageOf(error)}`,
-        {
-          cause: error,
-        },
-      );
+      const remark = `${this.#path} can't be written: ${messageOf(error)}`;
+      throw new ResponseError(ResponseCode.SYSTEM_ERROR, remark, { cause: error });
     }
     this.#tookMs = this.#clock.monotonicMs() - startMs;
     this.#replacesBackup = true;
@@ -113,8 +107,8 @@ export class JsonFile {
   }
 
   /**
-   * Writes soon what `content` gives then, once for all calls before, in pieces; a failure is logged and tried again.
-   * For changes that would come about again by themselves if they were lost.
+   * Schedules a background write of `content()`, coalescing repeated calls. A failure is logged and retried.
+   * Use it for changes that would be redone automatically if lost.
    */
   writeSoon(content: () => unknown): void {
     if (this.#pending === undefined) return this.#schedule(content, this.#tookMs * PAUSE_FACTOR);
@@ -122,14 +116,15 @@ export class JsonFile {
     this.#pending.isOutdated = true;
   }
 
-  /** Whether something is to be written soon. */
+  /** Whether a deferred write is outstanding. */
   get isPending(): boolean {
     return this.#pending !== undefined;
   }
 
   /**
-   * Writes now what was to be written soon; durable on return, and nothing is under way when the promise resolves.
-   * @throws ResponseError when it can't be written
+   * Performs the deferred write now; durable on return. The promise resolves when background writes have
+   * ended.
+   * @throws ResponseError if the write fails
    */
   flush(): Promise<void> {
     if (this.#pending !== undefined) this.write(this.#pending.content());
@@ -137,9 +132,9 @@ export class JsonFile {
   }
 
   /**
-   * Writes pieces of text, and lets others be served between them and while their bytes go to the device; only
-   * the new name is synced at once. Durable when the promise resolves.
-   * @returns whether the file has been replaced: not where `write` was called meanwhile, which is newer
+   * Writes text in pieces, yielding between them and during the data sync; only the rename blocks. Durable
+   * when the promise resolves.
+   * @returns false if a `write` call superseded this content
    */
   writeInPieces(pieces: Iterable<string>): Promise<boolean> {
     const count = this.#writeCount;
@@ -149,7 +144,7 @@ export class JsonFile {
   }
 
   async #writePieces(pieces: Iterable<string>, isWanted: () => boolean): Promise<boolean> {
-    // Not the name that `write` uses, which may come between.
+    // Differs from the temporary name of `write`, which may run in between.
     const temporary = `${this.#path}.pieces.tmp`;
     this.#files.remove(temporary);
     const file = this.#files.create(temporary, 0);
@@ -195,11 +190,7 @@ export class JsonFile {
       if (pending.isOutdated) this.writeSoon(pending.content);
     } catch (error) {
       if (this.#pending !== pending) return;
-      logger.error("{path} can't be written: {error}; tried again in {seconds} s", {
-        path: this.#path,
-        error,
-        seconds: RETRY_MS / 1000,
-      });
+      logger.error("{path} can't be written, will retry: {error}", { path: this.#path, error });
       this.#schedule(pending.content, RETRY_MS);
     }
   }
@@ -211,10 +202,8 @@ export class JsonFile {
     } catch (error) {
       const { code = "" } = error as { code?: string };
       if (code === "ENOENT") return { kind: "missing" };
-      if (OF_THIS_PROCESS.has(code)) {
-        const message = `it is there, but this process can't open it (${
-          messageOf(error)
-        }); nothing was changed`;
+      if (ACCESS_ERRORS.has(code)) {
+        const message = `this process can't open it (${messageOf(error)}); nothing was changed`;
         throw new ConfigFileError(path, message, { cause: error });
       }
       return { kind: "broken", error: error instanceof Error ? error : new Error(String(error)) };

@@ -2,23 +2,22 @@
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { parseJsonObject } from "../../protocol/java_json.ts";
 
-/** How a peer asks for part of a table; all undefined: it wants the whole. */
+/** A request for one page of a table, or for the whole table if all fields are undefined. */
 export interface AskedPage {
-  /** Position in the table, sorted by name. */
+  /** Index into the table sorted by name. */
   from: number | undefined;
-  /** The version of the parts that it has, as JSON. */
+  /** The version of the earlier pages, as JSON. */
   dataVersion: string | undefined;
   maxCount: number | undefined;
 }
 
-/** Names in order, by the version of their table: to sort a long one again for each part would hold up everybody. */
+/** Cached per table version: sorting a large table for every page would stall the event loop. */
 const sortedNames = new WeakMap<DataVersion, readonly string[]>();
 
 /**
- * The part of a table that a peer asks for. It starts anew where the table is not the one that the peer's
- * other parts are of. [RMQ TopicConfigManager.subTopicConfigTable, SubscriptionGroupManager.subGroupTable]
- *
- * @param maxCount entries in one part; undefined: the whole table, however it is asked for
+ * Returns the requested page, or the first page if the table has changed since the earlier ones.
+ * [RMQ TopicConfigManager.subTopicConfigTable, SubscriptionGroupManager.subGroupTable]
+ * @param maxCount the page size limit; undefined always returns the whole table
  */
 export function metadataPage<T>(
   table: ReadonlyMap<string, T>,

@@ -1,13 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Changes of a table that its file does not have yet: `<name>.<number>.journal` in our own directory. What is
- * appended is durable with one sync of a few bytes, however large the table is. When the whole table is written
- * again, entries go to the file with the next number, and the ones before are removed once that is durable.
+ * Changes that are not yet in a table's file: `rmq/<name>.<number>.journal`. An append costs one small sync,
+ * whatever the table's size. A rewrite of the table starts the next journal file, and the earlier files are
+ * removed once the table is durable.
  *
- * ```
- * a line for each change: its CRC-32 as 8 hexadecimal digits, a space, JSON without line ends
- * ```
- * A file ends at its first line that is not whole: a crash tore it, or the change was refused.
+ * Each line holds a CRC-32 as 8 hex digits, a space, and JSON. Reading stops at the first invalid line, which
+ * is a write torn by a crash or a change that failed.
  */
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
@@ -21,7 +19,7 @@ export class TableJournal {
   readonly #files: Files;
   readonly #directory: string;
   readonly #name: string;
-  /** Of the file that is written to next; those before it are still there from `#first` on. */
+  /** The number of the file to append to. Earlier files exist from `#first` on. */
   #number: number;
   #first: number;
   #file: StoreFile | undefined;
@@ -37,21 +35,20 @@ export class TableJournal {
     this.#number = numbers.length === 0 ? 0 : numbers.at(-1)! + 1;
   }
 
-  /** Whether there are no changes that the table's file may lack. */
   get isEmpty(): boolean {
     return this.#first === this.#number && this.#file === undefined;
   }
 
-  /** All whole entries, the oldest first. @throws what the disk says */
+  /** All valid entries, oldest first. @throws on an I/O error */
   read(): string[] {
     return readJournal(this.#files, this.#directory, this.#name);
   }
 
   /**
-   * Adds one line of JSON.
-   * @param isDurable on return; otherwise with the next one that is
-   * @throws what the disk says; then the entry may be there or not, and nothing may be appended until the whole table
-   * is written and all is forgotten
+   * Appends one line of JSON.
+   * @param isDurable sync now, rather than with the next durable entry
+   * @throws on an I/O error. The entry may or may not exist; rewrite the table and call `forget` before
+   * appending again.
    */
   append(entry: string, isDurable: boolean): void {
     const text = new TextEncoder().encode(entry);
@@ -64,14 +61,14 @@ export class TableJournal {
     if (isDurable) this.sync();
   }
 
-  /** What was appended is durable on return. @throws what the disk says */
+  /** Makes all entries durable. @throws on an I/O error */
   sync(): void {
     if (!this.#isUnsynced) return;
     this.#file!.syncNow();
     this.#isUnsynced = false;
   }
 
-  /** What comes now goes to another file. @returns the number of the last one before, for `forget` */
+  /** Starts a new file. @returns the previous file's number, for `forget` */
   startNext(): number {
     if (this.#file !== undefined) {
       this.#file.close();
@@ -82,11 +79,11 @@ export class TableJournal {
     return this.#number - 1;
   }
 
-  /** Removes entries up to a file, durably: the table's own has them. @throws what the disk says */
+  /** Durably removes the files up to `number`, once the table has their entries. @throws on an I/O error */
   forget(number: number): void {
     if (number < this.#first) return;
     for (let gone = this.#first; gone <= number; gone++) this.#files.remove(this.#path(gone));
-    // Beside a later table, one that a power cut brings back would look like changes that it lacks.
+    // A file that reappeared after a power failure would look like changes missing from the newer table.
     this.#files.syncDirectory(this.#directory);
     this.#first = number + 1;
   }
@@ -116,8 +113,9 @@ export class TableJournal {
 }
 
 /**
- * All whole entries of a table's journal, the oldest first. Beside a broker at work it has to be read before the table:
- * a file that goes meanwhile says nothing that the table does not. @throws what the disk says
+ * All valid entries of a journal, oldest first. If the broker is running, read the journal before the table,
+ * so that the table covers any file removed in between.
+ * @throws on an I/O error
  */
 export function readJournal(files: Pick<Files, "list" | "read">, directory: string, name: string): string[] {
   return numbersOf(files, directory, name).flatMap((number) => {

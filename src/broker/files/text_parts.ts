@@ -5,10 +5,10 @@ import { eachSliced } from "../../base/each_sliced.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
 import { Buffer } from "node:buffer";
 
-/** So much text is encoded at a time. */
+/** Characters encoded at a time. */
 const MAX_TEXT_LENGTH = 1 << 16;
 
-/** Text that comes in small pieces, as UTF-8 in larger parts; undefined while one grows, so that others can be served. */
+/** Joins small strings into UTF-8 chunks. Yields undefined while a chunk fills, so the caller can pause. */
 export function* textParts(pieces: Iterable<string>): Iterable<Uint8Array | undefined> {
   let text = "";
   for (const piece of pieces) {
@@ -22,18 +22,18 @@ export function* textParts(pieces: Iterable<string>): Iterable<Uint8Array | unde
   yield Buffer.from(text);
 }
 
-/** A body whose text takes long to make: others are served in between. */
+/** Builds a large response body without blocking the event loop. */
 export async function slicedBody(clock: Clock, text: Iterable<string>): Promise<Uint8Array[]> {
   const body: Uint8Array[] = [];
   const add = (part: Uint8Array | undefined) => {
     if (part !== undefined) body.push(part);
   };
-  // Not behind background work: who has asked may wait for three seconds only.
+  // Don't queue behind background work: the client may time out after three seconds.
   await eachSliced(clock, textParts(text), add, () => setImmediate());
   return body;
 }
 
-/** The same as `encodeJson`, for tables. */
+/** Like `encodeJson`, without blocking the event loop. */
 export function slicedJson(clock: Clock, value: unknown): Promise<Uint8Array[]> {
   return slicedBody(clock, jsonPieces(value));
 }

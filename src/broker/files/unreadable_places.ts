@@ -1,40 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Places of internal queues that the disk can't read: when to give one up, so that one bad sector does not hold up
- * all delayed messages of a level, all timed ones, or all questions about transactions, for ever.
+ * Decides when to skip an unreadable record of an internal queue, so that one bad sector does not block a
+ * delay level, all timed messages or all transaction checks forever.
  *
- * Given up is what fails for long and often, by an error that speaks of the place itself, while the disk as a whole
- * takes writes: whatever may pass is waited for. What was given up stands in `rmq/unreadable.json`, durably, before
- * anybody goes on behind it.
+ * A record is skipped only after repeated medium errors over a long time, while the disk still accepts
+ * writes. Errors that may be transient are waited out. Each skip is first recorded durably in
+ * `rmq/unreadable.json`.
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { type Files, isMediumError } from "../../store/files/files.ts";
+import { ENTRY_BYTES } from "../../store/queues/consume_queue.ts";
 import { JsonFile } from "./json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
 const MIN_TRIES = 10;
-/** A controller that is reset, or a path to a disk that is switched over, may take as long. */
+/** A controller reset or a multipath failover can take this long. */
 const MIN_FAILING_MS = 60_000;
-/** A failure so long ago was another one. */
+/** An older failure counts as unrelated. */
 const FORGOTTEN_AFTER_MS = 600_000;
-/** What lies so near behind a place that was given up fails for the same reason, and since as long. */
+/** A failure this close after a skipped record shares its cause and its start time. */
 const AREA_BYTES = 64 << 10;
 const MAX_WATCHED = 256;
-/** The last ones that are kept in the file. */
+/** The file keeps only the most recent entries. */
 const MAX_NOTED = 1000;
 
-/** A place that can't be read. */
 export interface UnreadablePlace {
-  /** What was to be read there, as a sentence begins with it. */
+  /** Describes the record; used as the subject of the log line. */
   readonly what: string;
-  /** In which file it lies, or in which queue: places of one are compared. */
+  /** The file or queue. Offsets are compared only within the same one. */
   readonly of: string;
-  /** Where it begins, in bytes. */
+  /** The byte offset. */
   readonly at: number;
-  /** What becomes of it, and what an operator may do. */
+  /** The effect of skipping it, and the remedy. */
   readonly consequence: string;
 }
 
@@ -55,29 +55,23 @@ export class UnreadablePlaces {
   constructor(options: UnreadablePlacesOptions) {
     this.#options = options;
     const { files, clock, storeDirectory } = options;
-    this.#file = new JsonFile(files, clock, join(storeDirectory, "rmq", "unreadable.json"));
+    const file = join(storeDirectory, "rmq", "unreadable.json");
+    this.#file = new JsonFile(files, clock, file);
     this.#noted = this.#file.load(({ places }) => Array.isArray(places) ? places : []) ?? [];
-    if (this.#noted.length > 0) {
-      logger.warn(
-        "{count} records of internal queues could not be read and were left out: {file} names them",
-        {
-          count: this.#noted.length,
-          file: join(storeDirectory, "rmq", "unreadable.json"),
-        },
-      );
-    }
+    const count = this.#noted.length;
+    if (count > 0) logger.warn("{count} unreadable records were skipped: see {file}", { count, file });
   }
 
-  /** For one who reads: it is told whether to go on behind a place. */
+  /** Creates the failure tracker for one reader. */
   watch(): PlaceWatch {
     return new PlaceWatch(this.#options.clock, (place, error) => this.#note(place, error));
   }
 
-  /** @throws where the disk does not work now, or this can't be noted */
+  /** @throws if the disk as a whole is failing, or the write fails */
   #note(place: UnreadablePlace, error: unknown): void {
     const { files, clock, commitLogDirectory, store } = this.#options;
-    if (store.refusal !== undefined) throw new Error("the store takes nothing now");
-    // asks the device itself, whatever is in memory
+    if (store.refusal !== undefined) throw new Error("the store is not writable");
+    // Probes the device itself, bypassing the page cache.
     files.syncDirectory(commitLogDirectory);
     const { what, of, at } = place;
     const noted = { what, of, at, error: String(error), time: new Date(clock.nowMs()).toISOString() };
@@ -104,7 +98,7 @@ export class PlaceWatch {
     this.#note = note;
   }
 
-  /** Reading has failed there. True: it is given up, and noted; whoever reads goes on behind it. */
+  /** Reports a failed read. True means that it was recorded as unreadable and the reader should skip it. */
   givesUp(place: UnreadablePlace, error: unknown): boolean {
     if (!isMediumError(error)) return false;
     const { of, at, what, consequence } = place;
@@ -117,18 +111,16 @@ export class PlaceWatch {
     try {
       this.#note(place, error);
     } catch {
-      // Where nothing can be written, the place is not what is wrong.
+      // If writes fail too, the problem is not this sector.
       this.#failing.clear();
       return false;
     }
     this.#failing.delete(key);
     this.#givenUp = { of, at, sinceMs: failing.sinceMs };
+    const seconds = Math.round((nowMs - failing.sinceMs) / 1000);
     logger.error(
       "{what} can't be read (at {at} of {of}: {error}), {tries} times in {seconds} s; {consequence}",
-      {
-        ...{ what, of, at, error, consequence, tries: failing.tries },
-        seconds: Math.round((nowMs - failing.sinceMs) / 1000),
-      },
+      { what, of, at, error, consequence, tries: failing.tries, seconds },
     );
     return true;
   }
@@ -145,8 +137,7 @@ export class PlaceWatch {
   }
 }
 
-/** What operators are told of a record of the log that was given up. */
-const LOST_RECORD = "it is left out, so that those behind it go on. " +
+const LOST_RECORD = "skipping it so that later messages can proceed. " +
   "A slave, or a copy of the log file, may still have it: see docs/durability.md";
 
 /** A record of an internal topic. */
@@ -154,33 +145,20 @@ export function recordPlace(what: string, physicalOffset: number): UnreadablePla
   return { what, of: "the CommitLog", at: physicalOffset, consequence: LOST_RECORD };
 }
 
-const ENTRY_BYTES = 20;
-
-/** The entry of a message of an internal topic, whose record may be whole. */
-export function entryPlace(
-  what: string,
-  topic: string,
-  queueId: number,
-  queueOffset: number,
-): UnreadablePlace {
+/** The queue entry of an internal message, whose record may be intact. */
+export function entryPlace(what: string, topic: string, queueId: number, offset: number): UnreadablePlace {
   return {
     what,
     of: `the ConsumeQueue of ${topic}, queue ${queueId}`,
-    at: queueOffset * ENTRY_BYTES,
-    consequence: "it is left out, so that those behind it go on. " +
-      "`rmq store verify --repair` builds the queue again: see docs/durability.md",
+    at: offset * ENTRY_BYTES,
+    consequence: "skipping it so that later messages can proceed. " +
+      "`rmq store verify --repair` rebuilds the queue: see docs/durability.md",
   };
 }
 
-/** Where a message of an internal topic can't be read: its record, or, where that can't even be found, its entry. */
+/** Locates an unreadable internal message: its record, or its queue entry if that is unreadable. */
 export function placeOfMessage(
-  store: {
-    queueEntry(
-      topic: string,
-      queueId: number,
-      queueOffset: number,
-    ): { readonly physicalOffset: number } | undefined;
-  },
+  store: { queueEntry(topic: string, id: number, offset: number): { physicalOffset: number } | undefined },
   what: string,
   topic: string,
   queueOffset: number,
@@ -190,7 +168,7 @@ export function placeOfMessage(
     const entry = store.queueEntry(topic, queueId, queueOffset);
     if (entry !== undefined) return recordPlace(what, entry.physicalOffset);
   } catch {
-    // it is the entry
+    // The entry itself is unreadable.
   }
   return entryPlace(`the entry of ${what}`, topic, queueId, queueOffset);
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Consumer groups as administrators see and change them. [RMQ AdminBrokerProcessor] */
+/** Admin requests for consumer groups. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import {
@@ -8,7 +8,6 @@ import {
   encodeGroupConfig,
   type ForbiddenTable,
   type GroupConfig,
-  type GroupTable,
   groupTableToJson,
 } from "../../protocol/bodies/subscription_group.ts";
 import {
@@ -28,29 +27,17 @@ import type { Handler, Request } from "../../remoting/request.ts";
 import { metadataPage } from "../files/metadata_page.ts";
 import { slicedJson } from "../files/text_parts.ts";
 import { requireGroupName } from "../../protocol/topic_name.ts";
+import { MAX_QUEUE_COUNT } from "../topics/admin_topic.ts";
+import type { Groups } from "./groups.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** The table of groups. */
-export interface AdminGroups {
-  readonly table: GroupTable;
-  /** The group, made now if it may be. */
-  find(group: string): GroupConfig | undefined;
-  /** All or none; attributes with their signs. @throws ResponseError */
-  update(...wished: readonly GroupConfig[]): void;
-  delete(group: string): boolean;
-  isReadForbidden(group: string, topic: string): boolean;
-  setReadForbidden(group: string, topic: string, isForbidden: boolean): void;
-}
-
 export interface AdminGroupOptions {
   clock: Clock;
-  groups: AdminGroups;
-  /** Forgets a group's positions in all topics. */
+  groups: Groups;
   removeOffsets: (group: string) => void;
-  /** Forgets what a group has counted. */
   removeStatistics: (group: string) => void;
-  /** Groups in one answer to a peer that asks for parts; undefined: all. */
+  /** Groups per page of a paged response; undefined disables paging. */
   metadataPageCount: () => number | undefined;
 }
 
@@ -73,16 +60,13 @@ export function adminGroupHandlers(options: AdminGroupOptions): [number, Handler
 
 const SUCCESS: Response = { code: ResponseCode.SUCCESS };
 
-/** As many queues as a topic may have. */
-const MAX_RETRY_QUEUES = 65_536;
-
 function update({ groups }: AdminGroupOptions, request: Request, configs: readonly GroupConfig[]): Response {
   for (const { groupName, retryQueueNums } of configs) {
     requireGroupName(groupName);
-    if (retryQueueNums > MAX_RETRY_QUEUES) {
+    if (retryQueueNums > MAX_QUEUE_COUNT) {
       throw new ResponseError(
         ResponseCode.INVALID_PARAMETER,
-        `The group ${groupName} can't have ${retryQueueNums} retry queues, at most ${MAX_RETRY_QUEUES}.`,
+        `The group ${groupName} can't have ${retryQueueNums} retry queues, at most ${MAX_QUEUE_COUNT}.`,
       );
     }
   }
@@ -129,16 +113,14 @@ function getGroupConfig({ groups }: AdminGroupOptions, request: Request): Respon
   return { code: ResponseCode.SUCCESS, body: encodeGroupConfig(config) };
 }
 
-/** Deleting what is not there is a success: positions that an earlier try left behind are still removed. */
+/** Succeeds for an unknown group too, and removes the offsets that an earlier attempt left. */
 function deleteGroup(options: AdminGroupOptions, request: Request): Response {
   const { groupName, cleanOffset } = deleteGroupRequest.decode(request.fields);
   options.groups.delete(groupName);
   if (cleanOffset) options.removeOffsets(groupName);
   options.removeStatistics(groupName);
-  logger.info("group {group} deleted by {peer}", {
-    group: groupName,
-    peer: formatAddress(request.connection.remote),
-  });
+  const peer = formatAddress(request.connection.remote);
+  logger.info("group {group} deleted by {peer}", { group: groupName, peer });
   return SUCCESS;
 }
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The broker's consumer groups: `config/subscriptionGroup.json`, and the rules by which groups come into being.
+ * The consumer group table (`config/subscriptionGroup.json`) and the rules for creating groups.
  *
- * What an administrator changes is durable when the call returns; if it can't be written, nothing has changed
- * and the call throws. Groups that a look-up makes are written a moment later, all together, for the next
- * look-up would make them again.
+ * An administrator's change is durable when the call returns. If the write fails, the call throws and nothing
+ * changes. Auto-created groups are written in a batch shortly afterwards, because the next lookup would
+ * recreate them.
  */
 import { getLogger } from "@logtape/logtape";
 import { join } from "node:path";
@@ -28,20 +28,19 @@ const logger = getLogger(["rmq", "broker"]);
 
 export interface GroupsOptions {
   readonly files: Files;
-  /** Where `subscriptionGroup.json` is: the `config` folder of the store. */
+  /** The store's `config` directory. */
   readonly directory: string;
   readonly clock: Clock;
   readonly settings: () => GroupsSettings;
-  /** Whether names that begin with `%LMQ%` stand for groups that need no configuration. */
+  /** Whether names that start with `%LMQ%` are light groups, which need no configuration. */
   readonly lightQueues?: boolean;
-  /** Beyond so many groups none is made by itself any more, for clients choose the names. */
+  /** Auto-creation stops at this many groups, because clients choose the names. */
   readonly maxAutoCreated?: number;
 }
 
 export interface GroupsSettings {
-  /** Whether a look-up makes any group. */
   readonly autoCreateGroup: boolean;
-  /** Whether a look-up makes groups whose name begins with `CID_RMQ_SYS_`, even if it makes no others. */
+  /** Whether `CID_RMQ_SYS_` groups are auto-created even without `autoCreateGroup`. */
   readonly createSystemGroups: boolean;
 }
 
@@ -68,16 +67,13 @@ export class Groups {
 
   private constructor(options: GroupsOptions) {
     this.#options = options;
-    this.#file = new JsonFile(
-      options.files,
-      options.clock,
-      join(options.directory, "subscriptionGroup.json"),
-    );
-    this.#dataVersion = DataVersion.initial(options.clock.nowMs());
+    const { files, clock, directory } = options;
+    this.#file = new JsonFile(files, clock, join(directory, "subscriptionGroup.json"));
+    this.#dataVersion = DataVersion.initial(clock.nowMs());
     for (const name of BUILT_IN_GROUPS) this.#groups.set(name, groupConfig(name));
   }
 
-  /** Reads the table; what it says of built-in groups overrides what they are made with. @throws ConfigFileError */
+  /** Loads the table, which overrides the defaults of built-in groups. @throws ConfigFileError */
   static open(options: GroupsOptions): Groups {
     const groups = new Groups(options);
     const loaded = groups.#file.load((object) => {
@@ -95,12 +91,11 @@ export class Groups {
     return this.#dataVersion;
   }
 
-  /** Every group and what is forbidden to it, by name; live views, which must not be changed. */
+  /** Live views of the groups and their forbidden topics. */
   get table(): GroupTable {
     return { dataVersion: this.#dataVersion, groups: this.#groups, forbidden: this.#forbidden };
   }
 
-  /** The group, if there is one. */
   get(group: string): GroupConfig | undefined {
     return this.#groups.get(group) ?? this.#light(group);
   }
@@ -114,20 +109,23 @@ export class Groups {
     return this.#options.lightQueues && isLightName(group) ? groupConfig(group) : undefined;
   }
 
-  /** The group, made now if it may be: what requests of consumers look up. */
+  /** Like `get`, but auto-creates the group if allowed. For consumer requests. */
   find(group: string): GroupConfig | undefined {
     return this.get(group) ?? this.#autoCreate(group);
   }
 
   /**
-   * Creates or replaces groups at an administrator's wish, all or none. Attributes come with the sign that
-   * requests give them (`+name`, `-name`); those not named stay.
-   * @throws ResponseError when attributes can't be so, or the table can't be written
+   * Creates or replaces groups atomically. Attribute names carry their sign (`+name`, `-name`); other
+   * attributes stay.
+   * @throws ResponseError if an attribute is invalid or the write fails
    */
-  update(...wished: readonly GroupConfig[]): void {
-    const configs = wished.map((wish) => {
-      const current = this.#groups.get(wish.groupName);
-      return { ...wish, attributes: alterAttributes(GROUP_ATTRIBUTES, current?.attributes, wish.attributes) };
+  update(...requested: readonly GroupConfig[]): void {
+    const configs = requested.map((wanted) => {
+      const current = this.#groups.get(wanted.groupName);
+      return {
+        ...wanted,
+        attributes: alterAttributes(GROUP_ATTRIBUTES, current?.attributes, wanted.attributes),
+      };
     });
     if (configs.length === 0) return;
     const before = configs.map((config) => this.#groups.get(config.groupName));
@@ -141,7 +139,7 @@ export class Groups {
     }
   }
 
-  /** Removes a group and what is forbidden to it. False if there was none. @throws ResponseError */
+  /** Removes a group and its forbidden topics. False if it does not exist. @throws ResponseError */
   delete(group: string): boolean {
     const config = this.#groups.get(group);
     if (config === undefined) return false;
@@ -158,16 +156,12 @@ export class Groups {
     return true;
   }
 
-  /** Whether a group may not read a topic although both exist. */
   isReadForbidden(group: string, topic: string): boolean {
     if (this.#forbidden.size === 0) return false;
     return ((this.#forbidden.get(group)?.get(topic) ?? 0) & FORBIDDEN_READ) !== 0;
   }
 
-  /**
-   * Forbids a group to read a topic, or allows it again; its other topics stay as they are.
-   * @throws ResponseError when the table can't be written
-   */
+  /** @throws ResponseError if the write fails */
   setReadForbidden(group: string, topic: string, isForbidden: boolean): void {
     if (this.isReadForbidden(group, topic) === isForbidden) return;
     const before = this.#forbidden.get(group);
@@ -181,10 +175,7 @@ export class Groups {
     );
   }
 
-  /**
-   * Takes the table of another broker, with its version, in place of this one: a slave its master's. Built-in
-   * groups that the other one lacks stay. Written soon.
-   */
+  /** Adopts another broker's table and version, keeping built-in groups. The write is deferred. */
   adopt({ dataVersion, groups, forbidden }: GroupTable): void {
     if (dataVersion.equals(this.#dataVersion)) return;
     const builtIn = BUILT_IN_GROUPS.map((name) => [name, this.#groups.get(name)!] as const);
@@ -201,7 +192,7 @@ export class Groups {
     return (BUILT_IN_GROUPS as readonly string[]).includes(group);
   }
 
-  /** Writes what is not written yet. @throws ResponseError when it can't be written */
+  /** Writes pending changes. @throws ResponseError if the write fails */
   flush(): Promise<void> {
     return this.#file.flush();
   }
@@ -213,12 +204,9 @@ export class Groups {
     if (groupNameProblem(group) !== undefined) return undefined;
     if (this.#groups.size >= maxAutoCreated) {
       logger.warn(
-        "the group {group} is not made by itself: there are {count} groups already. Delete some that are " +
-          "not used, or make it by hand; ever new names come of a mistake in a client",
-        {
-          group,
-          count: this.#groups.size,
-        },
+        "not auto-creating group {group}: there are {count} groups already. Delete unused groups or create " +
+          "it manually, and check for a client that keeps generating new names",
+        { group, count: this.#groups.size },
       );
       return undefined;
     }
@@ -226,7 +214,7 @@ export class Groups {
     this.#groups.set(group, config);
     this.#dataVersion = this.#dataVersion.next(this.#options.clock.nowMs());
     this.#writeSoon();
-    logger.info("created the group {group} because a client named it", { group });
+    logger.info("auto-created the group {group}", { group });
     return config;
   }
 

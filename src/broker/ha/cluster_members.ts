@@ -9,24 +9,22 @@ export interface MembersOptions {
   brokerName: string;
 }
 
-/** A name server that does not answer holds up nobody for longer. */
 const TIMEOUT_MS = 2000;
 
-/** The members of a brokerName as name servers know them, by id; undefined where none of them answers. */
+/** The broker ids registered under a brokerName; undefined if no name server responds. */
 export async function memberIds(options: MembersOptions): Promise<ReadonlySet<number> | undefined> {
   const answers = await askAll(options);
   return answers.length === 0 ? undefined : new Set(answers.flatMap((members) => [...members.keys()]));
 }
 
-/** Where members of a brokerName take requests. */
 export interface MemberAddresses {
   readonly masters: string[];
   readonly slaves: string[];
-  /** Whether any name server has answered. */
-  readonly isTold: boolean;
+  /** Whether any name server responded. */
+  readonly hasResponse: boolean;
 }
 
-/** The same as all name servers together know them; those that can't be asked are left out. */
+/** The addresses registered under a brokerName at any reachable name server. */
 export async function memberAddresses(options: MembersOptions): Promise<MemberAddresses> {
   const masters = new Set<string>();
   const slaves = new Set<string>();
@@ -34,10 +32,10 @@ export async function memberAddresses(options: MembersOptions): Promise<MemberAd
   for (const members of answers) {
     for (const [id, address] of members) (id === MASTER_ID ? masters : slaves).add(address);
   }
-  return { masters: [...masters], slaves: [...slaves], isTold: answers.length > 0 };
+  return { masters: [...masters], slaves: [...slaves], hasResponse: answers.length > 0 };
 }
 
-/** The members' addresses by id, of each name server that answers. */
+/** One map of broker id to address per name server that responds. */
 async function askAll(
   { client, nameServers, brokerName }: MembersOptions,
 ): Promise<ReadonlyMap<number, string>[]> {

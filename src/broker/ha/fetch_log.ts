@@ -4,14 +4,13 @@ import { ReplicationSlave, type ReplicationSlaveOptions } from "../../replicatio
 import type { SlaveSource } from "./master_return.ts";
 import { probeOf } from "../slave/slave.ts";
 
-/** Without a byte more for so long, what is fetched from is taken for gone. */
+/** The fetch fails after this long without progress. */
 const STALLED_MS = 30_000;
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
 /**
- * Follows the log of another broker until this one reaches `endOffset`, and makes it durable. Rejects with a
- * sentence where the logs do not fit, or where nothing comes any more.
- * @param stopping aborted where nobody waits for it any more
+ * Replicates another broker's log up to `endOffset` and flushes it. Rejects if the logs have diverged, the
+ * transfer stalls or `stopping` is aborted.
  */
 export async function fetchLog(
   options: ReplicationSlaveOptions,
@@ -41,7 +40,7 @@ function reached(
   return new Promise((resolve, reject) => {
     let lastEnd = store.writtenOffset;
     let lastGrowthMs = clock.monotonicMs();
-    const timer: Timer = clock.every(LOOK_MS, () => {
+    const timer: Timer = clock.every(POLL_MS, () => {
       const { phase, problem } = following.state;
       const end = store.writtenOffset;
       if (end > lastEnd) lastGrowthMs = clock.monotonicMs();
@@ -50,7 +49,7 @@ function reached(
       else if (stopping?.aborted) settle(() => reject(stopping.reason));
       else if (phase === "REFUSING") settle(() => reject(new Error(problem)));
       else if (clock.monotonicMs() - lastGrowthMs > STALLED_MS) {
-        settle(() => reject(new Error(problem ?? "nothing has come for a while")));
+        settle(() => reject(new Error(problem ?? "the transfer has stalled")));
       }
     });
     const settle = (done: () => void) => {

@@ -7,29 +7,29 @@ import type { Connection } from "../../remoting/connection.ts";
 import { errorResponse } from "../../remoting/dispatch.ts";
 import { type Handler, LATER } from "../../remoting/request.ts";
 
-/** What is told of a master that is about to come back. */
+/** A master that is about to return to service. */
 export interface AnnouncedMaster {
-  /** Where it serves slaves. */
+  /** Replication address. */
   readonly haAddress: string;
-  /** Where it takes requests. */
+  /** Request address. */
   readonly address: string | undefined;
-  /** Whose master it is; Apache's does not tell. */
+  /** Apache does not send this. */
   readonly brokerName: string | undefined;
 }
 
 export interface HaInfoOptions {
-  /** Of a master: what slaves ask it for. */
+  /** Master only: the replication details that slaves ask for. */
   own: (() => HaInfo) | undefined;
   /**
-   * Of a slave: its master is about to come back. Resolves when the slave has done its last work for it, and rejects
-   * where this is not believed.
+   * Slave only. Resolves once the slave has stopped acting as master; rejects an implausible announcement.
    */
   onAnnounced: (master: AnnouncedMaster, connection: Connection) => Promise<void>;
 }
 
 /**
- * EXCHANGE_BROKER_HA_INFO: a master that starts tells its slaves where its log is before name servers know of it, so
- * that none does its work any more; or a slave asks for that. [RMQ AdminBrokerProcessor.exchangeBrokerHaInfo]
+ * EXCHANGE_BROKER_HA_INFO: a starting master announces its replication address before it registers, so that
+ * its slaves stop acting as master. A slave may also ask for the address.
+ * [RMQ AdminBrokerProcessor.exchangeBrokerHaInfo]
  */
 export function haInfoHandlers({ own, onAnnounced }: HaInfoOptions): [number, Handler][] {
   return [[RequestCode.EXCHANGE_BROKER_HA_INFO, (request): Response | typeof LATER => {

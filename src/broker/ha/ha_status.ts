@@ -2,7 +2,7 @@
 import { encodeMasterRuntimeInfo, encodeSlaveRuntimeInfo } from "../../protocol/bodies/ha_runtime_info.ts";
 import type { FollowerState, SlaveState } from "../../replication/mod.ts";
 
-/** What a broker tells of replication (GET_BROKER_HA_STATUS): whom it follows, or who follows it. */
+/** The GET_BROKER_HA_STATUS body: the master of a slave, or the slaves of a master. */
 export function haStatus(
   maxPhysicalOffset: number,
   following: FollowerState | undefined,

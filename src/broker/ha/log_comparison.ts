@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Whether the log of another broker is a copy of this one's, or this one of it. */
+/** Checks whether the local log and another broker's log share a history. */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import type { LogExtent, MasterApi } from "../../client/master_api.ts";
@@ -9,11 +9,11 @@ const logger = getLogger(["rmq", "broker"]);
 export interface ComparedStore {
   readonly minPhysicalOffset: number;
   readonly maxPhysicalOffset: number;
-  /** @throws what the disk says */
+  /** @throws on an I/O error */
   readRecord(physicalOffset: number): Uint8Array | undefined;
 }
 
-/** Whether both logs have the same message at a place. Rejects where either can't be read. */
+/** Whether both logs hold the same record at an offset. Rejects if either log can't be read. */
 export async function isSameAt(
   store: Pick<ComparedStore, "readRecord">,
   api: Pick<MasterApi, "record">,
@@ -25,9 +25,9 @@ export async function isSameAt(
 }
 
 /**
- * Whether both logs have the same first message of those that both may have: each begins with a file, and so with a message.
- * Rejects where the other broker does not tell.
- * @returns undefined where they have nothing in common that could be compared
+ * Compares the first record in the range that both logs cover. Each log starts at a file boundary, and so at
+ * a record. Rejects if the other broker does not respond.
+ * @returns undefined if there is no common record to compare
  */
 export async function hasSameBeginning(
   store: ComparedStore,

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a master does before it lets anybody know that it is back: asks its slaves for what it lacks. A machine that
- * lost power may have lost the end of the log, which a slave still has; a new disk has lost everything; and while
- * the master was away, consumers went on at the slave.
+ * A starting master recovers missing data from its slaves before it registers. A power failure may have cost
+ * it the tail of the log, a new disk is empty, and consumers may have advanced on a slave in the meantime.
  *
- * What a slave has is fetched, or the start is refused: a master that went on without it would give the same
- * offsets to other messages, and the two logs could never be brought together again.
+ * The master either fetches the missing log or refuses to start. Otherwise it would reuse the offsets for
+ * other messages, and the two logs could never be reconciled.
  */
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
@@ -31,84 +30,78 @@ import {
 const logger = getLogger(["rmq", "broker"]);
 
 export interface MasterReturnOptions extends TakeOverOptions {
-  /** Addresses at which slaves take requests, or did: another broker may be there now. */
+  /** Current or former request addresses of slaves; another broker may own one by now. */
   slaves: readonly string[];
   /**
-   * Those of them where name servers have seen only the master: that was this one if its address has changed, so nobody
-   * waits for an answer.
+   * The entries of `slaves` that name servers list only as master. Such an entry may be this broker's
+   * previous address, so it is not waited for.
    */
   masters?: readonly string[];
   /**
-   * Those of them that no name server shows. Where addresses change, a broker of another set may have one now, also one
-   * with the same names: clusters are often made from the same files.
+   * The entries of `slaves` that no name server lists. A broker of another replica set may own such an
+   * address, even under the same names: clusters are often deployed from the same files.
    */
   remembered?: readonly string[];
-  /** How many slaves this master had. Where another broker has a slave's address now, that one is elsewhere. */
+  /** How many slaves this master had. Used to notice that a slave has moved to another address. */
   slaveCount?: number;
-  /** Where name servers show members now, this broker excepted: one that is waited for may have another address. */
+  /** Looks up the other members again, because an awaited slave may return under a new address. */
   findMembers?: () => Promise<readonly string[]>;
-  /** Whether this broker was made the master in the place of the one at an address. */
+  /** Whether this broker was promoted to replace the master at `address`. */
   isFormerMaster?: (address: string) => boolean;
-  /** When that was. Who was made the master later is another one, at that address. 0 where nobody knows. */
+  /** Time of that promotion; 0 if unknown. A master promoted later has only inherited the address. */
   promotedMs?: number;
-  /** Of the master and its slaves. */
   brokerName: string;
   clusterName: string;
   client: Pick<RemotingClient, "request">;
   groups: Groups;
-  /** Ways in which groups consume, which are opened later. */
+  /** The request mode table, which is opened later. */
   modesFile: Pick<JsonFile, "write">;
   /**
-   * What slaves are told that may do this master's work (`enableSlaveActingMaster`), so that they end it; and then what
-   * they have delivered is not delivered again. Absent: they don't.
+   * Set with `enableSlaveActingMaster`: tells slaves to stop acting as master. Their delivery progress is
+   * then adopted, so that messages are not delivered twice.
    */
   announcement?: Announcement | undefined;
   deletedTopics: Pick<DeletedTopics, "adopt" | "flush">;
-  /**
-   * Copies a slave's log from the end of this one up to `endOffset`. Rejects with a sentence where the two logs do
-   * not fit, or where the slave is gone before it is done.
-   */
+  /** Appends a slave's log up to `endOffset`. Rejects if the logs have diverged or the slave goes offline. */
   fetchLog: (slave: SlaveSource, endOffset: number) => Promise<void>;
-  /** What was to be fetched, until it is here. */
+  /** Records the missing range until it has been fetched. */
   lacking: Pick<MissingLogNote, "beyond" | "note" | "forget">;
-  /** The operator wants this log as it is, whatever slaves have beyond it. */
+  /** `--give-up-slave-log`: keep the local log even if slaves have more. */
   givesUpSlaveLog: boolean;
-  /** The end of this log may be missing: slaves that don't answer are asked again for a while. */
+  /** The tail of the log may be lost, so unresponsive slaves are retried for a while. */
   mayLackEnd: boolean;
-  /** Aborted where nobody wants this any more. */
   stopping?: AbortSignal | undefined;
 }
 
 /** A slave from which the log can be copied. */
 export interface SlaveSource {
   readonly address: string;
-  /** Where it listens for slaves. */
+  /** Replication address. */
   readonly haAddress: string;
   readonly api: MasterApi;
 }
 
-/** How long a slave may take to say who it is. */
+/** Timeout for identifying a slave. */
 const TIMEOUT_MS = 3000;
-/** After a power cut, slaves may need as long to come up as this master did. */
-const PATIENCE_MS = 30_000;
+/** After a power failure, slaves may take as long to boot as this master did. */
+const SLAVE_WAIT_MS = 30_000;
 const PAUSE_MS = 1000;
-/** How long a slave may take to end what it does for its master. */
-const LAST_WORK_MS = 20_000;
+/** How long a slave may take to stop acting as master. */
+const STEP_DOWN_MS = 20_000;
 const REMEDIES =
-  "Start again when the slave can be reached, or copy the slave's store here while both are stopped; or " +
-  "give those messages up with the option --give-up-slave-log (docs/cluster.md, " +
-  '"A slave has more than its master")';
+  "Restart when the slave is reachable, copy the slave's store here while both are stopped, or discard " +
+  'those messages with --give-up-slave-log (docs/cluster.md, "A slave has more than its master")';
 
-/** @throws an error with a sentence for the operator, where a slave has what can't be fetched */
+/** @throws if a slave has messages that can't be fetched */
 export async function returnToService(options: MasterReturnOptions): Promise<void> {
   const slaves = await askAll(options);
   if (options.givesUpSlaveLog) options.lacking.forget();
-  requireKnown(options, slaves);
+  requireMissingLog(options, slaves);
   if (slaves.length === 0) return;
   const [{ address, log: { maxOffset: endOffset } }] = slaves;
   const isBehind = endOffset > options.store.maxPhysicalOffset && !options.givesUpSlaveLog;
   if (isBehind) options.lacking.note({ slave: address, endOffset, asMasterFrom: -1 });
-  // before the log: if that breaks off, the next start finds a log and would not know that the tables are missing
+  // Tables first: after an interrupted fetch the log is not empty, so the next start would skip them.
   if (isBehind && isEmpty(options.store)) await takeTables(options, slaves[0]);
   await takeLog(options, slaves[0]);
   options.lacking.forget();
@@ -120,69 +113,66 @@ export async function returnToService(options: MasterReturnOptions): Promise<voi
     } catch (error) {
       if (!(error instanceof ResponseError || error instanceof RemotingIoError)) throw error;
       logger.warn(
-        "the slave {address} does not tell any more how far groups have come there: {error}. They may get messages again",
+        "can't fetch consumer offsets from slave {address}: {error}. Messages may be redelivered",
         { address: slave.address, error: error.message },
       );
     }
   }
 }
 
-/** What a former start could not fetch must be there now: a master without it would serve others in its place. */
-function requireKnown(
+/** Requires a source for the log that an earlier start found missing; its offsets must not be reused. */
+function requireMissingLog(
   { lacking, store, brokerName }: MasterReturnOptions,
   slaves: readonly AskedSlave[],
 ): void {
   const known = lacking.beyond(store.maxPhysicalOffset);
   if (known === undefined) return;
   const wasMaster = known.asMasterFrom >= 0;
-  // that one may have another address now; who has more than this log is it, or has followed it
+  // The broker may have moved. Any slave with a longer log is that broker or has replicated from it.
   const hasIt = ({ address, log }: AskedSlave) =>
     log.maxOffset >= known.endOffset &&
     (!wasMaster || address === known.slave || log.maxOffset > known.asMasterFrom);
   if (slaves.some(hasIt)) return;
   const reason = wasMaster
-    ? `${known.slave} was the master of ${brokerName} when this one was started before, and does not answer now: it may ` +
-      "have messages that are not here"
-    : `this master's log ends at ${store.maxPhysicalOffset}, that of the slave ${known.slave} at ${known.endOffset} when ` +
-      "this master was started before, and now no slave that answers has that";
+    ? `${known.slave} was the master of ${brokerName} at the previous start and does not respond: it may ` +
+      "have messages that are missing here"
+    : `this master's log ends at ${store.maxPhysicalOffset}, but slave ${known.slave} had it up to ` +
+      `${known.endOffset} at the previous start, and no reachable slave has that range`;
   throw new Error(`${reason}. ${REMEDIES}`);
 }
 
-/** Then it may begin anywhere. */
+/** An empty log may start at any offset. */
 function isEmpty({ minPhysicalOffset, maxPhysicalOffset }: MasterReturnOptions["store"]): boolean {
   return minPhysicalOffset === maxPhysicalOffset;
 }
 
-/** What a slave does in this master's place until it has heard of it comes twice. */
+/** Messages that an acting master delivers after missing this announcement are delivered twice. */
 async function announce(
   { announcement, client }: MasterReturnOptions,
   { address }: AskedSlave,
 ): Promise<void> {
   if (announcement === undefined) return;
   try {
-    await MasterApi.at(client, address, LAST_WORK_MS).announceMaster(announcement);
+    await MasterApi.at(client, address, STEP_DOWN_MS).announceMaster(announcement);
   } catch (error) {
     if (!(error instanceof ResponseError || error instanceof RemotingIoError)) throw error;
-    logger.warn("the slave {address} can't be told that its master comes back: {error}", {
-      address,
-      error: error.message,
-    });
+    logger.warn("can't announce this master to slave {address}: {error}", { address, error: error.message });
   }
 }
 
-/** Those that answer, the one with most first: that ends last, and of several such the one that begins first. */
+/** The slaves that respond, ordered by highest end offset, then by lowest start offset. */
 async function askAll(options: MasterReturnOptions): Promise<AskedSlave[]> {
   const { slaves, masters = [], slaveCount = 0, findMembers, clock, mayLackEnd, givesUpSlaveLog } = options;
   const addresses = new Set(slaves);
-  /** Undefined where another broker has answered. */
+  /** The value is undefined if an unrelated broker responded. */
   const answered = new Map<string, AskedSlave | undefined>();
   const startMs = clock.monotonicMs();
-  const patienceMs = mayLackEnd && !givesUpSlaveLog ? PATIENCE_MS : 0;
+  const maxWaitMs = mayLackEnd && !givesUpSlaveLog ? SLAVE_WAIT_MS : 0;
   const displaced = () => {
     const foundCount = [...answered.values()].filter((slave) => slave !== undefined).length;
-    if (patienceMs === 0 || foundCount >= slaveCount) return [];
+    if (maxWaitMs === 0 || foundCount >= slaveCount) return [];
     return slaves.filter((address) => answered.has(address) && answered.get(address) === undefined)
-      .map((address) => ({ address, error: new Error("another broker is there now") }));
+      .map((address) => ({ address, error: new Error("another broker has this address") }));
   };
   for (;;) {
     options.stopping?.throwIfAborted();
@@ -197,26 +187,23 @@ async function askAll(options: MasterReturnOptions): Promise<AskedSlave[]> {
       }
     }));
     const failures = [...errors.flat(), ...displaced()].filter(({ address }) => !masters.includes(address));
-    const isOver = clock.monotonicMs() - startMs + PAUSE_MS > patienceMs;
+    const isOver = clock.monotonicMs() - startMs + PAUSE_MS > maxWaitMs;
     if (failures.length === 0 || isOver) {
-      for (const failure of failures) tellSilent(failure, mayLackEnd);
+      for (const failure of failures) logUnreachable(failure, mayLackEnd);
       return [...answered.values()].filter((slave) => slave !== undefined)
         .sort(({ log: a }, { log: b }) => b.maxOffset - a.maxOffset || a.minOffset - b.minOffset);
     }
-    logger.warn(
-      "slaves may have messages that this master has lost with its machine or its disk; no answer from {silent} yet",
-      {
-        silent: failures.map(({ address }) => address).join(", "),
-      },
-    );
+    logger.warn("waiting for slaves that may have messages this master has lost: {silent}", {
+      silent: failures.map(({ address }) => address).join(", "),
+    });
     await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve));
     for (const address of await findMembers?.() ?? []) addresses.add(address);
   }
 }
 
 /**
- * The slave at an address; undefined where another broker is there. Rejects where nobody answers, and where the one that
- * does is the master by right.
+ * The slave at `address`; undefined if an unrelated broker is there. Rejects if there is no response, or if
+ * the broker is the legitimate master.
  */
 async function askOne(options: MasterReturnOptions, address: string): Promise<AskedSlave | undefined> {
   const { brokerName, clusterName, client, store } = options;
@@ -226,13 +213,13 @@ async function askOne(options: MasterReturnOptions, address: string): Promise<As
   const name = values.get("brokerName") ?? brokerName;
   const cluster = values.get("brokerClusterName") ?? clusterName;
   const isSlave = !(isMaster ?? (values.get("brokerRole") ?? "SLAVE") !== "SLAVE");
-  // a slave that was told where its master is may name any cluster; any other belongs to the one that it names
-  const isTold = isSlave && Boolean(values.get("haMasterAddress"));
-  const isMember = name === brokerName && (isTold || cluster === clusterName) &&
+  // A slave with an explicit haMasterAddress may have any cluster name.
+  const hasFixedMaster = isSlave && Boolean(values.get("haMasterAddress"));
+  const isMember = name === brokerName && (hasFixedMaster || cluster === clusterName) &&
     !(remembered.includes(address) && await hasSameBeginning(store, api, log) === false);
   if (!isMember) {
     logger.warn(
-      "{address} is no slave of this master any more: {name} of {cluster} is there, with another log",
+      "{address} is no longer a slave of this master: it is {name} of {cluster}, with a different log",
       { address, name, cluster },
     );
     return undefined;
@@ -240,48 +227,47 @@ async function askOne(options: MasterReturnOptions, address: string): Promise<As
   if (isSlave) return { address, api: MasterApi.at(client, address), log };
   const isFormer = isFormerMaster(address) &&
     (promotedMs === 0 || (await api.promotion()).atMs <= promotedMs);
-  if (!isFormer) refuseSecond(options, address, log.maxOffset);
+  if (!isFormer) refuseSecondMaster(options, address, log.maxOffset);
   logger.error(
-    "{address} runs still as the master of {brokerName}, though this broker was made the master in its place: " +
-      'stop that one (docs/cluster.md, "Two masters of one name")',
+    "{address} is still running as the master of {brokerName}, although this broker has replaced it: " +
+      'stop the old master (docs/cluster.md, "Two masters of one name")',
     { address, brokerName },
   );
   return undefined;
 }
 
 /**
- * A machine that was given up comes back, and what was its master is started as before. Two masters of one name would
- * share what producers send, and consumers would miss the one or the other.
+ * Refuses to start beside another master, typically when a replaced machine boots again. Two masters of one
+ * name would split the sends, and consumers would miss messages.
  */
-function refuseSecond(
+function refuseSecondMaster(
   { brokerName, lacking, store }: MasterReturnOptions,
   address: string,
   endOffset: number,
 ): never {
   try {
-    // it is often tried again at once, maybe just when that one is away
+    // The start is often retried at once, possibly while the other master is offline.
     lacking.note({ slave: address, endOffset, asMasterFrom: store.maxPhysicalOffset });
   } catch (error) {
-    logger.error("that {address} is the master now can't be written down: {error}", { address, error });
+    logger.error("can't record that {address} is the new master: {error}", { address, error });
   }
   throw new Error(
     `${address} is the master of ${brokerName} now, and there can't be two. Make this broker its slave ` +
-      "(brokerRole=SLAVE, and a brokerId above 0 that no other member has), or start that one as a slave first: then this " +
-      "one takes what it lacks from it. If that one is gone for good by now, start this one with --give-up-slave-log " +
-      '(docs/cluster.md, "Change the roles on purpose"); ' +
-      "if the two have nothing to do with each other, give this one another brokerName",
+      "(brokerRole=SLAVE and an unused brokerId above 0), or first restart the other broker as a slave, " +
+      "so that this broker can catch up from it. If the other broker is permanently gone, start with " +
+      '--give-up-slave-log (docs/cluster.md, "Change the roles on purpose"). ' +
+      "If the two are unrelated, give this broker a different brokerName",
   );
 }
 
-function tellSilent({ address, error }: { address: string; error: Error }, mayLackEnd: boolean): void {
+function logUnreachable({ address, error }: { address: string; error: Error }, mayLackEnd: boolean): void {
   if (!mayLackEnd) {
-    logger.warn("the slave {address} can't be asked what it has: {error}", { address, error: error.message });
+    logger.warn("can't query slave {address}: {error}", { address, error: error.message });
     return;
   }
   logger.error(
-    "the slave {address} does not answer ({error}), and this machine was restarted without an orderly stop, or its disk " +
-      "is a new one: messages that only the slave has can't be fetched. If there are any, the slave will refuse to " +
-      "follow this master (docs/cluster.md)",
+    "slave {address} does not respond ({error}), and this machine has crashed or has a new disk. If the " +
+      "slave has messages that are missing here, it will refuse to follow this master (docs/cluster.md)",
     { address, error: error.message },
   );
 }
@@ -291,34 +277,27 @@ async function takeLog(options: MasterReturnOptions, { address, api, log }: Aske
   const ownEnd = store.maxPhysicalOffset;
   const { minOffset, maxOffset: slaveEnd } = log;
   if (slaveEnd <= ownEnd) return;
-  const lacking = `the slave ${address} has ${
-    slaveEnd - ownEnd
-  } bytes of messages that this master lacks (its log ends at ${slaveEnd}, this one at ${ownEnd})`;
+  const lacking = `the slave ${address} has ${slaveEnd - ownEnd} bytes of messages that this master lacks ` +
+    `(its log ends at ${slaveEnd}, the local log at ${ownEnd})`;
   if (options.givesUpSlaveLog) {
     logger.warn(
-      "{lacking}; they are given up, as was asked for. The slave will not follow this master until its store is emptied",
+      "{lacking}; discarding them as requested. The slave will not follow this master until its store is emptied",
       { lacking },
     );
     return;
   }
-  logger.warn("{lacking}; they are fetched before this master serves anybody", { lacking });
+  logger.warn("{lacking}; fetching them before serving clients", { lacking });
   try {
     if (minOffset > ownEnd && !isEmpty(store)) {
-      throw new Error(`its log begins at ${minOffset}, so what lies between is nowhere`);
+      throw new Error(`its log begins at ${minOffset}, which would leave a gap`);
     }
     await options.fetchLog({ address, api, haAddress: await api.haAddress() }, slaveEnd);
   } catch (error) {
     options.stopping?.throwIfAborted();
     const reason = messageOf(error);
-    throw new Error(
-      `${lacking}, and they can't be fetched: ${reason}. ${REMEDIES}`,
-      { cause: error },
-    );
+    throw new Error(`${lacking}, and they can't be fetched: ${reason}. ${REMEDIES}`, { cause: error });
   }
-  logger.info("this master has all that the slave {address} has: its log ends at {end}", {
-    address,
-    end: store.maxPhysicalOffset,
-  });
+  logger.info("caught up with slave {address} at offset {end}", { address, end: store.maxPhysicalOffset });
 }
 
 /** A master that has lost its store has lost its tables with it. */
@@ -334,7 +313,7 @@ async function takeTables(options: MasterReturnOptions, slave: AskedSlave): Prom
     groups.adopt(await api.groups());
     groups.flush();
   }
-  // the slave may go before it is asked for what is further: no group is a new one then, which would begin at the end
+  // The slave may go offline before `takeOffsets`. Groups would then look new and start at the queue's end.
   offsets.takeFurther(parseOffsets(await api.consumerOffsets()), ({ group }) => !isOfBroker(group));
   await offsets.flush();
   const { dataVersion, offsetTable } = await api.delayOffsets();
@@ -344,5 +323,5 @@ async function takeTables(options: MasterReturnOptions, slave: AskedSlave): Prom
     timers.adoptCheckpoint(await api.timerCheckpoint());
     timers.adoptMetrics(await api.timerMetrics());
   });
-  logger.info("topics, groups and the progress of delays are those of the slave {address}", { address });
+  logger.info("restored topics, groups and delay progress from slave {address}", { address });
 }

@@ -1,35 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Two masters of one name: a slave was made the master while the old one was only cut off, and now both are there.
- * Producers send to either, and consumers miss what the other one has. Each start looks for it (`master_return`); this
- * looks while masters run.
+ * Detects split brain at run time (`master_return.ts` checks at startup): a slave was promoted while the old
+ * master was only partitioned. Producers then send to either master, and consumers miss messages.
  *
- * A master whose own slave, with a copy of its log, is a master now was replaced, and gives way. Of any other two nobody
- * can tell which is right: both go on, and say so.
+ * A master steps down if its own slave, holding a copy of its log, has been promoted. In any other case the
+ * legitimate master is unknown, so both keep running and log an error.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { withoutBrackets } from "../../base/hosts.ts";
 import { MasterApi } from "../../client/master_api.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
-import { MalformedError } from "../../protocol/header.ts";
 import type { RemotingClient } from "../../remoting/client.ts";
 import { formatAddress } from "../../remoting/connection.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
-import { RemotingIoError } from "../../remoting/errors.ts";
+import { isPeerError } from "../slave/peer_error.ts";
 import { memberAddresses } from "./cluster_members.ts";
 import type { KnownSlaves } from "./replica_files.ts";
 import { type ComparedStore, hasSameBeginning } from "./log_comparison.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** A broker that is the master of this one's set, too. */
+/** Another master with this broker's name. */
 export interface OtherMaster {
   readonly address: string;
   readonly endOffset: number;
-  /** Whether it is of this one's cluster, and its log was copied from this one, or both from a third. */
+  /** Whether it is in the same cluster and the two logs share a history. */
   readonly isCopy: boolean;
-  /** Address of the master in whose place it was made the master, where it tells, and after this one was made it. */
+  /** Address of the master it replaced, if it reports one and was promoted later than this broker. */
   readonly replaced: string | undefined;
 }
 
@@ -38,31 +35,31 @@ export interface OtherMastersOptions {
   client: RemotingClient;
   brokerName: string;
   clusterName: string;
-  /** What clients call this broker by. */
+  /** The address advertised to clients. */
   ownAddress: () => string;
   nameServers: () => readonly string[];
   store: ComparedStore;
   knownSlaves: Pick<KnownSlaves, "addresses" | "isFormerMaster" | "promotedMs">;
-  /** Name servers show who has registered last. */
+  /** Name servers list the master that registered last. */
   registerAgain: () => void;
-  /** Called once, when a slave was made the master in this one's place. @param reason a sentence for everybody */
+  /** Called once, when a slave has been promoted to replace this broker. Clients see `reason` too. */
   onReplaced: (other: OtherMaster, reason: string) => void;
 }
 
-/** Name servers show who has registered last, which both do every 30 s: no part of that, to meet the other one too. */
-const LOOK_MS = 7000;
-/** Who was found is asked again, and complained of, after so long. */
+/** Not a divisor of the 30 s registration period, so that polls see both masters as they alternate. */
+const POLL_MS = 7000;
+/** Interval for querying and reporting a suspect again. */
 const REPEAT_MS = 60_000;
-/** A name server knows a broker that is gone, or has another address now, for two minutes. */
+/** Name servers keep the registration of a dead or moved broker for two minutes. */
 const STALE_MS = 150_000;
-/** Whom name servers have not shown for so long is no other master here, though it may be one of that name elsewhere. */
+/** A suspect that is unlisted for this long is dropped, even if it is a master of this name elsewhere. */
 const FORGET_MS = 600_000;
 const TIMEOUT_MS = 3000;
 const PAGE = 'docs/cluster.md, "Two masters of one name"';
 
-/** An address at which a master of this name may be. */
+/** An address that may belong to another master of this name. */
 interface Suspect {
-  /** Since when name servers show it there, and when they did last. */
+  /** When name servers first and last listed it. */
   readonly sinceMs: number;
   lastMs: number;
   askedMs: number;
@@ -73,21 +70,21 @@ export class OtherMasters {
   readonly #options: OtherMastersOptions;
   readonly #suspects = new Map<string, Suspect>();
   #timer: Timer | undefined;
-  #looking: Promise<void> | undefined;
+  #checking: Promise<void> | undefined;
   #isReplaced = false;
 
   constructor(options: OtherMastersOptions) {
     this.#options = options;
   }
 
-  /** How many there are beside this one, as far as is known. */
+  /** The number of other masters detected. */
   get count(): number {
     return [...this.#suspects.values()].filter(({ isMaster }) => isMaster).length;
   }
 
   start(): void {
-    this.#timer = this.#options.clock.every(LOOK_MS, () => {
-      this.#looking ??= this.#look().finally(() => this.#looking = undefined);
+    this.#timer = this.#options.clock.every(POLL_MS, () => {
+      this.#checking ??= this.#check().finally(() => this.#checking = undefined);
     });
   }
 
@@ -96,7 +93,7 @@ export class OtherMasters {
     this.#timer = undefined;
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { clock, client, brokerName, nameServers, ownAddress, knownSlaves, registerAgain } = this.#options;
     const { masters } = await memberAddresses({ client, nameServers: nameServers(), brokerName });
     const others = masters.filter((address) => address !== ownAddress());
@@ -123,12 +120,11 @@ export class OtherMasters {
     try {
       found = await this.#masterAt(address);
     } catch (error) {
-      if (!isOfPeer(error)) throw error;
-      // an old registration goes by itself; who registers again and again is there, if only name servers reach it
+      if (!isPeerError(error)) throw error;
+      // A stale registration expires. A broker that keeps registering is alive, even if unreachable from
+      // here.
       if (hiddenMs > REPEAT_MS) this.#suspects.delete(address);
-      else if (nowMs - suspect.sinceMs > STALE_MS) {
-        this.#complain(address, suspect, "but does not answer this one");
-      }
+      else if (nowMs - suspect.sinceMs > STALE_MS) this.#logProblem(address, suspect, "but does not respond");
       return;
     }
     if (this.#timer === undefined) return;
@@ -136,21 +132,18 @@ export class OtherMasters {
       this.#suspects.delete(address);
       return;
     }
-    // who was made the master after this one has only got the address of the one before
+    // A master promoted after this broker has only inherited the former master's address.
     const isLater = found.replaced !== undefined && knownSlaves.promotedMs > 0;
     const isFormer = knownSlaves.isFormerMaster(address) && !isLater;
-    // a container has got another address when it was started as the master
+    // A container may get a new address when it restarts as master.
     const wasSlave = knownSlaves.addresses.includes(address) ||
       (found.replaced === ownAddress() && !isFormer);
-    if (found.isCopy && wasSlave) this.#giveWay(found, suspect);
-    else if (isFormer) {
-      this.#complain(address, suspect, "though this one was made the master in its place: stop that one");
-    } else {
-      this.#complain(address, suspect, "and only you can tell which is to go on: stop the other one");
-    }
+    if (found.isCopy && wasSlave) this.#stepDown(found, suspect);
+    else if (isFormer) this.#logProblem(address, suspect, "which has replaced it: stop the old master");
+    else this.#logProblem(address, suspect, "and neither has replaced the other: stop one of them");
   }
 
-  /** The master of this name at an address; undefined where another broker is there, or this one. */
+  /** The other master of this name at `address`; undefined for an unrelated broker or this broker itself. */
   async #masterAt(address: string): Promise<OtherMaster | undefined> {
     const { client, brokerName, clusterName, ownAddress, store, knownSlaves } = this.#options;
     const api = MasterApi.at(client, address, TIMEOUT_MS);
@@ -158,45 +151,38 @@ export class OtherMasters {
     const isMaster = values.get("brokerName") === brokerName &&
       values.get("brokerId") === String(MASTER_ID) &&
       values.get("brokerRole") !== "SLAVE";
-    // this one may have been registered under another address of its own
+    // This broker may have been registered under another of its addresses.
     const [host = "", port] = ["brokerIP1", "listenPort"].map((key) => values.get(key));
     const isOwn = formatAddress({ host: withoutBrackets(host), port: Number(port) }) === ownAddress();
     if (!isMaster || isOwn) return undefined;
     const log = await api.log();
-    // a slave that is made the master of another cluster starts also while this one is well
+    // A slave can be promoted into another cluster while this master is healthy.
     const isCopy = values.get("brokerClusterName") === clusterName &&
       await hasSameBeginning(store, api, log) === true;
     const promotion = isCopy ? await api.promotion() : undefined;
-    // one that was replaced itself may have replaced another one before, whose address this one has got since
+    // An older promotion may name an address that this broker has inherited since.
     const isLater = promotion !== undefined && promotion.atMs > knownSlaves.promotedMs;
     const replaced = isLater ? promotion.replaced : undefined;
     return { address, endOffset: log.maxOffset, isCopy, replaced };
   }
 
-  #giveWay(other: OtherMaster, suspect: Suspect): void {
+  #stepDown(other: OtherMaster, suspect: Suspect): void {
     const { brokerName, ownAddress, onReplaced } = this.#options;
     suspect.isMaster = true;
-    const reason =
-      `${other.address}, a slave of this broker, ${ownAddress()}, was made the master of ${brokerName} in its place, so ` +
-      `this one takes no more messages (${PAGE})`;
+    const reason = `slave ${other.address} was promoted to master of ${brokerName}, so this broker ` +
+      `(${ownAddress()}) accepts no more messages (${PAGE})`;
     logger.error("{reason}", { reason });
     if (this.#isReplaced) return;
     this.#isReplaced = true;
     onReplaced(other, reason);
   }
 
-  #complain(address: string, suspect: Suspect, what: string): void {
+  #logProblem(address: string, suspect: Suspect, what: string): void {
     const { brokerName, ownAddress } = this.#options;
     suspect.isMaster = true;
     logger.error(
-      "{brokerName} has two masters, so that consumers miss messages: {address} runs beside this one, {own}, {what} ({page})",
-      { ...{ brokerName, address, what }, own: ownAddress(), page: PAGE },
+      "{brokerName} has two masters, so consumers miss messages: {address} runs beside this broker, {own}, {what} ({page})",
+      { brokerName, address, what, own: ownAddress(), page: PAGE },
     );
   }
-}
-
-/** Whether the other broker, or the way to it, is to blame. */
-function isOfPeer(error: unknown): boolean {
-  return error instanceof RemotingIoError || error instanceof ResponseError ||
-    error instanceof MalformedError;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a broker of a replica set keeps in a directory of its own, beside Apache's files. */
+/** Replication state in the store's `rmq/` directory. */
 import { getLogger } from "@logtape/logtape";
 import { asInteger, asText, asTextList } from "../../protocol/bodies/json_fields.ts";
 import { ConfigFileError, JsonFile } from "../files/json_file.ts";
@@ -16,7 +16,7 @@ import { MasterNote } from "../slave/master_note.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** What groups have committed at a slave, until its master has it. */
+/** Consumer offsets committed on a slave that the master does not have yet. */
 const OWN_POSITIONS = "own_positions.json";
 const MASTER_NOTE = "master.json";
 
@@ -25,9 +25,9 @@ interface ReplicaFiles {
   readonly deletedTopics: DeletedTopics;
   readonly knownSlaves: KnownSlaves;
   readonly lacking: MissingLogNote;
-  /** Of a slave. */
+  /** Slave only. */
   readonly ownPositions: JsonFile | undefined;
-  /** Of a slave. */
+  /** Slave only. */
   readonly masterNote: MasterNote | undefined;
 }
 
@@ -57,8 +57,9 @@ export function openReplicaFiles(
 }
 
 /**
- * To be called when nothing keeps this broker from being the master any more. What it kept while it was a slave would be
- * old should it be one again. @throws ResponseError where it can't be written that its master was replaced
+ * Call once nothing prevents this broker from being master. Removes its slave state, which would be stale if
+ * it became a slave again.
+ * @throws ResponseError if the promotion can't be recorded
  */
 export function beginAsMaster(
   files: Files,
@@ -76,12 +77,12 @@ export function beginAsMaster(
   }
 }
 
-/** Whether this broker was a slave, with a master that it had heard of, since it began as a master. */
+/** Whether this broker has run as a slave with a known master since it last ran as master. */
 export function wasSlave(files: Files, storeDirectory: string): boolean {
   return files.stat(join(storeDirectory, "rmq", MASTER_NOTE)) !== undefined;
 }
 
-/** Where the master of this broker was when it was a slave; undefined where it was none since it began as a master. */
+/** The address of the master that this broker followed; undefined unless `wasSlave`. */
 export function masterIn(files: Files, clock: Clock, storeDirectory: string): string | undefined {
   try {
     return new MasterNote(new JsonFile(files, clock, join(storeDirectory, "rmq", MASTER_NOTE))).place
@@ -93,9 +94,9 @@ export function masterIn(files: Files, clock: Clock, storeDirectory: string): st
 }
 
 /**
- * `rmq/slaves.json`: the slaves that a master had when it was last seen alive, and in which boot of the machine. After a
- * power cut the name servers may not know the slaves yet, and only then may the end of the log be missing: what a killed
- * process has written is still with the system.
+ * `rmq/slaves.json`: a master's last known slaves, and the machine's boot id. After a power failure, name
+ * servers may not list the slaves yet. Only a reboot can lose the tail of the log: the writes of a killed
+ * process survive in the page cache.
  */
 export class KnownSlaves {
   readonly #file: JsonFile;
@@ -106,7 +107,7 @@ export class KnownSlaves {
   #formerMaster: string | undefined;
   #promotedMs: number;
 
-  /** @param bootId of this run of the machine; undefined where nobody knows @throws ConfigFileError */
+  /** @param bootId undefined if unavailable @throws ConfigFileError */
   constructor(file: JsonFile, bootId: string | undefined) {
     this.#file = file;
     this.#bootId = bootId;
@@ -123,40 +124,39 @@ export class KnownSlaves {
     this.#isCurrent = this.#lastBootId === bootId;
   }
 
-  /** Where slaves took requests. */
+  /** The slaves' request addresses. */
   get addresses(): readonly string[] {
     return this.#addresses;
   }
 
-  /** Whether the machine was started since this was last written, as far as that is known. */
+  /** Whether the machine may have rebooted since the file was written. */
   get machineWasRestarted(): boolean {
     return this.#lastBootId === undefined || this.#lastBootId !== this.#bootId;
   }
 
-  /** Where the master was in whose place this broker was made the master; undefined where it was its slave since. */
+  /** Address of the master that this broker replaced; cleared when that broker rejoins as a slave. */
   get formerMaster(): string | undefined {
     return this.#formerMaster;
   }
 
-  /** When this broker was last made the master in another one's place; 0 where it never was, or nobody knows. */
+  /** When this broker was last promoted; 0 if never or unknown. */
   get promotedMs(): number {
     return this.#promotedMs;
   }
 
-  /** Whether this broker was made the master in the place of the one at `address`, and that was not its slave since. */
   isFormerMaster(address: string): boolean {
     return address === this.#formerMaster;
   }
 
   /**
-   * This broker was the slave of `master`, and is the master now: slaves that it had before may have been masters since.
-   * @throws ResponseError when it can't be written
+   * Records that this broker replaces `master`. Drops its earlier slaves, which may have been masters since.
+   * @throws ResponseError if the write fails
    */
   succeed(master: string | undefined, nowMs: number): void {
     this.#write([], master, nowMs);
   }
 
-  /** Keeps what there is now. @throws ResponseError when it can't be written */
+  /** Saves the current slaves. @throws ResponseError if the write fails */
   keep(addresses: readonly string[]): void {
     const sorted = [...addresses].sort();
     const isNew = sorted.join() !== this.#addresses.join();
@@ -179,20 +179,20 @@ export class KnownSlaves {
 }
 
 export interface Lacking {
-  /** Address of the slave that had it. */
+  /** Address of the slave that had the missing range. */
   readonly slave: string;
   readonly endOffset: number;
-  /** Where this log ended when that slave was found to be the master: it may have other messages since. -1: it was none. */
+  /** End of the local log when that slave was found to be master, where the logs may diverge; else -1. */
   readonly asMasterFrom: number;
-  /** The names of broker and cluster that this one had then. */
+  /** This broker's `brokerName@clusterName` at the time. */
   readonly set?: string | undefined;
 }
 
 const NOTHING: Lacking = { slave: "", endOffset: 0, asMasterFrom: -1 };
 
 /**
- * `rmq/lacking.json`: log bytes that a master found to be missing here. A start that was refused for them is often tried
- * again at once, when the slave that has them may not answer.
+ * `rmq/lacking.json`: a log range that this master found missing. It is saved because a failed start is often
+ * retried at once, when the slave that has the range may be offline.
  */
 export class MissingLogNote {
   readonly #file: JsonFile;
@@ -200,7 +200,7 @@ export class MissingLogNote {
   #noted: Lacking | undefined;
 
   /**
-   * @param set names of broker and cluster: what was noted under others says nothing. Absent: any
+   * @param set `brokerName@clusterName`; if given, notes of other sets are ignored
    * @throws ConfigFileError
    */
   constructor(file: JsonFile, set?: string) {
@@ -215,31 +215,31 @@ export class MissingLogNote {
     if (set === undefined || stored?.set === set) this.#noted = stored;
   }
 
-  /** What a log that ends at `ownEnd` lacks, or may lack; undefined where nothing is known to be missing. */
+  /** The range that a log ending at `ownEnd` may be missing, if any. */
   beyond(ownEnd: number): Lacking | undefined {
     const noted = this.#noted;
     const lacks = noted !== undefined && (noted.endOffset > ownEnd || noted.asMasterFrom >= ownEnd);
     return lacks ? noted : undefined;
   }
 
-  /** @throws ResponseError when it can't be written */
+  /** @throws ResponseError if the write fails */
   note(lacking: Lacking): void {
     this.#file.write({ set: this.#set, ...lacking });
     this.#noted = lacking;
   }
 
-  /** This broker follows that master as its slave: only what lies behind its log may be missing from now on. */
+  /** Call when this broker follows the new master: the logs match, so only the tail can be missing. */
   followsNow(): void {
     const noted = this.#noted;
     if (noted === undefined || noted.asMasterFrom < 0) return;
     try {
       this.note({ ...noted, asMasterFrom: -1 });
     } catch (error) {
-      logger.warn("that nothing is missing any more can't be written down: {error}", { error });
+      logger.warn("can't update rmq/lacking.json: {error}", { error });
     }
   }
 
-  /** It is here, or the operator does without it. @throws ResponseError when it can't be written */
+  /** Call when the range was fetched or given up. @throws ResponseError if the write fails */
   forget(): void {
     if (this.#noted !== undefined && this.#noted.slave !== "") this.note(NOTHING);
   }

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A broker's part in replication, put together: a slave follows its master, a master that comes back first takes
- * what its slaves have beyond it, and either serves its log to slaves: it is a slave's log from which a master that
- * has lost its own is filled.
+ * Wires up a broker's role in replication. A slave follows its master, and a starting master first catches up
+ * from its slaves. Both serve their log, because a master that has lost its log restores it from a slave.
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
@@ -41,7 +40,7 @@ import type { Topics } from "../topics/topics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-export interface ReplicaSetOptions {
+interface ReplicaParts {
   settings: BrokerSettings;
   clock: Clock;
   store: MessageStore;
@@ -50,40 +49,41 @@ export interface ReplicaSetOptions {
   offsets: ConsumerOffsets;
   resets: OffsetResets;
   deletedTopics: DeletedTopics;
+  lacking: MissingLogNote;
+  client: RemotingClient;
+  /** Defaults to TCP. */
+  network: Network | undefined;
+}
+
+export interface ReplicaSetOptions extends ReplicaParts {
   delay: DelayDelivery;
   modes: RequestModes;
-  /** Of a slave. */
+  /** Slave only. */
   timers: TimersCopy;
-  /** Of a master. */
+  /** Master only. */
   knownSlaves: KnownSlaves | undefined;
-  lacking: MissingLogNote;
-  /** Of a slave. */
+  /** Slave only. */
   masterNote: MasterNote | undefined;
-  client: RemotingClient;
-  /** Where slaves connect. */
   serving: Pick<ReplicationMaster, "slaves">;
-  /** Sockets unless told. */
-  network: Network | undefined;
   ownAddress: () => string;
-  /** As they are when asked. */
   nameServers: () => readonly string[];
-  /** Registers again, to be told where the master is now. */
+  /** Registers again; the responses carry the master's address. */
   askNameServers: () => void;
-  /** Is registered nowhere any more, and does not say so: another broker has the name now. */
+  /** Disconnects without unregistering, because another broker owns the name. */
   leaveNameServers: () => void;
-  /** Of a slave: whether it does its master's work. */
+  /** Whether this slave is the acting master. */
   isActing: () => boolean;
-  /** Called when name servers have said where the master is. */
+  /** Called after each registration response. */
   onMasterKnown: () => void;
 }
 
-/** How often a master that has slaves looks where they are. */
+/** How often a master refreshes its slaves' addresses. */
 const REMEMBER_MS = 15_000;
 
 export class ReplicaSet {
   readonly #options: ReplicaSetOptions;
   readonly #slave: Slave | undefined;
-  /** Of a master. */
+  /** Master only. */
   readonly #others: OtherMasters | undefined;
   #timer: Timer | undefined;
   #minBrokerId: number | undefined;
@@ -92,7 +92,7 @@ export class ReplicaSet {
     this.#options = options;
     const { settings, store, topics, masterNote, knownSlaves, lacking } = options;
     if (knownSlaves !== undefined) {
-      const onReplaced = (other: OtherMaster, reason: string) => this.#giveWay(other, reason);
+      const onReplaced = (other: OtherMaster, reason: string) => this.#stepDown(other, reason);
       const { brokerName, clusterName } = settings;
       this.#others = new OtherMasters({
         ...{ ...options, brokerName, clusterName, knownSlaves, onReplaced },
@@ -104,16 +104,16 @@ export class ReplicaSet {
     const log = new ReplicationSlave({ ...followingOptions(options), hasOtherLog: masterNote?.hasOtherLog });
     if (masterNote?.hasOtherLog) {
       logger.error(
-        "this log had gone apart from the master's when they were last compared: until they are again, consumers are not " +
-          'served here, also while the master is away (docs/cluster.md, "A slave has more than its master")',
+        "this log had diverged from the master's at the last comparison: consumers are not served here until " +
+          'the logs match, even while the master is offline (docs/cluster.md, "A slave has more than its master")',
       );
     }
     log.onPhase(() => {
       const { phase } = log.state;
       const isEmpty = store.maxPhysicalOffset === store.minPhysicalOffset;
-      // one that stops knows no more than before
+      // Stopping says nothing about divergence.
       if (phase !== "IDLE") masterNote?.keepOtherLog(phase === "REFUSING" && !isEmpty);
-      // else it could not be made the master again where nothing was sent meanwhile, and the other one is gone
+      // Otherwise this broker could not be promoted again if the master is lost before its log grows.
       if (phase === "FOLLOWING") lacking.followsNow();
     });
     const slave = this.#slave = new Slave({
@@ -127,9 +127,9 @@ export class ReplicaSet {
       if (!topics.has(topic)) slave.unknownTopicCame(topic);
     });
     store.onQueueRestart(({ topic, queueId, lastPhysicalEnd }) => {
-      // where the master has told of it, its positions came with that
-      const isTold = (options.deletedTopics.ends.get(topic) ?? -1) >= lastPhysicalEnd;
-      if (!isTold) options.offsets.goBackIn(topic, queueId);
+      // If the master has reported the deletion, its consumer offsets arrived with it.
+      const isReported = (options.deletedTopics.ends.get(topic) ?? -1) >= lastPhysicalEnd;
+      if (!isReported) options.offsets.goBackIn(topic, queueId);
     });
   }
 
@@ -138,14 +138,13 @@ export class ReplicaSet {
     return this.#slave?.masterServes ?? false;
   }
 
-  /** Whether this is a slave whose master is there, and tells itself where topics and groups stand. */
+  /** Whether this is a slave whose master is online and reports topic and group progress itself. */
   get isCopy(): boolean {
     return this.#slave?.masterAddress !== undefined;
   }
 
   /**
-   * Whether this broker does what clients ask of a master: one does, and a slave that stands in for it, the first
-   * one where there are several.
+   * Whether clients treat this broker as master: true for a master, or the acting slave with the lowest id.
    */
   get isActive(): boolean {
     const { brokerId, slaveActingMaster } = this.#options.settings;
@@ -154,34 +153,30 @@ export class ReplicaSet {
     return slaveActingMaster && this.#slave.masterAddress === undefined && isFirst;
   }
 
-  /** A name server says who has the smallest id: it can tell at once where the master is now. */
+  /** A name server has seen the master come or go, so a slave asks for its address at once. */
   minBrokerIdChanged(minBrokerId: number | undefined): void {
     this.#minBrokerId = minBrokerId;
     if (this.#slave !== undefined) this.#options.askNameServers();
   }
 
-  /** The answer to GET_BROKER_HA_STATUS. */
+  /** The GET_BROKER_HA_STATUS body. */
   status(): Uint8Array {
-    return haStatus(
-      this.#options.store.maxPhysicalOffset,
-      this.#slave?.state,
-      this.#options.serving.slaves(),
-    );
+    const { store, serving } = this.#options;
+    return haStatus(store.maxPhysicalOffset, this.#slave?.state, serving.slaves());
   }
 
-  /** How many masters of this name there are beside this one. */
   get otherMasterCount(): number {
     return this.#others?.count ?? 0;
   }
 
-  /** Of a master: whom it has replaced, and when. See `KnownSlaves.formerMaster`. */
+  /** The master that this broker replaced, and when. See `KnownSlaves.formerMaster`. */
   get replacedMaster(): { readonly address: string; readonly promotedMs: number } | undefined {
     const { knownSlaves } = this.#options;
     if (knownSlaves?.formerMaster === undefined) return undefined;
     return { address: knownSlaves.formerMaster, promotedMs: knownSlaves.promotedMs };
   }
 
-  /** A slave begins to follow its master; a master keeps in mind which slaves it has. */
+  /** A slave starts to follow its master; a master starts to track its slaves. */
   start(): void {
     this.#slave?.start();
     this.#others?.start();
@@ -191,28 +186,27 @@ export class ReplicaSet {
     this.#timer = clock.every(REMEMBER_MS, () => void this.#rememberSlaves(knownSlaves));
   }
 
-  /** Takes what a name server has answered to a registration. */
+  /** Handles a name server's registration response. */
   answered(nameServer: string, answer: MasterAnswer): void {
     this.#slave?.answered(nameServer, answer);
     this.#options.onMasterKnown();
   }
 
-  /** A name server can't be reached any more. */
   lostNameServer(nameServer: string): void {
     this.#slave?.lostNameServer(nameServer);
   }
 
-  /** The master of this slave says that it is about to come back, where its log is and where it takes requests. */
+  /** Handles the master's announcement that it is about to return. */
   announced(haAddress: string, address: string | undefined): void {
     this.#slave?.announced(haAddress, address);
   }
 
-  /** Where the master of this slave takes requests and serves slaves, or did when it was last heard of. */
+  /** The last known request and replication addresses of this slave's master. */
   get lastMaster(): { readonly address: string | undefined; readonly haAddress: string | undefined } {
     return { address: this.#slave?.lastMasterAddress, haAddress: this.#slave?.masterHaAddress };
   }
 
-  /** Of a slave: whether no name server knows its master, nor does it know of one with another log. */
+  /** Whether this is a slave with no registered master and a log that has not diverged. */
   get hasNoMaster(): boolean {
     const slave = this.#slave;
     return slave !== undefined && slave.masterAddress === undefined && slave.state.phase !== "REFUSING";
@@ -224,19 +218,19 @@ export class ReplicaSet {
     await this.#slave?.stop();
   }
 
-  /** Another broker was made the master: what this one stored now nobody would read. Nor does it start again beside it. */
-  #giveWay({ address, endOffset }: OtherMaster, reason: string): void {
+  /** Fences a replaced master, whose new messages would go unread, and keeps it from restarting as master. */
+  #stepDown({ address, endOffset }: OtherMaster, reason: string): void {
     const { store, lacking, leaveNameServers } = this.#options;
     store.fence(reason);
     leaveNameServers();
     try {
       lacking.note({ slave: address, endOffset, asMasterFrom: store.maxPhysicalOffset });
     } catch (error) {
-      logger.error("that {address} is the master now can't be written down: {error}", { address, error });
+      logger.error("can't record that {address} is the new master: {error}", { address, error });
     }
   }
 
-  /** It will be replaced by the master's when that is back. */
+  /** Creates a provisional topic; the master's configuration replaces it when the master returns. */
   #makeTopic(topic: string): void {
     const { store, topics } = this.#options;
     const queueCount = Math.max(0, ...store.queueIdsOf(topic)) + 1;
@@ -244,20 +238,17 @@ export class ReplicaSet {
       const attributes = store.holdsBatches(topic) ? BATCHED_ATTRIBUTES : undefined;
       topics.createForSendBack(topic, { queueCount, perm: Perm.READ | Perm.WRITE, soon: true, attributes });
     } catch (error) {
-      logger.error("the topic {topic}, of which the master did not tell in time, can't be made: {error}", {
-        topic,
-        error,
-      });
+      logger.error("can't create topic {topic} for replicated messages: {error}", { topic, error });
     }
   }
 
-  /** Name servers tell where the slaves take requests; their connections don't. */
+  /** Asks the name servers, because replication connections don't reveal the slaves' request addresses. */
   async #rememberSlaves(known: KnownSlaves): Promise<void> {
     const { serving, client, settings, nameServers } = this.#options;
     const { brokerName } = settings;
     if (serving.slaves().length === 0) return;
     const { slaves, masters } = await memberAddresses({ client, nameServers: nameServers(), brokerName });
-    // one that was made the master is not forgotten: it has replaced this one
+    // Keep promoted slaves: they show that this master was replaced.
     const promoted = known.addresses.filter((address) => masters.includes(address));
     if (slaves.length > 0) this.#keep(known, [...slaves, ...promoted]);
   }
@@ -266,70 +257,52 @@ export class ReplicaSet {
     try {
       known.keep(addresses);
     } catch (error) {
-      logger.warn("the addresses of the slaves can't be kept: {error}", { error });
+      logger.warn("can't save the slaves' addresses: {error}", { error });
     }
   }
 }
 
-/** What a master that comes back needs, before anything that looks at the log is opened. */
-export interface CatchUpOptions {
-  settings: BrokerSettings;
+export interface CatchUpOptions extends ReplicaParts {
   files: Files;
-  clock: Clock;
-  store: MessageStore;
-  topics: Topics;
-  groups: Groups;
-  offsets: ConsumerOffsets;
-  resets: OffsetResets;
-  deletedTopics: DeletedTopics;
   knownSlaves: KnownSlaves;
-  lacking: MissingLogNote;
-  client: RemotingClient;
-  /** Sockets unless told. */
-  network: Network | undefined;
-  /** The operator wants a master's log as it is, whatever its slaves have beyond it. */
+  /** `--give-up-slave-log`: keep the local log even if slaves have more. */
   givesUpSlaveLog: boolean;
-  /** See `BrokerOptions`. */
   stopping: AbortSignal | undefined;
 }
 
-/** A master takes what its slaves have beyond it. @throws an error with a sentence for the operator where it can't */
+/** Call on a master before opening any reader of the log. @throws if missing messages can't be fetched */
 export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> {
   const { settings, files, clock, client, store } = options;
   const { brokerName, clusterName, storeDirectory } = settings;
   const { knownSlaves: known, lacking } = options;
-  // a slave that was made the master meanwhile is known as that only, where this disk is a new one
+  // With a new disk, only name servers know of a slave that was promoted in the meantime.
   const askNameServers = async () =>
     await memberAddresses({ client, nameServers: await nameServersOf(settings), brokerName });
   const registered = await askNameServers();
   const own = formatAddress({ host: settings.advertisedHost, port: settings.listenPort });
   const before = lacking.beyond(store.maxPhysicalOffset);
   const addresses = new Set([...known.addresses, ...registered.slaves, ...(before ? [before.slave] : [])]);
-  // a slave that is to be the master asks the one that it followed where nobody else tells whether that is there
-  const followed = registered.isTold ? undefined : masterIn(files, clock, storeDirectory);
+  // If no name server responds, a slave that is being promoted checks its old master directly.
+  const followed = registered.hasResponse ? undefined : masterIn(files, clock, storeDirectory);
   const masters = [...registered.masters, ...(followed ? [followed] : [])].filter((address) =>
     !addresses.has(address)
   );
-  // what a killed process has written is still with the system
+  // The writes of a killed process survive in the page cache.
   const mayLackTail = !store.directory.wasLeftCleanly && known.machineWasRestarted;
-  // containers get new addresses, and this one may have got its slave's: that one is waited for all the same
+  // A container may have inherited its slave's address; the slave is still waited for.
   const hasSlavesAddress = mayLackTail && known.addresses.includes(own);
   const slaves = [...addresses, ...masters].filter((address) => address !== own || hasSlavesAddress);
-  // what a former start has found missing is missing also where this broker has the address of the one that had it
+  // A range found missing earlier still counts if this broker has inherited its holder's address.
   if (slaves.length === 0 && before === undefined) return;
   const shown = [...registered.slaves, ...registered.masters];
-  // name servers know slaves of which nothing is here
+  // Name servers list slaves that this store has no record of.
   const hasNewDisk = store.maxPhysicalOffset === store.minPhysicalOffset && known.addresses.length === 0;
   const mayLackEnd = mayLackTail || hasNewDisk;
-  const config = join(storeDirectory, "config");
-  const timers = new CopiedTimers(
-    files,
-    storeDirectory,
-    new JsonFile(files, clock, join(config, "timermetrics")),
-  );
-  // what slaves may leave out of this log has nothing to do with what it takes from theirs: all
+  const configFile = (name: string) => new JsonFile(files, clock, join(storeDirectory, "config", name));
+  const timers = new CopiedTimers(files, storeDirectory, configFile("timermetrics"));
+  // `syncFromLastFile` applies to slaves only; a master fetches the whole log.
   const following = { ...followingOptions(options), startAtLastFile: false };
-  // whom it had replaced before it was a slave again may be the master by right
+  // If this broker has been a slave again since, the master it once replaced may be legitimate.
   const isSuccessor = !wasSlave(files, storeDirectory);
   try {
     await returnToService({
@@ -351,8 +324,8 @@ export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> 
         }
         : undefined,
       timerRollWindowMs: rollWindowSlots(settings.timerRollWindowSlots) * settings.timerPrecisionMs,
-      delayFile: new JsonFile(files, clock, join(config, "delayOffset.json")),
-      modesFile: new JsonFile(files, clock, join(config, "messageRequestMode.json")),
+      delayFile: configFile("delayOffset.json"),
+      modesFile: configFile("messageRequestMode.json"),
       fetchLog: (source, endOffset) => fetchLog(following, source, endOffset, options.stopping),
     });
   } finally {
@@ -360,7 +333,7 @@ export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> 
   }
 }
 
-/** Those that are looked up are not known yet, and a master that has lost its disk finds its slaves only through them. */
+/** Runs the HTTP lookup early: a master with a new disk finds its slaves only through name servers. */
 async function nameServersOf(
   { nameServerAddresses, nameServerLookupUrl: url }: BrokerSettings,
 ): Promise<readonly string[]> {
@@ -368,17 +341,12 @@ async function nameServersOf(
   try {
     return await nameServersAt(url);
   } catch (error) {
-    logger.warn("{url} does not tell the name servers, so slaves are not found through them: {error}", {
-      url,
-      error,
-    });
+    logger.warn("can't look for slaves: name server lookup at {url} failed: {error}", { url, error });
     return [];
   }
 }
 
-function followingOptions(
-  { store, clock, settings, network }: Pick<ReplicaSetOptions, "store" | "clock" | "settings" | "network">,
-) {
+function followingOptions({ store, clock, settings, network }: ReplicaParts) {
   return {
     ...{ store, clock, network },
     flushMode: settings.flushMode,
@@ -388,7 +356,7 @@ function followingOptions(
   };
 }
 
-/** Takes slaves, as every broker does. @throws an error with a sentence for the operator when the port can't be had */
+/** Opens the replication port, on masters and slaves alike. @throws if the port is unavailable */
 export async function listenForSlaves(
   settings: BrokerSettings,
   store: MessageStore,
@@ -396,7 +364,7 @@ export async function listenForSlaves(
   network?: Network,
 ): Promise<ReplicationMaster> {
   const { bindAddress: host, haListenPort: port } = settings;
-  // Where nobody waits for slaves, they need not get what a power cut may still take from their master.
+  // If sends don't wait for slaves, hold back the bytes that the master could lose in a power failure.
   const waitsForSlaves = replicaPolicy(settings) !== undefined;
   try {
     return await ReplicationMaster.listen({
@@ -412,7 +380,7 @@ export async function listenForSlaves(
     });
   } catch (error) {
     throw new Error(
-      `the broker can't listen for slaves on ${host}:${port} (haListenPort, the one above listenPort unless it is set): ` +
+      `the broker can't listen for slaves on ${host}:${port} (haListenPort, by default listenPort + 1): ` +
         listenProblem(error),
       { cause: error },
     );

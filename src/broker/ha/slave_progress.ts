@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a slave has done in its master's place, and the master does not do again when it is back: messages that it has
- * delivered, and positions that groups have committed there. Believed only where both logs have the same messages, and where
- * the slave had all that the master still has to do.
+ * A returning master adopts the progress made on a slave: delivered messages and committed consumer offsets.
+ * Progress counts only if both logs hold the same messages, and the slave had every message that was pending
+ * on the master.
  */
 import { setImmediate } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
@@ -20,7 +20,7 @@ import { levelOffsets } from "../schedule/delay_delivery.ts";
 import type { JsonFile } from "../files/json_file.ts";
 import type { OffsetResets } from "../offsets/offset_resets.ts";
 import { REVIVE_GROUP } from "../pop/revive_log.ts";
-import { lackingNumbers } from "../slave/queue_numbers.ts";
+import { missingQueueStarts } from "../slave/queue_numbers.ts";
 import type { CopiedTimers } from "../schedule/copied_timers.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import { isOfBroker } from "../../protocol/topic_name.ts";
@@ -39,25 +39,25 @@ export interface TakeOverOptions {
   topics: Topics;
   offsets: ConsumerOffsets;
   resets: Pick<OffsetResets, "isUnknownTo" | "has">;
-  /** Progress of delays and of timed messages, which are opened later. */
+  /** Progress of the delay and timer services, which are opened later. */
   delayFile: Pick<JsonFile, "load" | "write">;
   timers: Pick<CopiedTimers, "adoptCheckpoint" | "adoptMetrics" | "checkpoint">;
-  /** A timed message is stored anew when it has waited for so long. */
+  /** A timed message is appended again after waiting this long. */
   timerRollWindowMs: number;
   clock: Clock;
 }
 
-/** A slave that has answered. */
+/** A slave that has responded. */
 export interface AskedSlave {
   readonly address: string;
   readonly api: MasterApi;
   readonly log: LogExtent;
 }
 
-/** Answers shorter than this hold no checkpoint. */
+/** A shorter response holds no checkpoint. */
 const MIN_CHECKPOINT_BYTES = 32;
 
-/** Not every slave keeps these: 4.9 knows neither, 5.x may have timers switched off. */
+/** Ignores a table that the slave lacks: 4.9 has no timers or request modes, and 5.x may disable timers. */
 export async function takeIfKnown(take: () => Promise<void>): Promise<void> {
   try {
     await take();
@@ -67,7 +67,7 @@ export async function takeIfKnown(take: () => Promise<void>): Promise<void> {
   }
 }
 
-/** Which delayed and timed messages the slave has delivered in this master's place. */
+/** Adopts the slave's delivery progress for delayed and timed messages. */
 export async function takeProgress(
   options: TakeOverOptions,
   { address, api, log }: AskedSlave,
@@ -96,13 +96,13 @@ export async function takeProgress(
     if (hasTimers) timers.adoptCheckpoint(checkpoint);
   });
   if (further.length > 0 || hasTimers) {
-    logger.info("delayed and timed messages go on where the slave {address} has come to", { address });
+    logger.info("delayed and timed messages resume from the progress of slave {address}", { address });
   }
 }
 
 /**
- * Whether a slave's log has the messages of a queue from a place on. One that begins later (`syncFromLastFile`) has passed
- * over what it never had, and with its progress this master would leave that out, too.
+ * Whether a slave's log holds a queue's messages from `queueOffset` on. A log that starts later
+ * (`syncFromLastFile`) has skipped messages, and adopting its progress would skip them here too.
  */
 function hasAllFrom(
   store: TakeOverOptions["store"],
@@ -115,7 +115,7 @@ function hasAllFrom(
   return entry === undefined || entry.physicalOffset >= minOffset;
 }
 
-/** Whether a timed message was due while this master was away that lies before the beginning of the slave's log. */
+/** Whether a timed message from before the start of the slave's log fell due while the master was offline. */
 async function lacksTimed(
   { store, timerRollWindowMs }: TakeOverOptions,
   { minOffset }: LogExtent,
@@ -130,7 +130,7 @@ async function lacksTimed(
     if ((entryAt(middle)?.physicalOffset ?? -1) < minOffset) first = middle + 1;
     else end = middle;
   }
-  // backwards: those that came long before have been stored anew, or were delivered
+  // Scan backwards: messages older than the roll window were appended again or delivered.
   for (let queueOffset = first - 1; queueOffset >= 0; queueOffset--) {
     const entry = entryAt(queueOffset);
     if (entry === undefined) return false;
@@ -144,7 +144,7 @@ async function lacksTimed(
   return false;
 }
 
-/** Undefined also for one that can't be read: it can't be delivered either. */
+/** Undefined for an unreadable record too, since it can't be delivered either. */
 function recordAt(store: TakeOverOptions["store"], physicalOffset: number): MessageRecord | undefined {
   try {
     const bytes = store.readRecord(physicalOffset);
@@ -164,8 +164,8 @@ function timesOf(checkpoint: Uint8Array | undefined): { readTimeMs: number; mast
 }
 
 /**
- * Whether both have the same message as the last one before a place of a queue; then all before it are the same, too.
- * Progress in another log would have messages of this one left out.
+ * Whether both logs hold the same message just before `queueOffset`, and therefore the same earlier ones.
+ * Progress from a diverged log would skip local messages.
  */
 async function isSameBefore(
   store: TakeOverOptions["store"],
@@ -179,7 +179,7 @@ async function isSameBefore(
   return entry !== undefined && await isSameAt(store, api, entry.physicalOffset);
 }
 
-/** What groups have committed at the slave while the master was away. */
+/** Adopts the consumer offsets committed on the slave while the master was offline. */
 export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): Promise<void> {
   const { offsets, resets, store, topics } = options;
   const { api, address, log } = slave;
@@ -194,15 +194,15 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
       !resets.isUnknownTo(version, group, topic, queueId) && !(keepsGone && isGone(position));
   };
   const positions = parseOffsets(object);
-  // Apache's slaves take the version that knows of a deletion, but keep what was deleted
+  // An Apache slave adopts the version that includes a deletion, but keeps the deleted offsets.
   const keepsGone = positions.some(isGone) && (await api.topics()).deleted === undefined;
-  for (const { topic, queueId, nextOffset } of await lackingNumbers(api, positions, store, topics)) {
+  for (const { topic, queueId, nextOffset } of await missingQueueStarts(api, positions, store, topics)) {
     store.startQueueAt(topic, queueId, nextOffset);
   }
   for (const { group, topic, queueId, offset } of positions) {
     if (isOfBroker(group) || !topics.has(topic)) continue;
     if (offset <= 0 || store.maxOffset(topic, queueId) > 0) continue;
-    // where nobody knows the queue's number, such a group is not new all the same: it must not begin at the end
+    // The queue's next offset is unknown, but the group must not look new and start at the end.
     if (offsets.query(group, topic, queueId) < 0) offsets.commit(group, topic, queueId, 0);
   }
   const table: CommittedOffset[] = [];
@@ -214,26 +214,24 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
       ofConsumers.push(position);
       continue;
     }
-    // those of the broker itself say what it has done already
+    // Offsets of the broker's internal groups mark finished work.
     const nextOffset = group === REVIVE_GROUP ? offset + 1 : offset;
-    if (!hasAllFrom(store, log, ...ownPlace(offsets, position))) continue;
+    if (!hasAllFrom(store, log, ...firstPending(offsets, position))) continue;
     if (await isSameBefore(store, api, topic, queueId, nextOffset)) table.push(position);
   }
   table.push(...await inSameLog(store, slave, ofConsumers));
   const count = offsets.takeFurther(table, isWanted);
   await offsets.flush();
-  if (count > 0) {
-    logger.info("{count} positions of groups are further at the slave {address}", { count, address });
-  }
+  if (count > 0) logger.info("adopted {count} consumer offsets from slave {address}", { count, address });
 }
 
-/** The first message with which this broker has not done yet what it does for one of its own groups. */
-function ownPlace(
+/** The first message that one of the broker's internal groups has not processed. */
+function firstPending(
   offsets: ConsumerOffsets,
   { group, topic, queueId }: CommittedOffset,
 ): [topic: string, queueId: number, queueOffset: number] {
   if (group === TRANSACTION_GROUP) {
-    // what is noted of open halves counts as long as they do
+    // Operation records matter for as long as their half messages are open.
     return [HALF_TOPIC, HALF_QUEUE_ID, offsets.query(group, HALF_TOPIC, HALF_QUEUE_ID)];
   }
   const offset = offsets.query(group, topic, queueId);
@@ -241,20 +239,20 @@ function ownPlace(
 }
 
 /**
- * The positions behind messages that are the same in the slave's log. Where that has gone apart from this one, a group
- * that was given its messages has not been given these. What nobody can compare any more is believed.
+ * Keeps the offsets that follow a message common to both logs. Past the point of divergence, a group has
+ * consumed the slave's messages, not the local ones. Offsets of expired messages are trusted.
  */
 async function inSameLog(
   store: TakeOverOptions["store"],
   { api, log, address }: AskedSlave,
   positions: readonly CommittedOffset[],
 ): Promise<CommittedOffset[]> {
-  // a slave that is behind has some of them from this master, but not the messages yet: these can't be compared
-  const places = positions.map((position) => ({ position, at: placeBefore(store, position) }))
+  // A lagging slave may have copied offsets from this master without their messages; skip those.
+  const places = positions.map((position) => ({ position, at: lastConsumedAt(store, position) }))
     .filter(({ at }) => at === undefined || at < log.maxOffset);
   const ends = places.map(({ at }) => at).filter((at) => at !== undefined && at >= log.minOffset) as number[];
   ends.sort((a, b) => a - b);
-  // The last one tells for all; where it does not, halving finds where the logs part.
+  // If the last record matches, all do. Otherwise a binary search finds the point of divergence.
   let low = 0;
   for (let high = ends.length, middle = high - 1; low < high; middle = (low + high) >> 1) {
     if (await isSameAt(store, api, ends[middle])) low = middle + 1;
@@ -264,14 +262,14 @@ async function inSameLog(
   const lastSame = low === 0 ? -1 : ends[low - 1];
   const same = places.filter(({ at }) => at === undefined || at <= lastSame);
   logger.error(
-    "the log of the slave {address} has other messages than this one: {count} positions of groups there are not taken",
+    "the log of slave {address} has diverged: ignoring {count} of its consumer offsets",
     { address, count: places.length - same.length },
   );
   return same.map(({ position }) => position);
 }
 
-/** Where the last message lies that a group is behind; undefined without one, or where nobody can tell. */
-function placeBefore(
+/** The physical offset of the last message that a group consumed; undefined if none or unknown. */
+function lastConsumedAt(
   store: TakeOverOptions["store"],
   { topic, queueId, offset }: CommittedOffset,
 ): number | undefined {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Where groups stand in topics, and moving them. [RMQ AdminBrokerProcessor, Broker2Client] */
+/** Admin requests that query and clone consumer offsets. [RMQ AdminBrokerProcessor, Broker2Client] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import {
@@ -29,37 +29,25 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { slicedBody } from "../files/text_parts.ts";
+import type { MessageStore } from "../../store/message_store.ts";
+import type { ConsumerOffsets } from "./consumer_offsets.ts";
 
 const logger = getLogger(["rmq", "broker"]);
-
-/** Positions of groups; -1 where there is none. */
-export interface AdminOffsets {
-  query(group: string, topic: string, queueId: number): number;
-  pulled(group: string, topic: string, queueId: number): number;
-  topicsOf(group: string): Iterable<string>;
-  groupsOf(topic: string): Iterable<string>;
-  clone(fromGroup: string, toGroup: string, topic: string): void;
-}
 
 export interface AdminOffsetOptions {
   clock: Clock;
   brokerName: string;
-  /** `host:port` that clients are given. */
+  /** The `host:port` advertised to clients. */
   brokerAddress: () => string;
   topics: { get(topic: string): TopicConfig | undefined };
   groupNames: () => Iterable<string>;
-  offsets: AdminOffsets;
+  offsets: Pick<ConsumerOffsets, "query" | "pulled" | "topicsOf" | "groupsOf" | "clone">;
   clients: {
     groupsSubscribedTo(topic: string): Iterable<string>;
     subscription(group: string, topic: string): SubscriptionData | undefined;
     consumerGroup(group: string): unknown;
   };
-  queues: {
-    minOffset(topic: string, queueId: number): number;
-    maxOffset(topic: string, queueId: number): number;
-    storeTimestampOf(topic: string, queueId: number, queueOffset: number): number;
-    earliestTimestampOf(topic: string, queueId: number): number;
-  };
+  queues: Pick<MessageStore, "minOffset" | "maxOffset" | "storeTimestampOf" | "earliestTimestampOf">;
   /** Messages per second that a group gets from a topic. */
   getTps: (topic: string, group: string) => number;
 }
@@ -84,7 +72,7 @@ class OffsetAdmin {
     this.#options = options;
   }
 
-  /** Topics that are named in a list are all shown; others only if the group still subscribes to them. */
+  /** Shows every topic in `topicList`; without that list, only topics that the group still subscribes to. */
   consumeStats(request: Request): Promise<Response> {
     const { consumerGroup, topic, topicList } = consumeStatsRequest.decode(request.fields);
     const named = topicList.split(";").filter((name) => name !== "");
@@ -118,7 +106,7 @@ class OffsetAdmin {
     return this.#answerSliced(consumeStatsListPieces(list));
   }
 
-  /** Each position may have to be read from the disk, and there may be very many. */
+  /** Yields to other work: there may be many queues, and each may need a disk read. */
   async #answerSliced(pieces: Iterable<string>): Promise<Response> {
     return { code: ResponseCode.SUCCESS, body: await slicedBody(this.#options.clock, pieces) };
   }
@@ -164,11 +152,7 @@ class OffsetAdmin {
       if (this.#options.topics.get(name) === undefined) continue;
       if (!offline && !this.#isStillSubscribed(srcGroup, name)) continue;
       offsets.clone(srcGroup, destGroup, name);
-      logger.info("positions of {srcGroup} in {topic} cloned to {destGroup}", {
-        srcGroup,
-        destGroup,
-        topic: name,
-      });
+      logger.info("cloned offsets in {name} from {srcGroup} to {destGroup}", { name, srcGroup, destGroup });
     }
     return { code: ResponseCode.SUCCESS };
   }
@@ -187,7 +171,7 @@ class OffsetAdmin {
     }
   }
 
-  /** Where a group stands in so many queues of topics. */
+  /** A group's progress in each queue of the given topics. */
   *#positions(
     group: string,
     queueCounts: ReadonlyMap<string, number>,
@@ -222,7 +206,7 @@ class OffsetAdmin {
     const maxOffset = queues.maxOffset(topic, queueId);
     const consumerOffset = offsets.query(group, topic, queueId);
     const at = (offset: number) => queues.storeTimestampOf(topic, queueId, offset);
-    // A group that has nothing stored stands before the first message.
+    // A group without an offset is at the first message.
     const nextOffset = Math.max(consumerOffset, queues.minOffset(topic, queueId));
     return {
       queue: this.#queue(topic, queueId),
@@ -233,10 +217,7 @@ class OffsetAdmin {
     };
   }
 
-  /**
-   * A group that is offline counts as subscribed to all that it has consumed; one that pops, to what comes again of its
-   * topics.
-   */
+  /** An offline group counts as subscribed to every topic; a pop consumer, to its retry topics too. */
   #isStillSubscribed(group: string, topic: string): boolean {
     const { clients } = this.#options;
     return clients.consumerGroup(group) === undefined ||

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * INVOKE_BROKER_TO_RESET_OFFSET: moves a group to a time or an offset. [RMQ AdminBrokerProcessor.resetOffset,
- * Broker2Client.resetOffset]
+ * INVOKE_BROKER_TO_RESET_OFFSET: resets a group to a time or an offset.
+ * [RMQ AdminBrokerProcessor.resetOffset, Broker2Client.resetOffset]
  *
- * Either the broker keeps the new positions until the group's next pulls, and needs no consumer for that; or,
- * as brokers of 4.9 did, it tells the consumers that are online, who then commit the positions themselves.
+ * A server-side reset keeps the new offsets for the group's next pulls and needs no online consumer. A
+ * client-side reset, as in 4.9, notifies the online consumers, which commit the offsets themselves.
  */
 import { getLogger } from "@logtape/logtape";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
@@ -19,6 +19,8 @@ import type { Response } from "../../remoting/command.ts";
 import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
+import type { MessageStore } from "../../store/message_store.ts";
+import type { ConsumerOffsets } from "./consumer_offsets.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -26,23 +28,11 @@ export interface AdminResetOptions {
   brokerName: string;
   topics: { get(topic: string): TopicConfig | undefined };
   groups: { has(group: string): boolean };
-  offsets: {
-    /** -1 where there is none. */
-    query(group: string, topic: string, queueId: number): number;
-    /** Moves the group, which is told at its next pull. */
-    reset(group: string, topic: string, queueId: number, offset: number): void;
-  };
-  clients: {
-    consumerGroup(group: string): { members: readonly { connection: Connection }[] } | undefined;
-  };
-  queues: {
-    minOffset(topic: string, queueId: number): number;
-    maxOffset(topic: string, queueId: number): number;
-    offsetByTime(topic: string, queueId: number, timestampMs: number, boundary: "LOWER"): number;
-  };
-  /** Keep the positions here, instead of telling the consumers. */
+  offsets: Pick<ConsumerOffsets, "query" | "reset">;
+  clients: { consumerGroup(group: string): { members: readonly { connection: Connection }[] } | undefined };
+  queues: Pick<MessageStore, "minOffset" | "maxOffset" | "offsetByTime">;
   serverSide: () => boolean;
-  /** Serves pulls of a topic that are held: they would learn of new positions only at their end. */
+  /** Wakes a topic's held pulls, which would otherwise see the reset only when they time out. */
   wakePulls: (topic: string) => void;
 }
 
@@ -74,10 +64,10 @@ function resetHere(options: AdminResetOptions, header: ResetOffsetRequest, confi
     throw new ResponseError(ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, `Group ${group} does not exist`);
   }
   if (queueId >= config.readQueueNums) {
-    throw refused(`The topic ${topic} has ${config.readQueueNums} queues to read: no queue ${queueId}`);
+    throw refused(`The topic ${topic} has no queue ${queueId}: it has ${config.readQueueNums} read queues`);
   }
-  const offsets = queueId >= 0
-    ? [positionOf(options, topic, queueId, targetOf(options, header))]
+  const offsets: Positions = queueId >= 0
+    ? [[{ brokerName: options.brokerName, queueId, topic }, targetOf(options, header)]]
     : queuesOf(config.readQueueNums).map((id) => positionByTime(options, header, id));
   if (offsets.length === 0) throw refused("No queues to reset.");
   for (const [queue, offset] of offsets) options.offsets.reset(group, topic, queue.queueId, offset);
@@ -85,20 +75,20 @@ function resetHere(options: AdminResetOptions, header: ResetOffsetRequest, confi
   return offsets;
 }
 
-/** Where one queue is to be reset to. */
+/** The target offset for a reset of a single queue. */
 function targetOf(options: AdminResetOptions, header: ResetOffsetRequest): number {
   const { topic, queueId, offset, timestamp } = header;
   if (offset === -1) return offsetAt(options, topic, queueId, timestamp);
   const min = options.queues.minOffset(topic, queueId);
   const max = options.queues.maxOffset(topic, queueId);
-  // Apache lets one past the end through, which would make the group skip a message.
+  // Apache accepts one past the end, which would make the group skip a message.
   if (offset < min || offset > max) {
     throw refused(`Target offset ${offset} not in consume queue range [${min}-${max}]`);
   }
   return offset;
 }
 
-/** Needs consumers that are online, and a group that has consumed from every queue. */
+/** Requires an online consumer, and an offset in every queue. */
 function resetAtClients(
   options: AdminResetOptions,
   header: ResetOffsetRequest,
@@ -118,7 +108,7 @@ function resetAtClients(
       `Consumer not online, so can not reset offset, Group: ${group} Topic: ${topic} Timestamp: ${timestamp}`,
     );
   }
-  // The list is what the C++ client reads; its administrators say so by their language.
+  // The C++ client expects a list. The language of the admin request selects the format.
   const isCpp = LANGUAGES[request.command.language] === "CPP";
   const call = {
     code: RequestCode.RESET_CONSUMER_CLIENT_OFFSET,
@@ -129,7 +119,7 @@ function resetAtClients(
   return offsets;
 }
 
-/** Without force a group only goes back. Apache 5 forgets that, and messages are skipped. */
+/** Without force, a reset only rewinds. Apache 5 ignores the flag and so skips messages. */
 function positionByTime(
   options: AdminResetOptions,
   { topic, group, timestamp, isForce }: ResetOffsetRequest,
@@ -138,27 +128,13 @@ function positionByTime(
   const target = offsetAt(options, topic, queueId, timestamp);
   const current = options.offsets.query(group, topic, queueId);
   const offset = isForce || current === -1 ? target : Math.min(target, current);
-  return positionOf(options, topic, queueId, offset);
+  return [{ brokerName: options.brokerName, queueId, topic }, offset];
 }
 
-/** A time before 1970 means the end of the queue. */
-function offsetAt(
-  { queues }: AdminResetOptions,
-  topic: string,
-  queueId: number,
-  timestampMs: number,
-): number {
-  if (timestampMs < 0) return queues.maxOffset(topic, queueId);
-  return Math.max(0, queues.offsetByTime(topic, queueId, timestampMs, "LOWER"));
-}
-
-function positionOf(
-  { brokerName }: AdminResetOptions,
-  topic: string,
-  queueId: number,
-  offset: number,
-): [MessageQueue, number] {
-  return [{ brokerName, queueId, topic }, offset];
+/** A negative time means the end of the queue. */
+function offsetAt({ queues }: AdminResetOptions, topic: string, queueId: number, timeMs: number): number {
+  if (timeMs < 0) return queues.maxOffset(topic, queueId);
+  return Math.max(0, queues.offsetByTime(topic, queueId, timeMs, "LOWER"));
 }
 
 function queuesOf(count: number): number[] {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How far each group has come in each queue: `config/consumerOffset.json`, keyed `topic@group`.
+ * Consumer offsets: `config/consumerOffset.json`, keyed by `topic@group`.
  *
- * What is stored may lag (messages come again) but must never run ahead of what the group has consumed or of
- * what a queue holds (messages would be lost); so after recovery `cutAbove` is called before anybody is served.
- * Commits become durable within the flush interval, or at `close`. Reset and pulled offsets are not stored.
+ * A stored offset may lag, which redelivers messages. It must never pass what the group has consumed or the
+ * end of the queue, which would lose messages, so `cutAbove` runs after recovery and before serving. Commits
+ * are durable within the flush interval or at `close`. Pending resets and pull offsets are not stored.
  */
 import { getLogger } from "@logtape/logtape";
 import { join } from "node:path";
@@ -31,48 +31,45 @@ const logger = getLogger(["rmq", "broker"]);
 
 export interface ConsumerOffsetsOptions {
   readonly files: Files;
-  /** Where `consumerOffset.json` is: the `config` folder of the store. */
+  /** The store's `config` directory. */
   readonly directory: string;
   readonly clock: Clock;
-  /** How often what was committed is written. */
   readonly flushIntervalMs: number;
-  /** The table is `lmqConsumerOffset.json` then, and has a part for light groups. */
+  /** Use `lmqConsumerOffset.json`, which has an extra section for light groups. */
   readonly lightQueues?: boolean;
   /**
-   * Of a slave: commits are remembered until its master has them, in this file too. No change here makes another
-   * version: it is that of the master's table.
+   * Slave only: holds local commits until the master has them. Local changes don't advance a slave's version,
+   * which is always that of the master's table.
    */
   readonly ownFile?: JsonFile | undefined;
   /**
-   * Called when a group is moved back or loses its position, here or at the master, with the version of the table that
-   * knows of it.
+   * Called when an offset is reset or deleted, here or on the master, with the version that includes that.
    */
   readonly onReset?: (group: string, topic: string, queueId: number, version: DataVersion) => void;
 }
 
 const FILE = "consumerOffset.json";
 const LIGHT_FILE = "lmqConsumerOffset.json";
-/** Commits after which slaves are told that the table has changed. [RMQ consumerOffsetUpdateVersionStep] */
+/** [RMQ consumerOffsetUpdateVersionStep] */
 const COMMITS_PER_VERSION = 500;
 /** Connections are numbered from 1. */
 const NO_CONNECTION = 0;
 
 export class ConsumerOffsets {
   readonly #file: JsonFile;
-  /** Read where there is no other yet. */
-  readonly #fileBefore: JsonFile | undefined;
+  /** Read if `#file` does not exist yet. */
+  readonly #fallbackFile: JsonFile | undefined;
   readonly #hasLightQueues: boolean;
   readonly #clock: Clock;
   #committed = new OffsetTable();
   readonly #pulled = new OffsetTable();
   readonly #resets = new OffsetTable();
-  /** Those that a client was told, which has not pulled since: the id of its connection. */
-  readonly #told = new OffsetTable();
-  /** Of a slave: those that wait at the master. */
+  /** For each pending reset that was sent to a client, the id of that client's connection. */
+  readonly #notified = new OffsetTable();
+  /** Slave only: the resets pending on the master. */
   #mastersResets = new OffsetTable();
   readonly #timer: Timer;
-  /** Of a slave. */
-  readonly #untold: SlaveCommits | undefined;
+  readonly #slaveCommits: SlaveCommits | undefined;
   readonly #onReset: ConsumerOffsetsOptions["onReset"];
   #dataVersion: DataVersion;
   #commitCount = 0;
@@ -84,15 +81,15 @@ export class ConsumerOffsets {
       new JsonFile(options.files, options.clock, join(options.directory, name));
     this.#hasLightQueues = options.lightQueues ?? false;
     this.#file = fileOf(this.#hasLightQueues ? LIGHT_FILE : FILE);
-    this.#fileBefore = this.#hasLightQueues ? fileOf(FILE) : undefined;
+    this.#fallbackFile = this.#hasLightQueues ? fileOf(FILE) : undefined;
     this.#clock = options.clock;
     this.#dataVersion = DataVersion.initial(options.clock.nowMs());
-    this.#untold = options.ownFile && new SlaveCommits(options.ownFile);
+    this.#slaveCommits = options.ownFile && new SlaveCommits(options.ownFile);
     this.#onReset = options.onReset;
     this.#timer = options.clock.every(options.flushIntervalMs, () => void this.#flushLater());
   }
 
-  /** Reads the table and begins to write it at intervals. @throws ConfigFileError */
+  /** Loads the table and starts the periodic flush. @throws ConfigFileError */
   static open(options: ConsumerOffsetsOptions): ConsumerOffsets {
     const offsets = new ConsumerOffsets(options);
     try {
@@ -104,20 +101,20 @@ export class ConsumerOffsets {
     return offsets;
   }
 
-  /** Of the table of committed offsets; moves only now and then. */
+  /** Advances with each administrative change and every `COMMITS_PER_VERSION` commits. */
   get dataVersion(): DataVersion {
     return this.#dataVersion;
   }
 
-  /** Stores a group's position in a queue: the offset of the next message to consume. It may go back. */
+  /** Stores the offset of the next message to consume. It may be lower than the previous one. */
   commit(group: string, topic: string, queueId: number, offset: number): void {
     this.#committed.set(group, topic, queueId, offset);
     this.#isChanged = true;
-    if (this.#untold !== undefined) this.#untold.set(group, topic, queueId, offset);
+    if (this.#slaveCommits !== undefined) this.#slaveCommits.set(group, topic, queueId, offset);
     else if (++this.#commitCount % COMMITS_PER_VERSION === 0) this.#nextVersion();
   }
 
-  /** Of a master that was away, or has lost its table: from now on its versions are later than that of its slave. */
+  /** Advances a returning master's version past its slave's. */
   countOnFrom(version: DataVersion): void {
     if (version.compare(this.#dataVersion) <= 0) return;
     this.#dataVersion = version;
@@ -130,35 +127,35 @@ export class ConsumerOffsets {
     return this.#committed.get(group, topic, queueId);
   }
 
-  /** queueId to committed offset; undefined where the group has none in this topic. A live view. */
+  /** A live view of a group's committed offsets in a topic, by queue id. */
   queuesOf(group: string, topic: string): ReadonlyMap<number, number> | undefined {
     return this.#committed.queuesOf(group, topic);
   }
 
-  /** Topics in which a group has committed something. */
+  /** The topics in which a group has an offset. */
   topicsOf(group: string): string[] {
     return this.#committed.topicsOf(group);
   }
 
-  /** Groups that have committed something in a topic. */
+  /** The groups that have an offset in a topic. */
   groupsOf(topic: string): string[] {
     return this.#committed.groupsOf(topic);
   }
 
-  /** Groups that have committed anything. */
+  /** The groups that have any offset. */
   groups(): string[] {
     return this.#committed.groups();
   }
 
   /**
-   * Gives one group the positions that another has in a topic, in place of its own. Where it had any it is moved as by a
-   * reset: clients, and what it has popped, would take it back.
+   * Replaces one group's offsets in a topic with another's. Existing offsets change as in a reset; otherwise
+   * clients and pending pops would restore them.
    */
   clone(fromGroup: string, toGroup: string, topic: string): void {
     const queues = this.#committed.queuesOf(fromGroup, topic);
     if (queues === undefined || fromGroup === toGroup) return;
     const copy = [...queues];
-    const moved = this.#placesOf(toGroup, topic);
+    const moved = this.#keysOf(toGroup, topic);
     const known = new Set(moved.map(({ queueId }) => queueId));
     this.#committed.removeTopicOf(toGroup, topic);
     this.#resets.removeTopicOf(toGroup, topic);
@@ -167,20 +164,20 @@ export class ConsumerOffsets {
       if (known.has(queueId)) this.#setReset(toGroup, topic, queueId, offset);
     }
     this.#changed();
-    this.#tellGone(moved);
+    this.#reportRemoved(moved);
   }
 
-  /** Remembers the end of what was given to a group: what it has pulled but perhaps not consumed. */
+  /** Records how far a group has pulled, which may be ahead of what it has consumed. */
   notePulled(group: string, topic: string, queueId: number, nextOffset: number): void {
     this.#pulled.set(group, topic, queueId, nextOffset);
   }
 
-  /** The end of what was given to a group since the start of the broker, or `NO_OFFSET`. */
+  /** How far a group has pulled since the broker started, or `NO_OFFSET`. */
   pulled(group: string, topic: string, queueId: number): number {
     return this.#pulled.get(group, topic, queueId);
   }
 
-  /** Moves a group: stored at once, and told to the client that next pulls from the queue. */
+  /** Commits the offset at once, and sends it to the next client that pulls from the queue. */
   reset(group: string, topic: string, queueId: number, offset: number): void {
     this.#setReset(group, topic, queueId, offset);
     this.#committed.set(group, topic, queueId, offset);
@@ -188,7 +185,7 @@ export class ConsumerOffsets {
     this.#onReset?.(group, topic, queueId, this.#dataVersion);
   }
 
-  /** Has the client that next pulls from a queue begin with its first message: the one that it knows is gone. */
+  /** Sends the next client that pulls to offset 0, because the queue it knew was deleted. */
   beginAnew(group: string, topic: string, queueId: number): void {
     this.#setReset(group, topic, queueId, 0);
   }
@@ -199,20 +196,21 @@ export class ConsumerOffsets {
     return offset === NO_OFFSET ? undefined : offset;
   }
 
-  /** The same, and from now on the group counts as moved. */
+  /** Returns the pending reset and clears it. */
   takeReset(group: string, topic: string, queueId: number): number | undefined {
     const offset = this.pendingReset(group, topic, queueId);
     if (offset === undefined) return undefined;
     this.#resets.remove(group, topic, queueId);
-    this.#told.remove(group, topic, queueId);
+    this.#notified.remove(group, topic, queueId);
     return offset;
   }
 
   /**
-   * What a client is to be told that pulls from `queueOffset` on. It counts as moved when it pulls again or commits this:
-   * for up to ten seconds, and when it stops, it commits where it was before. One that had the queue before may still
-   * wait there, and does not care: whoever else pulls is told, too, unless it is there already.
-   * @param connectionId undefined for a pull that has waited: it was sent before the reset, whoever was told since
+   * The reset offset to send to a client that pulls at `queueOffset`, if any. The reset stays pending until
+   * that client pulls again or commits the new offset: it keeps committing its old offset for up to ten
+   * seconds, and at shutdown. A previous owner of the queue may receive the reset and ignore it, so every
+   * other client that pulls gets it too, unless already at that offset.
+   * @param connectionId undefined for a held pull, which predates the reset
    */
   tellReset(
     group: string,
@@ -223,35 +221,35 @@ export class ConsumerOffsets {
   ): number | undefined {
     const offset = this.pendingReset(group, topic, queueId);
     if (offset === undefined) return undefined;
-    const told = this.#told.get(group, topic, queueId);
-    // who begins with the first message already has nothing to leave
-    const isThere = queueOffset === offset && (offset === 0 || told !== NO_OFFSET);
-    if (!isThere && told !== connectionId) {
-      this.#told.set(group, topic, queueId, connectionId ?? NO_CONNECTION);
+    const notified = this.#notified.get(group, topic, queueId);
+    // A client that already pulls from 0 has no state to discard.
+    const isThere = queueOffset === offset && (offset === 0 || notified !== NO_OFFSET);
+    if (!isThere && notified !== connectionId) {
+      this.#notified.set(group, topic, queueId, connectionId ?? NO_CONNECTION);
       return offset;
     }
     this.takeReset(group, topic, queueId);
     return undefined;
   }
 
-  /** To be called when the offset of a reset was committed: a client that was told may pull from a slave from now on. */
+  /** Call when the reset offset was committed: the notified client may send its next pull to a slave. */
   noteFollowed(group: string, topic: string, queueId: number): void {
-    if (this.#told.get(group, topic, queueId) !== NO_OFFSET) this.takeReset(group, topic, queueId);
+    if (this.#notified.get(group, topic, queueId) !== NO_OFFSET) this.takeReset(group, topic, queueId);
   }
 
-  /** Of a slave: takes which resets wait at the master, in place of those before. */
+  /** Slave only: replaces the list of resets pending on the master. */
   adoptResets(resets: readonly CommittedOffset[]): void {
     this.#mastersResets = tableOf(resets);
   }
 
-  /** Of a slave: whether the master has moved a group that it has not told yet. */
+  /** Slave only: whether a reset is pending on the master. */
   isResetAtMaster(group: string, topic: string, queueId: number): boolean {
     return this.#mastersResets.get(group, topic, queueId) !== NO_OFFSET;
   }
 
   /**
-   * Of a slave: the master has made a queue anew. Positions are those of the old one until its table is copied again, and
-   * groups would miss as many new messages.
+   * Slave only: rewinds all groups in a queue that the master has recreated. Until the next copy of the
+   * table, the old queue's offsets would make groups skip new messages.
    */
   goBackIn(topic: string, queueId: number): void {
     for (const group of this.groupsOf(topic)) {
@@ -260,28 +258,27 @@ export class ConsumerOffsets {
     this.#isChanged = true;
   }
 
-  /** Forgets all groups' positions in a topic. */
   removeTopic(topic: string): void {
-    const gone = this.groupsOf(topic).flatMap((group) => this.#placesOf(group, topic));
+    const gone = this.groupsOf(topic).flatMap((group) => this.#keysOf(group, topic));
     for (const table of this.#tables()) table.removeTopic(topic);
-    this.#untold?.removeTopic(topic);
+    this.#slaveCommits?.removeTopic(topic);
     this.#changed();
-    this.#tellGone(gone);
+    this.#reportRemoved(gone);
   }
 
-  /** Forgets a group's positions. */
   removeGroup(group: string): void {
-    const gone = this.topicsOf(group).flatMap((topic) => this.#placesOf(group, topic));
+    const gone = this.topicsOf(group).flatMap((topic) => this.#keysOf(group, topic));
     for (const table of this.#tables()) table.removeGroup(group);
-    this.#untold?.removeGroup(group);
+    this.#slaveCommits?.removeGroup(group);
     this.#changed();
-    this.#tellGone(gone);
+    this.#reportRemoved(gone);
   }
 
   /**
-   * Cuts offsets above the end of their queue to it, and logs each: records that a power cut removed leave
-   * their offsets to new messages, which the group would never see. Returns how many were cut.
-   * @param maxOffsetOf the highest offset that a group can have there; -1: none
+   * Clamps offsets to the end of their queue. After a power failure, new messages reuse the offsets of lost
+   * ones, and a group that is past them would never see them.
+   * @param maxOffsetOf the highest valid offset; -1 removes the offset
+   * @returns the number of offsets changed
    */
   cutAbove(maxOffsetOf: (topic: string, queueId: number, group: string) => number): number {
     let count = 0;
@@ -293,14 +290,8 @@ export class ConsumerOffsets {
         else queues.delete(queueId);
         count++;
         logger.warn(
-          "{group} was at {offset} in {topic} queue {queueId}, where it can't be beyond {maxOffset}: cut to it",
-          {
-            group,
-            offset,
-            topic,
-            queueId,
-            maxOffset,
-          },
+          "{group} was at {offset} in {topic} queue {queueId}, past the end: reset to {maxOffset}",
+          { group, offset, topic, queueId, maxOffset },
         );
       }
     }
@@ -309,29 +300,29 @@ export class ConsumerOffsets {
   }
 
   /**
-   * Of a slave: what was committed here and is further than in the master's table. The master should have it before
-   * that table is adopted; `handedOver` tells that it has.
+   * Slave only: the local commits that are ahead of the master's table. Send each to the master and call
+   * `handedOver` before adopting that table.
    */
   ahead(table: readonly CommittedOffset[], version: DataVersion): CommittedOffset[] {
-    if (this.#untold === undefined || this.#untold.isEmpty) return [];
-    return this.#untold.ahead(tableOf(table), version);
+    if (this.#slaveCommits === undefined || this.#slaveCommits.isEmpty) return [];
+    return this.#slaveCommits.ahead(tableOf(table), version);
   }
 
   /**
-   * Of a slave: takes the master's table and version in place of its own, but keeps what was committed here if it
-   * is further; then the version stays, too, which is to be told with that.
-   * @returns what was kept
+   * Slave only: adopts the master's table but keeps local commits that are ahead. If any are kept, so is the
+   * old version, which must accompany them to the master.
+   * @returns the commits that were kept
    */
   adopt(table: readonly CommittedOffset[], version: DataVersion): CommittedOffset[] {
     const masters = tableOf(table);
-    const kept = this.#untold?.ahead(masters, version) ?? [];
-    // the group has been told there, or has come further
+    const kept = this.#slaveCommits?.ahead(masters, version) ?? [];
+    // Drop pending resets that the group has moved on from at the master.
     for (const { group, topic, queueId, offset } of positionsOf(this.#resets)) {
       if (masters.get(group, topic, queueId) !== offset) this.#resets.remove(group, topic, queueId);
     }
     if (kept.length === 0 && version.equals(this.#dataVersion) && this.#committed.equals(masters)) return [];
     for (const { group, topic, queueId, offset } of kept) masters.set(group, topic, queueId, offset);
-    // Should this broker become the master, another slave may not have heard of it.
+    // Record rewinds: if this broker is promoted, another slave may not know of them.
     for (const { group, topic, queueId, offset } of positionsOf(this.#committed)) {
       if (masters.get(group, topic, queueId) < offset) this.#onReset?.(group, topic, queueId, version);
     }
@@ -342,24 +333,22 @@ export class ConsumerOffsets {
   }
 
   /**
-   * Of a slave: the group was moved at the master since this was committed here. A client that consumes here is told
-   * where it is now.
-   * @param offset there; NO_OFFSET where that is not known
+   * Slave only: the master has reset the group since this commit. Passes the reset on to local consumers.
+   * @param offset the master's offset, or `NO_OFFSET` if unknown
    */
   movedSince(own: CommittedOffset, offset: number): void {
     this.handedOver(own);
     if (offset !== NO_OFFSET) this.#setReset(own.group, own.topic, own.queueId, offset);
   }
 
-  /** Of a slave: this offset is not to be handed over to the master any more, which has it or does not want it. */
+  /** Slave only: the master has accepted or rejected this commit. */
   handedOver(own: CommittedOffset): void {
-    this.#untold?.remove(own);
+    this.#slaveCommits?.remove(own);
   }
 
   /**
-   * Of a master that was away: takes what groups have committed at a slave meanwhile, where it is further.
-   * @param isWanted false leaves a position as it is
-   * @returns how many positions have moved
+   * On a returning master, adopts those of a slave's offsets that are ahead and pass `isWanted`.
+   * @returns the number of offsets changed
    */
   takeFurther(table: readonly CommittedOffset[], isWanted: (offset: CommittedOffset) => boolean): number {
     let count = 0;
@@ -373,26 +362,25 @@ export class ConsumerOffsets {
     return count;
   }
 
-  /** All positions. */
   all(): Iterable<CommittedOffset> {
     return positionsOf(this.#committed);
   }
 
-  /** Of a slave: whether there is any position that was not committed here since the start. */
+  /** Slave only: whether any offset was copied or loaded, rather than committed here in this run. */
   get hasMasters(): boolean {
     for (const { group, topic, queueId } of positionsOf(this.#committed)) {
-      if (this.#untold?.has(group, topic, queueId) === false) return true;
+      if (this.#slaveCommits?.has(group, topic, queueId) === false) return true;
     }
     return false;
   }
 
-  /** The answer to GET_ALL_CONSUMER_OFFSET: the table, and for slaves of ours which resets wait here. */
+  /** The GET_ALL_CONSUMER_OFFSET body: the table, plus pending resets for rmq slaves. */
   forSlaves(): Record<string, unknown> {
     const isAny = this.#resets.groups().length > 0;
     return isAny ? { ...this.toJson(), pendingResets: jsonOf(this.#resets) } : this.toJson();
   }
 
-  /** What is stored; offsets are as they are when it is their turn. A value for one `stringifyJson`. */
+  /** The file's content. Offsets are read lazily, so the value can be serialized only once. */
   toJson(): Record<string, unknown> {
     const offsetTable = jsonOf(this.#committed);
     const dataVersion = this.#dataVersion.toJson();
@@ -400,10 +388,10 @@ export class ConsumerOffsets {
     return { dataVersion, lmqOffsetTable: this.#lightEntries(), offsetTable };
   }
 
-  /** Writes what was committed before the call, if anything. @throws the error of the disk */
+  /** Writes all earlier commits. @throws on an I/O error */
   async flush(): Promise<void> {
     while (this.#writing !== undefined) await this.#writing.catch(() => {});
-    if (!this.#isChanged && !this.#untold?.isChanged) return;
+    if (!this.#isChanged && !this.#slaveCommits?.isChanged) return;
     this.#isChanged = false;
     this.#writing = this.#writeAll();
     try {
@@ -416,24 +404,24 @@ export class ConsumerOffsets {
     }
   }
 
-  /** Writes what is not written yet and stops writing. @throws ResponseError when it can't be written */
+  /** Writes pending changes and stops the periodic flush. @throws ResponseError if the write fails */
   async close(): Promise<void> {
     this.#timer.cancel();
     while (this.#writing !== undefined) await this.#writing.catch(() => {});
-    this.#untold?.write(this.#dataVersion);
+    this.#slaveCommits?.write(this.#dataVersion);
     if (this.#isChanged) this.#file.write(this.toJson());
     this.#isChanged = false;
   }
 
-  /** What the master has to be told first: of what is in the table alone nobody would know that it is new. */
+  /** Slave commits go first: the table alone does not show which offsets the master lacks. */
   async #writeAll(): Promise<void> {
-    await this.#untold?.flush(this.#dataVersion);
+    await this.#slaveCommits?.flush(this.#dataVersion);
     await this.#file.writeInPieces(jsonPieces(this.toJson()));
   }
 
   #setReset(group: string, topic: string, queueId: number, offset: number): void {
     this.#resets.set(group, topic, queueId, offset);
-    this.#told.remove(group, topic, queueId);
+    this.#notified.remove(group, topic, queueId);
   }
 
   async #flushLater(): Promise<void> {
@@ -441,7 +429,7 @@ export class ConsumerOffsets {
     try {
       await this.flush();
     } catch (error) {
-      logger.error("consumer offsets can't be written: {error}; tried again at the next interval", { error });
+      logger.error("consumer offsets can't be written: {error}; retrying at the next interval", { error });
     }
   }
 
@@ -451,13 +439,13 @@ export class ConsumerOffsets {
       this.#dataVersion = DataVersion.fromJson(object.dataVersion);
       return true;
     };
-    if (this.#file.load(decode) === undefined) this.#fileBefore?.load(decode);
-    for (const { group, topic, queueId, offset } of this.#untold?.restored() ?? []) {
+    if (this.#file.load(decode) === undefined) this.#fallbackFile?.load(decode);
+    for (const { group, topic, queueId, offset } of this.#slaveCommits?.restored() ?? []) {
       if (offset > this.query(group, topic, queueId)) this.#committed.set(group, topic, queueId, offset);
     }
   }
 
-  /** `topic@group` to offset: light groups stand in both parts, for brokers that read only one of them. */
+  /** Light groups appear in both sections of the file, for brokers that read only one. */
   *#lightEntries(): Iterable<[string, number]> {
     for (const [group, topic, queues] of this.#committed.entries()) {
       const offset = queues.get(0);
@@ -465,30 +453,32 @@ export class ConsumerOffsets {
     }
   }
 
-  #placesOf(group: string, topic: string): Omit<CommittedOffset, "offset">[] {
+  #keysOf(group: string, topic: string): Omit<CommittedOffset, "offset">[] {
     return [...this.queuesOf(group, topic)?.keys() ?? []].map((queueId) => ({ group, topic, queueId }));
   }
 
-  /** A slave that has not heard of it would give the positions back to a master that was started again. */
-  #tellGone(places: readonly Omit<CommittedOffset, "offset">[]): void {
+  /** Records deletions; otherwise a stale slave would restore the offsets on a restarted master. */
+  #reportRemoved(keys: readonly Omit<CommittedOffset, "offset">[]): void {
     const { timestampMs } = this.#dataVersion;
-    // a slave's version is still that of before its master did the same
-    const version = this.#untold === undefined ? this.#dataVersion : this.#dataVersion.next(timestampMs);
-    for (const { group, topic, queueId } of places) this.#onReset?.(group, topic, queueId, version);
+    // A slave's version still predates the same deletion on its master.
+    const version = this.#slaveCommits === undefined
+      ? this.#dataVersion
+      : this.#dataVersion.next(timestampMs);
+    for (const { group, topic, queueId } of keys) this.#onReset?.(group, topic, queueId, version);
   }
 
   #changed(): void {
     this.#isChanged = true;
-    // a slave's tells what it knows of its master's
-    if (this.#untold === undefined) this.#nextVersion();
+    // A slave's version tracks its master's.
+    if (this.#slaveCommits === undefined) this.#nextVersion();
   }
 
-  /** Its time does not go back with the clock: it tells whether a table knows of a reset. */
+  /** The timestamp never decreases, because it is used to decide whether a table includes a reset. */
   #nextVersion(): void {
     this.#dataVersion = this.#dataVersion.next(Math.max(this.#clock.nowMs(), this.#dataVersion.timestampMs));
   }
 
   #tables(): readonly OffsetTable[] {
-    return [this.#committed, this.#pulled, this.#resets, this.#told];
+    return [this.#committed, this.#pulled, this.#resets, this.#notified];
   }
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** QUERY_CONSUMER_OFFSET, UPDATE_CONSUMER_OFFSET: a group's position in a queue. [RMQ ConsumerManageProcessor] */
+/** QUERY_CONSUMER_OFFSET and UPDATE_CONSUMER_OFFSET. [RMQ ConsumerManageProcessor] */
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import {
@@ -28,15 +28,15 @@ export interface ConsumerOffsetOptions {
   readonly resets: Pick<OffsetResets, "isUnknownTo">;
   readonly groups: Pick<Groups, "has" | "find">;
   readonly topics: Pick<Topics, "get">;
-  /** Of the store; 0 for an unknown queue. */
+  /** 0 for an unknown queue. */
   readonly minOffset: (topic: string, queueId: number) => number;
-  /** Whether the queue's first message is there and can be read without the disk. */
+  /** Whether the queue's first message exists and is in memory. */
   readonly isOffsetZeroHot: (topic: string, queueId: number) => boolean;
   readonly settings: () => ConsumerOffsetSettings;
 }
 
 export interface ConsumerOffsetSettings {
-  /** Resets wait for the group's next pull; until then its commits are of the time before the reset. */
+  /** A reset is pending until the group's next pull; commits before then are stale. */
   readonly serverSideResetOffset: boolean;
 }
 
@@ -50,9 +50,9 @@ export function consumerOffsetHandlers(options: ConsumerOffsetOptions): [number,
 }
 
 /**
- * Clients take QUERY_NOT_FOUND for a new group, which by default starts at the end of a queue (4.9 clients
- * take any error so). On a young queue, whose first message is still hot, a new group is told to start at 0:
- * producers often begin just before their consumers.
+ * Clients treat QUERY_NOT_FOUND (in 4.9, any error) as a new group, which by default starts at the end of the
+ * queue. If the queue's first message is still in memory, the group gets offset 0 instead, because producers
+ * often start just before their consumers.
  */
 function handleQuery(options: ConsumerOffsetOptions, request: Request): Response {
   const { consumerGroup, topic, queueId, setZeroIfNotFound } = queryOffsetRequest.decode(request.fields);
@@ -60,7 +60,7 @@ function handleQuery(options: ConsumerOffsetOptions, request: Request): Response
     options.offsets.query(consumerGroup, topic, queueId);
   if (offset >= 0) return found(offset);
   if (setZeroIfNotFound === false) {
-    throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored, and 0 is not wanted");
+    throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored (setZeroIfNotFound=false)");
   }
   if (options.minOffset(topic, queueId) <= 0 && options.isOffsetZeroHot(topic, queueId)) return found(0);
   throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored: the group may be new");
@@ -73,7 +73,7 @@ function found(offset: number): Response {
 function handleUpdate(options: ConsumerOffsetOptions, request: Request): Response {
   const { consumerGroup, topic, queueId, commitOffset } = updateOffsetRequest.decode(request.fields);
   const { knownVersion } = handOverOffset.decode(request.fields);
-  // a group that began at the slave is made here, as by its own first request
+  // A handover auto-creates a group that started on the slave, as its own first request would.
   const isThere = (group: string) =>
     knownVersion === undefined ? options.groups.has(group) : options.groups.find(group) !== undefined;
   if (consumerGroup === undefined || !isThere(consumerGroup)) {
@@ -92,20 +92,20 @@ function handleUpdate(options: ConsumerOffsetOptions, request: Request): Respons
   const isPending = options.settings().serverSideResetOffset && reset !== undefined;
   if (knownVersion !== undefined) {
     const isUnknown = options.resets.isUnknownTo(versionOf(knownVersion), consumerGroup, topic, queueId);
-    // The slave tells the group, which may be out of reach here: what it commits after that is no older.
+    // The slave passes the reset on to the group, which may not reach this broker. Later commits are valid.
     if (isPending && !isUnknown) options.offsets.takeReset(consumerGroup, topic, queueId);
     if (isPending || isUnknown) {
-      throw new ResponseError(ResponseCode.ILLEGAL_OPERATION, "the offset was reset since");
+      throw new ResponseError(ResponseCode.ILLEGAL_OPERATION, "the offset was reset after this commit");
     }
   }
-  // a client that was told commits where it is to go on
+  // A client that has received the reset commits the reset offset.
   if (isPending && commitOffset !== reset) {
     return { ...OK, remark: "the offset was reset, and the group has not pulled since" };
   }
   if (!isQueueOf(config, queueId) && !options.offsets.queuesOf(consumerGroup, topic)?.has(queueId)) {
     throw invalid(`the topic ${topic} has no queue ${queueId}`);
   }
-  // the group may have gone on here while a slave handed over where it was there
+  // The group may have advanced here during the slave's handover.
   const isOlder = knownVersion !== undefined &&
     commitOffset < options.offsets.query(consumerGroup, topic, queueId);
   if (!isOlder) options.offsets.commit(consumerGroup, topic, queueId, commitOffset);
@@ -115,9 +115,9 @@ function handleUpdate(options: ConsumerOffsetOptions, request: Request): Respons
 
 function versionOf(text: string): DataVersion {
   try {
-    return DataVersion.fromJson(parseJsonObject(new TextEncoder().encode(text)));
+    return DataVersion.fromJson(parseJsonObject(text));
   } catch (error) {
-    if (error instanceof MalformedError) throw invalid("knownVersion is no version");
+    if (error instanceof MalformedError) throw invalid("knownVersion is not a valid data version");
     throw error;
   }
 }

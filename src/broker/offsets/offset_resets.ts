@@ -1,25 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Which positions an administrator has moved, and which version of the table was the first to know: in a file
- * beside Apache's, `rmq/offset_resets.json`. A master that comes back takes from its slave what groups have
- * committed there meanwhile; where the slave does not know of a move yet, its position is older than it looks.
+ * `rmq/offset_resets.json`: the consumer offsets that an administrator has reset, each with the first table
+ * version that includes the reset. A returning master adopts higher offsets from its slaves, and must not let
+ * a slave that missed a reset undo it.
  */
 import type { Clock } from "../../base/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { asObject, isObject } from "../../protocol/bodies/json_fields.ts";
 import type { JsonFile } from "../files/json_file.ts";
 
-/** Slaves copy within a minute; a move older than this is known to every slave that is alive. */
+/** Every live slave knows of a reset this old; slaves copy within a minute. */
 const KEPT_MS = 7 * 24 * 3_600_000;
-/** The file is written whole with each deletion. */
+/** Bounded because each change rewrites the file. */
 const MAX_KEPT = 10_000;
 
 export class OffsetResets {
   readonly #file: JsonFile;
   readonly #clock: Clock;
-  /** The latest move is last. */
+  /** Oldest first. */
   readonly #versions = new Map<string, DataVersion>();
-  /** The latest version of which it is not known any more what was moved: it may be any position. */
+  /** The newest version among evicted entries. An older table may have missed a reset of any offset. */
   #forgotten: DataVersion | undefined;
 
   /** Reads the file. @throws ConfigFileError */
@@ -35,7 +35,7 @@ export class OffsetResets {
     this.#forgotten = loaded?.forgotten;
   }
 
-  /** To be called when a position was moved. */
+  /** Records a reset. */
   note(group: string, topic: string, queueId: number, version: DataVersion): void {
     const key = keyOf(group, topic, queueId);
     this.#versions.delete(key);
@@ -43,7 +43,7 @@ export class OffsetResets {
     this.#file.writeSoon(this.#content);
   }
 
-  /** What is old is looked for here, and not at each note: a slave may have to note all positions at once. */
+  /** Evicts on write instead of in `note`, because a slave may record all its offsets at once. */
   readonly #content = (): unknown => {
     const oldestMs = this.#clock.nowMs() - KEPT_MS;
     for (const [key, version] of this.#versions) {
@@ -57,33 +57,30 @@ export class OffsetResets {
     };
   };
 
-  /** Whether a position was moved or deleted lately. */
+  /** Whether an offset was reset or deleted recently. */
   has(group: string, topic: string, queueId: number): boolean {
     return this.#versions.has(keyOf(group, topic, queueId));
   }
 
-  /**
-   * Whether a table of that version does not know of the last move of a position. One that tells no version
-   * (4.9) is taken not to know.
-   */
+  /** Whether `version` predates an offset's last reset. A table without a version (4.9) is assumed to. */
   isUnknownTo(version: DataVersion, group: string, topic: string, queueId: number): boolean {
     const moved = this.#versions.get(keyOf(group, topic, queueId));
     if (version.equals(DataVersion.ZERO)) return moved !== undefined;
     return isOlder(version, moved) || isOlder(version, this.#forgotten);
   }
 
-  /** Writes what is not written yet. @throws ResponseError when it can't be written */
+  /** Writes pending changes. @throws ResponseError if the write fails */
   flush(): Promise<void> {
     return this.#file.flush();
   }
 }
 
-/** After a crash the master may count on from an older version than the slave has; the time is the master's as well. */
+/** Compares timestamps too: after a crash, the master's counter may restart below the slave's. */
 function isOlder(version: DataVersion, other: DataVersion | undefined): boolean {
   return other !== undefined && (version.compare(other) < 0 || version.timestampMs < other.timestampMs);
 }
 
-/** Names of topics can't contain `@`. */
+/** Topic names can't contain `@`. */
 function keyOf(group: string, topic: string, queueId: number): string {
   return `${queueId}@${topic}@${group}`;
 }

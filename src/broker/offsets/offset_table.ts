@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Positions of groups as a table, and as the JSON in which brokers keep and tell it. [RMQ ConsumerOffsetManager] */
+/** A table of consumer offsets, and its JSON form on disk and on the wire. [RMQ ConsumerOffsetManager] */
 import { asInteger, isObject, type JsonObject, storedTable } from "../../protocol/bodies/json_fields.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import type { Json } from "../../protocol/java_json.ts";
 
-/** A group's position in a queue. */
 export interface CommittedOffset {
   readonly group: string;
   readonly topic: string;
@@ -12,10 +11,9 @@ export interface CommittedOffset {
   readonly offset: number;
 }
 
-/** Between the parts of a key; names of topics can't contain it. */
+/** Separates topic and group in a key; topic names can't contain it. */
 export const SEPARATOR = "@";
 
-/** Where a group has no position. */
 export const NO_OFFSET = -1;
 
 /** Group to topic to queueId to offset. Empty inner maps are removed. */
@@ -93,7 +91,7 @@ export class OffsetTable {
   }
 }
 
-/** `topic@group` to queueId to offset, as they are when it is their turn. For one `stringifyJson`. */
+/** `topic@group` to queue id to offset. Lazy, so it can be serialized only once. */
 export function* jsonOf(table: OffsetTable): Iterable<[string, ReadonlyMap<number, number>]> {
   for (const [group, topic, queues] of table.entries()) yield [topic + SEPARATOR + group, queues];
 }
@@ -104,31 +102,31 @@ export function tableOf(positions: Iterable<CommittedOffset>): OffsetTable {
   return table;
 }
 
-/** As they are when it is their turn. */
+/** Iterates over the live table, not a snapshot. */
 export function* positionsOf(table: OffsetTable): Iterable<CommittedOffset> {
   for (const [group, topic, queues] of table.entries()) {
     for (const [queueId, offset] of queues) yield { group, topic, queueId, offset };
   }
 }
 
-/** @throws MalformedError when something is not an offset: then nothing of the file can be trusted */
+/** @throws MalformedError on any invalid entry, since the rest of the file can't be trusted either */
 export function parseOffsets(object: JsonObject): CommittedOffset[] {
   return [...positionsIn(object)];
 }
 
-/** The same, one by one. @throws MalformedError */
+/** Like `parseOffsets`, but lazy. @throws MalformedError */
 export function* positionsIn(object: JsonObject): Iterable<CommittedOffset> {
   const table = storedTable(object, "offsetTable");
   for (const key of Object.keys(table)) {
     const { topic, group } = partsOf(key);
     for (const [queueId, offset] of Object.entries(resolve(table, key))) {
       if (!/^-?[0-9]+$/.test(queueId)) {
-        throw new MalformedError(`${queueId.slice(0, 32)} in ${key} is no queue`);
+        throw new MalformedError(`${queueId.slice(0, 32)} in ${key} is not a queue id`);
       }
       yield { group, topic, queueId: Number(queueId), offset: offsetOf(offset, key) };
     }
   }
-  // Brokers that know light groups keep theirs here only; what is above may be older.
+  // Brokers with light queues update only this section, so it overrides `offsetTable`.
   for (const [key, offset] of Object.entries(members(object.lmqOffsetTable ?? {}, "lmqOffsetTable"))) {
     const { topic, group } = partsOf(key);
     yield { group, topic, queueId: 0, offset: offsetOf(offset, key) };
@@ -149,21 +147,19 @@ function resolve(table: JsonObject, key: string): JsonObject {
   const queues = members(table[key], key);
   if (typeof queues.$ref !== "string") return queues;
   const referred = queues.$ref.replace(/^\$\.offsetTable\./, "").replaceAll("\\", "");
-  if (!Object.hasOwn(table, referred)) {
-    throw new MalformedError(`${key} refers to ${referred}, which is not there`);
-  }
+  if (!Object.hasOwn(table, referred)) throw new MalformedError(`${key} refers to missing key ${referred}`);
   return members(table[referred], referred);
 }
 
 function offsetOf(value: Json, key: string): number {
   const offset = asInteger(value, NaN);
-  if (Number.isNaN(offset)) throw new MalformedError(`an offset of ${key} is no number`);
-  // Java clients can commit Long.MAX_VALUE; what is stored must stay a number that Java can read.
+  if (Number.isNaN(offset)) throw new MalformedError(`an offset of ${key} is not a number`);
+  // Java clients can commit Long.MAX_VALUE, which a double would round out of Java's range.
   return Math.max(Math.min(offset, Number.MAX_SAFE_INTEGER), Number.MIN_SAFE_INTEGER);
 }
 
 function members(value: Json | undefined, name: string): JsonObject {
   if (value === undefined || value === null) return {};
-  if (!isObject(value)) throw new MalformedError(`${name} is no JSON object`);
+  if (!isObject(value)) throw new MalformedError(`${name} is not a JSON object`);
   return value;
 }

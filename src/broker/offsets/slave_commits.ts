@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Of a slave: what groups have committed here and the master is not known to have, in a file of its own. Positions of
- * a former life wait for the first table of the master. Where that is not surely the same as then, groups may have been
- * moved in it, and these positions would take them past messages.
+ * Offsets committed on a slave that the master may not have. Offsets restored from a previous run wait for
+ * the master's first table, and are dropped unless its version is unchanged: a group may have been reset in
+ * the meantime, and would then skip messages.
  */
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
@@ -20,7 +20,7 @@ import {
 export class SlaveCommits {
   readonly #file: JsonFile;
   readonly #positions = new OffsetTable();
-  /** Of a former life, and the version of the master's table then. */
+  /** The previous run's offsets, with the master's table version at that time. */
   #restored: { positions: OffsetTable; version: DataVersion } | undefined;
   #isChanged = false;
 
@@ -37,17 +37,17 @@ export class SlaveCommits {
     return this.#restored === undefined && this.#positions.isEmpty;
   }
 
-  /** Whether the file lacks something. */
+  /** Whether there are unsaved changes. */
   get isChanged(): boolean {
     return this.#isChanged;
   }
 
-  /** Those of a former life, until the master's table has come. */
+  /** The previous run's offsets, until the master's table arrives. */
   restored(): Iterable<CommittedOffset> {
     return this.#restored === undefined ? [] : positionsOf(this.#restored.positions);
   }
 
-  /** Whether the group has committed something there since the start. */
+  /** Whether the group has a pending commit from this run. */
   has(group: string, topic: string, queueId: number): boolean {
     return this.#positions.get(group, topic, queueId) !== NO_OFFSET;
   }
@@ -57,7 +57,7 @@ export class SlaveCommits {
     this.#isChanged = true;
   }
 
-  /** Forgets a position, unless another has been committed since. */
+  /** Removes an offset unless a different one was committed since. */
   remove({ group, topic, queueId, offset }: CommittedOffset): void {
     if (this.#positions.get(group, topic, queueId) !== offset) return;
     this.#positions.remove(group, topic, queueId);
@@ -74,7 +74,7 @@ export class SlaveCommits {
     this.#isChanged = true;
   }
 
-  /** What is further than in the master's table, which has that version. The rest is of no use any more. */
+  /** Returns the offsets that are ahead of the master's table, and drops the rest. */
   ahead(masters: OffsetTable, version: DataVersion): CommittedOffset[] {
     this.#takeRestored(version);
     const ahead: CommittedOffset[] = [];
@@ -86,9 +86,9 @@ export class SlaveCommits {
   }
 
   /**
-   * Writes what the file lacks, in pieces.
-   * @param version of the master's table as it is known here
-   * @throws what the disk says
+   * Writes unsaved changes without blocking the event loop.
+   * @param version the last known version of the master's table
+   * @throws on an I/O error
    */
   async flush(version: DataVersion): Promise<void> {
     if (!this.#isChanged) return;
@@ -101,7 +101,7 @@ export class SlaveCommits {
     }
   }
 
-  /** The same at once. @throws ResponseError when it can't be written */
+  /** Like `flush`, but synchronous. @throws ResponseError if the write fails */
   write(version: DataVersion): void {
     if (this.#isChanged) this.#file.write(this.#toJson(version));
     this.#isChanged = false;
@@ -113,7 +113,7 @@ export class SlaveCommits {
     return { dataVersion: version.toJson(), offsetTable: jsonOf(table) };
   }
 
-  /** 4.9 tells no version. */
+  /** A 4.9 master sends no version, so its table always counts as changed. */
   #takeRestored(version: DataVersion): void {
     const restored = this.#restored;
     if (restored === undefined) return;

@@ -8,15 +8,15 @@ import type { Connection } from "../../remoting/connection.ts";
 const logger = getLogger(["rmq", "broker"]);
 
 /**
- * What is said to a name server, over a connection that is open. A text that comes back says why the name
- * server refused; an error means that nothing is known of what it did.
+ * Requests to a name server. A returned string is the reason for a rejection; after an error, the name
+ * server's state is unknown.
  */
-export interface NameServerTalk {
-  /** Registers everything. Once refused, it is not asked again before the next period. */
+export interface NameServerRequests {
+  /** After a rejection, the next attempt waits for the next period. */
   registerAll(connection: Connection): Promise<string | undefined>;
-  /** Registers these topics alone. Once refused, everything is registered. */
+  /** A rejection triggers a full registration. */
   registerSome(connection: Connection, topics: ReadonlySet<string>): Promise<string | undefined>;
-  /** Whether the name server's data differs from ours. */
+  /** Whether the name server's data differs from this broker's. */
   isOutdated(connection: Connection): Promise<boolean>;
   unregister(connection: Connection): Promise<void>;
 }
@@ -24,22 +24,22 @@ export interface NameServerTalk {
 export interface NameServerLinkOptions {
   clock: Clock;
   connect: (address: string) => Promise<Connection>;
-  talk: NameServerTalk;
+  requests: NameServerRequests;
 }
 
-/** Pause before another try to connect: a name server that comes back is known to clients within a second. */
+/** Delay between connection attempts: a restarted name server has this broker's routes within a second. */
 const RETRY_MS = 1000;
-/** Pause after a connection over which we had registered broke. */
+/** Delay after losing a registered connection. */
 const RECONNECT_MS = 100;
-/** What a stopping broker waits for at most. */
-const LAST_WORDS_MS = 3000;
+/** Limits each wait during shutdown. */
+const STOP_TIMEOUT_MS = 3000;
 
 /**
- * What one name server knows of this broker. One thing is said at a time, and on every new connection first
- * of all everything: a name server that has just started takes a single topic for the whole of a broker
- * (4.9, which then ignores the rest), or refuses it (5.x).
+ * Keeps this broker registered with one name server, one request at a time. Each new connection starts with a
+ * full registration: a restarted name server would treat a partial one as complete and ignore the rest (4.9),
+ * or reject it (5.x).
  *
- * Failures are tried again for ever, and logged when they begin and end.
+ * Failures are retried forever, and logged when they begin and end.
  */
 export class NameServerLink {
   #connection: Connection | undefined;
@@ -51,9 +51,9 @@ export class NameServerLink {
   #stopped = false;
   #working: Promise<void> | undefined;
   #retry: Timer | undefined;
-  #complained = false;
+  #isFailing = false;
   #triedOnce: () => void = () => {};
-  /** Resolves when the first try to register has ended, well or not. */
+  /** Resolves when the first registration attempt has succeeded or failed. */
   readonly firstTry: Promise<void> = new Promise((resolve) => this.#triedOnce = resolve);
   readonly #options: NameServerLinkOptions;
 
@@ -61,45 +61,44 @@ export class NameServerLink {
     this.#options = options;
   }
 
-  /** Whether the name server has everything it was told, as far as we know. */
   get isRegistered(): boolean {
     return this.#registered;
   }
 
-  /** The connection over which everything is registered; undefined while there is none. */
+  /** Undefined unless registered. */
   get connection(): Connection | undefined {
     return this.#registered ? this.#connection : undefined;
   }
 
-  /** Since when the connection is there, on the monotonic clock. */
+  /** When the connection was opened, on the monotonic clock. */
   get connectedMs(): number {
     return this.#connectedMs;
   }
 
-  /** Registers everything soon. */
+  /** Schedules a full registration. */
   registerAll(): void {
     this.#needsAll = true;
     this.#work();
   }
 
-  /** Registers everything soon if the name server's data is not ours. */
+  /** Schedules a full registration if the name server's data differs. */
   check(): void {
     this.#needsCheck = true;
     this.#work();
   }
 
-  /** Registers these topics soon, with everything else where that has not been done. */
+  /** Schedules a registration of these topics, or a full one if none has succeeded yet. */
   registerSome(topics: Iterable<string>): void {
     for (const topic of topics) this.#changedTopics.add(topic);
     this.#work();
   }
 
-  /** Resolves when it has nothing more to say now, or can't say it. */
-  async quiet(): Promise<void> {
+  /** Resolves when no request is in flight. */
+  async idle(): Promise<void> {
     while (this.#working !== undefined) await this.#working;
   }
 
-  /** Closes the connection without a word: older name servers take a goodbye for that of whoever has the broker's id now. */
+  /** Disconnects without unregistering: older name servers would remove the broker that now has this id. */
   leave(): void {
     this.#stopped = true;
     this.#retry?.cancel();
@@ -108,65 +107,62 @@ export class NameServerLink {
     this.#connection = undefined;
   }
 
-  /** Says goodbye, if there is a connection. Never fails, never takes long. */
+  /** Unregisters if connected. Never rejects, and takes a bounded time. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#retry?.cancel();
     this.#triedOnce();
-    if (this.#working !== undefined) await atMost(this.#options.clock, LAST_WORDS_MS, this.#working);
+    if (this.#working !== undefined) await atMost(this.#options.clock, STOP_TIMEOUT_MS, this.#working);
     const connection = this.#connection;
     this.#connection = undefined;
     if (connection === undefined) return;
-    await atMost(this.#options.clock, LAST_WORDS_MS, this.#options.talk.unregister(connection)).catch(
-      (error) => {
-        logger.info("name server {address} was not told that this broker stops: {error}", {
-          address: this.address,
-          error: messageOf(error),
-        });
-      },
-    );
+    const { clock, requests } = this.#options;
+    await atMost(clock, STOP_TIMEOUT_MS, requests.unregister(connection)).catch((error) => {
+      const details = { address: this.address, error: messageOf(error) };
+      logger.info("can't unregister from name server {address}: {error}", details);
+    });
     connection.close();
   }
 
   #work(): void {
     if (this.#stopped || this.#working !== undefined || this.#retry !== undefined) return;
-    this.#working = this.#sayAll().catch((error) => this.#fail(error)).finally(() => {
+    this.#working = this.#sendPending().catch((error) => this.#fail(error)).finally(() => {
       this.#working = undefined;
       this.#triedOnce();
       if (this.#stopped || this.#retry !== undefined) return;
       if (this.#connection === undefined) this.#fail(new Error("the connection was closed"));
-      else if (this.#registered && this.#hasMoreToSay()) this.#work();
+      else if (this.#registered && this.#hasPending()) this.#work();
     });
   }
 
-  #hasMoreToSay(): boolean {
+  #hasPending(): boolean {
     return this.#needsAll || this.#needsCheck || this.#changedTopics.size > 0;
   }
 
-  async #sayAll(): Promise<void> {
-    const { talk } = this.#options;
+  async #sendPending(): Promise<void> {
+    const { requests } = this.#options;
     const connection = this.#connection ?? await this.#connect();
     if (this.#needsCheck && !this.#needsAll && this.#registered) {
       this.#needsCheck = false;
-      // Not assigned: it may have become true while we asked.
-      if (await talk.isOutdated(connection)) this.#needsAll = true;
+      // Never assign false: the flag may have been set during the request.
+      if (await requests.isOutdated(connection)) this.#needsAll = true;
     }
     this.#needsCheck = false;
     if (!this.#needsAll && this.#registered) {
       const topics = this.#changedTopics;
       if (topics.size === 0) return;
       this.#changedTopics = new Set();
-      if (await talk.registerSome(connection, topics) === undefined) return;
+      if (await requests.registerSome(connection, topics) === undefined) return;
     }
     this.#needsAll = false;
     this.#changedTopics.clear();
-    const refusal = await talk.registerAll(connection);
+    const refusal = await requests.registerAll(connection);
     this.#registered = refusal === undefined;
-    if (refusal !== undefined) return this.#complain(refusal);
-    if (this.#complained) {
+    if (refusal !== undefined) return this.#logProblem(refusal);
+    if (this.#isFailing) {
       logger.info("registered with name server {address} again", { address: this.address });
     }
-    this.#complained = false;
+    this.#isFailing = false;
   }
 
   async #connect(): Promise<Connection> {
@@ -189,7 +185,7 @@ export class NameServerLink {
     if (this.#working === undefined) this.#fail(new Error("the connection was closed"));
   }
 
-  /** After an error nothing is known of what the name server has: another connection makes it clear. */
+  /** After an error the name server's state is unknown, so start over on a new connection. */
   #fail(error: unknown): void {
     if (this.#stopped) return;
     const wasRegistered = this.#registered;
@@ -198,7 +194,7 @@ export class NameServerLink {
     const connection = this.#connection;
     this.#connection = undefined;
     connection?.close();
-    this.#complain(messageOf(error));
+    this.#logProblem(messageOf(error));
     this.#retry?.cancel();
     this.#retry = this.#options.clock.after(wasRegistered ? RECONNECT_MS : RETRY_MS, () => {
       this.#retry = undefined;
@@ -206,17 +202,14 @@ export class NameServerLink {
     });
   }
 
-  /** Logs what is wrong with this name server, once until it is right again. */
-  #complain(text: string): void {
-    if (this.#complained) return;
-    this.#complained = true;
+  /** Logs once per outage. */
+  #logProblem(text: string): void {
+    if (this.#isFailing) return;
+    this.#isFailing = true;
     logger.warn(
       "not registered with name server {address} (namesrvAddr), so clients do not find this broker there; " +
-        "trying on: {text}",
-      {
-        address: this.address,
-        text,
-      },
+        "retrying: {text}",
+      { address: this.address, text },
     );
   }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Learns from an HTTP server which name servers there are, and keeps asking, for clusters whose name servers
- * move. The answer is one line, `host:port` items with `;` between. [RMQ DefaultTopAddressing]
+ * Polls an HTTP endpoint for the name server addresses, for clusters in which they change. The response is
+ * one line of `host:port` items separated by `;`. [RMQ DefaultTopAddressing]
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -16,7 +16,7 @@ const MAX_ANSWER_LENGTH = 64 * 1024;
 export interface NameServerLookupOptions {
   url: string;
   clock: Clock;
-  /** Called with each list that differs from the one before. */
+  /** Called when the list changes. */
   onFound: (addresses: readonly string[]) => void;
 }
 
@@ -30,7 +30,7 @@ export class NameServerLookup {
     this.#options = options;
   }
 
-  /** Asks once, and then at every period. Resolves after the first answer or failure. */
+  /** Starts polling. Resolves after the first response or failure. */
   async start(): Promise<void> {
     this.#timer = this.#options.clock.every(PERIOD_MS, () => void this.#ask());
     await this.#ask();
@@ -48,28 +48,23 @@ export class NameServerLookup {
       this.#hasFailed = false;
       if (this.#timer === undefined || addresses.join(";") === this.#known) return;
       this.#known = addresses.join(";");
-      logger.info("name servers, as {url} says: {addresses}", { url, addresses: this.#known });
+      logger.info("name servers from {url}: {addresses}", { url, addresses: this.#known });
       onFound(addresses);
     } catch (error) {
-      if (!this.#hasFailed) logger.warn("{url} does not tell the name servers: {error}", { url, error });
+      if (!this.#hasFailed) logger.warn("name server lookup at {url} failed: {error}", { url, error });
       this.#hasFailed = true;
     }
   }
 }
 
-/** The list that `url` gives now. Rejects where it gives none. */
+/** Fetches the list once. Rejects if the response is not a list of addresses. */
 export async function nameServersAt(url: string): Promise<string[]> {
   const answer = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
   const text = await answer.text();
-  if (answer.status !== 200) throw new Error(`it answers ${answer.status}`);
-  return addressesOf(text);
-}
-
-/** @throws Error where the text is no list of addresses */
-function addressesOf(text: string): string[] {
+  if (answer.status !== 200) throw new Error(`HTTP status ${answer.status}`);
   const line = text.slice(0, MAX_ANSWER_LENGTH).trim().split(/[\r\n]/)[0];
   const addresses = line.split(";").map((item) => item.trim()).filter((item) => item !== "");
-  if (addresses.length === 0) throw new Error("its answer is empty");
+  if (addresses.length === 0) throw new Error("the response is empty");
   for (const address of addresses) parseAddress(address);
   return addresses;
 }

@@ -25,10 +25,10 @@ import type { Command } from "../../remoting/command.ts";
 import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
-import { NameServerLink, type NameServerTalk } from "./name_server_link.ts";
+import { NameServerLink, type NameServerRequests } from "./name_server_link.ts";
 import { slicedJson } from "../files/text_parts.ts";
 
-/** The topics of this broker, as they are when asked. */
+/** A live view of this broker's topics. */
 export interface RegisteredTopics {
   readonly dataVersion: DataVersion;
   readonly table: ReadonlyMap<string, TopicConfig>;
@@ -39,7 +39,7 @@ export interface RegistrationOptions {
   clusterName: string;
   brokerName: string;
   brokerId: number;
-  /** `host:port` that clients are given, and slaves. */
+  /** The `host:port` advertised to clients; `haAddress` is advertised to slaves. */
   brokerAddress: () => string;
   haAddress: () => string;
   nameServers: readonly string[];
@@ -47,45 +47,44 @@ export interface RegistrationOptions {
   registerTimeoutMs: number;
   /** Register at every period, not only when a name server's data differs. */
   forceRegister: boolean;
-  /** Slaves may stand in for their master, so name servers have to see its death at once; absent: they may not. */
+  /** Set if slaves may act as master, which requires name servers to detect a failure quickly. */
   heartbeats?: HeartbeatSettings | undefined;
-  /** Changed topics are registered one by one, without the broker. */
+  /** Register each changed topic with REGISTER_TOPIC_IN_NAMESRV. */
   singleTopicRegister: boolean;
   topics: RegisteredTopics;
-  /** Bits 4 read and 2 write, as they are when asked. */
+  /** The current `Perm` bits. */
   brokerPermission: () => number;
-  /** Opens a connection; must end by itself, well or not. */
+  /** Must time out by itself. */
   connect: (address: string) => Promise<Connection>;
-  /** A name server names topics of ours that must be written in order. */
+  /** Called with local topics that a name server lists as ordered. */
   onOrderTopics?: ((topics: readonly string[]) => void) | undefined;
-  /** What a name server has answered to a registration: to a slave, where its master is. */
+  /** Called with each registration response, which gives a slave its master's addresses. */
   onAnswer?: (nameServer: string, answer: RegisterBrokerResponse) => void;
-  /** A name server's connection has ended; it is named as to `onAnswer`. */
+  /** Called when a connection closes, with the same `nameServer` as `onAnswer`. */
   onLost?: (nameServer: string) => void;
 }
 
-/** Beside the header. */
+/** Leaves room for the header. */
 const MAX_BODY_BYTES = MAX_FRAME_BYTES - 4096;
 const UNREGISTER_TIMEOUT_MS = 3000;
 const SINGLE_TOPIC_TIMEOUT_MS = 3000;
 const QUERY_VERSION_TIMEOUT_MS = 3000;
 const PUBLISH_TIMEOUT_MS = 2000;
-/** Clients that ask for an assignment wait for three seconds. */
+/** Clients time out an assignment query after three seconds. */
 const ROUTE_TIMEOUT_MS = 1000;
 
 /**
- * Makes this broker and its topics known to all name servers, and keeps them known: everything at start, at
- * every period and on every new connection; changed topics at the end of the turn in which they changed.
- * Each name server has its own pace, so one that can't be reached holds up nothing. [RMQ BrokerController
- * .registerBrokerAll, BrokerOuterAPI]
+ * Keeps this broker and its topics registered with all name servers. A full registration is sent at startup,
+ * periodically and on each new connection; changed topics are sent at the end of the turn. An unreachable
+ * name server does not delay the others. [RMQ BrokerController.registerBrokerAll, BrokerOuterAPI]
  */
 export class Registration {
   readonly #options: RegistrationOptions;
   readonly #links = new Map<string, NameServerLink>();
-  readonly #talk: NameServerTalk;
+  readonly #requests: NameServerRequests;
   readonly #changedTopics = new Set<string>();
-  /** All topics as they were registered last. */
-  #everything: { dataVersion: DataVersion; permission: number; encoding: Promise<Uint8Array> } | undefined;
+  /** The cached body of the last full registration. */
+  #fullBody: { dataVersion: DataVersion; permission: number; encoding: Promise<Uint8Array> } | undefined;
   #endOfTurn: Timer | undefined;
   #period: Timer | undefined;
   #heartbeat: Timer | undefined;
@@ -93,7 +92,7 @@ export class Registration {
 
   constructor(options: RegistrationOptions) {
     this.#options = options;
-    this.#talk = {
+    this.#requests = {
       registerAll: (connection) => this.#registerAll(connection),
       registerSome: (connection, topics) => this.#registerSome(connection, topics),
       isOutdated: (connection) => this.#isOutdated(connection),
@@ -101,12 +100,11 @@ export class Registration {
     };
   }
 
-  /** The name servers, and whether each has what it was told. */
   get nameServers(): { address: string; isRegistered: boolean }[] {
     return [...this.#links.values()].map(({ address, isRegistered }) => ({ address, isRegistered }));
   }
 
-  /** Resolves when every name server was tried once; failures are tried on in the background. */
+  /** Resolves after one attempt per name server; failures are retried in the background. */
   async start(): Promise<void> {
     this.#running = true;
     this.#changedTopics.clear();
@@ -119,49 +117,49 @@ export class Registration {
     await Promise.all([...this.#links.values()].map((link) => link.firstTry));
   }
 
-  /** Another list of name servers: those that are not in it any more are said goodbye to. */
+  /** Replaces the list, and unregisters from the name servers that were removed. */
   setNameServers(addresses: readonly string[]): void {
     if (!this.#running) return;
     for (const [address, link] of this.#links) {
       if (addresses.includes(address)) continue;
       this.#links.delete(address);
-      // it may be one of the others under another name, and has forgotten this broker now
+      // The address may be an alias of a remaining name server, which has then dropped this broker.
       void link.stop().then(() => this.registerAll());
     }
     for (const address of addresses) {
       if (this.#links.has(address)) continue;
       const { clock } = this.#options;
       const connect = (to: string) => this.#connect(to);
-      const link = new NameServerLink(address, { clock, connect, talk: this.#talk });
+      const link = new NameServerLink(address, { clock, connect, requests: this.#requests });
       this.#links.set(address, link);
       link.registerAll();
     }
   }
 
-  /** To be called when topics were made or changed: they are registered at the end of this turn. */
+  /** Registers created or changed topics at the end of this turn. */
   topicsChanged(topics: Iterable<string>): void {
     for (const topic of topics) this.#changedTopics.add(topic);
     if (!this.#running) return;
-    this.#endOfTurn ??= this.#options.clock.after(0, () => this.#tellChanged());
+    this.#endOfTurn ??= this.#options.clock.after(0, () => this.#registerChanged());
   }
 
   /**
-   * Resolves when name servers know what has changed so far, or after `PUBLISH_TIMEOUT_MS`: for administrators,
-   * whose tools ask for the route of a topic as soon as it is made.
+   * Resolves when name servers have all changes so far, or after `PUBLISH_TIMEOUT_MS`. Admin tools ask for a
+   * topic's route right after creating it.
    */
   async published(): Promise<void> {
-    if (this.#endOfTurn !== undefined) this.#tellChanged();
-    const told = Promise.all([...this.#links.values()].map((link) => link.quiet()));
+    if (this.#endOfTurn !== undefined) this.#registerChanged();
+    const told = Promise.all([...this.#links.values()].map((link) => link.idle()));
     await atMost(this.#options.clock, PUBLISH_TIMEOUT_MS, told);
   }
 
   /**
-   * Where a topic is, as one of the name servers that know this broker says; undefined where it is nowhere.
-   * Rejects when none tells: one that has just started may refuse to (`needWaitForService`).
+   * Asks the connected name servers for a route; undefined if the topic has none. Rejects if all fail: a name
+   * server that has just started may reject the query (`needWaitForService`).
    */
   async route(topic: string): Promise<TopicRouteData | undefined> {
     let failure: unknown = new RemotingIoError("no name server is connected");
-    // One that has just started may not know all other brokers yet.
+    // Oldest connection first: a restarted name server may not know all brokers yet.
     const links = [...this.#links.values()].sort((a, b) => a.connectedMs - b.connectedMs);
     for (const { connection } of links) {
       if (connection === undefined) continue;
@@ -174,18 +172,18 @@ export class Registration {
     throw failure;
   }
 
-  /** Registers everything now, for a change that concerns all topics. */
+  /** Sends a full registration, for a change that affects all topics. */
   registerAll(): void {
     for (const link of this.#links.values()) link.registerAll();
   }
 
-  /** Is registered nowhere any more, without saying so, and stays away. */
+  /** Disconnects permanently, without unregistering. */
   leave(): void {
     this.#end();
     for (const link of this.#links.values()) link.leave();
   }
 
-  /** Unregisters, within seconds whatever the name servers do; nothing is registered afterwards. */
+  /** Unregisters permanently. Takes a few seconds at most, even if name servers hang. */
   async stop(): Promise<void> {
     this.#end();
     const links = [...this.#links.values()];
@@ -207,7 +205,7 @@ export class Registration {
     return connection;
   }
 
-  #tellChanged(): void {
+  #registerChanged(): void {
     this.#endOfTurn?.cancel();
     this.#endOfTurn = undefined;
     const changed = [...this.#changedTopics];
@@ -222,7 +220,7 @@ export class Registration {
     }
   }
 
-  /** A sign of life for every name server that knows us. */
+  /** Sends a heartbeat on each registered connection. */
   #beat({ asVersionQuery }: HeartbeatSettings): void {
     const fields = brokerIdentityRequest.encode(this.#identity());
     const request = asVersionQuery
@@ -235,21 +233,21 @@ export class Registration {
     for (const { connection } of this.#links.values()) connection?.notify(request);
   }
 
-  /** With thousands of topics the body takes long to make: once is enough for all name servers. */
+  /** Encoding thousands of topics is slow, so all name servers share one body. */
   #registerAll(connection: Connection): Promise<string | undefined> {
     const { dataVersion, table } = this.#options.topics;
     const permission = this.#options.brokerPermission();
     const configs = [...table.values()];
-    if (this.#everything?.dataVersion !== dataVersion || this.#everything.permission !== permission) {
-      this.#everything = { dataVersion, permission, encoding: this.#encode(configs, dataVersion) };
+    if (this.#fullBody?.dataVersion !== dataVersion || this.#fullBody.permission !== permission) {
+      this.#fullBody = { dataVersion, permission, encoding: this.#encode(configs, dataVersion) };
     }
-    return this.#register(connection, configs, dataVersion, this.#everything.encoding);
+    return this.#register(connection, configs, dataVersion, this.#fullBody.encoding);
   }
 
   #registerSome(connection: Connection, topics: ReadonlySet<string>): Promise<string | undefined> {
     const configs = [...topics].map((topic) => this.#options.topics.table.get(topic))
       .filter((config) => config !== undefined);
-    // Deleted topics can't be told in this way, only left out of the next registration of everything.
+    // A deletion can only be expressed by omission from the next full registration.
     if (configs.length === 0) return Promise.resolve(undefined);
     if (this.#options.singleTopicRegister) return this.#registerOneByOne(connection, configs);
     return this.#register(connection, configs);
@@ -265,7 +263,7 @@ export class Registration {
     const body = await encoding;
     if (body.length > MAX_BODY_BYTES) {
       const half = Math.ceil(configs.length / 2);
-      // Name servers pass over changes under the version that they have, so the first part has one of its own.
+      // Name servers ignore changes under a version they already have, so the first half gets its own.
       const partVersion = new DataVersion(dataVersion.stateVersion, half, dataVersion.counter);
       return await this.#register(connection, configs.slice(0, half), partVersion) ??
         await this.#register(connection, configs.slice(half), dataVersion);
@@ -302,7 +300,7 @@ export class Registration {
     return Buffer.concat(await slicedJson(this.#options.clock, value));
   }
 
-  /** Name servers older than 5.0 don't answer this. */
+  /** Name servers before 5.0 don't respond to this request. */
   async #registerOneByOne(
     connection: Connection,
     configs: readonly TopicConfig[],
@@ -324,7 +322,7 @@ export class Registration {
     return undefined;
   }
 
-  /** A name server that answers anything but success is taken to be up to date, as Apache's brokers do. */
+  /** As in Apache, an error response counts as up to date. */
   async #isOutdated(connection: Connection): Promise<boolean> {
     const { dataVersion } = this.#options.topics;
     const answer = await connection.request({
@@ -349,14 +347,14 @@ export class Registration {
     return { brokerName, brokerAddr: brokerAddress(), clusterName, brokerId };
   }
 
-  /** What the broker may not do, none of its topics may. */
+  /** Limits a topic's permission to the broker's. */
   #masked(config: TopicConfig): TopicConfig {
     const permission = this.#options.brokerPermission();
     const whole = Perm.READ | Perm.WRITE;
     return (permission & whole) === whole ? config : { ...config, perm: config.perm & permission };
   }
 
-  /** The answer holds the table of order topics where the name server keeps one. */
+  /** The response body lists the ordered topics if the name server tracks them. */
   #takeOrderTopics(body: Uint8Array | null): void {
     if (body === null || this.#options.onOrderTopics === undefined) return;
     const named = orderTopicsOf(body).filter((topic) =>
@@ -366,7 +364,7 @@ export class Registration {
   }
 }
 
-/** A table that can't be read is none: the registration itself was accepted. */
+/** Ignores a malformed table, since the registration itself succeeded. */
 function orderTopicsOf(body: Uint8Array): string[] {
   try {
     return [...decodeKvTable(body).keys()];
@@ -377,5 +375,5 @@ function orderTopicsOf(body: Uint8Array): string[] {
 }
 
 function refusalOf(answer: Command): string {
-  return `it answered ${answer.code} ${answer.remark ?? ""}`.trim();
+  return `rejected with code ${answer.code} ${answer.remark ?? ""}`.trim();
 }

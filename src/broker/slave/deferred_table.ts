@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock } from "../../base/clock.ts";
 
-/** The log that is copied beside the tables. */
+/** The replicated log. */
 export interface HeldLog {
   readonly writtenOffset: number;
-  /** Resolves when what was written before is durable. @throws when a flush has failed */
+  /** Resolves when all earlier writes are durable. @throws if a flush has failed */
   flush(): Promise<void>;
 }
 
-/** Under load the log is always a moment behind its master's: so long it may take to get what is asked for. */
-const MOMENT_MS = 200;
-const LOOK_MS = 10;
+/** How long to wait for the log, which always lags slightly under load. */
+const WAIT_MS = 200;
+const POLL_MS = 10;
 
 /**
- * Progress of a master that tells of messages in its log: it is believed here when the log here has them. Should the
- * master be lost before, what it had done last is done again, rather than never.
+ * Defers a master's progress table until the local log holds the messages it refers to. If the master is lost
+ * first, its latest work is repeated rather than skipped.
  */
 export class DeferredTable<T> {
   readonly #log: HeldLog;
@@ -27,17 +27,17 @@ export class DeferredTable<T> {
   }
 
   /**
-   * @param endOffset of the master's log, asked for after `value`
-   * @returns the newest value that the log holds, durably: this one or the one that waited; undefined without any
-   * @throws what the disk says
+   * @param endOffset the end of the master's log, queried after `value`
+   * @returns the newest value that the flushed log covers, if any: `value` or a deferred one
+   * @throws on an I/O error
    */
   async acceptWhenCaughtUp(value: T, endOffset: number): Promise<T | undefined> {
-    await this.#moment(endOffset);
+    await this.#waitForLog(endOffset);
     const newest = { value, endOffset };
     const held = [newest, this.#waiting].find((offered) =>
       offered !== undefined && offered.endOffset <= this.#log.writtenOffset
     );
-    // One that waits is kept until it is held: under load the newest one never would be.
+    // Keep a deferred value until the log covers it: under load the log never covers the newest one.
     if (held === newest) this.#waiting = undefined;
     else if (held !== undefined || this.#waiting === undefined) this.#waiting = newest;
     if (held === undefined) return undefined;
@@ -45,14 +45,14 @@ export class DeferredTable<T> {
     return held.value;
   }
 
-  /** What was told before this broker went on itself would set it back. */
+  /** Drops the deferred value, which would undo progress that this broker makes on its own. */
   forget(): void {
     this.#waiting = undefined;
   }
 
-  async #moment(endOffset: number): Promise<void> {
-    for (let waitedMs = 0; waitedMs < MOMENT_MS && this.#log.writtenOffset < endOffset; waitedMs += LOOK_MS) {
-      await new Promise<void>((resolve) => this.#clock.after(LOOK_MS, resolve));
+  async #waitForLog(endOffset: number): Promise<void> {
+    for (let waitedMs = 0; waitedMs < WAIT_MS && this.#log.writtenOffset < endOffset; waitedMs += POLL_MS) {
+      await new Promise<void>((resolve) => this.#clock.after(POLL_MS, resolve));
     }
   }
 }

@@ -4,35 +4,31 @@ import type { MasterNote, MasterPlace } from "./master_note.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** What a name server answers to a slave's registration; both absent while it knows no living master. */
+/** Part of a slave's registration response; both fields are absent if no master is registered. */
 export interface MasterAnswer {
   readonly masterAddr?: string | undefined;
   readonly haServerAddr?: string | undefined;
 }
 
 /**
- * Where a slave's master is, as the name servers say. They may disagree for a while: the last one that named a
- * master is believed, and the master is gone when none of them names one. What a name server has said counts until it
- * can't be reached: it may have gone with the master. [RMQ BrokerController.handleRegisterBrokerResult]
+ * Tracks the master's addresses as name servers report them. If they disagree, the latest report of a master
+ * wins; the master is offline when none reports one. The report of an unreachable name server is dropped,
+ * since it may have failed together with the master. [RMQ BrokerController.handleRegisterBrokerResult]
  */
 export class KnownMaster {
   readonly #ownAddress: () => string;
   readonly #configuredHaAddress: string | undefined;
-  /** Of the name servers that can be reached and know a master. */
+  /** Responses of the reachable name servers that list a master. */
   readonly #answers = new Map<string, Required<MasterAnswer>>();
-  /** All that have answered and can be reached. */
+  /** All reachable name servers that have responded. */
   readonly #nameServers = new Set<string>();
   readonly #listeners: (() => void)[] = [];
   #address: string | undefined;
   #haAddress: string | undefined;
-  /** Who was last heard of. */
   #last: MasterPlace | undefined;
   readonly #note: Pick<MasterNote, "place" | "keep"> | undefined;
 
-  /**
-   * @param configuredHaAddress where the operator says that the log is to be copied from
-   * @param note where the master was before the last stop
-   */
+  /** @param note the master's addresses from the previous run */
   constructor(
     ownAddress: () => string,
     configuredHaAddress: string | undefined,
@@ -48,23 +44,23 @@ export class KnownMaster {
     this.#last = { address: place.address, haAddress: this.#haAddress };
   }
 
-  /** Where the master takes requests; undefined while it is gone. */
+  /** The master's request address; undefined while it is offline. */
   get address(): string | undefined {
     return this.#address;
   }
 
-  /** Whether name servers can be reached, and none of them knows it: then they show it to nobody. */
+  /** Whether name servers are reachable but none lists the master, so that clients can't find it. */
   get isHidden(): boolean {
     return this.#address === undefined && this.#nameServers.size > 0;
   }
 
-  /** The address, or where it took requests when it was last heard of; undefined where that has never been. */
+  /** The current or last known request address. */
   get lastAddress(): string | undefined {
     if (this.#address !== undefined) return this.#address;
     return this.#last?.haAddress === this.#haAddress ? this.#last?.address : undefined;
   }
 
-  /** Where the log is copied from; it stays while the master is gone, for that is where it will come back. */
+  /** The replication address. Kept while the master is offline, because it is expected to return there. */
   get haAddress(): string | undefined {
     return this.#haAddress;
   }
@@ -74,7 +70,7 @@ export class KnownMaster {
     this.#listeners.push(listener);
   }
 
-  /** The master says where its log is, and where it takes requests, before name servers know of it. */
+  /** Handles the addresses that a master announces before it registers. */
   announced(haAddress: string, address: string | undefined): void {
     if (address) this.#heardOf({ address, haAddress: this.#configuredHaAddress ?? haAddress });
     if (this.#configuredHaAddress !== undefined || haAddress === this.#haAddress) return;
@@ -82,11 +78,11 @@ export class KnownMaster {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Takes what a name server has answered. */
+  /** Handles a name server's registration response. */
   answered(nameServer: string, { masterAddr, haServerAddr }: MasterAnswer): void {
     this.#nameServers.add(nameServer);
     this.#answers.delete(nameServer);
-    // a name server that takes us for our own master has mixed up two brokers
+    // A name server that lists this broker as its own master has confused two brokers.
     if (masterAddr && masterAddr !== this.#ownAddress()) {
       this.#answers.set(nameServer, { masterAddr, haServerAddr: haServerAddr ?? "" });
     }
@@ -97,10 +93,8 @@ export class KnownMaster {
     this.#haAddress = haAddress;
     if (last?.masterAddr !== undefined) this.#heardOf({ address: last.masterAddr, haAddress });
     if (this.#address === undefined) {
-      // those that were restarted may know us before they know a master that is there
-      logger.warn(
-        "no name server knows the master now: until one does, consumers can go on here, and producers don't find it",
-      );
+      // After a name server restarts, the slave may register before a healthy master does.
+      logger.warn("no name server knows the master: consumers can continue here, but producers can't send");
     } else {logger.info("the master is {address}, its log at {haAddress}", {
         address: this.#address,
         haAddress,
@@ -109,8 +103,8 @@ export class KnownMaster {
   }
 
   /**
-   * A name server can't be reached any more. The next answer of another one tells whether the master is gone, too: what
-   * that one has said before may be older than the master's registration there.
+   * Drops an unreachable name server. Only the next response of another one decides whether the master is
+   * offline too: its previous response may predate the master's registration.
    */
   lost(nameServer: string): void {
     this.#nameServers.delete(nameServer);

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Where a slave's master was when it was last heard of: in a file beside Apache's, `rmq/master.json`. A slave that is
- * started while no name server knows the master, or while there is none, finds it all the same: it goes on with its log,
- * and asks it before it does its work. One whose log had gone apart from the master's serves nobody then either.
+ * `rmq/master.json`: the master's last known addresses. With them, a restarted slave can replicate, and check
+ * the master before acting for it, even if no name server lists the master. The file also records divergence,
+ * so that a diverged slave serves no consumers after a restart.
  */
 import { getLogger } from "@logtape/logtape";
 import { asText } from "../../protocol/bodies/json_fields.ts";
@@ -11,9 +11,9 @@ import type { JsonFile } from "../files/json_file.ts";
 const logger = getLogger(["rmq", "broker"]);
 
 export interface MasterPlace {
-  /** Where it takes requests. */
+  /** Request address. */
   readonly address: string;
-  /** Where it serves slaves; undefined where that was never said. */
+  /** Replication address, if known. */
   readonly haAddress: string | undefined;
 }
 
@@ -34,24 +34,24 @@ export class MasterNote {
     this.#hasOtherLog = stored?.hasOtherLog ?? false;
   }
 
-  /** Undefined where no master was ever heard of. */
+  /** Undefined if no master was ever known. */
   get place(): MasterPlace | undefined {
     return this.#place;
   }
 
-  /** Whether its log had gone apart from the one here when they were last compared. */
+  /** Whether the logs had diverged at the last comparison. */
   get hasOtherLog(): boolean {
     return this.#hasOtherLog;
   }
 
-  /** Without it the next start has to wait for a name server, no more than that. */
+  /** Best effort: if the write fails, the next start only has to wait for a name server. */
   keep(place: MasterPlace): void {
     if (place.address === this.#place?.address && place.haAddress === this.#place.haAddress) return;
     this.#place = place;
     this.#write();
   }
 
-  /** To be called when the logs were compared. */
+  /** Records the result of a log comparison. */
   keepOtherLog(hasOtherLog: boolean): void {
     if (hasOtherLog === this.#hasOtherLog) return;
     this.#hasOtherLog = hasOtherLog;
@@ -62,7 +62,7 @@ export class MasterNote {
     try {
       this.#file.write({ ...this.#place, hasOtherLog: this.#hasOtherLog });
     } catch (error) {
-      logger.warn("what is known of the master can't be kept: {error}", { error });
+      logger.warn("can't update rmq/master.json: {error}", { error });
     }
   }
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a slave copies of its master beside the log: topics, groups, positions, progress of delays and timers. It copies only
- * from the master that its log follows, for then the two were compared and belong together; and it does not let
- * itself be emptied: a master without any of the topics, groups or positions that are here has lost them.
+ * Copies the master's metadata to a slave: topics, groups, consumer offsets, and delay and timer progress.
+ * The slave copies only from the master it replicates, because those logs are known to match. A master with
+ * none of the slave's topics, groups or offsets has lost its tables, and does not overwrite the slave's.
  * [RMQ SlaveSynchronize]
  */
 import { getLogger } from "@logtape/logtape";
@@ -12,10 +12,9 @@ import type { MasterApi } from "../../client/master_api.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { requestModesFromJson } from "../../protocol/bodies/request_mode.ts";
 import type { JsonObject } from "../../protocol/bodies/json_fields.ts";
-import { MalformedError } from "../../protocol/header.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import { RemotingIoError } from "../../remoting/errors.ts";
+import { isPeerError } from "./peer_error.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import {
   type CommittedOffset,
@@ -27,7 +26,7 @@ import {
 import { type DelayDelivery, levelOffsets } from "../schedule/delay_delivery.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import { Groups } from "../groups/groups.ts";
-import { lackingNumbers, type NumberedStore, type QueueNumber } from "./queue_numbers.ts";
+import { missingQueueStarts, type NumberedStore, type QueueStart } from "./queue_numbers.ts";
 import type { OffsetResets } from "../offsets/offset_resets.ts";
 import type { RequestModes } from "../clients/request_modes.ts";
 import type { TimersCopy } from "../schedule/timers.ts";
@@ -37,31 +36,31 @@ import type { Topics } from "../topics/topics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** One table that is copied. */
+/** Copies one table. */
 export interface CopyStep {
-  /** What it is, for a log. */
+  /** The table's name in log lines. */
   readonly what: string;
-  /** Copies it. What it throws is logged and leaves the other steps alone. */
+  /** An error is logged and does not affect the other steps. */
   copy(master: MasterApi): Promise<void>;
-  /** There is no master to copy from: what is kept of its last answers says nothing of the next one. */
+  /** Drops deferred state when the master is lost; it would not apply to the next master. */
   forget?(): void;
 }
 
 export interface MetadataCopyOptions {
   clock: Clock;
-  /** The master to copy from; undefined while the log follows none. */
+  /** Undefined while the slave is not replicating. */
   master: () => MasterApi | undefined;
   steps: readonly CopyStep[];
 }
 
-/** As often as 4.9 does; 5.x takes a minute. */
+/** The period of Apache 4.9; 5.x uses a minute. */
 const PERIOD_MS = 10_000;
 
 export class MetadataCopy {
   readonly #options: MetadataCopyOptions;
   #timer: Timer | undefined;
   #round: Promise<ReadonlySet<string>> | undefined;
-  /** What each step has failed with, until it succeeds. */
+  /** The last error of each failing step. */
   readonly #failures = new Map<CopyStep, string>();
 
   constructor(options: MetadataCopyOptions) {
@@ -79,7 +78,7 @@ export class MetadataCopy {
     await this.#round;
   }
 
-  /** Copies everything once, now. Rounds do not overlap. @returns what was copied, by the names of the steps */
+  /** Runs a round now, or joins the running one. @returns the names of the steps that succeeded */
   copy(): Promise<ReadonlySet<string>> {
     return this.#round ??= this.#copyAll().finally(() => this.#round = undefined);
   }
@@ -88,7 +87,7 @@ export class MetadataCopy {
     const { steps } = this.#options;
     const copied = new Set<string>();
     for (const step of steps) {
-      // asked each time: the master may be gone by now
+      // The master may have gone offline since the previous step.
       const master = this.#options.master();
       if (master === undefined) {
         for (const { forget } of steps) forget?.();
@@ -105,11 +104,11 @@ export class MetadataCopy {
       this.#failures.delete(step);
       return true;
     } catch (error) {
-      if (isUnknownThere(error)) return true;
+      if (isUnsupported(error)) return true;
       const failure = String(error);
       if (this.#failures.get(step) !== failure) {
         const { what } = step;
-        if (isExpected(error)) {
+        if (isPeerError(error) || error instanceof EmptyMasterError) {
           logger.warn("the master's {what} can't be copied: {failure}", { what, failure });
         } else logger.error("the master's {what} can't be copied: {error}", { what, error });
       }
@@ -120,21 +119,15 @@ export class MetadataCopy {
 }
 
 /** A master of another version may not have this table. */
-function isUnknownThere(error: unknown): boolean {
+function isUnsupported(error: unknown): boolean {
   return error instanceof ResponseError && error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED;
 }
 
-function isExpected(error: unknown): boolean {
-  return error instanceof ResponseError || error instanceof RemotingIoError ||
-    error instanceof MalformedError || error instanceof EmptyMasterError;
-}
-
-/** The master has nothing of what the slave has: it has lost its tables. */
 class EmptyMasterError extends Error {
   constructor(what: string) {
     super(
-      `it has none of the ${what} that are here, so it has lost them; they are kept here, and can be brought back ` +
-        "from this broker's config directory",
+      `the master has none of this slave's ${what}, so it has lost them; the slave keeps its copy, and ` +
+        "you can restore them from its config directory",
     );
   }
 }
@@ -145,24 +138,22 @@ export interface CopiedTables {
   topics: Topics;
   groups: Groups;
   offsets: ConsumerOffsets;
-  /** Hears of what `offsets` tells. */
+  /** Receives the resets that `offsets` reports. */
   resets: Pick<OffsetResets, "isUnknownTo">;
   deletedTopics: Pick<DeletedTopics, "adopt" | "forgetMessages">;
   delay: DelayDelivery;
   timers: TimersCopy;
   modes: Pick<RequestModes, "adopt">;
-  /** The log that is copied beside them. */
   log: HeldLog;
   store: NumberedStore;
 }
 
-/** The step that tells which topics there are. */
 export const TOPICS_STEP = "topics";
 
 export function copySteps(tables: CopiedTables): CopyStep[] {
   const { clock, topics, groups, offsets, resets, deletedTopics, delay, timers, modes, log } = tables;
   const delays = new DeferredTable<JsonObject>(log, clock);
-  const positions = new DeferredTable<Positions>(log, clock);
+  const positions = new DeferredTable<OffsetSnapshot>(log, clock);
   const checkpoints = new DeferredTable<Uint8Array>(log, clock);
   return [
     {
@@ -190,13 +181,13 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
       },
     },
     {
-      what: "positions of groups",
-      copy: (master) => copyPositions(clock, master, offsets, resets, positions),
+      what: "consumer offsets",
+      copy: (master) => copyOffsets(clock, master, offsets, resets, positions),
       forget: () => positions.forget(),
     },
-    numbersStep(tables),
+    queueStartsStep(tables),
     {
-      what: "progress of delays",
+      what: "delay offsets",
       async copy(master) {
         const progress = await master.delayOffsets();
         const held = await delays.acceptWhenCaughtUp(progress, (await master.log()).maxOffset);
@@ -205,19 +196,12 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
       forget: () => delays.forget(),
     },
     {
-      what: "ways in which groups consume",
-      async copy(master) {
-        modes.adopt(requestModesFromJson(await master.messageRequestModes()));
-      },
+      what: "message request modes",
+      copy: async (master) => modes.adopt(requestModesFromJson(await master.messageRequestModes())),
     },
+    { what: "timer metrics", copy: async (master) => timers.adoptMetrics(await master.timerMetrics()) },
     {
-      what: "counts of timed messages",
-      async copy(master) {
-        timers.adoptMetrics(await master.timerMetrics());
-      },
-    },
-    {
-      what: "progress of timed messages",
+      what: "timer checkpoint",
       async copy(master) {
         const checkpoint = await master.timerCheckpoint();
         const held = await checkpoints.acceptWhenCaughtUp(checkpoint, (await master.log()).maxOffset);
@@ -228,21 +212,21 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
   ];
 }
 
-/** A slave that began late, or with the last file, has no message of some queues, but may become their master. */
-function numbersStep({ clock, topics, offsets, log, store }: CopiedTables): CopyStep {
-  const numbers = new DeferredTable<readonly QueueNumber[]>(log, clock);
+/** A slave that joined late has no messages for some queues, but needs their next offsets if promoted. */
+function queueStartsStep({ clock, topics, offsets, log, store }: CopiedTables): CopyStep {
+  const numbers = new DeferredTable<readonly QueueStart[]>(log, clock);
   let endBefore = Infinity;
   return {
-    what: "numbers of queues",
+    what: "queue offsets",
     async copy(master) {
       const { maxOffset } = await master.log();
       const isFarBehind = log.writtenOffset < endBefore;
       endBefore = maxOffset;
-      // then most messages are still to come
+      // Most messages have yet to arrive.
       if (isFarBehind) return;
-      const lacking = await lackingNumbers(master, offsets.all(), store, topics);
+      const lacking = await missingQueueStarts(master, offsets.all(), store, topics);
       if (lacking.length === 0) return;
-      // with what the master had then, a queue without messages has none before its number
+      // Once the log has caught up, a queue that is still empty has no messages before that offset.
       const held = await numbers.acceptWhenCaughtUp(lacking, (await master.log()).maxOffset) ?? [];
       await eachSliced(clock, held, ({ topic, queueId, nextOffset }) => {
         if (topics.has(topic)) store.startQueueAt(topic, queueId, nextOffset);
@@ -252,49 +236,49 @@ function numbersStep({ clock, topics, offsets, log, store }: CopiedTables): Copy
   };
 }
 
-/** A master's table. */
-interface Positions {
+/** A snapshot of the master's consumer offsets. */
+interface OffsetSnapshot {
   readonly table: readonly CommittedOffset[];
   readonly version: DataVersion;
 }
 
 /**
- * Positions tell what need not be given to a group again: what it has popped comes again by check points in the log. So
- * groups go on here only to where they stood when the log ended where it ends here now.
+ * Consumer offsets advance only as far as the local log covers them, because redelivery of popped messages
+ * depends on checkpoints in the log.
  */
-async function copyPositions(
+async function copyOffsets(
   clock: Clock,
   master: MasterApi,
   offsets: ConsumerOffsets,
   resets: CopiedTables["resets"],
-  positions: DeferredTable<Positions>,
+  positions: DeferredTable<OffsetSnapshot>,
 ): Promise<void> {
   const object = await master.consumerOffsets();
   const table: CommittedOffset[] = [];
   await eachSliced(clock, positionsIn(object), (position) => table.push(position));
   offsets.adoptResets(parseOffsets({ offsetTable: object.pendingResets ?? {} }));
   const version = DataVersion.fromJson(object.dataVersion);
-  // a deletion counts one in the version, while a table that was lost begins at 0 again
+  // A deletion increments the version, whereas a lost table restarts at 0.
   const isLost = table.length === 0 && version.counter <= offsets.dataVersion.counter;
-  if (isLost && offsets.hasMasters) throw new EmptyMasterError("positions of groups");
+  if (isLost && offsets.hasMasters) throw new EmptyMasterError("consumer offsets");
   const newest = { table, version };
   const held = await positions.acceptWhenCaughtUp(newest, (await master.log()).maxOffset);
   const taken = await handOver(master, offsets, table, version);
-  const believed = held === newest ? table : upTo(held, table, offsets, resets);
-  offsets.adopt([...believed, ...taken], version);
+  const covered = held === newest ? table : capOffsets(held, table, offsets, resets);
+  offsets.adopt([...covered, ...taken], version);
 }
 
 /**
- * `table`, but no position further than in `held` or here. Where neither knows a group it is taken as it is, for a new one
- * would begin at the end; not so the broker's own groups: they would leave out what was never done.
+ * Caps each offset in `table` at the higher of its `held` and local values. An offset with neither is kept,
+ * since a new group would start at the end, but is dropped for internal groups, which would skip work.
  */
-function upTo(
-  held: Positions | undefined,
+function capOffsets(
+  held: OffsetSnapshot | undefined,
   table: readonly CommittedOffset[],
   offsets: ConsumerOffsets,
   resets: CopiedTables["resets"],
 ): CommittedOffset[] {
-  // where a group stood before it was moved back says nothing any more
+  // An offset from before a reset is obsolete.
   const valid = held?.table.filter(({ group, topic, queueId }) =>
     !resets.isUnknownTo(held.version, group, topic, queueId)
   );
@@ -307,13 +291,13 @@ function upTo(
   });
 }
 
-/** Hand-overs of what groups commit during the one before; then they wait for the next copy. */
+/** Limits the rounds for offsets committed during a handover; the rest wait for the next copy. */
 const MAX_HAND_OVERS = 10;
 
 /**
- * What groups have committed here, for the master: before its table is adopted, for that may know of a move by an
- * administrator of which this one did not, and what was committed here is older than that.
- * @returns what the master has taken
+ * Sends locally committed offsets to the master. Must run before the master's table is adopted: its version
+ * may include a reset that these commits predate.
+ * @returns the offsets that the master accepted
  */
 async function handOver(
   master: MasterApi,
@@ -325,12 +309,12 @@ async function handOver(
   for (let round = 0; round < MAX_HAND_OVERS; round++) {
     const ahead = offsets.ahead([...table, ...taken], version);
     if (ahead.length === 0) break;
-    for (const own of ahead) if (await isTaken(master, offsets, table, own)) taken.push(own);
+    for (const own of ahead) if (await commitAtMaster(master, offsets, table, own)) taken.push(own);
   }
   return taken;
 }
 
-async function isTaken(
+async function commitAtMaster(
   master: MasterApi,
   offsets: ConsumerOffsets,
   table: readonly CommittedOffset[],
@@ -343,26 +327,26 @@ async function isTaken(
     return true;
   } catch (error) {
     if (!(error instanceof ResponseError)) throw error;
-    logger.info("{group} stands at {offset} in {topic}, queue {queueId}, but not at the master: {error}", {
+    logger.info("the master rejected offset {offset} of {group} in {topic}, queue {queueId}: {error}", {
       ...{ group, offset, topic, queueId },
       error: error.message,
     });
-    if (error.code === ResponseCode.ILLEGAL_OPERATION) offsets.movedSince(own, positionIn(table, own));
-    // the master does not know the group or the topic any more
+    if (error.code === ResponseCode.ILLEGAL_OPERATION) offsets.movedSince(own, offsetIn(table, own));
+    // The group or topic was deleted on the master.
     else offsets.handedOver(own);
     return false;
   }
 }
 
-function positionIn(table: readonly CommittedOffset[], { group, topic, queueId }: CommittedOffset): number {
+function offsetIn(table: readonly CommittedOffset[], { group, topic, queueId }: CommittedOffset): number {
   const isSame = (other: CommittedOffset) =>
     other.group === group && other.topic === topic && other.queueId === queueId;
   return table.find(isSame)?.offset ?? NO_OFFSET;
 }
 
 /**
- * Where a master has none of what is here, it may have been deleted there: each deletion counts one in the table's
- * version, while a table that was lost begins at 0 again.
+ * If the master has none of the local entries, its version must account for their deletion: each deletion
+ * increments it, whereas a lost table restarts at 0.
  * @throws EmptyMasterError
  */
 function requireDeletions(

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Queues of which all messages had expired before the log was copied: only the broker that it is copied from knows how
- * far they have got. Groups stand behind what they have consumed; if such a queue began at 0, new messages would be passed
- * over.
+ * If all messages of a queue expired before the log was replicated, only the source broker knows the queue's
+ * next offset. Restarting such a queue at 0 would make its consumer groups skip new messages.
  */
 import type { MasterApi } from "../../client/master_api.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -12,42 +11,30 @@ import { isOfBroker } from "../../protocol/topic_name.ts";
 
 export type NumberedStore = Pick<MessageStore, "minPhysicalOffset" | "maxOffset" | "startQueueAt">;
 
-export interface QueueNumber {
+export interface QueueStart {
   readonly topic: string;
   readonly queueId: number;
-  /** Of the next message. */
   readonly nextOffset: number;
 }
 
-/** Asks the other broker for the numbers of queues in which groups have consumed, and of which nothing is here. */
-export async function lackingNumbers(
+/** Asks the other broker for the next offset of each queue that has consumer offsets but is empty here. */
+export async function missingQueueStarts(
   other: Pick<MasterApi, "maxOffset">,
   positions: Iterable<CommittedOffset>,
   store: NumberedStore,
   topics: { has(topic: string): boolean },
-): Promise<QueueNumber[]> {
-  // a log from its beginning on tells of all queues
+): Promise<QueueStart[]> {
+  // A complete log covers every queue.
   if (store.minPhysicalOffset === 0) return [];
-  const numbers = new Map<string, QueueNumber>();
+  const numbers = new Map<string, QueueStart>();
   for (const { group, topic, queueId, offset } of positions) {
     const isKnown = offset <= 0 || store.maxOffset(topic, queueId) > 0 || numbers.has(`${queueId}@${topic}`);
     if (isKnown || isOfBroker(group) || !topics.has(topic)) continue;
-    const nextOffset = await maxOffsetAt(other, topic, queueId);
+    const nextOffset = await other.maxOffset(topic, queueId).catch((error) => {
+      if (!(error instanceof ResponseError)) throw error;
+      return 0; // The topic was deleted there.
+    });
     numbers.set(`${queueId}@${topic}`, { topic, queueId, nextOffset });
   }
   return [...numbers.values()].filter(({ nextOffset }) => nextOffset > 0);
-}
-
-/** 0 of a topic that is gone there. */
-async function maxOffsetAt(
-  other: Pick<MasterApi, "maxOffset">,
-  topic: string,
-  queueId: number,
-): Promise<number> {
-  try {
-    return await other.maxOffset(topic, queueId);
-  } catch (error) {
-    if (!(error instanceof ResponseError)) throw error;
-    return 0;
-  }
 }

@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * A slave's side of its master: learns from name servers where it is, has the log follow it, and copies its tables
- * while it does.
- */
+/** The slave role: finds the master through name servers, replicates its log and copies its metadata. */
 import type { Clock, Timer } from "../../base/clock.ts";
 import { MasterApi } from "../../client/master_api.ts";
+import { formatAddress } from "../../remoting/connection.ts";
 import { parseAddress } from "../../remoting/host_address.ts";
 import type { RemotingClient } from "../../remoting/client.ts";
 import type { FollowerState, MasterProbe, MasterToFollow } from "../../replication/mod.ts";
@@ -12,7 +10,7 @@ import { KnownMaster, type MasterAnswer } from "./known_master.ts";
 import type { MasterNote } from "./master_note.ts";
 import { type CopyStep, MetadataCopy, TOPICS_STEP } from "./metadata_copy.ts";
 
-/** The log's side of it. */
+/** The part of `ReplicationSlave` used here. */
 export interface FollowingLog {
   readonly state: FollowerState;
   follow(master: MasterToFollow | undefined): void;
@@ -24,32 +22,29 @@ export interface FollowingLog {
 export interface SlaveOptions {
   clock: Clock;
   client: RemotingClient;
-  /** What clients call this broker by. */
+  /** The address advertised to clients. */
   ownAddress: () => string;
-  /** `haMasterAddress` */
   haMasterAddress: string | undefined;
-  /** Where the master was before the last stop. */
   masterNote?: MasterNote | undefined;
   log: FollowingLog;
-  /** What is copied beside the log. */
   steps: readonly CopyStep[];
   topics: { has(topic: string): boolean };
-  /** Makes a topic of what the log tells: its queues. */
+  /** Creates a topic with the queues found in the log. */
   makeTopic: (topic: string) => void;
-  /** Registers again, to be told where the master is now. */
+  /** Registers again; the responses carry the master's address. */
   askNameServers: () => void;
-  /** Whether this slave does its master's work still: then its tables are newer than the master's. */
+  /** Whether this slave is still the acting master, in which case its tables are newer than the master's. */
   isActing?: () => boolean;
 }
 
-/** How often name servers are asked about a master that is not followed, or that they do not know. */
+/** How often name servers are polled while the master is unknown or not being followed. */
 const ASK_MS = 5000;
-/** Tables are copied no sooner than this after a message of an unknown topic, for others may follow. */
+/** Delay before copying metadata after a message for an unknown topic, to batch further ones. */
 const UNKNOWN_TOPIC_MS = 50;
-/** A topic that the master's tables do not have after so many looks was deleted there: old messages tell of it. */
-const MAX_LOOKS = 2;
+/** A topic that is still missing after this many copies was deleted on the master. */
+const MAX_MISSES = 2;
 const MAX_DELETED_TOPICS = 10_000;
-/** Between a broker's port for requests and its port for slaves, unless its configuration says otherwise. */
+/** The default distance from `listenPort` to `haListenPort`. */
 const HA_PORT_DISTANCE = 1;
 
 export class Slave {
@@ -58,7 +53,7 @@ export class Slave {
   readonly #copy: MetadataCopy;
   #asking: Timer | undefined;
   #copyingSoon: Timer | undefined;
-  /** Topics of messages that have come, of which the tables know nothing yet, and how often they were looked for. */
+  /** Topics seen in the log but not in the table, with the number of copies that lacked them. */
   readonly #unknownTopics = new Map<string, number>();
   readonly #deletedTopics = new Set<string>();
 
@@ -82,29 +77,28 @@ export class Slave {
     return this.#options.log.state;
   }
 
-  /** Where the master takes requests; undefined while no name server knows one. */
+  /** The master's request address; undefined while no name server lists one. */
   get masterAddress(): string | undefined {
     return this.#master.address;
   }
 
-  /** The same, or where it took them when it was last heard of. */
+  /** The master's current or last known request address. */
   get lastMasterAddress(): string | undefined {
-    return this.#master.lastAddress ?? beside(this.#master.haAddress);
+    return this.#master.lastAddress ?? requestAddressOf(this.#master.haAddress);
   }
 
-  /** Where it serves slaves, or did. */
+  /** The master's current or last known replication address. */
   get masterHaAddress(): string | undefined {
     return this.#master.haAddress;
   }
 
-  /** Whether the log is that of a master which is there. */
   get isFollowing(): boolean {
     return this.state.phase === "FOLLOWING";
   }
 
   /**
-   * Whether consumers should be served by the master: it is there, or has another log than this broker. One that is
-   * followed over a network of its own may be out of their reach.
+   * Whether consumers should use the master: it is online, or the logs have diverged. A master that
+   * replicates over a separate network may still be unreachable for consumers.
    */
   get masterServes(): boolean {
     return this.state.phase === "REFUSING" || (this.isFollowing && !this.#master.isHidden);
@@ -114,28 +108,27 @@ export class Slave {
     this.#follow();
     this.#copy.start();
     this.#asking = this.#options.clock.every(ASK_MS, () => {
-      // they may have been made again since, and the master may go before it tells
+      // These topics may have been recreated, and the master may fail before the next copy.
       this.#deletedTopics.clear();
       if (!this.isFollowing || this.masterAddress === undefined) this.#options.askNameServers();
     });
   }
 
-  /** The master itself says that it is about to come back, where its log is and where it takes requests. */
+  /** Handles the master's announcement that it is about to return. */
   announced(haAddress: string, address: string | undefined): void {
     this.#master.announced(haAddress, address);
   }
 
-  /** Takes what a name server has answered to a registration. */
+  /** Handles a name server's registration response. */
   answered(nameServer: string, answer: MasterAnswer): void {
     this.#master.answered(nameServer, answer);
   }
 
-  /** A name server can't be reached any more. */
   lostNameServer(nameServer: string): void {
     this.#master.lost(nameServer);
   }
 
-  /** To be called when a message of a topic has come that the tables do not have yet. */
+  /** Call when a replicated message belongs to a topic that is not in the table. */
   unknownTopicCame(topic: string): void {
     if (this.#unknownTopics.has(topic) || this.#deletedTopics.has(topic)) return;
     this.#unknownTopics.set(topic, 0);
@@ -150,7 +143,7 @@ export class Slave {
     await this.#copy.stop();
   }
 
-  /** Also from a master that no name server knows just now: the log is followed, so it is there. */
+  /** A master that is replicating is alive, even if no name server lists it. */
   #mayCopy(): boolean {
     return this.isFollowing && this.#master.lastAddress !== undefined && !this.#options.isActing?.();
   }
@@ -160,18 +153,18 @@ export class Slave {
       const copied = await this.#copy.copy();
       this.#copyingSoon = undefined;
       if (!this.isFollowing) return;
-      // A master that did not tell its topics has deleted none of them.
+      // A failed copy is no evidence that a topic was deleted.
       if (copied.has(TOPICS_STEP)) this.#lookForUnknownTopics();
       else this.#copySoon(ASK_MS);
     });
   }
 
-  /** After the tables were copied. A round that had begun before a message came may have asked too early. */
+  /** Runs after a copy. One miss is not enough: the round may have started before the message arrived. */
   #lookForUnknownTopics(): void {
-    for (const [topic, looks] of this.#unknownTopics) {
+    for (const [topic, misses] of this.#unknownTopics) {
       const isKnown = this.#options.topics.has(topic);
-      if (!isKnown && looks + 1 < MAX_LOOKS) {
-        this.#unknownTopics.set(topic, looks + 1);
+      if (!isKnown && misses + 1 < MAX_MISSES) {
+        this.#unknownTopics.set(topic, misses + 1);
         continue;
       }
       this.#unknownTopics.delete(topic);
@@ -182,7 +175,7 @@ export class Slave {
     if (this.#unknownTopics.size > 0) this.#copySoon();
   }
 
-  /** The master went before its newest topics were copied: their messages are to be read all the same. */
+  /** Keeps messages readable if the master went offline before their topics were copied. */
   #makeUnknownTopics(): void {
     for (const topic of this.#unknownTopics.keys()) {
       if (!this.#options.topics.has(topic)) this.#options.makeTopic(topic);
@@ -192,14 +185,11 @@ export class Slave {
 
   #follow(): void {
     const { haAddress } = this.#master;
-    this.#options.log.follow(haAddress === undefined ? undefined : { haAddress, probe: this.#probe() });
+    const probe = probeOf(() => this.#api());
+    this.#options.log.follow(haAddress === undefined ? undefined : { haAddress, probe });
   }
 
-  #probe(): MasterProbe {
-    return probeOf(() => this.#api());
-  }
-
-  /** The master's requests. @throws Error while nobody knows where it is */
+  /** @throws if the master's address is unknown */
   #api(): MasterApi {
     const address = this.lastMasterAddress;
     if (address === undefined) throw new Error("no name server knows the master");
@@ -207,7 +197,7 @@ export class Slave {
   }
 }
 
-/** What replication asks of the broker whose log it is to follow. */
+/** Adapts a broker's API for the log comparison that precedes replication. */
 export function probeOf(api: () => MasterApi): MasterProbe {
   return {
     async range() {
@@ -221,9 +211,9 @@ export function probeOf(api: () => MasterApi): MasterProbe {
   };
 }
 
-/** Where a master takes requests, if all that is known is where it serves slaves. */
-function beside(haAddress: string | undefined): string | undefined {
+/** Guesses a master's request address from its replication address. */
+function requestAddressOf(haAddress: string | undefined): string | undefined {
   if (haAddress === undefined) return undefined;
   const { host, port } = parseAddress(haAddress);
-  return `${host.includes(":") ? `[${host}]` : host}:${port - HA_PORT_DISTANCE}`;
+  return formatAddress({ host, port: port - HA_PORT_DISTANCE });
 }

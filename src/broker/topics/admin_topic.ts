@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Topics as administrators see and change them. [RMQ AdminBrokerProcessor] */
+/** Admin requests for topics. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
@@ -32,53 +32,36 @@ import { metadataPage } from "../files/metadata_page.ts";
 import { slicedJson } from "../files/text_parts.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { requireTopicName } from "../../protocol/topic_name.ts";
+import type { MessageStore } from "../../store/message_store.ts";
+import type { Topics } from "./topics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** The table of topics. */
-export interface AdminTopics {
-  readonly dataVersion: DataVersion;
-  readonly table: ReadonlyMap<string, TopicConfig>;
-  get(topic: string): TopicConfig | undefined;
-  isSystemTopic(topic: string): boolean;
-  systemTopicNames(): string[];
-  /** All or none; attributes with their signs. @throws ResponseError */
-  update(...wished: readonly TopicConfig[]): void;
-  delete(topic: string): boolean;
-}
-
-/** What is known of a topic elsewhere, and goes with it. */
+/** Per-topic state outside the topic table. */
 export interface TopicBelongings {
   /** Groups that have consumed the topic. */
   groupsOf(topic: string): Iterable<string>;
-  /** Forgets positions, queues and counts of a topic. */
+  /** Deletes a topic's consumer offsets, queues and statistics. */
   forget(topic: string): void;
-  /** Has groups that have consumed the topic begin with the first message of new queues, from `fromId` to `endId`. */
+  /** Starts the topic's existing groups at the first message of the new queues `fromId` to `endId`. */
   addQueues(topic: string, fromId: number, endId: number): void;
-}
-
-export interface TopicQueues {
-  minOffset(topic: string, queueId: number): number;
-  maxOffset(topic: string, queueId: number): number;
-  /** -1 where it can't be read. */
-  storeTimestampOf(topic: string, queueId: number, queueOffset: number): number;
 }
 
 export interface AdminTopicOptions {
   clock: Clock;
   brokerName: string;
-  topics: AdminTopics;
+  topics: Topics;
   belongings: TopicBelongings;
-  queues: TopicQueues;
+  queues: Pick<MessageStore, "minOffset" | "maxOffset" | "storeTimestampOf">;
   /** Messages per second put into a topic. */
   putTps: (topic: string) => number;
-  /** Whether system topics are out of an administrator's reach. */
+  /** Whether changes to system topics are rejected. */
   protectSystemTopics: () => boolean;
   /** Whether topics may be of the type MIXED. */
   mixedMessageType: () => boolean;
-  /** Where the log ended when topics were deleted. */
+  /** The end of the log at each topic's deletion. */
   deletedTopics: () => ReadonlyMap<string, number>;
-  /** Topics in one answer to a peer that asks for parts; undefined: all. */
+  /** Topics per page of a paged response; undefined disables paging. */
   metadataPageCount: () => number | undefined;
 }
 
@@ -96,16 +79,13 @@ export function adminTopicHandlers(options: AdminTopicOptions): [number, Handler
 
 const SUCCESS: Response = { code: ResponseCode.SUCCESS };
 
-/** A topic with more queues could not be shown in one frame. */
-const MAX_QUEUE_COUNT = 65_536;
+/** The statistics of more queues would not fit in one frame. */
+export const MAX_QUEUE_COUNT = 65_536;
 
 function updateTopic(options: AdminTopicOptions, request: Request): Response {
   const header = updateTopicRequest.decode(request.fields);
   if (header.topicFilterType !== "SINGLE_TAG" && header.topicFilterType !== "MULTI_TAG") {
-    throw new ResponseError(
-      ResponseCode.SYSTEM_ERROR,
-      `topicFilterType = [${header.topicFilterType.slice(0, 64)}] value invalid`,
-    );
+    throw refused(`topicFilterType = [${header.topicFilterType.slice(0, 64)}] value invalid`);
   }
   const config = topicConfig(header.topic, {
     readQueueNums: header.readQueueNums,
@@ -118,10 +98,8 @@ function updateTopic(options: AdminTopicOptions, request: Request): Response {
   });
   requireChangeable(options, config);
   change(options, config);
-  logger.info("topic {topic} updated by {peer}", {
-    topic: header.topic,
-    peer: formatAddress(request.connection.remote),
-  });
+  const peer = formatAddress(request.connection.remote);
+  logger.info("topic {topic} updated by {peer}", { topic: header.topic, peer });
   return SUCCESS;
 }
 
@@ -130,14 +108,12 @@ function updateTopicList(options: AdminTopicOptions, request: Request): Response
     .map((item) => topicConfigFromJson(item));
   for (const config of configs) requireChangeable(options, config);
   change(options, ...configs);
-  logger.info("{count} topics updated by {peer}", {
-    count: configs.length,
-    peer: formatAddress(request.connection.remote),
-  });
+  const peer = formatAddress(request.connection.remote);
+  logger.info("{count} topics updated by {peer}", { count: configs.length, peer });
   return SUCCESS;
 }
 
-/** All or none. @throws ResponseError */
+/** Atomic. @throws ResponseError */
 function change({ topics, belongings }: AdminTopicOptions, ...configs: readonly TopicConfig[]): void {
   const readBefore = configs.map(({ topicName }) => topics.get(topicName)?.readQueueNums ?? 0);
   topics.update(...configs);
@@ -146,13 +122,13 @@ function change({ topics, belongings }: AdminTopicOptions, ...configs: readonly 
   }
 }
 
-/** Deleting what is not there is a success: what an earlier try left behind is still removed. */
+/** Succeeds for an unknown topic too, and removes the leftovers of an earlier attempt. */
 function deleteTopic(options: AdminTopicOptions, request: Request): Response {
   const { topic } = topicRequest.decode(request.fields);
   if (topic.trim() === "") throw invalid("The specified topic is blank.");
   if (options.protectSystemTopics() && options.topics.isSystemTopic(topic)) throw conflict(topic);
   for (const name of [topic, ...popRetryTopicsOf(options, topic)]) {
-    // Positions first: left over, they would make groups skip messages of a topic made anew.
+    // Consumer offsets first: leftover offsets would make groups skip messages of a recreated topic.
     options.belongings.forget(name);
     options.topics.delete(name);
   }
@@ -160,17 +136,14 @@ function deleteTopic(options: AdminTopicOptions, request: Request): Response {
   return SUCCESS;
 }
 
-/** Topics in which Apache's brokers keep what was popped from this one and not acknowledged. */
+/** The retry topics that hold this topic's popped but unacknowledged messages. */
 function popRetryTopicsOf({ topics, belongings }: AdminTopicOptions, topic: string): string[] {
   return [...belongings.groupsOf(topic)]
     .flatMap((group) => [`${retryTopicOf(group)}_${topic}`, `${retryTopicOf(group)}+${topic}`])
     .filter((name) => topics.get(name) !== undefined);
 }
 
-/**
- * Static topics are not built: their tables are empty, and the version of these stands still so that nobody
- * takes them for changed.
- */
+/** Static topics are unsupported: their tables are empty, with a fixed version so peers see no change. */
 async function allTopicConfig(options: AdminTopicOptions, request: Request): Promise<Response> {
   const { clock, topics, metadataPageCount, deletedTopics } = options;
   const { topicSeq, dataVersion, maxTopicNum } = allTopicConfigRequest.decode(request.fields);
@@ -241,7 +214,7 @@ function requireChangeable(
   }
 }
 
-/** `+name=value,-name` as a map with the signs left on its keys. @throws ResponseError [RMQ AttributeParser] */
+/** Parses `+name=value,-name`; keys keep their sign. [RMQ AttributeParser] @throws ResponseError */
 export function parseAttributeChanges(text: string): Map<string, string> {
   const changes = new Map<string, string>();
   if (text === "") return changes;

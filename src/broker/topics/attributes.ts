@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Attributes of topics and groups. Requests name each with a sign, `+name` to set and `-name` to remove; tables
- * hold them without. [RMQ AttributeUtil, TopicAttributes, SubscriptionGroupAttributes]
+ * Attributes of topics and groups. Requests use `+name` to set and `-name` to remove; tables store plain
+ * names. [RMQ AttributeUtil, TopicAttributes, SubscriptionGroupAttributes]
  */
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 
-/** What values an attribute may have, and whether it may change once the topic or group exists. */
+/** An attribute's valid values, and whether it can change after creation. */
 export interface AttributeRule {
   readonly changeable: boolean;
-  /** What is wrong with a value; undefined if nothing is. */
+  /** Why a value is invalid; undefined if it is valid. */
   problem(value: string): string | undefined;
 }
 
@@ -19,13 +19,10 @@ export type AttributeRules = ReadonlyMap<string, AttributeRule>;
 export const TOPIC_ATTRIBUTES: AttributeRules = new Map([
   ["queue.type", { changeable: false, problem: oneOf(["SimpleCQ", "BatchCQ"]) }],
   ["cleanup.policy", { changeable: false, problem: oneOf(["DELETE"], ["COMPACTION"]) }],
-  [
-    "message.type",
-    {
-      changeable: true,
-      problem: oneOf(["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED"]),
-    },
-  ],
+  ["message.type", {
+    changeable: true,
+    problem: oneOf(["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED"]),
+  }],
   ["reserve.time", {
     changeable: true,
     problem: () => "needs tiered storage, which this broker does not have",
@@ -37,9 +34,9 @@ export const GROUP_ATTRIBUTES: AttributeRules = new Map([
 ]);
 
 /**
- * The attributes after a request. What is there already stays unless the request names it.
+ * Applies a request's changes; other attributes stay.
  * @param current undefined for a new topic or group
- * @throws ResponseError SYSTEM_ERROR when the request asks for what can't be
+ * @throws ResponseError SYSTEM_ERROR for an invalid change
  */
 export function alterAttributes(
   rules: AttributeRules,
@@ -60,48 +57,35 @@ export function alterAttributes(
     if (current !== undefined && !rule.changeable && current.get(name) !== value) {
       throw refused(`attempt to update an unchangeable attribute. key: ${name}`);
     }
-    if (sign === "+") set(altered, name, value, rule);
-    else remove(altered, name, current);
+    if (sign === "+") {
+      const problem = rule.problem(value);
+      if (problem !== undefined) throw refused(`${name}=${value.slice(0, 128)} ${problem}`);
+      altered.set(name, value);
+    } else if (current === undefined) {
+      throw refused(`only add attribute is supported while creating topic. key: ${name}`);
+    } else if (!altered.delete(name)) throw refused(`attempt to delete a nonexistent key: ${name}`);
   }
   return altered;
 }
 
 /**
- * For messages to a topic that has attributes, which Apache may have given it. Its brokers show of a topic that they
- * compact only what they have copied into its compacted log; what we would store they would not show when they have
- * the store again. [RMQ CompactionStore]
- * @throws ResponseError NO_PERMISSION, for which producers try another broker
+ * Rejects sends to a compacted topic inherited from Apache. Apache serves such a topic only from its
+ * compaction log, so messages stored by rmq would be invisible after a switch back. [RMQ CompactionStore]
+ * @throws ResponseError NO_PERMISSION, which makes producers try another broker
  */
 export function requireServedAttributes({ topicName, attributes }: TopicConfig): void {
   if (attributes.get("cleanup.policy") !== "COMPACTION") return;
   throw new ResponseError(
     ResponseCode.NO_PERMISSION,
-    `the topic[${topicName}] is compacted (cleanup.policy=COMPACTION), which this broker can't do: it takes no messages`,
+    `the topic[${topicName}] is compacted (cleanup.policy=COMPACTION), which this broker does not support`,
   );
 }
 
-function set(attributes: Map<string, string>, name: string, value: string, rule: AttributeRule): void {
-  const problem = rule.problem(value);
-  if (problem !== undefined) throw refused(`${name}=${value.slice(0, 128)} ${problem}`);
-  attributes.set(name, value);
-}
-
-function remove(
-  attributes: Map<string, string>,
-  name: string,
-  current: ReadonlyMap<string, string> | undefined,
-) {
-  if (current === undefined) {
-    throw refused(`only add attribute is supported while creating topic. key: ${name}`);
-  }
-  if (!attributes.delete(name)) throw refused(`attempt to delete a nonexistent key: ${name}`);
-}
-
-function oneOf(legal: readonly string[], notBuilt: readonly string[] = []): AttributeRule["problem"] {
+function oneOf(legal: readonly string[], unsupported: readonly string[] = []): AttributeRule["problem"] {
   return (value) => {
     if (legal.includes(value)) return undefined;
-    if (notBuilt.includes(value)) return "is not supported by this broker";
-    return `is not one of ${[...legal, ...notBuilt].join(", ")}`;
+    if (unsupported.includes(value)) return "is not supported by this broker";
+    return `is not one of ${[...legal, ...unsupported].join(", ")}`;
   };
 }
 

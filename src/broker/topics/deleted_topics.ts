@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Where the log ended when topics were deleted: in a file beside Apache's, `rmq/deleted_topics.json`. Their messages stay
- * in the log until its files expire, and others make queues of it that have heard of no deletion: slaves, and a master
- * that is filled from one. Who makes such a topic again is not to be given them.
+ * `rmq/deleted_topics.json`: the end of the log at each topic's deletion. Deleted messages stay in the log
+ * until its files expire, so a slave, or a master restored from one, would rebuild their queues. This table
+ * keeps them out of a recreated topic.
  */
 import { getLogger } from "@logtape/logtape";
 import { nextTurn } from "../../base/slices.ts";
@@ -17,13 +17,13 @@ export type DeletedStore = Pick<
   "minPhysicalOffset" | "maxPhysicalOffset" | "writtenOffset" | "forgetBefore"
 >;
 
-/** The file is written whole with each deletion. */
+/** Bounded because each deletion rewrites the file. */
 const MAX_KEPT = 10_000;
 
 export class DeletedTopics {
   readonly #file: JsonFile;
   readonly #store: DeletedStore;
-  /** The latest deletion is last. */
+  /** Oldest first. */
   #ends: Map<string, number>;
 
   /** Reads the file. @throws ConfigFileError */
@@ -33,19 +33,19 @@ export class DeletedTopics {
     this.#ends = file.load(({ ends }) => deletedTopicsFromJson(ends)) ?? new Map();
   }
 
-  /** By topic; for slaves. */
+  /** Topic to log offset; slaves copy this. */
   get ends(): ReadonlyMap<string, number> {
     return this.#ends;
   }
 
-  /** To be called when a topic is deleted here. */
+  /** Records a local deletion. */
   note(topic: string): void {
     this.#ends.delete(topic);
     this.#ends.set(topic, this.#store.maxPhysicalOffset);
     this.#file.writeSoon(this.#content);
   }
 
-  /** Takes those of the broker from which the log is copied in place of these; none where it does not tell. */
+  /** Replaces the table with the replication source's, or clears it if the source sends none. */
   adopt(ends: ReadonlyMap<string, number> = new Map()): void {
     const isSame = ends.size === this.#ends.size &&
       [...ends].every(([topic, end]) => this.#ends.get(topic) === end);
@@ -54,29 +54,25 @@ export class DeletedTopics {
     this.#file.writeSoon(this.#content);
   }
 
-  /** Has the queues here forget what was deleted, as far as the log has come. */
+  /** Removes deleted messages from the queues, for each deletion that the local log has reached. */
   async forgetMessages(): Promise<void> {
-    // each takes some syncs of the disk, and a master may wait for this slave
-    for (const _ of this.#forgetting()) await nextTurn();
-  }
-
-  /** A step for each topic that had something to forget. */
-  *#forgetting(): Generator<void> {
     for (const [topic, end] of this.#ends) {
       const { writtenOffset, minPhysicalOffset } = this.#store;
-      // of what has expired, a queue may have kept how many there were: those came later
+      // For an expired deletion, any offsets that a queue still has belong to later messages.
       if (end > writtenOffset || end <= minPhysicalOffset) continue;
       try {
-        if (this.#store.forgetBefore(topic, end)) yield;
+        // Each topic costs several syncs, and a master may be waiting for this slave.
+        if (this.#store.forgetBefore(topic, end)) await nextTurn();
       } catch (error) {
-        logger.error("{topic} may have messages again that were deleted: {error}", { topic, error });
+        logger.error("deleted messages of {topic} may reappear: {error}", { topic, error });
       }
     }
   }
 
   /**
-   * Of a master that starts: what it appends from now on was never deleted, also where the log is shorter than it was
-   * then. @throws ResponseError when that can't be written
+   * Call when a master starts. Clamps deletions to the end of the log, which may have shrunk, so that new
+   * messages never count as deleted.
+   * @throws ResponseError if the write fails
    */
   async goOnHere(): Promise<void> {
     const { maxPhysicalOffset } = this.#store;
@@ -89,7 +85,7 @@ export class DeletedTopics {
     await this.forgetMessages();
   }
 
-  /** Writes what is not written yet. @throws ResponseError when it can't be written */
+  /** Writes pending changes. @throws ResponseError if the write fails */
   flush(): Promise<void> {
     return this.#file.flush();
   }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Which topics keep batches of messages as one record each, and what follows from it for their queues. */
+/** Topics with `queue.type=BatchCQ` store each batch as one record and need a different kind of queue. */
 import { getLogger } from "@logtape/logtape";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -21,14 +21,12 @@ export function keepsInnerBatches({ attributes }: TopicConfig): boolean {
 const QUEUE_TYPE = "queue.type";
 const BATCHED = "BatchCQ";
 
-/** Attributes of a topic whose queues are such. */
 export const BATCHED_ATTRIBUTES: ReadonlyMap<string, string> = new Map([[QUEUE_TYPE, BATCHED]]);
 
 /**
- * Opens a store that learns from the topics which queues are of which kind, now and whenever one changes: messages
- * may have come before their topic was known.
- * @param openTopics called when the directory is this process's
- * @throws what either of them throws
+ * Opens a store that takes each queue's kind from the topic table, and again when a topic changes: messages
+ * may arrive before their topic is known.
+ * @param openTopics called once the store directory is locked
  */
 export async function openStore<T extends KnownTopics>(
   options: StoreOptions,
@@ -53,19 +51,13 @@ function follow(store: MessageStore, topics: KnownTopics): void {
       try {
         store.reopenQueues(topicName);
       } catch (error) {
-        logger.error("the queues of {topicName} can't be made what its attributes say: {error}", {
-          topicName,
-          error,
-        });
+        logger.error("can't convert the queues of {topicName} to its type: {error}", { topicName, error });
       }
     }
   });
 }
 
-/**
- * A pop takes messages one by one, and clients do not take apart a batch that they have popped.
- * @throws ResponseError NO_PERMISSION
- */
+/** Pop handles single messages; clients don't unpack a popped batch. @throws ResponseError NO_PERMISSION */
 export function requirePoppable(config: TopicConfig): void {
   if (!keepsInnerBatches(config)) return;
   throw new ResponseError(

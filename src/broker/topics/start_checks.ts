@@ -11,10 +11,9 @@ const logger = getLogger(["rmq", "broker"]);
 const MAX_NAMED = 10;
 
 /**
- * Says which topics have messages, but do not exist: their table was lost or is of another store, or a crash came
- * right after they were deleted. Nobody consumes them until they are made again.
- * @param path of the table
- * @param isSlave whether the master's table replaces it
+ * Warns of topics that have messages but are not in the table: the table was lost, belongs to another store,
+ * or a crash interrupted their deletion.
+ * @param path the table's file
  */
 export function warnOfUnknownTopics(
   stored: readonly string[],
@@ -29,20 +28,20 @@ export function warnOfUnknownTopics(
     {
       ...{ path, count: unknown.length, names: unknown.slice(0, MAX_NAMED).join(", ") },
       remedy: isSlave
-        ? "the master has told of them"
-        : "they are made again (rmq topic create NAME, with as many queues as before)",
+        ? "they are copied from the master"
+        : "they are recreated (rmq topic create NAME, with as many queues as before)",
     },
   );
 }
 
 /**
- * Refuses a store with queues of Apache's static topics: clients count their queues over all brokers, and a broker looks
- * up in `config/topicQueueMapping.json` which of its own queues is meant. Without that, messages would be stored in the
- * wrong queues.
- * @param directory of the tables @throws ConfigFileError; nothing was changed
+ * Rejects a store that hosts Apache's static topics. Their queue ids are cluster-wide and mapped to local
+ * queues by `config/topicQueueMapping.json`; ignoring the mapping would put messages in the wrong queues.
+ * @param directory the store's `config` directory
+ * @throws ConfigFileError, without changing anything
  */
 export function refuseStaticTopics(files: Files, clock: Clock, directory: string): void {
-  // what is wrong with the store's place is told by who opens it
+  // A bad store path is reported when the store is opened.
   if (files.stat(directory) === undefined) return;
   const path = join(directory, "topicQueueMapping.json");
   const hosted =
@@ -54,7 +53,7 @@ export function refuseStaticTopics(files: Files, clock: Clock, directory: string
   if (hosted.length === 0) return;
   throw new ConfigFileError(
     path,
-    `the store holds queues of static topics, which this broker can't serve yet; nothing was changed. ` +
-      `They are of ${hosted.slice(0, MAX_NAMED).join(", ")}${hosted.length > MAX_NAMED ? ", …" : ""}`,
+    `the store holds queues of static topics, which this broker does not support; nothing was changed. ` +
+      `Topics: ${hosted.slice(0, MAX_NAMED).join(", ")}${hosted.length > MAX_NAMED ? ", …" : ""}`,
   );
 }

@@ -2,30 +2,29 @@
 import { Perm, type TopicConfig, topicConfig } from "../../protocol/bodies/topic_config.ts";
 import { SystemTopic } from "../../protocol/topic_name.ts";
 
-/** What decides which topics a broker has from the start. */
 export interface SystemTopicOptions {
   readonly clusterName: string;
   readonly brokerName: string;
-  /** Makes the template that producers name by default, with so many queues. */
+  /** Whether to create the default template for auto-created topics. */
   readonly autoCreateTopic: boolean;
   readonly autoCreatedTopicQueueCount: number;
-  /** Whether the topic named like the cluster may be used, not only taken as a template. */
+  /** Whether the topic named after the cluster is readable and writable, not just a template. */
   readonly clusterTopic: boolean;
-  /** The same for the topic named like the broker. */
+  /** Whether the topic named after the broker is readable and writable, not just a template. */
   readonly brokerTopic: boolean;
   readonly traceTopic: boolean;
   readonly traceTopicName: string;
-  /** Queues of the topic that holds POP's check points. */
+  /** Queues of the pop checkpoint topic. */
   readonly reviveQueueCount: number;
 }
 
-/** Levels that SCHEDULE_TOPIC_XXXX has queues for; more levels in the configuration still use these. */
+/** Fixed, even if more delay levels are configured. */
 const SCHEDULE_QUEUE_COUNT = 18;
 const BENCHMARK_QUEUE_COUNT = 1024;
 const CLUSTER_QUEUE_COUNT = 16;
 const ALL = Perm.READ | Perm.WRITE | Perm.INHERIT;
 
-/** The topics that a broker has from the start, unless its table says otherwise. [RMQ TopicConfigManager.init] */
+/** The built-in topics; entries in the stored table override them. [RMQ TopicConfigManager.init] */
 export function systemTopics(options: SystemTopicOptions): TopicConfig[] {
   const { clusterName, brokerName } = options;
   const topics = [

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The broker's topics, and the rules by which topics come into being; `topics_file` keeps them.
+ * The topic table and the rules for creating topics; `topics_file.ts` persists it.
  *
- * A change is durable when the call returns; if it can't be written, nothing has changed and the call throws.
- * The exceptions are topics that heartbeats make: they are written a moment later, all together, for the
- * next heartbeat would make them again.
+ * A change is durable when the call returns. If the write fails, the call throws and nothing changes. Topics
+ * created by heartbeats are the exception: they are written in a batch shortly afterwards, because the next
+ * heartbeat would recreate them.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -20,36 +20,36 @@ const logger = getLogger(["rmq", "broker"]);
 
 export interface TopicsOptions extends SystemTopicOptions {
   readonly files: Files;
-  /** Where `topics.json` is: the `config` folder of the store. */
+  /** The store's `config` directory. */
   readonly directory: string;
   readonly clock: Clock;
   readonly settings: () => TopicsSettings;
-  /** Whether names that begin with `%LMQ%` stand for queues without a topic. */
+  /** Whether names that start with `%LMQ%` are light queues. */
   readonly lightQueues?: boolean;
-  /** Beyond so many topics none is made by itself any more, for clients choose the names. */
+  /** Auto-creation stops at this many topics, because clients choose the names. */
   readonly maxAutoCreated?: number;
-  /** Beyond so many topics a change is not written with all of them at once. */
+  /** Above this many topics, changes go to a journal. */
   readonly maxPlainTopics?: number;
 }
 
-/** What may change while the broker runs; the system topics stay those of the start. */
+/** Settings that can change at run time. System topics are fixed at startup. */
 export interface TopicsSettings {
-  /** Whether topics may be made after the template that producers name by default. */
+  /** Whether sends may create topics from the default template. */
   readonly autoCreateTopic: boolean;
 }
 
-/** What a send or a heartbeat asks of a topic that may not exist yet. */
+/** The configuration for a topic that a send or heartbeat creates. */
 export interface NewTopic {
   readonly queueCount: number;
   readonly perm: number;
   readonly order?: boolean | undefined;
   readonly topicSysFlag?: number;
   readonly attributes?: ReadonlyMap<string, string> | undefined;
-  /** Written a moment later: for topics that would be made again by themselves. */
+  /** Defer the write; for topics that would be recreated automatically. */
   readonly soon?: boolean;
 }
 
-/** Called with the topics that are new or different; with none after a topic was deleted. */
+/** Receives the created or changed topics; the list is empty after a deletion. */
 export type TopicsListener = (changed: readonly TopicConfig[]) => void;
 
 const MAX_AUTO_CREATED = 100_000;
@@ -80,7 +80,7 @@ export class Topics {
     this.#systemNames = new Set([...SYSTEM_TOPICS, ...fromStart.map((config) => config.topicName)]);
   }
 
-  /** Reads the table; what it says of system topics overrides what they are made with. @throws ConfigFileError */
+  /** Loads the table, which overrides the defaults of system topics. @throws ConfigFileError */
   static open(options: TopicsOptions): Topics {
     const topics = new Topics(options);
     const loaded = topics.#file.load();
@@ -94,7 +94,7 @@ export class Topics {
     return this.#dataVersion;
   }
 
-  /** Every topic by its name; a live view, which must not be changed. */
+  /** A live view, by topic name. */
   get table(): ReadonlyMap<string, TopicConfig> {
     return this.#table;
   }
@@ -107,7 +107,7 @@ export class Topics {
     return this.get(topic) !== undefined;
   }
 
-  /** Light queues have no entries in the table; each stands for a topic of its own. [RMQ LmqTopicConfigManager] */
+  /** A light queue has no table entry and acts as a topic with one queue. [RMQ LmqTopicConfigManager] */
   #lightQueue(topic: string): TopicConfig | undefined {
     if (!this.#hasLightQueues || !isLightName(topic)) return undefined;
     return topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1, perm: Perm.READ | Perm.WRITE });
@@ -122,7 +122,6 @@ export class Topics {
     return this.#systemNames.has(topic) || topic.startsWith(SYSTEM_TOPIC_PREFIX);
   }
 
-  /** The answer to GET_SYSTEM_TOPIC_LIST_FROM_BROKER. */
   systemTopicNames(): string[] {
     return [...this.#systemNames];
   }
@@ -133,22 +132,22 @@ export class Topics {
   }
 
   /**
-   * Creates or replaces topics at an administrator's wish, all or none. Attributes come with the sign that
-   * requests give them (`+name`, `-name`); those not named stay. What is already as wished is left alone.
-   * @throws ResponseError when attributes can't be so, or the table can't be written
+   * Creates or replaces topics atomically, skipping unchanged ones. Attribute names carry their sign
+   * (`+name`, `-name`); other attributes stay.
+   * @throws ResponseError if an attribute is invalid or the write fails
    */
-  update(...wished: readonly TopicConfig[]): void {
+  update(...requested: readonly TopicConfig[]): void {
     const changed: TopicConfig[] = [];
-    for (const wish of wished) {
-      const current = this.#table.get(wish.topicName);
-      const attributes = alterAttributes(TOPIC_ATTRIBUTES, current?.attributes, wish.attributes);
-      const config = { ...wish, attributes };
+    for (const wanted of requested) {
+      const current = this.#table.get(wanted.topicName);
+      const attributes = alterAttributes(TOPIC_ATTRIBUTES, current?.attributes, wanted.attributes);
+      const config = { ...wanted, attributes };
       if (current === undefined || !isSame(current, config)) changed.push(config);
     }
     this.#put(changed);
   }
 
-  /** False if there was none. @throws ResponseError when the table can't be written */
+  /** False if the topic does not exist. @throws ResponseError if the write fails */
   delete(topic: string): boolean {
     const config = this.#table.get(topic);
     if (config === undefined) return false;
@@ -157,14 +156,14 @@ export class Topics {
       this.#file.keep({ from, changed: [], gone: [topic] });
     });
     logger.info("deleted the topic {topic}", { topic });
-    this.#tell([]);
+    this.#notify([]);
     return true;
   }
 
   /**
-   * The topic of a send, made after the template that the client names if it does not exist. Undefined if
-   * there is no such template, it may not be inherited from, or no queue would result.
-   * @throws ResponseError when the table can't be written
+   * Returns a send's topic, creating it from the client's template if needed. Undefined if the template is
+   * missing or not inheritable, the topic would have no queues, or the table is full.
+   * @throws ResponseError if the write fails
    */
   createForSend(
     topic: string,
@@ -190,35 +189,34 @@ export class Topics {
   }
 
   /**
-   * The topic of messages that go back (`%RETRY%…`, `%DLQ%…`), made if it does not exist. Of one that exists
-   * only `order` is brought up to date, if given, and one without any queue gets its queues: it was made while the
-   * group had no retries (`retryQueueNums` 0), and nobody would read what goes there now. Undefined if there are too
-   * many topics.
-   * @throws ResponseError when the table can't be written
+   * Returns a retry or dead-letter topic, creating it if needed; undefined if the table is full. An existing
+   * topic only has `order` updated, and gains queues if it has none: it was created with `retryQueueNums` 0,
+   * and its messages would be unreadable.
+   * @throws ResponseError if the write fails
    */
-  createForSendBack(topic: string, wish: NewTopic): TopicConfig | undefined {
+  createForSendBack(topic: string, wanted: NewTopic): TopicConfig | undefined {
     const existing = this.#table.get(topic);
     if (existing !== undefined) {
-      const { order = existing.order, queueCount } = wish;
+      const { order = existing.order, queueCount } = wanted;
       const lacksQueues = queueCount > 0 && Math.max(existing.readQueueNums, existing.writeQueueNums) <= 0;
       if (order === existing.order && !lacksQueues) return existing;
       const queued = lacksQueues
         ? { ...existing, readQueueNums: queueCount, writeQueueNums: queueCount }
         : existing;
       const config = { ...queued, order };
-      this.#put([config], wish.soon);
+      this.#put([config], wanted.soon);
       return config;
     }
     if (this.#isFull(topic)) return undefined;
     const config = topicConfig(topic, {
-      readQueueNums: wish.queueCount,
-      writeQueueNums: wish.queueCount,
-      perm: wish.perm,
-      order: wish.order,
-      topicSysFlag: wish.topicSysFlag,
-      attributes: wish.attributes,
+      readQueueNums: wanted.queueCount,
+      writeQueueNums: wanted.queueCount,
+      perm: wanted.perm,
+      order: wanted.order,
+      topicSysFlag: wanted.topicSysFlag,
+      attributes: wanted.attributes,
     });
-    this.#put([config], wish.soon);
+    this.#put([config], wanted.soon);
     return config;
   }
 
@@ -233,10 +231,9 @@ export class Topics {
   }
 
   /**
-   * Takes the table of another broker, with its version, in place of this one: a slave its master's. System topics
-   * that the other one lacks stay.
-   * @returns the topics that are gone
-   * @throws ResponseError when the table can't be written
+   * Replaces the table and version with another broker's, keeping system topics that it lacks.
+   * @returns the removed topics
+   * @throws ResponseError if the write fails
    */
   adopt(table: ReadonlyMap<string, TopicConfig>, version: DataVersion): string[] {
     if (version.equals(this.#dataVersion)) return [];
@@ -256,25 +253,25 @@ export class Topics {
     };
     this.#change(apply, undo, (from) => this.#file.keep({ from, changed, gone }), version);
     if (gone.length > 0) logger.info("topics that the master no longer has: {gone}", { gone });
-    if (changed.length > 0 || gone.length > 0) this.#tell(changed);
+    if (changed.length > 0 || gone.length > 0) this.#notify(changed);
     return gone;
   }
 
   /**
-   * A new version of the same table: for changes that concern all topics, such as the broker's permission. Without one name
-   * servers don't look at what they are told, so it is made also where it can't be written yet.
+   * Advances the version for a change that affects all topics, such as the broker's permission. Name servers
+   * ignore a registration with an unchanged version, so this succeeds even if the write fails.
    */
   touch(): void {
     this.#change(() => {}, () => {}, (from) => this.#file.keep({ from, changed: [], gone: [] }, true));
-    this.#tell([]);
+    this.#notify([]);
   }
 
-  /** Writes what is not in `topics.json` yet. @throws ResponseError when it can't be written */
+  /** Brings `topics.json` up to date. @throws ResponseError if the write fails */
   flush(): void {
     this.#file.flush();
   }
 
-  /** The same, and ends what is under way. Rejects with ResponseError when it can't be written. */
+  /** Flushes and waits for background writes. Rejects with ResponseError if the write fails. */
   async close(): Promise<void> {
     await this.#file.close();
   }
@@ -283,19 +280,15 @@ export class Topics {
     this.#table.set(name, config);
     for (const [attribute, value] of config.attributes) {
       const problem = TOPIC_ATTRIBUTES.get(attribute)?.problem(value);
-      if (problem !== undefined) {
-        logger.warn("the topic {name} has {attribute}={value}, which {problem}", {
-          name,
-          attribute,
-          value,
-          problem,
-        });
-      }
+      if (problem === undefined) continue;
+      const details = { name, attribute, value, problem };
+      logger.warn("the topic {name} has {attribute}={value}, which {problem}", details);
     }
   }
 
   #template(defaultTopic: string): TopicConfig | undefined {
-    // A table written while topics could be made may still hold the template. [RMQ createTopicInSendMessageMethod]
+    // A table written while auto-creation was on still holds the template.
+    // [RMQ createTopicInSendMessageMethod]
     if (defaultTopic === SystemTopic.AUTO_CREATE && !this.#settings().autoCreateTopic) return undefined;
     const template = this.#table.get(defaultTopic);
     return template !== undefined && isInheritable(template.perm) ? template : undefined;
@@ -304,12 +297,9 @@ export class Topics {
   #isFull(topic: string): boolean {
     if (this.#table.size < this.#maxAutoCreated) return false;
     logger.warn(
-      "the topic {topic} is not made by itself: there are {count} topics already. Delete some that are not " +
-        "used, or make it by hand; sends to ever new names come of a mistake in a client",
-      {
-        topic,
-        count: this.#table.size,
-      },
+      "not auto-creating topic {topic}: there are {count} topics already. Delete unused topics or create it " +
+        "manually, and check for a client that keeps generating new names",
+      { topic, count: this.#table.size },
     );
     return true;
   }
@@ -328,10 +318,10 @@ export class Topics {
       const done = before[i] === undefined ? "created" : "changed";
       logger.info("{done} the topic {topicName}: {config}", { done, topicName, config });
     }
-    this.#tell(configs);
+    this.#notify(configs);
   }
 
-  /** @param keep is given the version before, and throws where the change can't be kept */
+  /** @param keep persists the change, given the previous version; throws on failure */
   #change(
     apply: () => void,
     undo: () => void,
@@ -350,7 +340,7 @@ export class Topics {
     }
   }
 
-  #tell(changed: readonly TopicConfig[]): void {
+  #notify(changed: readonly TopicConfig[]): void {
     for (const listener of this.#listeners) listener(changed);
   }
 }

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Keeps the table of topics: `config/topics.json`, and for a large table a journal beside it.
+ * Persists the topic table in `config/topics.json`, plus a journal if the table is large.
  *
- * A table of many topics takes long to write: 10 ms for a thousand, 40 ms for ten thousand, and for each topic that is
- * made. So beyond some hundred topics a change is appended to a journal, durably, and the whole table is written soon
- * afterwards, in pieces between which the loop is free. Changes are not gathered instead of that, for whoever asks
- * for a topic is answered when it is durable, and would have to wait. `topics.json` is what Apache reads: it is
- * complete after a proper stop, and after a crash it may lack the topics of about the last second.
+ * Rewriting the table for each new topic is slow: 10 ms for 1,000 topics, 40 ms for 10,000. For a large
+ * table, each change is synced to a journal, and the table is rewritten in the background soon afterwards.
+ * Batching changes instead would delay the responses, which wait for durability. Apache reads only
+ * `topics.json`: it is complete after a clean stop, and may lack about the last second after a crash.
  *
- * The start applies the journal to the table that it belongs to, which versions tell. Where another broker has
- * changed the table since, only topics that it lacks are added.
+ * At startup the journal is replayed if its versions match the table's. If another broker has changed the
+ * table since, only missing topics are added.
  */
 import { getLogger } from "@logtape/logtape";
 import { dirname, join } from "node:path";
@@ -30,19 +29,18 @@ import {
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** Tables of no more topics are written whole, for that takes no longer than their sync. */
+/** Up to this size, rewriting the table takes no longer than the sync. */
 const MAX_PLAIN_TOPICS = 200;
-/** After a change the whole table is written in so long, or in ten times as long as it takes. */
-const FOLD_MS = 1000;
-const FOLD_PAUSE = 10;
+/** Compaction follows a change after this delay, or ten times its last duration if that is longer. */
+const COMPACT_MS = 1000;
+const COMPACT_PAUSE = 10;
 const RETRY_MS = 5000;
 
 export interface TopicsFileOptions {
   readonly files: Files;
   readonly clock: Clock;
-  /** Where `topics.json` is. */
+  /** The store's `config` directory. */
   readonly directory: string;
-  /** The table as it is now. */
   readonly current: () => TopicTable;
   /** For tests. */
   readonly maxPlainTopics?: number;
@@ -53,14 +51,14 @@ export class TopicsFile {
   readonly #path: string;
   readonly #file: JsonFile;
   readonly #journal: TableJournal;
-  #isFolding = false;
-  /** What came meanwhile may be nowhere else. */
-  #foldsAgain = false;
-  #folding: Promise<void> | undefined;
+  #isCompacting = false;
+  /** Set by a change during compaction, which may not be saved anywhere yet. */
+  #compactsAgain = false;
+  #compacting: Promise<void> | undefined;
   #isClosed = false;
-  #foldTimer: Timer | undefined;
-  #foldTookMs = 0;
-  /** The journal may lack a change, or have one that was refused: only the whole table tells what is true. */
+  #compactTimer: Timer | undefined;
+  #compactTookMs = 0;
+  /** The journal may lack a change or hold a rejected one, so the whole table must be written. */
   #mustWriteAll = false;
 
   constructor(options: TopicsFileOptions) {
@@ -71,69 +69,69 @@ export class TopicsFile {
     this.#journal = new TableJournal(files, join(dirname(directory), "rmq"), TOPICS_JOURNAL);
   }
 
-  /** The table as it was left; undefined where there is none. @throws ConfigFileError */
+  /** The stored table with its journal replayed, if any. @throws ConfigFileError */
   load(): TopicTable | undefined {
     const loaded = this.#file.load(topicTableFromJson);
     if (this.#journal.isEmpty) return loaded;
     const entries = this.#journal.read();
     this.#mustWriteAll = true;
-    this.#foldSoon(0);
+    this.#compactSoon(0);
     return entries.length === 0 ? loaded : this.#applied(loaded, entries);
   }
 
   /**
-   * Keeps a change that the current table has. Durable on return, unless it is for `soon`.
-   * @throws ResponseError when it can't be written
+   * Persists a change that is already applied to the table. Durable on return unless `soon` is set.
+   * @throws ResponseError if the write fails
    */
   keep(change: TopicChange, soon = false): void {
     const { maxPlainTopics = MAX_PLAIN_TOPICS, current } = this.#options;
-    const isPlain = current().table.size <= maxPlainTopics && this.#journal.isEmpty && !this.#isFolding;
+    const isPlain = current().table.size <= maxPlainTopics && this.#journal.isEmpty && !this.#isCompacting;
     if (isPlain && soon) return this.#file.writeSoon(() => this.#toJson());
     if (isPlain || this.#mustWriteAll || this.#file.isPending) {
       if (!soon) return this.writeAll();
       this.#mustWriteAll = true;
-      return this.#foldSoon();
+      return this.#compactSoon();
     }
     try {
       this.#journal.append(encodeTopicChange(change, current().dataVersion), !soon);
-      this.#foldSoon();
+      this.#compactSoon();
     } catch (error) {
-      logger.error("the journal of topics can't be written, so all of them are: {error}", { error });
+      logger.error("can't write the topic journal, writing the whole table instead: {error}", { error });
       this.#mustWriteAll = true;
-      if (soon) this.#foldSoon();
+      if (soon) this.#compactSoon();
       else this.writeAll();
     }
   }
 
-  /** Writes the whole table; durable on return. @throws ResponseError when it can't be written */
+  /** Writes the whole table; durable on return. @throws ResponseError if the write fails */
   writeAll(): void {
     this.#file.write(this.#toJson());
     this.#mustWriteAll = false;
-    this.#foldTimer?.cancel();
-    this.#foldTimer = undefined;
+    this.#compactTimer?.cancel();
+    this.#compactTimer = undefined;
     this.#forget(this.#journal.startNext());
   }
 
-  /** Writes what is not in `topics.json` yet. @throws ResponseError when it can't be written */
+  /** Brings `topics.json` up to date. @throws ResponseError if the write fails */
   flush(): void {
-    if (this.#journal.isEmpty && !this.#mustWriteAll && this.#foldTimer === undefined) this.#file.flush();
+    if (this.#journal.isEmpty && !this.#mustWriteAll && this.#compactTimer === undefined) this.#file.flush();
     else this.writeAll();
   }
 
-  /** `flush`, and nothing is under way any more. Rejects as `flush` throws. */
+  /** Flushes and waits for background writes. Rejects with ResponseError if the write fails. */
   async close(): Promise<void> {
     try {
       this.flush();
       await this.#file.flush();
     } finally {
       this.#isClosed = true;
-      this.#foldTimer?.cancel();
-      await this.#folding;
+      this.#compactTimer?.cancel();
+      await this.#compacting;
       this.#journal.close();
     }
   }
 
-  /** @throws what the disk says; then the journal may lack what is in it */
+  /** @throws on an I/O error, after which the journal may be incomplete */
   #syncJournal(): void {
     try {
       this.#journal.sync();
@@ -143,64 +141,57 @@ export class TopicsFile {
     }
   }
 
-  /** An entry that stays says nothing new. */
+  /** A leftover journal file is harmless: the table already has its entries. */
   #forget(number: number): void {
     try {
       this.#journal.forget(number);
     } catch (error) {
-      logger.warn("a journal of topics can't be removed: {error}", { error });
+      logger.warn("can't remove a topic journal: {error}", { error });
     }
   }
 
-  #foldSoon(delayMs = Math.max(FOLD_MS, this.#foldTookMs * FOLD_PAUSE)): void {
-    if (this.#isFolding) this.#foldsAgain = true;
-    if (this.#foldTimer !== undefined || this.#isFolding || this.#isClosed) return;
-    this.#foldTimer = this.#options.clock.after(delayMs, () => {
-      this.#foldTimer = undefined;
-      this.#folding = this.#fold();
+  #compactSoon(delayMs = Math.max(COMPACT_MS, this.#compactTookMs * COMPACT_PAUSE)): void {
+    if (this.#isCompacting) this.#compactsAgain = true;
+    if (this.#compactTimer !== undefined || this.#isCompacting || this.#isClosed) return;
+    this.#compactTimer = this.#options.clock.after(delayMs, () => {
+      this.#compactTimer = undefined;
+      this.#compacting = this.#compact();
     });
   }
 
-  /** Writes the whole table beside other work. */
-  async #fold(): Promise<void> {
+  /** Writes the whole table in the background. */
+  async #compact(): Promise<void> {
     const { clock } = this.#options;
     const startMs = clock.monotonicMs();
-    this.#isFolding = true;
-    this.#foldsAgain = false;
+    this.#isCompacting = true;
+    this.#compactsAgain = false;
     let delayMs: number | undefined;
     try {
       this.#syncJournal();
       const last = this.#journal.startNext();
       const wasDoubtful = this.#mustWriteAll;
       const isWritten = await this.#file.writeInPieces(jsonPieces(this.#toJson()));
-      this.#foldTookMs = clock.monotonicMs() - startMs;
+      this.#compactTookMs = clock.monotonicMs() - startMs;
       if (isWritten) {
-        if (wasDoubtful) this.#mustWriteAll = this.#foldsAgain;
+        if (wasDoubtful) this.#mustWriteAll = this.#compactsAgain;
         this.#forget(last);
       }
     } catch (error) {
-      logger.error("{path} can't be written: {error}; tried again in {seconds} s", {
-        path: this.#path,
-        error,
-        seconds: RETRY_MS / 1000,
-      });
+      logger.error("{path} can't be written, will retry: {error}", { path: this.#path, error });
       delayMs = RETRY_MS;
     } finally {
-      this.#isFolding = false;
+      this.#isCompacting = false;
     }
-    if (this.#foldsAgain || !this.#journal.isEmpty || this.#mustWriteAll) this.#foldSoon(delayMs);
+    if (this.#compactsAgain || !this.#journal.isEmpty || this.#mustWriteAll) this.#compactSoon(delayMs);
   }
 
   #applied(loaded: TopicTable | undefined, entries: readonly string[]): TopicTable {
     const { topics, added } = applyTopicsJournal(loaded, entries, this.#options.clock.nowMs());
     if (added === undefined) {
-      logger.info("{count} changes of topics are taken from the journal of {path}", {
-        count: entries.length,
-        path: this.#path,
-      });
+      logger.info("replayed {count} journal entries for {path}", { count: entries.length, path: this.#path });
     } else {
       logger.warn(
-        "{path} was changed by something else after a crash; of what it did not have yet these topics are added: {names}",
+        "{path} was changed externally after a crash; topics added from the journal: {names}",
         { path: this.#path, names: added.join(", ") || "none" },
       );
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What changes of topics look like in their journal, and what becomes of a table by them. */
+/** Encodes and replays entries of the topic journal. */
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { type JsonObject, storedTable } from "../../protocol/bodies/json_fields.ts";
 import {
@@ -10,7 +10,7 @@ import {
 } from "../../protocol/bodies/topic_config.ts";
 import { parseJsonObject, stringifyJson } from "../../protocol/java_json.ts";
 
-/** Of `rmq/topics.N.journal`. */
+/** The name in `rmq/topics.N.journal`. */
 export const TOPICS_JOURNAL = "topics";
 
 export interface TopicTable {
@@ -18,18 +18,17 @@ export interface TopicTable {
   readonly dataVersion: DataVersion;
 }
 
-/** What has become of a table. */
 export interface TopicChange {
-  /** The version before. */
+  /** The version before the change. */
   readonly from: DataVersion;
   readonly changed: readonly TopicConfig[];
   readonly gone: readonly string[];
 }
 
-/** A table with the changes that its file did not have yet. */
+/** A table after journal replay. */
 export interface JournaledTable {
   readonly topics: TopicTable;
-  /** What was added to a table that something else has changed since; absent: all changes belong to the table. */
+  /** Set if the table was changed externally: the topics that were merged into it. */
   readonly added?: readonly string[];
 }
 
@@ -52,10 +51,9 @@ export function encodeTopicChange({ from, changed, gone }: TopicChange, to: Data
 }
 
 /**
- * The table as it was when the last entry was written, or, where its version says that something else has changed it
- * since, with the topics that it lacks.
- * @param loaded from `topics.json`; undefined where there is none
- * @param entries of the journal, the oldest first; not empty
+ * Replays the journal. If the table's version shows an external change, only adds the missing topics.
+ * @param loaded the content of `topics.json`, if any
+ * @param entries oldest first; not empty
  */
 export function applyTopicsJournal(
   loaded: TopicTable | undefined,
@@ -92,15 +90,13 @@ interface DecodedChange extends TopicChange {
   readonly to: DataVersion;
 }
 
-/** What has the right checksum was written so. */
+/** Needs no validation: the entry has passed its checksum. */
 function decodeChange(entry: string): DecodedChange {
-  const object = parseJsonObject(new TextEncoder().encode(entry));
+  const object = parseJsonObject(entry);
   return {
     from: DataVersion.fromJson(object.from),
     to: DataVersion.fromJson(object.to),
-    changed: (object.changed as unknown[]).map((config) =>
-      topicConfigFromJson(config as Parameters<typeof topicConfigFromJson>[0])
-    ),
+    changed: (object.changed as JsonObject[]).map((config) => topicConfigFromJson(config)),
     gone: object.gone as string[],
   };
 }
