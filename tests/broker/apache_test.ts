@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The same requests, in the same order, as a broker of Apache RocketMQ 5.4.0 was asked. */
+/** Replays requests recorded against an Apache RocketMQ 5.4.0 broker. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import answers from "../golden/broker/answers.json" with { type: "json" };
@@ -9,7 +9,7 @@ import { MemoryBroker, memoryBrokerConfig } from "../harness/memory_broker.ts";
 import { bodyBytes } from "../harness/memory_connection.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
 
-describe("a broker answers as Apache's did", () => {
+describe("responses match Apache's", () => {
   const recorded = new Map(Object.entries(answers));
   const former = new Map<string, Record<string, string>>();
   let broker: MemoryBroker;

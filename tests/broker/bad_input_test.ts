@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A broker on real sockets among peers that send anything: every request gets an answer or its connection is
- * closed, memory stays bounded, and nobody else notices.
+ * Sends bad input to a broker over real sockets. Every request gets a response or a closed connection, memory
+ * stays bounded, and other clients are unaffected.
  */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -14,6 +14,7 @@ import { AdminApi } from "../../src/client/admin/admin_api.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import type { Command } from "../../src/remoting/command.ts";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { type Sending, sendRequest } from "../harness/broker_parts.ts";
 import { startTestCluster, type TestCluster } from "../harness/cluster.ts";
 import { RawPeer, type RawRequest, requestFrame } from "../remoting/raw_peer.ts";
@@ -46,7 +47,7 @@ const FIELD_NAMES = [
 
 const CODES: readonly number[] = [...Object.values(RequestCode), 0, -1, 1, 9999, 0x7fffffff, -0x80000000];
 
-/** What a pull without messages would wait for is no hang. */
+/** A held pull is not a hang. */
 const NO_WAIT = { suspendTimeoutMillis: "0" };
 
 let cluster: TestCluster;
@@ -66,20 +67,20 @@ beforeEach(async () => {
   peer = await RawPeer.connect(cluster.broker.port);
 });
 
-/** Whatever was sent before, a message goes in and comes out. */
+/** Checks that a message can still be sent and pulled. */
 afterEach(async () => {
   const one = await RawPeer.connect(cluster.broker.port);
   const body = `normal ${++lastOpaque}`;
   const sent = await ask(sending({ topic: "T", body }), one);
-  assert.equal(sent.code, 0, sent.remark ?? "");
+  assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark ?? "");
   const pulled = await ask(pulling("T", Number(sent.fields!.queueOffset)), one);
-  assert.equal(pulled.code, 0);
+  assert.equal(pulled.code, ResponseCode.SUCCESS);
   assert.ok(Buffer.from(pulled.body!).includes(body));
   one.socket.destroy();
   peer.socket.destroy();
 });
 
-/** All answers, in the order of the requests; fails when one does not come. */
+/** All responses in request order; fails if one is missing. */
 async function askAll(requests: RawRequest[], by = peer): Promise<Command[]> {
   const first = lastOpaque + 1;
   by.received.length = 0;
@@ -111,7 +112,7 @@ function pulling(topic: string, queueOffset: number): RawRequest {
   return { code: RequestCode.PULL_MESSAGE, fields: { consumerGroup: "g", topic, ...texts, ...NO_WAIT } };
 }
 
-/** On a machine that is busy with something else. */
+/** Allows for a busy machine. */
 const PATIENT = { timeout: 300_000 };
 
 const bytes = (text: string) => new TextEncoder().encode(text);
@@ -157,7 +158,7 @@ describe("every request code", () => {
   };
   for (const [what, value] of Object.entries(values)) {
     test(`is answered when every field is ${what}`, PATIENT, async () => {
-      // the long ones as often as a frame can hold them
+      // Repeat long values only as far as a frame allows.
       const names = value.length > 1000 ? ["topic", "consumerGroup", "group", "b", "i"] : FIELD_NAMES;
       const fields = Object.fromEntries(names.map((name) => [name, value]));
       await answersAll(() => ({ fields: { ...fields, ...NO_WAIT } }));
@@ -167,7 +168,7 @@ describe("every request code", () => {
     });
   }
 
-  test("is answered with a body that is none of its own", PATIENT, async () => {
+  test("is answered when its body is of the wrong type", PATIENT, async () => {
     const bodies = [
       "",
       "{",
@@ -190,7 +191,7 @@ describe("every request code", () => {
     await answersAll(() => ({ body: Uint8Array.from({ length: 3000 }, (_, i) => i * 7) }));
   });
 
-  test("is not answered where it is one-way, known or not", PATIENT, async () => {
+  test("gets no response if one-way, known or not", PATIENT, async () => {
     const fields = Object.fromEntries(FIELD_NAMES.map((name) => [name, "-1"]));
     peer.received.length = 0;
     peer.send(
@@ -203,12 +204,12 @@ describe("every request code", () => {
     );
     peer.send(...CODES.map((code): RawRequest => ({ code, oneway: true, opaque: 1, body: bytes("x") })));
     const answer = await ask({ code: RequestCode.GET_BROKER_RUNTIME_INFO });
-    assert.equal(answer.code, 0);
+    assert.equal(answer.code, ResponseCode.SUCCESS);
     await settled(() => peer.received.length, 50);
     assert.equal(peer.received.length, 1);
   });
 
-  test("is answered whatever comes in its fields and its body", PATIENT, async () => {
+  test("is answered with random fields and bodies", PATIENT, async () => {
     const name = fc.constantFrom(...FIELD_NAMES);
     const value = fc.oneof(
       fc.constantFrom("T", "Victim", "v", "*", "TAG", "%RETRY%v", "%DLQ%v", "TBW102", "SCHEDULE_TOPIC_XXXX"),
@@ -227,7 +228,7 @@ describe("every request code", () => {
       fc.string({ maxLength: 20 }),
     );
     const request = fc.record({
-      // what would keep the next normal message from going in stays out, and so does what asks for it by name
+      // Skip requests and names that would legitimately block the next send.
       code: fc.constantFrom(...CODES.filter((code) => code !== RequestCode.DELETE_TOPIC_IN_BROKER)),
       fields: fc.dictionary(name, value, { maxKeys: 40, noNullPrototype: true }),
       body: fc.oneof(
@@ -250,7 +251,7 @@ describe("every request code", () => {
   });
 });
 
-describe("messages that are not taken", () => {
+describe("rejected messages", () => {
   const refused = async (given: Sending, code: number, remark: RegExp) => {
     const answer = await ask(sending(given));
     assert.equal(answer.code, code, answer.remark ?? "");
@@ -259,27 +260,42 @@ describe("messages that are not taken", () => {
   };
 
   test("a body of 5 MiB, or one byte too many", PATIENT, async () => {
-    await refused({ topic: "T", body: new Uint8Array(5 << 20) }, 13, /4194304/);
-    await refused({ topic: "T", body: new Uint8Array((4 << 20) + 1) }, 13, /4194304/);
+    await refused({ topic: "T", body: new Uint8Array(5 << 20) }, ResponseCode.MESSAGE_ILLEGAL, /4194304/);
+    await refused(
+      { topic: "T", body: new Uint8Array((4 << 20) + 1) },
+      ResponseCode.MESSAGE_ILLEGAL,
+      /4194304/,
+    );
     assert.equal(
       (await ask(sending({ topic: "T", body: new Uint8Array(4 << 20) }))).code,
-      13,
+      ResponseCode.MESSAGE_ILLEGAL,
       "log files are 4 MiB",
     );
   });
 
   test("40,000 characters of properties, or fewer of them that take more bytes", PATIENT, async () => {
-    await refused({ topic: "T", properties: { k: "x".repeat(40_000) } }, 13, /32767/);
-    await refused({ topic: "T", properties: { k: "日".repeat(12_000) } }, 13, /32767/);
+    await refused(
+      { topic: "T", properties: { k: "x".repeat(40_000) } },
+      ResponseCode.MESSAGE_ILLEGAL,
+      /32767/,
+    );
+    await refused(
+      { topic: "T", properties: { k: "日".repeat(12_000) } },
+      ResponseCode.MESSAGE_ILLEGAL,
+      /32767/,
+    );
     const room = 32_767 - 300;
-    assert.equal((await ask(sending({ topic: "T", properties: { k: "x".repeat(room) } }))).code, 0);
+    assert.equal(
+      (await ask(sending({ topic: "T", properties: { k: "x".repeat(room) } }))).code,
+      ResponseCode.SUCCESS,
+    );
   });
 
-  test("names that no topic can have", PATIENT, async () => {
+  test("invalid topic names", PATIENT, async () => {
     for (
       const topic of ["a b", "a/b", "..", "a\u0000", "日本", "x".repeat(128), "", "%RETRY%" + "g".repeat(300)]
     ) {
-      await refused({ topic }, 29, /^The specified topic/);
+      await refused({ topic }, ResponseCode.INVALID_PARAMETER, /^The specified topic/);
     }
   });
 
@@ -289,7 +305,7 @@ describe("messages that are not taken", () => {
     assert.ok(!existsSync(join(cluster.directory, "escaped")));
   });
 
-  test("requests of kinds that are not built", PATIENT, async () => {
+  test("unsupported requests", PATIENT, async () => {
     const fields = {
       topic: "Victim",
       consumerGroup: "v",
@@ -309,7 +325,7 @@ describe("messages that are not taken", () => {
     assert.equal(await maxOffset("Victim"), endBefore);
   });
 
-  test("pops and acknowledgements that can't be", PATIENT, async () => {
+  test("invalid pops and acks", PATIENT, async () => {
     await ask(sending({ topic: "Victim" }));
     const pop = {
       ...{ topic: "Victim", consumerGroup: "v", queueId: "0", maxMsgNums: "1", invisibleTime: "60000" },
@@ -333,7 +349,7 @@ describe("messages that are not taken", () => {
     ];
     for (const [code, fields] of bad) {
       const answer = await ask({ code, fields });
-      assert.notEqual(answer.code, 0, `${code} ${JSON.stringify(fields)}`);
+      assert.notEqual(answer.code, ResponseCode.SUCCESS, `${code} ${JSON.stringify(fields)}`);
     }
     for (const body of ["", "{", "[]", '{"acks":{}}', '{"acks":[{}]}', '{"acks":[{"b":"/w==","r":"7"}]}']) {
       await ask({ code: RequestCode.BATCH_ACK_MESSAGE, body: bytes(body) });
@@ -351,16 +367,16 @@ describe("messages that are not taken", () => {
     await fc.assert(
       fc.asyncProperty(text, async (properties) => {
         const sent = await ask(sending({ topic: "T", header: { properties } }));
-        assert.equal(sent.code, 0, sent.remark ?? "");
+        assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark ?? "");
         const pulled = await ask(pulling("T", Number(sent.fields!.queueOffset)));
-        assert.equal(pulled.code, 0);
+        assert.equal(pulled.code, ResponseCode.SUCCESS);
       }),
       { numRuns: 60, seed },
     );
   });
 });
 
-describe("bytes that are no frames", () => {
+describe("malformed frames", () => {
   const closes = async (sent: Uint8Array) => {
     const bad = await RawPeer.connect(cluster.broker.port);
     bad.write(sent);
@@ -374,7 +390,7 @@ describe("bytes that are no frames", () => {
     return Buffer.concat([head, rest]);
   };
 
-  test("lengths that can't be close the connection", PATIENT, async () => {
+  test("invalid lengths close the connection", PATIENT, async () => {
     for (const length of [-1, 0, 3, 16_777_217, 0x7fffffff, -0x80000000]) {
       await closes(frameOf(length, 0, new Uint8Array(64)));
     }
@@ -440,11 +456,11 @@ describe("bytes that are no frames", () => {
 
 async function maxOffset(topic: string): Promise<number> {
   const answer = await ask({ code: RequestCode.GET_MAX_OFFSET, fields: { topic, queueId: "0" } });
-  assert.equal(answer.code, 0);
+  assert.equal(answer.code, ResponseCode.SUCCESS);
   return Number(answer.fields!.offset);
 }
 
-/** Of this thread: Deno runs the tests of other files in the same process. */
+/** Measures this thread only: Deno runs other test files in the same process. */
 function usedBytes(): number {
   const { heapTotal, external } = process.memoryUsage();
   return heapTotal + external;
@@ -463,7 +479,7 @@ describe("peers that cost memory", () => {
     }
     for (const one of peers) one.write(head);
     await settled(() => usedBytes() >> 20, 200);
-    assert.equal((await ask(sending({ topic: "T" }))).code, 0);
+    assert.equal((await ask(sending({ topic: "T" }))).code, ResponseCode.SUCCESS);
     const grownBytes = usedBytes() - usedBefore;
     assert.ok(
       grownBytes < 300 << 20,
@@ -473,10 +489,13 @@ describe("peers that cost memory", () => {
     await until(() => peers.every((one) => one.closed));
   });
 
-  test("one that pulls large messages and never reads them", PATIENT, async () => {
+  test("a peer that pulls large messages and never reads them", PATIENT, async () => {
     const large = new Uint8Array(1 << 20);
     for (let i = 0; i < 4; i++) {
-      assert.equal((await ask(sending({ topic: "Victim", body: large, header: { queueId: "1" } }))).code, 0);
+      assert.equal(
+        (await ask(sending({ topic: "Victim", body: large, header: { queueId: "1" } }))).code,
+        ResponseCode.SUCCESS,
+      );
     }
     const usedBefore = usedBytes();
     const deaf = await RawPeer.connect(cluster.broker.port);
@@ -485,14 +504,16 @@ describe("peers that cost memory", () => {
     const pull = { ...one, fields: { ...one.fields, queueId: "1", maxMsgNums: "4" } };
     // 2 GiB, if it were answered
     for (let i = 0; i < 2000; i++) deaf.send({ ...pull, opaque: i });
-    for (let i = 0; i < 20; i++) assert.equal((await ask(sending({ topic: "T" }))).code, 0);
+    for (let i = 0; i < 20; i++) {
+      assert.equal((await ask(sending({ topic: "T" }))).code, ResponseCode.SUCCESS);
+    }
     const grownBytes = usedBytes() - usedBefore;
     assert.ok(grownBytes < 200 << 20, `${grownBytes >> 20} MiB more`);
     deaf.socket.destroy();
     await until(() => deaf.closed);
   });
 
-  test("one that has a hundred thousand pulls wait", PATIENT, async () => {
+  test("a peer with 100,000 held pulls", PATIENT, async () => {
     const usedBefore = usedBytes();
     const greedy = await RawPeer.connect(cluster.broker.port);
     const end = await maxOffset("T");
@@ -502,11 +523,11 @@ describe("peers that cost memory", () => {
       Array.from({ length: 1000 }, (_, opaque) => requestFrame({ ...waiting, opaque })),
     );
     for (let i = 0; i < 100; i++) greedy.write(frames);
-    // answered behind them all
+    // This response follows all of those requests.
     greedy.send({ code: RequestCode.GET_MAX_OFFSET, opaque: 7777, fields: { topic: "T", queueId: "0" } });
     await until(() => greedy.received.length > 0 || greedy.closed);
     assert.deepEqual(greedy.received.map((answer) => answer.opaque), [7777]);
-    assert.equal((await ask(sending({ topic: "Victim" }))).code, 0);
+    assert.equal((await ask(sending({ topic: "Victim" }))).code, ResponseCode.SUCCESS);
     const grownBytes = usedBytes() - usedBefore;
     assert.ok(grownBytes < 300 << 20, `${grownBytes >> 20} MiB more`);
     greedy.socket.destroy();
@@ -514,7 +535,7 @@ describe("peers that cost memory", () => {
   });
 });
 
-test("after all that, the store is left clean, and opens again with what it had", PATIENT, async () => {
+test("afterwards the store closes cleanly and reopens intact", PATIENT, async () => {
   const ends = [await maxOffset("T"), await maxOffset("Victim")];
   await cluster.broker.stop();
   assert.ok(!existsSync(join(cluster.directory, "store", "abort")));
@@ -522,10 +543,10 @@ test("after all that, the store is left clean, and opens again with what it had"
   peer = await RawPeer.connect(cluster.broker.port);
   assert.deepEqual([await maxOffset("T"), await maxOffset("Victim")], ends);
   const bodies = await ask(pulling("T", 0));
-  assert.equal(bodies.code, 0);
+  assert.equal(bodies.code, ResponseCode.SUCCESS);
 });
 
 test("properties that are their own header are taken as text", PATIENT, async () => {
   const header = { properties: encodeProperties([["k", '{"code":10}']]) };
-  assert.equal((await ask(sending({ topic: "T", header }))).code, 0);
+  assert.equal((await ask(sending({ topic: "T", header }))).code, ResponseCode.SUCCESS);
 });

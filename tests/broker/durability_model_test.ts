@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Whatever happens to log, disk and slaves: who sent is told once, as soon as it is true, and never before.
- * `RMQ_RUNS=100000` tries for minutes.
+ * Under random log, disk and slave events, each send is settled exactly once, neither early nor late.
+ * `RMQ_RUNS=100000` runs for minutes.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -20,14 +20,14 @@ interface Sent {
   outcome?: Outcome;
 }
 
-/** A broker's log as its senders see it, and what they are told. */
+/** A model of the log and of the outcomes that senders receive. */
 class Model {
   readonly store = new ManualWatermarks();
   readonly clock = new ManualClock();
   readonly durability: Durability;
   readonly sent: Sent[] = [];
   appendedOffset = 0;
-  /** Of the one slave. */
+  /** The progress of the single slave. */
   ackedOffset = 0;
   #onAcked = () => {};
 
@@ -116,7 +116,7 @@ const step = fc.oneof(
   },
 );
 
-describe("each sender is told once, as soon as it is true and never before:", () => {
+describe("each send is settled once, neither early nor late:", () => {
   for (const flushMode of ["ASYNC", "SYNC"] as const) {
     for (const hasSlave of [false, true]) {
       test(`${flushMode} flush, ${hasSlave ? "with" : "without"} a slave to wait for`, () => {

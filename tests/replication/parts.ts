@@ -66,7 +66,7 @@ export class Parts {
   }
 }
 
-/** Asks a store in this process. */
+/** A probe for a store in this process. */
 export function probeOf(store: MessageStore): MasterProbe {
   return {
     range: () => Promise.resolve({ minOffset: store.minPhysicalOffset, endOffset: store.maxPhysicalOffset }),
@@ -101,7 +101,7 @@ export async function logBytes(store: MessageStore, offset: number, end: number)
   return bytes;
 }
 
-/** Where their logs overlap, every byte of the slave's log is the master's. */
+/** Asserts that the logs are identical where they overlap. */
 export async function assertEqualLogs(slave: MessageStore, master: MessageStore): Promise<void> {
   const from = Math.max(slave.minPhysicalOffset, master.minPhysicalOffset);
   const end = slave.writtenOffset;

@@ -16,7 +16,7 @@ async function withParts(use: (parts: Parts) => Promise<void>): Promise<void> {
 }
 
 for (const flushMode of ["ASYNC", "SYNC"] as const) {
-  test(`a slave under ${flushMode} flush gets what is there and what comes, and shows it to consumers`, () =>
+  test(`a slave under ${flushMode} flush replicates and serves old and new messages`, () =>
     withParts(async (parts) => {
       const store = await parts.store();
       fill(store, 100);
@@ -40,7 +40,7 @@ for (const flushMode of ["ASYNC", "SYNC"] as const) {
     }));
 }
 
-test("a slave comes back and goes on where it was", () =>
+test("a restarted slave resumes at its offset", () =>
   withParts(async (parts) => {
     const store = await parts.store();
     const copy = await parts.store();
@@ -58,7 +58,7 @@ test("a slave comes back and goes on where it was", () =>
     await assertEqualLogs(copy, store);
   }));
 
-test("a slave that is ahead of its master is not followed by, and does not follow, and keeps what it has", () =>
+test("a slave that is ahead of its master does not replicate, and keeps its log", () =>
   withParts(async (parts) => {
     const store = await parts.store();
     const copy = await parts.store();

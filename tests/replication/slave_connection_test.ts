@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a master sends to a slave, and what it makes of its reports. */
+/** The frames that a master sends, and how it handles reports. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
@@ -11,14 +11,14 @@ import { ManualClock } from "../harness/manual_clock.ts";
 
 const FILE_BYTES = 10_000;
 
-/** A log that begins at 2 files, of which each byte tells its place. */
+/** A log that starts at its third file; each byte is derived from its offset. */
 class Log implements SourceLog {
   minPhysicalOffset = 2 * FILE_BYTES;
   maxPhysicalOffset = 2 * FILE_BYTES;
   writtenOffset = 2 * FILE_BYTES;
   flushedOffset = 2 * FILE_BYTES;
   readonly logFileBytes = FILE_BYTES;
-  /** Reads from before this offset come by promise. */
+  /** Reads before this offset are asynchronous. */
   coldBefore = 0;
   #onWritten: (() => void)[] = [];
   #onWatermark: (() => void)[] = [];
@@ -53,12 +53,12 @@ function byteAt(offset: number): number {
   return (offset * 31 + (offset >> 8)) & 0xff;
 }
 
-/** The slave's end of a connection, by hand. */
+/** The slave's end of a connection, driven by the test. */
 class Peer {
   readonly frames: { offset: number; bytes: number }[] = [];
   readonly received: Buffer[] = [];
   isClosed = false;
-  /** Whether the system takes what is sent at once. */
+  /** Whether writes complete at once. */
   takes = true;
   #waiting: (() => void)[] = [];
   #listener: PipeListener | undefined;
@@ -139,7 +139,7 @@ async function setUp(given: Partial<ReplicationMasterOptions> = {}) {
 const BASE = 2 * FILE_BYTES;
 
 describe("a master", () => {
-  test("says nothing before a slave has reported, and closes when it never does", async () => {
+  test("sends nothing before the first report, and disconnects without one", async () => {
     const { log, clock, connect, master } = await setUp();
     log.write(BASE + 500);
     const peer = connect();
@@ -169,7 +169,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("gives a slave without data the oldest file, or the last one where the operator wants that", async () => {
+  test("starts an empty slave at the first file, or the last if configured", async () => {
     for (const startAtLastFile of [false, true]) {
       const { log, connect, master } = await setUp({ startAtLastFile });
       log.write(BASE + FILE_BYTES + 1000);
@@ -180,7 +180,7 @@ describe("a master", () => {
     }
   });
 
-  test("tells a slave that has everything at once, and then now and then, that it is alive", async () => {
+  test("sends a caught-up slave a heartbeat at once, then periodically", async () => {
     const { log, clock, connect, master } = await setUp();
     log.write(BASE + 100);
     const peer = connect();
@@ -194,7 +194,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("takes no more connections than any cluster needs", async () => {
+  test("limits the number of connections", async () => {
     const { connect, master } = await setUp();
     const peers = Array.from({ length: 65 }, () => connect());
     assert.deepEqual(peers.map(({ isClosed }) => isClosed), [...Array(64).fill(false), true]);
@@ -226,7 +226,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("does not believe a slave that has what it was not sent", async () => {
+  test("rejects an acknowledgement of unsent bytes", async () => {
     const { log, connect, master } = await setUp({ maxBytesPerSecond: 1000 });
     log.write(BASE + 5000);
     const peer = connect();
@@ -240,7 +240,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("closes on a negative report, and where what a slave needs has been deleted", async () => {
+  test("disconnects on a negative report or an expired offset", async () => {
     const { log, connect, master } = await setUp();
     log.write(BASE + 5000);
     for (const report of [-1, 1, BASE - 1]) {
@@ -260,7 +260,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("keeps to its limit of bytes in a second", async () => {
+  test("respects its rate limit", async () => {
     const { log, clock, connect, master } = await setUp({ maxBytesPerSecond: 2000 });
     log.write(BASE + 5000);
     const peer = connect();
@@ -276,7 +276,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("reads no further than its slave takes, and goes on when it does", async () => {
+  test("pauses and resumes reading under backpressure", async () => {
     const { log, connect, master } = await setUp();
     log.write(BASE + 4 * FILE_BYTES);
     const peer = connect();
@@ -289,7 +289,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("sends what it has to read from the disk first", async () => {
+  test("sends bytes that need a disk read", async () => {
     const { log, connect, master } = await setUp();
     log.coldBefore = BASE + FILE_BYTES;
     log.write(BASE + 2 * FILE_BYTES);
@@ -301,7 +301,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("that waits for nobody sends only what it can't lose any more", async () => {
+  test("sends only flushed bytes if sends don't wait for slaves", async () => {
     const { log, connect, master } = await setUp({ sends: "FLUSHED" });
     log.write(BASE + 500);
     const peer = connect();
@@ -312,7 +312,7 @@ describe("a master", () => {
     await master.close();
   });
 
-  test("knows how far slaves are, and who is in sync", async () => {
+  test("tracks the slaves' progress and sync state", async () => {
     const { log, connect, master } = await setUp();
     log.write(BASE + 6000);
     const [one, two] = [connect(), connect()];
@@ -334,7 +334,7 @@ describe("a master", () => {
     assert.ok(one.isClosed && two.isClosed);
   });
 
-  test("does not count a slave that may have begun with the last file as long as someone waits", async () => {
+  test("does not count a slave that may have started at the last file until earlier sends time out", async () => {
     const { log, clock, connect, master } = await setUp({ longestWaitMs: 3000 });
     log.write(BASE + FILE_BYTES + 300);
     const empty = connect();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a slave says to its master and makes of its frames; the master's end is moved by hand. */
+/** The reports that a slave sends, and how it handles frames. The test drives the master's end. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
@@ -38,7 +38,7 @@ class Wire {
     this.#listener.onData(frame(offset, body));
   }
 
-  /** Frames of a log, as many as there are, that come all at once. */
+  /** Sends all frames of a log at once. */
   sendAll(offset: number, bytes: Buffer): void {
     const frames: Buffer[] = [];
     for (let at = 0; at < bytes.length;) {
@@ -66,9 +66,9 @@ function frame(offset: number, body: Buffer): Buffer {
 interface World {
   clock: ManualClock;
   files: MemoryFiles;
-  /** The slave's. */
+  /** The slave's store. */
   store: MessageStore;
-  /** The master's, with 60 messages in several files. */
+  /** The master's store, with 60 messages in several files. */
   source: MessageStore;
   bytes: Buffer;
   slave: ReplicationSlave;
@@ -122,7 +122,7 @@ async function connected(wires: Wire[], count = 1): Promise<Wire> {
 }
 
 describe("a slave", () => {
-  test("without data asks for byte 1, which is all of a log, also where the master is Apache's", () =>
+  test("asks for byte 1 when empty, so that Apache sends the whole log", () =>
     withSlave({}, async ({ wires, follow, store, bytes, slave }) => {
       follow();
       const wire = await connected(wires);
@@ -134,16 +134,16 @@ describe("a slave", () => {
       assert.deepEqual(await logBytes(store, 0, store.writtenOffset), bytes.subarray(0, store.writtenOffset));
     }));
 
-  test("without data does not begin beside a master whose files have another length", () =>
+  test("rejects a master with a different file size when empty", () =>
     withSlave({}, async ({ clock, wires, slave, source }) => {
       const logFileBytes = () => Promise.resolve(2 * FILE_BYTES);
       slave.follow({ haAddress: "10.0.0.9:10912", probe: { ...probeOf(source), logFileBytes } });
       await until(() => (clock.advance(1000), slave.state.phase === "REFUSING"));
-      assert.match(slave.state.problem!, /mappedFileSizeCommitLog is 16384 here and 32768 there/);
+      assert.match(slave.state.problem!, /mappedFileSizeCommitLog is 16384 here and 32768 on the master/);
       assert.deepEqual(wires, []);
     }));
 
-  test("follows a master that has nothing either", () =>
+  test("follows an empty master", () =>
     withSlave({}, async ({ wires, slave, bytes, source, store }) => {
       const range = () => Promise.resolve({ minOffset: 0, endOffset: 0 });
       slave.follow({ haAddress: "10.0.0.9:10912", probe: { ...probeOf(source), range } });
@@ -155,7 +155,7 @@ describe("a slave", () => {
       assert.ok(store.writtenOffset > 0);
     }));
 
-  test("asks for the master's oldest file by its place, or for the last one if it is told to", async () => {
+  test("asks for the master's first file, or the last if configured", async () => {
     for (const startAtLastFile of [false, true]) {
       await withSlave({ startAtLastFile }, async ({ wires, slave, source, bytes, store }) => {
         const endOffset = source.maxPhysicalOffset;
@@ -171,7 +171,7 @@ describe("a slave", () => {
     }
   });
 
-  test("reports what is written as soon as it is, and no part of a record", () =>
+  test("reports whole records as soon as they are written", () =>
     withSlave({}, async ({ wires, follow, bytes, store }) => {
       follow();
       const wire = await connected(wires);
@@ -183,7 +183,7 @@ describe("a slave", () => {
       assert.equal(wire.reports.length, 2);
     }));
 
-  test("reports less often while very much comes, and soon when that is over", () =>
+  test("batches reports while catching up", () =>
     withSlave({}, async ({ wires, follow, source, store, clock }) => {
       follow();
       const wire = await connected(wires);
@@ -204,7 +204,7 @@ describe("a slave", () => {
       assert.equal(wire.reports.at(-1), store.writtenOffset);
     }));
 
-  test("under SYNC flush reports nothing that is not flushed, and asks for all that is there when it comes back", () =>
+  test("under SYNC flush reports only flushed bytes, and resumes at the end of its log", () =>
     withSlave({ flushMode: "SYNC" }, async ({ wires, follow, bytes, store, files, clock }) => {
       follow();
       const wire = await connected(wires);
@@ -224,7 +224,7 @@ describe("a slave", () => {
       assert.equal(store.flushedOffset, end);
     }));
 
-  test("says that it lives now and then, and takes a silent master for gone", () =>
+  test("sends heartbeats and disconnects from a silent master", () =>
     withSlave({}, async ({ wires, follow, clock, bytes, slave }) => {
       follow();
       const wire = await connected(wires);
@@ -239,10 +239,10 @@ describe("a slave", () => {
       assert.ok(!wire.isClosed);
       clock.advance(2500);
       assert.ok(wire.isClosed);
-      assert.match(slave.state.problem!, /has said nothing for/);
+      assert.match(slave.state.problem!, /silent for/);
     }));
 
-  test("tells when it last heard of its master", () =>
+  test("reports the time of its last read", () =>
     withSlave({}, async ({ wires, follow, clock, bytes, slave }) => {
       follow();
       const wire = await connected(wires);
@@ -253,7 +253,7 @@ describe("a slave", () => {
       assert.equal(slave.state.lastReadMs, heardMs);
     }));
 
-  test("leaves a master that goes on elsewhere, or sends what is no log, and keeps what it has", () =>
+  test("disconnects on a wrong offset or invalid bytes, and keeps its log", () =>
     withSlave({}, async ({ wires, follow, clock, bytes, store }) => {
       follow();
       (await connected(wires)).send(1, bytes.subarray(1, 4000));
@@ -274,7 +274,7 @@ describe("a slave", () => {
       assert.deepEqual(await logBytes(store, 0, store.writtenOffset), bytes.subarray(0, store.writtenOffset));
     }));
 
-  test("is there a second after its master, however long that was away: nobody else has what it stores", () => {
+  test("reconnects within a second after an outage of any length", () => {
     const wire = new Wire();
     let isThere = false;
     const network: Network = {
@@ -293,7 +293,7 @@ describe("a slave", () => {
     });
   });
 
-  test("is there a second after its master also where that is started again and again, and has sent nothing", () =>
+  test("reconnects within a second to a master that keeps restarting without sending", () =>
     withSlave({}, async ({ wires, follow, clock }) => {
       follow();
       for (let count = 1; count < 8; count++) {
@@ -305,7 +305,7 @@ describe("a slave", () => {
       await connected(wires, 8);
     }));
 
-  test("stays away from its master while it can take nothing: senders there would wait for it", () =>
+  test("does not connect while its store is unwritable", () =>
     withSlave({}, async ({ wires, follow, clock, bytes, files, store }) => {
       follow();
       files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/ });
@@ -322,7 +322,7 @@ describe("a slave", () => {
       assert.ok(store.writtenOffset > 0);
     }));
 
-  test("does not follow a master whose log is another one, says why, and follows when it is its own again", () =>
+  test("reports a diverged master, and follows once the logs match again", () =>
     withSlave({}, async ({ wires, slave, clock, bytes, store, source }) => {
       store.appendReplicated(0, bytes.subarray(0, 4000));
       store.writeReplicated();
@@ -339,7 +339,7 @@ describe("a slave", () => {
         assert.match(slave.state.problem!, reason);
         assert.equal(slave.state.phase, "REFUSING");
       };
-      await refuses(/another one in its master's log: the two logs have gone apart/);
+      await refuses(/different in its master's log: the two logs have diverged/);
       other = undefined;
       await refuses(/not in its master's log/);
       assert.deepEqual([wires.length, store.writtenOffset], [0, end]);
@@ -350,7 +350,7 @@ describe("a slave", () => {
       assert.deepEqual([slave.state.phase, slave.state.problem], ["FOLLOWING", undefined]);
     }));
 
-  test("refuses no longer when both logs fit again, also while it can't be connected yet", () => {
+  test("stops refusing once the logs match, even before it can connect", () => {
     let isReachable = false;
     const wire = new Wire();
     const network: Network = {
@@ -377,9 +377,9 @@ describe("a slave", () => {
     });
   });
 
-  test("goes on refusing a master with another log that has deleted what could be compared", () =>
+  test("keeps refusing a diverged master after the common range has expired", () =>
     withSlave({}, async ({ slave, wires, clock, bytes, store, source }) => {
-      // up to the end of a file, so that the master's oldest file goes on where this log ends
+      // Fill the file, so that the master's oldest file starts where this log ends.
       store.appendReplicated(0, bytes.subarray(0, FILE_BYTES));
       store.writeReplicated();
       assert.equal(store.writtenOffset, FILE_BYTES);
@@ -400,7 +400,7 @@ describe("a slave", () => {
       assert.deepEqual([slave.state.phase, wires.length], ["REFUSING", 0]);
     }));
 
-  test("tells of a master whose log is another one also while its disk is full", () =>
+  test("reports divergence even while its disk is full", () =>
     withSlave({}, async ({ slave, bytes, store, source, clock, wires }) => {
       store.appendReplicated(0, bytes.subarray(0, 4000));
       store.writeReplicated();
@@ -414,7 +414,7 @@ describe("a slave", () => {
       assert.equal(wires.length, 0);
     }));
 
-  test("does not follow a master that has deleted what comes next", () =>
+  test("does not follow a master that has deleted the next bytes", () =>
     withSlave({}, async ({ slave, wires, clock, bytes, store, source }) => {
       store.appendReplicated(0, bytes.subarray(0, 4000));
       store.writeReplicated();
@@ -425,7 +425,7 @@ describe("a slave", () => {
       assert.equal(wires.length, 0);
     }));
 
-  test("says after a while, and not all the time, that the master can't be reached, and what to look at", async () => {
+  test("logs an unreachable master after a delay, at a limited rate, with advice", async () => {
     const network: Network = {
       connect: () => Promise.reject(new Error("connect ECONNREFUSED")),
       listen: () => Promise.reject(new Error("nobody listens")),
@@ -447,7 +447,7 @@ describe("a slave", () => {
     });
   });
 
-  test("follows another master when it is told to, and none when there is none", () =>
+  test("switches to another master, or to none", () =>
     withSlave({}, async ({ slave, wires, follow, bytes, source }) => {
       follow();
       const first = await connected(wires);

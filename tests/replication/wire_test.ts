@@ -13,7 +13,7 @@ import {
   writeOffset,
 } from "../../src/replication/wire.ts";
 
-/** `bytes`, cut at places that the numbers choose. */
+/** Splits `bytes` at random offsets. */
 function cut(bytes: Buffer, sizes: number[]): Buffer[] {
   const pieces: Buffer[] = [];
   let at = 0;
@@ -35,7 +35,7 @@ test("offsets beyond 32 bits are 8 bytes, big-endian", () => {
   assert.ok(readOffset(Buffer.alloc(8, 0xff), 0) < 0);
 });
 
-test("of reports the newest whole one counts, however they are cut", () => {
+test("the newest complete report wins, however the stream is split", () => {
   fc.assert(fc.property(fc.array(fc.maxSafeNat(), { maxLength: 8 }), sizes, (reports, sizes) => {
     const bytes = Buffer.alloc(reports.length * REPORT_BYTES);
     reports.forEach((report, index) => writeOffset(bytes, report, index * REPORT_BYTES));
@@ -50,7 +50,7 @@ test("of reports the newest whole one counts, however they are cut", () => {
   }));
 });
 
-test("frames come out as they went in, however they are cut; a head alone is a sign of life", () => {
+test("frames survive any split; an empty frame is a heartbeat", () => {
   const frame = fc.record({ offset: fc.nat(), body: fc.uint8Array({ maxLength: 50 }) });
   fc.assert(fc.property(fc.array(frame, { maxLength: 6 }), sizes, (frames, sizes) => {
     const bytes = Buffer.concat(frames.map(({ offset, body }) => {

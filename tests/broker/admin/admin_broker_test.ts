@@ -57,12 +57,12 @@ function started() {
   return { clock, statistics, stored, done, ask };
 }
 
-test("GET_BROKER_RUNTIME_INFO answers a table of texts", async () => {
+test("GET_BROKER_RUNTIME_INFO returns a table of strings", async () => {
   const { ask } = started();
   assert.equal((await ask(RequestCode.GET_BROKER_RUNTIME_INFO)).text, '{"table":{"brokerActive":"true"}}');
 });
 
-test("VIEW_BROKER_STATS_DATA answers SYSTEM_ERROR where nothing was counted", async () => {
+test("VIEW_BROKER_STATS_DATA returns SYSTEM_ERROR for an unknown statistic", async () => {
   const { clock, statistics, ask } = started();
   const view = () => ask(RequestCode.VIEW_BROKER_STATS_DATA, { statsName: "TOPIC_PUT_NUMS", statsKey: "T" });
   assert.deepEqual(await view(), {
@@ -79,13 +79,13 @@ test("VIEW_BROKER_STATS_DATA answers SYSTEM_ERROR where nothing was counted", as
   );
 });
 
-test("CLEAN_UNUSED_TOPIC deletes queues of topics that nobody knows, except of system topics and light ones", async () => {
+test("CLEAN_UNUSED_TOPIC deletes the queues of unknown topics, except system topics and light queues", async () => {
   const { stored, ask } = started();
   assert.equal((await ask(RequestCode.CLEAN_UNUSED_TOPIC)).code, ResponseCode.SUCCESS);
   assert.deepEqual([...stored], ["T", "SYS", "%LMQ%x"]);
 });
 
-test("files are deleted when an operator says so", async () => {
+test("expired files are deleted on request", async () => {
   const { done, ask } = started();
   assert.equal((await ask(RequestCode.DELETE_EXPIRED_COMMITLOG)).code, ResponseCode.SUCCESS);
   assert.deepEqual(done, ["delete expired files"]);

@@ -51,7 +51,7 @@ test("GET_BROKER_CONFIG answers sorted lines and the version", async () => {
   assert.deepEqual(response.fields, { version: '{"counter":2,"stateVersion":0,"timestamp":5}' });
 });
 
-test("UPDATE_BROKER_CONFIG applies what it can and succeeds with keys that nobody knows", async () => {
+test("UPDATE_BROKER_CONFIG applies known keys and ignores unknown ones", async () => {
   const { values, permissionChanges, update } = started();
   assert.deepEqual(await update("noSuchKey=1\n"), { code: ResponseCode.SUCCESS, remark: undefined });
   assert.equal((await update("brokerName=c\n")).remark, "brokerName takes effect after a restart");
@@ -60,7 +60,7 @@ test("UPDATE_BROKER_CONFIG applies what it can and succeeds with keys that nobod
   assert.deepEqual(permissionChanges, []);
 });
 
-test("a change of brokerPermission is told after it was applied", async () => {
+test("a brokerPermission change is reported after it is applied", async () => {
   const { permissionChanges, update } = started();
   await update("brokerPermission=4\n");
   assert.deepEqual(permissionChanges, [4]);
@@ -69,7 +69,7 @@ test("a change of brokerPermission is told after it was applied", async () => {
   assert.deepEqual(permissionChanges, [4]);
 });
 
-test("keys of the black list are refused, and nothing else of the request is applied", async () => {
+test("a blacklisted key rejects the whole request", async () => {
   const { values, update } = started();
   for (const key of ["aclEnable", "configBlackList", "brokerConfigPath", "rocketmqHome"]) {
     const response = await update(`brokerName=x\n${key}=y\n`);
@@ -81,7 +81,7 @@ test("keys of the black list are refused, and nothing else of the request is app
   assert.equal(values.get("brokerName"), "b");
 });
 
-test("a body that can't be read is refused with the reason", async () => {
+test("a malformed body is rejected with the reason", async () => {
   const { update } = started();
   assert.deepEqual(await update("a=\\u00"), {
     code: ResponseCode.SYSTEM_ERROR,

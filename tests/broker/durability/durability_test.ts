@@ -37,7 +37,7 @@ describe("durability", () => {
     assert.deepEqual(settled, [[100, "STORED"]]);
   });
 
-  test("under SYNC flush a message that does not want to wait is acknowledged when it is written", () => {
+  test("under SYNC flush a WAIT=false message is acknowledged when it is written", () => {
     const { store, settled, wait } = setUp("SYNC");
     wait(100, false);
     assert.deepEqual(settled, []);
@@ -45,14 +45,14 @@ describe("durability", () => {
     assert.deepEqual(settled, [[100, "STORED"]]);
   });
 
-  test("a message that is already as safe as asked is acknowledged at once", () => {
+  test("a message that already meets the policy is acknowledged at once", () => {
     const { store, settled, wait } = setUp("SYNC");
     store.move({ written: 300, flushed: 300 });
     wait(300);
     assert.deepEqual(settled, [[300, "STORED"]]);
   });
 
-  test("a flush that takes too long is told as such, for each message at its own time", () => {
+  test("each message has its own flush timeout", () => {
     const { store, clock, settled, wait } = setUp("SYNC");
     wait(100);
     clock.advance(3000);
@@ -68,7 +68,7 @@ describe("durability", () => {
     assert.equal(clock.timerCount, 0);
   });
 
-  test("each is told once, also where one who is told has others lose their messages", () => {
+  test("each waiter is settled once, even if a callback causes a rollback", () => {
     const { store, durability, settled, wait } = setUp("ASYNC");
     const error = new StoreRefusedError("DISK_FULL", "full");
     durability.when(100, true, (outcome) => {
@@ -82,7 +82,7 @@ describe("durability", () => {
     assert.deepEqual(settled.slice(4), [[500, "STORED"]]);
   });
 
-  test("what could not be written is refused, what was written before is acknowledged", () => {
+  test("a failed write rejects its messages but not earlier ones", () => {
     const { store, settled, wait } = setUp("ASYNC");
     wait(100);
     wait(200);
@@ -94,7 +94,7 @@ describe("durability", () => {
   });
 
   for (const flushMode of ["SYNC", "ASYNC"] as const) {
-    test(`under ${flushMode} flush, what was taken back before its sender waits is refused, whatever comes in its place`, () => {
+    test(`under ${flushMode} flush, a record rolled back before the wait is rejected even if its offset is reused`, () => {
       const { store, settled, wait } = setUp(flushMode);
       const error = new StoreRefusedError("DISK_FULL", "full");
       store.maxPhysicalOffset = 100;
@@ -108,7 +108,7 @@ describe("durability", () => {
     });
   }
 
-  test("a failed sync refuses who waits for it, and leaves alone who waits for the write", () => {
+  test("a failed sync rejects only the waiters for a flush", () => {
     const { store, settled, wait } = setUp("SYNC");
     wait(100);
     wait(200, false);

@@ -7,10 +7,11 @@ import { replicaPolicy, type ReplicaSettings } from "../../../src/broker/durabil
 import { sendAnswer, statusName } from "../../../src/broker/durability/put_outcome.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 import { StoreRefusedError } from "../../../src/store/types.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { ManualWatermarks } from "../../harness/manual_watermarks.ts";
 
-/** Slaves, of which tests say what they have. */
+/** Slaves whose progress the test controls. */
 class Slaves {
   acked: number[] = [];
   inSync: number | undefined;
@@ -75,7 +76,7 @@ describe("a SYNC_MASTER without inSyncReplicas", () => {
     assert.deepEqual(settled[2], [300, "STORED"]);
   });
 
-  test("tells at once, but not before the message is written, that there is no slave or only one far behind", () => {
+  test("reports a missing or lagging slave as soon as the message is written", () => {
     const { store, slaves, settled, wait } = setUp();
     wait(100);
     assert.deepEqual(settled, []);
@@ -105,7 +106,7 @@ describe("a SYNC_MASTER without inSyncReplicas", () => {
     assert.equal(clock.timerCount, 0);
   });
 
-  test("waits for what is written here only: a slave that says that it has more is not believed", () => {
+  test("ignores acknowledgements beyond the written offset", () => {
     const { store, slaves, settled, wait } = setUp();
     slaves.have(0);
     wait(100);
@@ -127,7 +128,7 @@ describe("a SYNC_MASTER without inSyncReplicas", () => {
     assert.deepEqual(settled, [[50, "STORED"], [100, "STORED"]]);
   });
 
-  test("does not keep a sender waiting that says WAIT=false", () => {
+  test("does not wait for a WAIT=false message", () => {
     const { store, slaves, settled, wait } = setUp({ flushMode: "SYNC" });
     slaves.have(0);
     wait(100, false);
@@ -136,7 +137,7 @@ describe("a SYNC_MASTER without inSyncReplicas", () => {
     assert.deepEqual(settled, [[100, "STORED"]]);
   });
 
-  test("under SYNC flush waits for disk and slave at the same time, and tells of the slave if both are late", () => {
+  test("under SYNC flush waits for disk and slave in parallel, and reports the slave if both time out", () => {
     const { store, slaves, clock, settled, wait } = setUp({ flushMode: "SYNC" });
     slaves.have(0);
     wait(100);
@@ -160,7 +161,7 @@ describe("a SYNC_MASTER without inSyncReplicas", () => {
     assert.deepEqual(settled[3], [400, "SLAVE_TIMEOUT"]);
   });
 
-  test("tells who waits for a slave that the message was lost here, and nobody else", () => {
+  test("fails only the waiters whose messages were lost locally", () => {
     const { store, slaves, settled, wait } = setUp();
     slaves.have(0);
     wait(100);
@@ -175,7 +176,7 @@ describe("a SYNC_MASTER without inSyncReplicas", () => {
     assert.deepEqual(settled.slice(1), [[100, "STORED"], [150, "STORED"]]);
   });
 
-  test("answers from what slaves have though a flush of its own failed, if it does not wait for flushes", () => {
+  test("under ASYNC flush acknowledges replicated messages despite a failed local flush", () => {
     const { store, slaves, settled, wait } = setUp();
     slaves.have(0);
     wait(100);
@@ -187,11 +188,11 @@ describe("a SYNC_MASTER without inSyncReplicas", () => {
 });
 
 describe("a SYNC_MASTER with inSyncReplicas", () => {
-  test("of 1 waits for nobody, as in 5.x", () => {
+  test("of 1 waits for no slave, as in 5.x", () => {
     assert.equal(setUp({ inSyncReplicas: 1 }).policy, undefined);
   });
 
-  test("of 3 waits for two slaves, also where there is none yet", () => {
+  test("of 3 waits for two slaves, even if none is connected", () => {
     const { store, slaves, clock, settled, wait } = setUp({ inSyncReplicas: 3 });
     wait(100);
     store.move({ written: 200 });
@@ -209,11 +210,11 @@ describe("a SYNC_MASTER with inSyncReplicas", () => {
 describe("a SYNC_MASTER whose slaves may act for it", () => {
   const ACTING = { slaveActingMaster: true, inSyncReplicas: 3 };
 
-  test("takes nothing while too few members are in sync", () => {
+  test("rejects sends while too few replicas are in sync", () => {
     const { slaves, policy } = setUp(ACTING);
     slaves.have(0);
     assert.throws(() => policy!.requireMembers!(slaves), (error: ResponseError) => {
-      assert.equal(error.code, 1);
+      assert.equal(error.code, ResponseCode.SYSTEM_ERROR);
       assert.equal(error.remark, "in-sync replicas not enough");
       return true;
     });
@@ -221,7 +222,7 @@ describe("a SYNC_MASTER whose slaves may act for it", () => {
     policy!.requireMembers!(slaves);
   });
 
-  test("with enableAutoInSyncReplicas waits for those that are there, but no fewer than minInSyncReplicas", () => {
+  test("with enableAutoInSyncReplicas lowers the quorum, down to minInSyncReplicas", () => {
     const { store, slaves, settled, wait, policy } = setUp({
       ...ACTING,
       autoInSyncReplicas: true,
@@ -242,8 +243,8 @@ test("an ASYNC_MASTER waits for no slave, whatever the other keys say", () => {
   assert.equal(replicaPolicy({ ...SETTINGS, brokerRole: "ASYNC_MASTER", inSyncReplicas: 3 }), undefined);
 });
 
-test("what slaves came to has Apache's codes and names, and the answer still says where the message is", () => {
-  const stored = { code: 0, fields: { msgId: "id" } };
+test("replica outcomes use Apache's codes and names, and keep the message's location", () => {
+  const stored = { code: ResponseCode.SUCCESS, fields: { msgId: "id" } };
   const answers = (["SLAVE_NOT_AVAILABLE", "SLAVE_TIMEOUT", "FLUSH_TIMEOUT"] as const)
     .map((outcome) => [sendAnswer(outcome, stored).code, statusName(outcome)]);
   assert.deepEqual(answers, [[11, "SLAVE_NOT_AVAILABLE"], [12, "FLUSH_SLAVE_TIMEOUT"], [

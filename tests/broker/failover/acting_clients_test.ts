@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A slave does its master's work while that is away: for producers of transactions, and for groups that pop. */
+/** An acting master serves transactional producers and pop consumers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { endRequest } from "../../../src/client/transactions.ts";

@@ -41,7 +41,7 @@ function newActing() {
   return { clock, acting, events, world, looks };
 }
 
-test("a slave acts when there was no master for the time between two looks, and ends when there is one", async () => {
+test("a slave acts after two checks without a master, and stops when the master returns", async () => {
   const { acting, events, world, looks } = newActing();
   await looks(1);
   for (let i = 0; i < 3; i++) {
@@ -67,7 +67,7 @@ test("a slave acts when there was no master for the time between two looks, and 
   assert.equal(acting.isBusy, false, "what is stopped does not begin again");
 });
 
-test("a slave does not act where name servers know a master, or a slave with a smaller id, or do not answer", async () => {
+test("a slave does not act if name servers list a master or a smaller id, or don't respond", async () => {
   const { acting, world, looks } = newActing();
   for (const ids of [new Set([0, 1]), undefined, new Set([-1, 1])]) {
     world.ids = ids;
@@ -100,7 +100,7 @@ test("a slave does not act while its master answers, whatever name servers know"
   await acting.stop();
 });
 
-test("a slave ends as soon as a name server knows the master, whoever is being asked just then", async () => {
+test("a slave stops acting once the master is registered, even during a check", async () => {
   const { acting, world, looks } = newActing();
   await looks(2);
   let answer = (_: boolean) => {};
@@ -116,7 +116,7 @@ test("a slave ends as soon as a name server knows the master, whoever is being a
   await acting.stop();
 });
 
-test("a master that announces itself is answered when all is ended, and waited for", async () => {
+test("an announcement is answered after all services stop, and starts a pause", async () => {
   const { clock, acting, events, world, looks } = newActing();
   await looks(2);
   let end = () => {};
@@ -136,7 +136,7 @@ test("a master that announces itself is answered when all is ended, and waited f
   await acting.stop();
 });
 
-test("a master that has come, and goes again, is not waited for", async () => {
+test("a master that returns and fails again is not waited for", async () => {
   const { acting, world, looks } = newActing();
   await looks(2);
   await acting.yield()!.ready;
@@ -148,7 +148,7 @@ test("a master that has come, and goes again, is not waited for", async () => {
   await acting.stop();
 });
 
-test("a pause ends with who has asked for it, unless another one has begun", async () => {
+test("an announcement ends only its own pause", async () => {
   const { acting, looks } = newActing();
   await looks(2);
   const first = acting.yield()!;
@@ -162,7 +162,7 @@ test("a pause ends with who has asked for it, unless another one has begun", asy
   await acting.stop();
 });
 
-test("pauses for a master that never comes get rare, until one has come", async () => {
+test("false announcements use up the pause budget until a master returns", async () => {
   const { acting, world, looks } = newActing();
   let pausedLooks = 0;
   for (let look = 0; look < 3600; look++) {

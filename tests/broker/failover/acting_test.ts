@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A slave does its master's work while that is away: delayed and timed messages, and who is killed meanwhile. */
+/** An acting master delivers delayed and timed messages, even across broker crashes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NameServerApi } from "../../../src/client/name_server_api.ts";

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { onAnnouncement } from "../../../src/broker/failover/announcement.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 
 const LAST = { address: "10.0.0.1:10911", haAddress: "10.0.0.1:10912" };
@@ -11,12 +12,12 @@ const MOVED = { address: "10.0.0.9:10911", haAddress: "10.0.0.9:10912" };
 const NAME = { brokerName: "broker-a" };
 const NAMELESS = { brokerName: undefined };
 
-/** @param config of who answers at any address; undefined: nobody does */
+/** @param config the configuration returned at any address; undefined for no response */
 function newSlave({ config = undefined as string | undefined, hasNoMaster = true, mayPause = true } = {}) {
   const told: string[] = [];
   const events: string[] = [];
   const peer = new MemoryConnection({
-    onRequest: () => ({ code: 0, body: new TextEncoder().encode(config) }),
+    onRequest: () => ({ code: ResponseCode.SUCCESS, body: new TextEncoder().encode(config) }),
   });
   const announced = onAnnouncement({
     brokerName: "broker-a",
@@ -36,7 +37,7 @@ function newSlave({ config = undefined as string | undefined, hasNoMaster = true
   return { announced, told, events };
 }
 
-test("a master where it was is believed, and waited for while its connection lasts", async () => {
+test("a master at its known address is accepted and awaited while its connection lasts", async () => {
   for (const name of [NAME, NAMELESS]) {
     const { announced, told, events } = newSlave({ hasNoMaster: false });
     const connection = new MemoryConnection({ remote: "10.0.0.3:4000" });
@@ -47,7 +48,7 @@ test("a master where it was is believed, and waited for while its connection las
   }
 });
 
-test("a master elsewhere is believed that speaks of its own address, or answers there", async () => {
+test("a new address is accepted if it is the sender's own or responds as the master", async () => {
   const own = new MemoryConnection({ remote: "10.0.0.9:4000" });
   const other = new MemoryConnection({ remote: "10.0.0.3:4000" });
   const config = "brokerName=broker-a\nbrokerId=0\n";
@@ -68,7 +69,7 @@ test("a master elsewhere is believed that speaks of its own address, or answers 
   }
 });
 
-test("nobody is believed who names another set, or another place while the master is known to be there", async () => {
+test("another brokerName is rejected, as is a new address while the master is registered", async () => {
   const connection = new MemoryConnection({ remote: "10.0.0.9:4000" });
   const { announced, events } = newSlave({ hasNoMaster: false });
   await assert.rejects(announced({ ...LAST, brokerName: "broker-b" }, connection), ResponseError);
@@ -76,8 +77,10 @@ test("nobody is believed who names another set, or another place while the maste
   assert.deepEqual(events, []);
 });
 
-test("who was told too often of a master that did not come says so", async () => {
+test("an announcement is rejected once the pause budget is used up", async () => {
   const { announced, told } = newSlave({ mayPause: false });
-  await assert.rejects(announced({ ...LAST, ...NAME }, new MemoryConnection()), { code: 2 });
+  await assert.rejects(announced({ ...LAST, ...NAME }, new MemoryConnection()), {
+    code: ResponseCode.SYSTEM_BUSY,
+  });
   assert.deepEqual(told, []);
 });

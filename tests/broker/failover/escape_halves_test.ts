@@ -5,6 +5,7 @@ import { EscapeHalves } from "../../../src/broker/failover/escape_halves.ts";
 import { Transactions } from "../../../src/broker/transactions/transactions.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { hostAddress } from "../../../src/remoting/host_address.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { BrokerParts } from "../../harness/broker_parts.ts";
 import { turns } from "../../harness/until.ts";
 
@@ -66,7 +67,7 @@ function escaping() {
   return { halves, sent, world, settledUpTo, pass };
 }
 
-test("halves that are open are handed over once, those that are settled are not", async () => {
+test("open half messages are forwarded once, finished ones never", async () => {
   await sendHalf("a");
   const b = await sendHalf("b");
   await sendHalf("c");
@@ -77,7 +78,7 @@ test("halves that are open are handed over once, those that are settled are not"
       commitLogOffset: String(parseInt(b.msgId.slice(16), 16)),
     },
   });
-  assert.equal(answer.code, 0);
+  assert.equal(answer.code, ResponseCode.SUCCESS);
   await broker.store.flush();
   const { halves, sent, settledUpTo, pass } = escaping();
   halves.start();
@@ -88,7 +89,7 @@ test("halves that are open are handed over once, those that are settled are not"
   assert.equal(settledUpTo(), 3, "its master does not ask about them any more");
 });
 
-test("a half that nobody takes is tried again, and those behind it are handed over", async () => {
+test("a rejected half message is retried without blocking later ones", async () => {
   for (const body of ["a", "b", "c"]) await sendHalf(body);
   await broker.store.flush();
   const { halves, sent, world, settledUpTo, pass } = escaping();
@@ -104,7 +105,7 @@ test("a half that nobody takes is tried again, and those behind it are handed ov
   assert.equal(settledUpTo(), 3);
 });
 
-test("any number of halves for a topic that nobody takes keep back none for others", async () => {
+test("a rejected topic does not block half messages of other topics", async () => {
   broker.createTopic("only-here", 1);
   const bodies = Array.from({ length: 100 }, (_, index) => `${index}`);
   for (const body of bodies) await sendHalf(body, "only-here");
@@ -118,7 +119,7 @@ test("any number of halves for a topic that nobody takes keep back none for othe
   await halves.stop();
 });
 
-test("what was not handed over before a stop is handed over at the next start", async () => {
+test("forwarding resumes after a restart", async () => {
   for (const body of ["a", "b"]) await sendHalf(body);
   const { halves, sent, world, pass } = escaping();
   world.refused.add("b");
@@ -134,7 +135,7 @@ test("what was not handed over before a stop is handed over at the next start", 
   await halves.stop();
 });
 
-test("what another master has is not handed over once more at the next start, though one before it is open", async () => {
+test("a restart does not forward a half message again, even if an earlier one is open", async () => {
   for (const body of ["a", "b"]) await sendHalf(body);
   await broker.store.flush();
   const { halves, sent, world, pass } = escaping();

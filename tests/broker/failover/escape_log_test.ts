@@ -53,7 +53,7 @@ test("a message is acknowledged when it and all before it are stored elsewhere",
   assert.equal(watermarks, 1);
 });
 
-test("one that nobody takes takes all behind it with it, and listeners hear of the loss first", async () => {
+test("a rejected message fails all later ones, and loss listeners run first", async () => {
   const { log, sent, outcomes, append } = newLog();
   const ends = ["a", "b", "c"].map((name) => append(name));
   log.onLoss(() => outcomes.push("loss"));
@@ -67,7 +67,7 @@ test("one that nobody takes takes all behind it with it, and listeners hear of t
   assert.equal(log.flushedOffset, ends[2]);
 });
 
-test("a topic that nobody takes is tried again after a pause, alone, and others only when that is known", async () => {
+test("a rejected topic is retried after a backoff, with nothing else in flight", async () => {
   const { clock, log, sent, outcomes, append } = newLog();
   append("a");
   sent[0].fail();
@@ -88,7 +88,7 @@ test("a topic that nobody takes is tried again after a pause, alone, and others 
   assert.equal(log.flushedOffset, log.writtenOffset - 2);
 });
 
-test("pauses grow to half a minute", async () => {
+test("the backoff grows to 30 seconds", async () => {
   const { clock, sent, append } = newLog();
   for (const pauseMs of [500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000]) {
     append("a");
@@ -100,7 +100,7 @@ test("pauses grow to half a minute", async () => {
   }
 });
 
-test("a closed log takes nothing, and waits for what is under way", async () => {
+test("a closed log rejects appends and waits for messages in flight", async () => {
   const { log, sent, outcomes, append } = newLog();
   append("a");
   const closed = log.close().then(() => outcomes.push("closed"));
@@ -119,7 +119,7 @@ test("offsets lie beyond those of any log, and offsets of a log count as stored"
   assert.equal(outcome, "STORED");
 });
 
-test("no more bytes are under way than fit into memory, whatever one message holds", async () => {
+test("bytes in flight are limited, but a single large message is allowed", async () => {
   const { log, sent } = newLog();
   const large = new Uint8Array(15 << 20);
   const append = () => log.append({ ...draft("T", ""), body: large });
@@ -139,7 +139,7 @@ test("no more bytes are under way than fit into memory, whatever one message hol
   assert.equal(sent.length, 4, "one alone is taken, whatever it holds");
 });
 
-test("a topic that is to be tried again has its turn, though others never pause", async () => {
+test("a topic that is due for a retry is not starved by others", async () => {
   const { clock, log, sent, outcomes, append } = newLog();
   append("a");
   sent[0].fail();
@@ -159,7 +159,7 @@ test("a topic that is to be tried again has its turn, though others never pause"
   assert.equal(log.flushedOffset, log.writtenOffset - 1);
 });
 
-test("others don't wait for a turn that nobody takes", async () => {
+test("an unused retry turn expires", async () => {
   const { clock, sent, append } = newLog();
   append("a");
   sent[0].fail();

@@ -23,7 +23,7 @@ function messageOf(topic: string, properties: Record<string, string>, more: Part
   return { ...message, properties: Object.fromEntries(parseProperties(text)) };
 }
 
-test("a delayed message asks for no delay any more, nor is it the half of a transaction", () => {
+test("a delayed message loses its delay and transaction properties", () => {
   const { properties, topic, queueId, sysFlag } = messageOf("T", {
     ...{ KEYS: "k", DELAY: "3", REAL_TOPIC: "T", REAL_QID: "1", TRAN_MSG: "true", TIMER_DELAY_MS: "5" },
     ...{ TIMER_OUT_MS: "1000", INNER_MULTI_QUEUE_OFFSET: "7" },
@@ -34,7 +34,7 @@ test("a delayed message asks for no delay any more, nor is it the half of a tran
   assert.equal(sysFlag, SysFlag.COMPRESSED);
 });
 
-test("a half message is sent as one, to where it belongs", () => {
+test("a half message is sent to its real topic as a half message", () => {
   const message = messageOf(HALF_TOPIC, {
     ...{ REAL_TOPIC: "T", REAL_QID: "1", PGROUP: "p", TRAN_MSG: "true", UNIQ_KEY: "u" },
     TRAN_PREPARED_QUEUE_OFFSET: "4",
@@ -45,7 +45,7 @@ test("a half message is sent as one, to where it belongs", () => {
   assert.deepEqual(message.properties, { PGROUP: "p", TRAN_MSG: "true", UNIQ_KEY: "u" });
 });
 
-test("a message that has to wait on for its moment asks for it anew, with all of its topic at one broker", () => {
+test("a timed message keeps its delivery time and sticks to one broker per topic", () => {
   const message = messageOf(TIMER_TOPIC, {
     ...{ REAL_TOPIC: "T", REAL_QID: "1", TIMER_OUT_MS: "5000", TIMER_DELAY_SEC: "6", TIMER_ROLL_TIMES: "1" },
     ...{ TIMER_ENQUEUE_MS: "1", TIMER_DEQUEUE_MS: "2", TIMER_DEL_UNIQKEY: "x" },
@@ -57,7 +57,7 @@ test("a message that has to wait on for its moment asks for it anew, with all of
   });
 });
 
-test("check points and acknowledgements keep their queue, their moment, and their company", () => {
+test("checkpoints and acks keep their queue, time and affinity", () => {
   const properties = {
     TIMER_DELIVER_MS: "9",
     TIMER_OUT_MS: "8",
@@ -72,12 +72,12 @@ test("check points and acknowledgements keep their queue, their moment, and thei
   assert.equal(messageOf(REVIVE, { UNIQ_KEY: "anything" }).together, REVIVE);
 });
 
-test("a retry topic that nobody has is made where the topic is that is retried", () => {
+test("a retry topic falls back to the route of its original topic", () => {
   assert.deepEqual(messageOf("%RETRY%g", { RETRY_TOPIC: "T" }).besides, ["T"]);
   assert.deepEqual(messageOf("T", { RETRY_TOPIC: "U" }).besides, []);
 });
 
-test("a send says what the message said, and that it is no dead letter", () => {
+test("the send request keeps the message's fields and prevents dead-lettering", () => {
   const made = { ...draft("%RETRY%g", "body"), reconsumeTimes: 20, flag: 5 };
   const request = sendRequestOf(made, escaping(made, REVIVE), 2, "inner");
   assert.equal(request.producerGroup, "inner");

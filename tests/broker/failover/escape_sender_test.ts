@@ -9,6 +9,7 @@ import { RemotingIoError } from "../../../src/remoting/errors.ts";
 import type { Command, OutgoingRequest } from "../../../src/remoting/command.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { encodeProperties } from "../../../src/protocol/message/properties.ts";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { draft } from "../../harness/store.ts";
@@ -36,12 +37,12 @@ function routeOf(...places: Place[]): TopicRouteData {
   };
 }
 
-/** @param topics where each is, as name servers say */
+/** @param topics the route of each topic */
 function newSender(topics: Record<string, TopicRouteData>) {
   const clock = new ManualClock();
   const asked: string[] = [];
   const sent: { address: string; fields: Record<string, string> }[] = [];
-  /** What brokers answer; success unless told. */
+  /** The brokers' responses; success by default. */
   const answers = new Map<string, number | Error>();
   const routes = new EscapeRoutes({
     ...{ clock, clusterName: "C", brokerName: "broker-a" },
@@ -68,7 +69,7 @@ const A = { name: "broker-a" };
 const B = { name: "broker-b" };
 const C = { name: "broker-c" };
 
-test("messages go in turn to the other masters of the cluster that have the topic, and to their queues", async () => {
+test("messages go round-robin to the topic's other masters and queues", async () => {
   const { sender, sent } = newSender({ T: routeOf(A, B, C, { name: "broker-d", cluster: "other" }) });
   for (let i = 0; i < 4; i++) await sender.send(draft("T", "x"));
   assert.deepEqual(sent.map(({ address }) => address), [
@@ -80,15 +81,15 @@ test("messages go in turn to the other masters of the cluster that have the topi
   assert.deepEqual(sent.map(({ fields }) => fields.e), ["0", "1", "2", "3"]);
 });
 
-test("where no other master takes messages of the topic nothing is sent", async () => {
-  const readOnly = { name: "broker-b", perm: 4 };
+test("nothing is sent if no other master accepts the topic", async () => {
+  const readOnly = { name: "broker-b", perm: Perm.READ };
   const { sender, sent } = newSender({ T: routeOf(A, readOnly, { name: "broker-c", id: 1 }) });
   await assert.rejects(sender.send(draft("T", "x")), /no other master of the cluster has the topic T/);
   await assert.rejects(sender.send(draft("U", "x")), /no other master/);
   assert.equal(sent.length, 0);
 });
 
-test("a master that refuses, or is gone, leaves the message to the next one; stored less safely is stored", async () => {
+test("a failed send moves to the next master; reduced durability counts as stored", async () => {
   const { sender, sent, answers } = newSender({ T: routeOf(A, B, C) });
   answers.set("broker-b:1", ResponseCode.SYSTEM_BUSY);
   await sender.send(draft("T", "x"));
@@ -99,7 +100,7 @@ test("a master that refuses, or is gone, leaves the message to the next one; sto
   await sender.send(draft("T", "x"));
 });
 
-test("what must stay together goes to one broker, which has the topic that was popped from", async () => {
+test("sticky messages go to one broker that has the popped topic", async () => {
   const { sender, sent } = newSender({ [REVIVE]: routeOf(A, B, C), T: routeOf(A, C), U: routeOf(A, B, C) });
   const ofPop = (topic: string) => {
     const propertyMap = new Map([["UNIQ_KEY", `${topic}@0@1@g@1@broker-a@ck`]]);
@@ -113,7 +114,7 @@ test("what must stay together goes to one broker, which has the topic that was p
   assert.equal(new Set(sent.slice(from).map(({ address }) => address)).size, 1);
 });
 
-test("what must stay together goes to another broker where the first one has taken nothing for a while", async () => {
+test("sticky messages move to another broker after sustained failures", async () => {
   const { clock, sender, sent, answers } = newSender({ [REVIVE]: routeOf(A, B, C), T: routeOf(A, B, C) });
   const propertyMap = new Map([["UNIQ_KEY", "T@0@1@g@1@broker-a@ck"]]);
   const ofPop = { ...draft(REVIVE, "{}"), propertyMap, properties: encodeProperties(propertyMap) };
@@ -138,7 +139,7 @@ test("what must stay together goes to another broker where the first one has tak
   assert.deepEqual(sent.slice(-2).map(({ address }) => address), [second, second]);
 });
 
-test("a retry topic goes to a broker that has the topic, for any queue that it makes", async () => {
+test("a retry message goes to any queue of a broker with the original topic", async () => {
   const { sender, sent } = newSender({ T: routeOf(A, B) });
   const propertyMap = new Map([["RETRY_TOPIC", "T"]]);
   await sender.send({ ...draft("%RETRY%g", "x"), propertyMap, properties: encodeProperties(propertyMap) });

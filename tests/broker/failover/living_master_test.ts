@@ -4,19 +4,20 @@ import { test } from "node:test";
 import { isMasterAt, isNamedMasterAt } from "../../../src/broker/failover/living_master.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 
 const CONFIG = "brokerName=broker-a\nbrokerId=0\nhaListenPort=10912\n";
 const ACTIVE = `{"table":{"brokerActive":"true"}}`;
 
-/** A broker that answers so; a text that is absent is refused. */
+/** A broker with fixed responses; it rejects requests that have none. */
 function broker(info: string | undefined, config: string | undefined) {
   const connection = new MemoryConnection({
     onRequest({ code }) {
       const text = code === RequestCode.GET_BROKER_CONFIG ? config : info;
       return text === undefined
-        ? { code: 1, remark: "refused" }
-        : { code: 0, body: new TextEncoder().encode(text) };
+        ? { code: ResponseCode.SYSTEM_ERROR, remark: "refused" }
+        : { code: ResponseCode.SUCCESS, body: new TextEncoder().encode(text) };
     },
   });
   const request = (_: string, asked: Parameters<typeof connection.request>[0]) =>
@@ -24,7 +25,7 @@ function broker(info: string | undefined, config: string | undefined) {
   return { client: { request }, brokerName: "broker-a" };
 }
 
-test("a master is there when it answers by its name, and does its work", async () => {
+test("a master is alive if it has the right name and is active", async () => {
   const cases: [info: string | undefined, config: string | undefined, isThere: boolean][] = [
     [ACTIVE, CONFIG, true],
     [`{"table":{}}`, CONFIG, true],
@@ -42,7 +43,7 @@ test("a master is there when it answers by its name, and does its work", async (
   assert.equal(await isNamedMasterAt(broker(ACTIVE, undefined), "m"), false);
 });
 
-test("who can't be reached, or hangs, is not there", async () => {
+test("an unreachable or hanging master is not alive", async () => {
   const request = () => Promise.reject(new RemotingIoError("no answer within 2000 ms"));
   assert.equal(await isMasterAt({ client: { request }, brokerName: "broker-a" }, "m"), false);
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Two masters, and a slave of one that does its work while that is away, over real sockets. */
+/** Two masters, and a slave that can act for one of them, over real sockets. */
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { messagesOf } from "../../../src/client/received_message.ts";
@@ -9,7 +9,7 @@ import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { type BrokerSet, type Member, newBrokerSet } from "../../harness/broker_set.ts";
 import { eventually } from "../../harness/until.ts";
 
-/** Generous: a busy machine. */
+/** Allows for a busy machine. */
 export const TIMEOUT_MS = 300_000;
 export const QUEUE_COUNT = 2;
 
@@ -19,33 +19,32 @@ const ACTING = [
   "brokerHeartbeatInterval=100",
   "brokerNotActiveTimeoutMillis=1000",
   "syncBrokerMemberGroupPeriod=100",
-  // all but the first are long enough for a master to be stopped before
+  // Every level but the first leaves enough time to stop a master.
   "messageDelayLevel=1s 5s 5s 6s",
   "timerPrecisionMs=100",
 ];
 
-/** With these, producers are asked soon. */
+/** Settings for early transaction checks. */
 export const ASKING_SOON = ["transactionTimeOut=300", "transactionCheckInterval=300"];
-/** Properties of a half about which its producer may be asked after a second. */
+/** Properties of a half message that may be checked after a second. */
 export const HALF = { TRAN_MSG: "true", PGROUP: "transactions", CHECK_IMMUNITY_TIME_IN_SECONDS: "1" };
 
 export interface TwoSets {
   set: BrokerSet;
-  /** Of the set. */
   master: Member;
   slave: Member;
   /** The master of the other set. */
   other: Member;
 }
 
-/** A test's function that runs with two sets of its own. */
+/** Wraps a test with two fresh replica sets. */
 export function withTwoSets(run: (sets: TwoSets) => Promise<void>, ...pairs: string[]): () => Promise<void> {
   return async () => {
     const set = await newBrokerSet(...ACTING, ...pairs);
     try {
       const { master, slave } = set;
       const other = await set.member("other", "brokerName=broker-b");
-      // until it is stopped it asks about no transaction, however long that takes: others are to
+      // This master never checks transactions, so every check comes from another broker.
       await master.start({}, "transactionCheckInterval=3600000");
       for (const member of [slave, other]) await member.start();
       for (const member of [master, other]) await member.admin.createTopic("T", QUEUE_COUNT);
@@ -56,11 +55,11 @@ export function withTwoSets(run: (sets: TwoSets) => Promise<void>, ...pairs: str
   };
 }
 
-/** Resolves when the slave has what its master has, and what the master says of its progress. */
+/** Resolves when the slave has its master's log and progress. */
 export async function followed(set: BrokerSet, isSo = () => Promise.resolve(true)): Promise<void> {
   let rounds = 0;
   await eventually(async () => {
-    // a message of an unknown topic has the tables copied now; progress is believed when the log has come
+    // A message for an unknown topic triggers a metadata copy, which applies once the log has caught up.
     const topic = `New_${performance.now()}`.replace(".", "_");
     await set.send(set.master, topic);
     await set.caughtUp();
@@ -69,7 +68,7 @@ export async function followed(set: BrokerSet, isSo = () => Promise.resolve(true
   });
 }
 
-/** Stops the master when its slave has all of its log. @returns where that ends */
+/** Stops the master once its slave has caught up. @returns the end of the log */
 export async function stopMaster({ master, slave, caughtUp }: BrokerSet): Promise<number> {
   await caughtUp();
   const end = await slave.logEnd();
@@ -77,13 +76,13 @@ export async function stopMaster({ master, slave, caughtUp }: BrokerSet): Promis
   return end;
 }
 
-/** Resolves when the master is back, and its slave does its work no longer. */
+/** Resolves when the master is back and its slave has stopped acting. */
 export async function returnMaster(set: BrokerSet): Promise<void> {
   await set.master.start();
   await eventually(async () => !await isActing(set));
 }
 
-/** Of transactions; both masters know it. */
+/** A transactional producer known to both masters. */
 export async function newProducer(set: BrokerSet, decide: ProducerOptions["decide"]): Promise<Producer> {
   const producer = new Producer({ nameServers: set.nameServer.address, group: HALF.PGROUP, decide });
   for (let i = 0; i < 2 * QUEUE_COUNT; i++) await producer.send({ topic: "T", body: "plain" });
@@ -125,7 +124,7 @@ export const send = (set: BrokerSet, body: string, properties: Record<string, st
     header: { bornTimestamp: String(Date.now()) },
   });
 
-/** Ends it as a killed process does: what is on the disk is what was there at this moment. */
+/** Simulates a kill: the disk keeps its content of this moment. */
 export async function kill(set: BrokerSet, member: Member): Promise<void> {
   const kept = join(set.directory, "kept");
   cpSync(member.store, kept, { recursive: true });

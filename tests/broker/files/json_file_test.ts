@@ -29,7 +29,7 @@ const fillDisk = (files: MemoryFiles) => files.fail({ operation: "create", code:
 const load = (file: JsonFile) => file.load((object) => object.a);
 
 describe("JsonFile.load()", () => {
-  test("gives nothing where there is neither file nor backup", () => {
+  test("returns undefined without a file or backup", () => {
     assert.equal(load(setUp().file), undefined);
   });
 
@@ -45,7 +45,7 @@ describe("JsonFile.load()", () => {
     }
   });
 
-  test("reads the backup where the file's content means nothing", () => {
+  test("reads the backup if the content is invalid", () => {
     const { file } = setUp({ [PATH]: `{"a":"x"}`, [BACKUP]: `{"a":1}` });
     const value = file.load((object) => {
       if (typeof object.a !== "number") throw new MalformedError("a is no number");
@@ -54,7 +54,7 @@ describe("JsonFile.load()", () => {
     assert.equal(value, 1);
   });
 
-  test("fails where something is there but nothing can be read", () => {
+  test("fails if neither the file nor its backup is readable", () => {
     for (
       const content of [
         { [PATH]: "{" },
@@ -72,13 +72,13 @@ describe("JsonFile.load()", () => {
     }
   });
 
-  test("does not take the backup for a file that only this process can't open", () => {
+  test("does not fall back to the backup on an access error", () => {
     for (const code of ["EACCES", "EMFILE"] as const) {
       const { file, files } = setUp({ [PATH]: `{"a":2}`, [BACKUP]: `{"a":1}` });
       const fault = files.fail({ operation: "read", code, path: /table\.json$/, times: 1 });
       assert.throws(() => load(file), (error) => {
         assert.ok(error instanceof ConfigFileError);
-        assert.match(error.message, new RegExp(`table\\.json: it is there, .*${code}`));
+        assert.match(error.message, new RegExp(`table\\.json: this process can't open it .*${code}`));
         return true;
       });
       assert.equal(fault.hits, 1);
@@ -86,7 +86,7 @@ describe("JsonFile.load()", () => {
     }
   });
 
-  test("takes an empty file without backup for an empty table", () => {
+  test("treats an empty file without a backup as an empty table", () => {
     assert.equal(load(setUp({ [PATH]: "" }).file), undefined);
   });
 
@@ -100,7 +100,7 @@ describe("JsonFile.load()", () => {
 });
 
 describe("JsonFile.write()", () => {
-  test("keeps the content before as backup", () => {
+  test("keeps the previous content as backup", () => {
     const { file, files } = setUp();
     file.write({ a: 1 });
     assert.equal(files.stat(BACKUP), undefined);
@@ -131,7 +131,7 @@ describe("JsonFile.write()", () => {
 });
 
 describe("JsonFile.writeSoon()", () => {
-  test("writes once what there is at the end of the turn", async () => {
+  test("coalesces the changes of one turn", async () => {
     const { file, files, clock } = setUp();
     let value = 1;
     file.writeSoon(() => ({ a: value }));
@@ -143,7 +143,7 @@ describe("JsonFile.writeSoon()", () => {
     assert.equal(clock.timerCount, 0);
   });
 
-  test("writes again what has changed while it was written", async () => {
+  test("writes again after a change during the write", async () => {
     const { file, clock, files } = setUp();
     let value = 1;
     file.writeSoon(() => ({ a: value }));
@@ -157,7 +157,7 @@ describe("JsonFile.writeSoon()", () => {
     await until(() => !file.isPending);
   });
 
-  test("gives way to a write() that comes while it writes", async () => {
+  test("is superseded by a concurrent write()", async () => {
     const { file, clock, files } = setUp();
     file.writeSoon(() => ({ a: 1 }));
     clock.advance(0);
@@ -167,7 +167,7 @@ describe("JsonFile.writeSoon()", () => {
     assert.equal(textOf(files, PATH), `{"a":2}`);
   });
 
-  test("waits for ten times as long as the last write took, so that a large table leaves time for others", async () => {
+  test("waits ten times as long as the last write took", async () => {
     const { file, files, clock } = setUp();
     const slow = (a: number) => ({
       get a() {
@@ -183,7 +183,7 @@ describe("JsonFile.writeSoon()", () => {
     await textIs(files, `{"a":2}`);
   });
 
-  test("tries again after a failure, with what there is then", async () => {
+  test("retries with the latest content after a failure", async () => {
     const { file, files, clock } = setUp();
     let value = 1;
     const full = fillDisk(files);
@@ -210,7 +210,7 @@ describe("JsonFile.writeSoon()", () => {
     assert.equal(textOf(files, PATH), `{"a":3}`);
   });
 
-  test("leaves nothing behind that was under way when flush() resolves", async () => {
+  test("has no write in flight when flush() resolves", async () => {
     const { file, files, clock } = setUp();
     file.writeSoon(() => ({ a: 1 }));
     clock.advance(0);
@@ -221,7 +221,7 @@ describe("JsonFile.writeSoon()", () => {
     assert.deepEqual(files.list("/store/config"), ["table.json"]);
   });
 
-  test("is still owed after a write() that failed", async () => {
+  test("stays pending after a failed write()", async () => {
     const { file, files, clock } = setUp();
     file.writeSoon(() => ({ a: 1 }));
     const full = fillDisk(files);
@@ -233,7 +233,7 @@ describe("JsonFile.writeSoon()", () => {
 });
 
 describe("JsonFile.writeInPieces()", () => {
-  test("joins the pieces and keeps the content before as backup", async () => {
+  test("joins the pieces and keeps the previous content as backup", async () => {
     const { file, files } = setUp({ [PATH]: `{"a":1}` });
     await file.writeInPieces([`{"a":`, `"ü`, `"}`]);
     assert.equal(textOf(files, PATH), `{"a":"ü"}`);
@@ -260,7 +260,7 @@ describe("JsonFile.writeInPieces()", () => {
     assert.deepEqual(files.list("/store/config"), ["table.json"]);
   });
 
-  test("leaves the loop free between pieces that take long", async () => {
+  test("yields to the event loop between slow pieces", async () => {
     const { file, clock } = setUp();
     const order: string[] = [];
     function* pieces() {
@@ -275,7 +275,7 @@ describe("JsonFile.writeInPieces()", () => {
     assert.deepEqual(order, ["first", "somebody else", "second"]);
   });
 
-  test("replaces nothing that write() has written since the call", async () => {
+  test("does not overwrite a later write()", async () => {
     const { file, files } = setUp();
     const calls = [file.writeInPieces([`{"a":1}`]), file.writeInPieces([`{"a":2}`])];
     file.write({ a: 3 });

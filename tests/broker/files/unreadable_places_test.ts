@@ -33,7 +33,7 @@ function places(): UnreadablePlaces {
   return new UnreadablePlaces({ files, clock, store, ...directories });
 }
 
-/** Reads a place once a second for so long. @returns after how many seconds it was given up */
+/** Fails a read once a second. @returns the seconds until the record was skipped */
 function failFor(seconds: number, at = 4096, error: unknown = BROKEN): number | undefined {
   for (let second = 0; second < seconds; second++, clock.advance(1000)) {
     if (watch.givesUp(recordPlace("a message", at), error)) return second;
@@ -41,11 +41,11 @@ function failFor(seconds: number, at = 4096, error: unknown = BROKEN): number | 
   return undefined;
 }
 
-test("a place is given up when it could not be read for a minute, however often that was tried", () => {
+test("a record is skipped only after a minute of failures", () => {
   assert.equal(failFor(100), 60);
 });
 
-test("a place is given up after ten tries at the earliest, however long that takes", () => {
+test("a record is skipped only after ten attempts", () => {
   let tries = 0;
   do {
     tries++;
@@ -74,14 +74,14 @@ test("what may pass gives nothing up", () => {
   assert.equal(files.stat(FILE), undefined);
 });
 
-test("failures that lie far apart are not added up", () => {
+test("failures far apart don't accumulate", () => {
   for (let i = 0; i < 30; i++) {
     assert.equal(watch.givesUp(recordPlace("a message", 4096), BROKEN), false);
     clock.advance(700_000);
   }
 });
 
-test("what lies right behind a place that was given up takes ten tries, but no minute of its own", () => {
+test("a record next to a skipped one needs ten attempts but no further minute", () => {
   failFor(100);
   assert.equal(failFor(100, 4096 + 200), 9);
   assert.equal(failFor(100, 4096 + 200 + (64 << 10) + 1), 60, "another place");
@@ -89,7 +89,7 @@ test("what lies right behind a place that was given up takes ten tries, but no m
   assert.equal(watch.givesUp(entry, BROKEN), false);
 });
 
-test("nothing is given up while the store refuses messages, or the disk takes no note of it", () => {
+test("nothing is skipped while the store is unwritable or the skip can't be recorded", () => {
   store.refusal = { reason: "SYNC_FAILED" };
   assert.equal(failFor(200), undefined);
   store.refusal = undefined;
@@ -102,15 +102,15 @@ test("nothing is given up while the store refuses messages, or the disk takes no
   assert.notEqual(failFor(200), undefined);
 });
 
-test("what was given up is told with its place and what to do, and stands in a file that the next start names", async () => {
+test("a skip is logged with its location and remedy, and reported at the next start", async () => {
   const lines = await logged(() => void failFor(100));
   assert.equal(lines.length, 1);
-  for (const part of ["a message", "4096 of the CommitLog", "EIO", "left out", "slave"]) {
+  for (const part of ["a message", "4096 of the CommitLog", "EIO", "skipping it", "slave"]) {
     assert.ok(lines[0].includes(part), lines[0]);
   }
   failFor(100, 1 << 20);
   const noted = JSON.parse(new TextDecoder().decode(files.read(FILE))).places;
   assert.deepEqual(noted.map(({ at }: { at: number }) => at), [4096, 1 << 20]);
   const next = await logged(() => void places());
-  assert.ok(next[0].includes("2 records") && next[0].includes(FILE), next[0]);
+  assert.ok(next[0].includes("2 unreadable records") && next[0].includes(FILE), next[0]);
 });

@@ -47,7 +47,7 @@ function started() {
   return { groups, settings, removed, ask, update, updateList };
 }
 
-test("UPDATE_AND_CREATE_SUBSCRIPTIONGROUP makes a group with Apache's defaults for what is left out", async () => {
+test("UPDATE_AND_CREATE_SUBSCRIPTIONGROUP fills in Apache's defaults", async () => {
   const { groups, update } = started();
   const made = await update({ groupName: "G", consumeBroadcastEnable: false, retryMaxTimes: 3 });
   assert.equal(made.code, ResponseCode.SUCCESS);
@@ -68,7 +68,7 @@ test("a group's name and attributes must be legal", async () => {
   assert.equal(groups.has("G"), false);
 });
 
-test("a list of groups is made, or none of them", async () => {
+test("a list of groups is created atomically", async () => {
   const { groups, updateList } = started();
   assert.equal(
     (await updateList({ groupName: "A" }, { groupName: "B 1" })).code,
@@ -79,7 +79,7 @@ test("a list of groups is made, or none of them", async () => {
   assert.deepEqual([groups.has("A"), groups.has("B")], [true, true]);
 });
 
-test("GET_SUBSCRIPTIONGROUP_CONFIG makes the group where look-ups may, as at Apache's", async () => {
+test("GET_SUBSCRIPTIONGROUP_CONFIG auto-creates the group, as Apache does", async () => {
   const { groups, settings, ask } = started();
   const get = (group: string) => ask(RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, { group });
   assert.deepEqual(await get("G"), {
@@ -94,7 +94,7 @@ test("GET_SUBSCRIPTIONGROUP_CONFIG makes the group where look-ups may, as at Apa
   assert.equal(groups.has("G"), true);
 });
 
-test("DELETE_SUBSCRIPTIONGROUP forgets positions only if it is told to", async () => {
+test("DELETE_SUBSCRIPTIONGROUP removes offsets only on request", async () => {
   const { groups, removed, ask, update } = started();
   await update({ groupName: "G" });
   const remove = (fields: Fields) => ask(RequestCode.DELETE_SUBSCRIPTIONGROUP, fields);
@@ -105,7 +105,7 @@ test("DELETE_SUBSCRIPTIONGROUP forgets positions only if it is told to", async (
   assert.deepEqual(removed, ["offsets of G", "statistics of G"]);
 });
 
-test("GET_ALL_SUBSCRIPTIONGROUP_CONFIG gives all groups, or the part that is asked for", async () => {
+test("GET_ALL_SUBSCRIPTIONGROUP_CONFIG returns all groups or the requested page", async () => {
   const { groups, ask } = started();
   groups.setReadForbidden("TOOLS_CONSUMER", "T", true);
   const all = await ask(RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG);

@@ -72,7 +72,7 @@ describe("Groups.open()", () => {
     }
   });
 
-  test("fails where the table can't be read", () => {
+  test("fails if the table can't be read", () => {
     const { files, reopen } = setUp();
     files.replace(PATH, new TextEncoder().encode(`{"subscriptionGroupTable":"x"}`));
     assert.throws(reopen, ConfigFileError);
@@ -80,7 +80,7 @@ describe("Groups.open()", () => {
 });
 
 describe("Groups.find()", () => {
-  test("makes a group with defaults, written at the end of the turn", async () => {
+  test("creates a group with defaults, written at the end of the turn", async () => {
     const { groups, clock, files, reopen } = setUp();
     assert.deepEqual(groups.find("g1"), groupConfig("g1"));
     groups.find("g2");
@@ -92,7 +92,7 @@ describe("Groups.find()", () => {
     assert.equal(reopen().has("g1") && reopen().has("g2"), true);
   });
 
-  test("makes none where that is forbidden, but those of the system", () => {
+  test("creates only system groups if auto-creation is off", () => {
     const { groups, settings } = setUp();
     settings.autoCreateGroup = false;
     assert.equal(groups.find("g"), undefined);
@@ -103,13 +103,13 @@ describe("Groups.find()", () => {
     assert.notEqual(groups.find("CID_RMQ_SYS_x"), undefined);
   });
 
-  test("makes none with a name that no group may have", () => {
+  test("creates no group with an invalid name", () => {
     const { groups } = setUp();
     for (const name of ["", " ", "bad name", "g".repeat(121)]) assert.equal(groups.find(name), undefined);
     assert.notEqual(groups.find("g".repeat(120)), undefined);
   });
 
-  test("stops at a number that no one reaches but by malice, which administrators may pass", () => {
+  test("stops at a limit that does not apply to administrators", () => {
     const { groups } = setUp(undefined, { maxAutoCreated: 10 });
     const made = Array.from({ length: 5 }, (_, i) => groups.find(`g${i}`));
     assert.equal(groups.table.groups.size, 10);
@@ -118,7 +118,7 @@ describe("Groups.find()", () => {
     assert.equal(groups.table.groups.size, 11);
   });
 
-  test("is not asked by get() and has()", () => {
+  test("is not called by get() and has()", () => {
     const { groups } = setUp();
     assert.equal(groups.get("g"), undefined);
     assert.equal(groups.has("g"), false);
@@ -126,7 +126,7 @@ describe("Groups.find()", () => {
 });
 
 describe("Groups.update()", () => {
-  test("is durable and moves the version", () => {
+  test("is durable and advances the version", () => {
     const { groups, reopen } = setUp();
     groups.update(groupConfig("a", { retryMaxTimes: 3 }), groupConfig("b"));
     assert.equal(groups.dataVersion.counter, 1);
@@ -136,7 +136,7 @@ describe("Groups.update()", () => {
     assert.equal(groups.dataVersion.counter, 1);
   });
 
-  test("keeps attributes that are not named, and refuses unknown ones", () => {
+  test("keeps attributes that are not named, and rejects unknown ones", () => {
     const { groups } = setUp();
     groups.update(groupConfig("a", { attributes: new Map([["+priority.factor", "7"]]) }));
     groups.update(groupConfig("a", { retryMaxTimes: 3 }));
@@ -164,7 +164,7 @@ describe("Groups.update()", () => {
 });
 
 describe("Groups.delete()", () => {
-  test("is durable and takes along what was forbidden", () => {
+  test("is durable and removes the group's forbidden topics", () => {
     const { groups, reopen } = setUp("5.4.0");
     assert.equal(groups.delete("GroupA"), true);
     assert.equal(groups.delete("GroupA"), false);
@@ -190,7 +190,7 @@ describe("Groups.setReadForbidden()", () => {
     assert.equal(groups.table.forbidden.size, 0);
   });
 
-  test("changes nothing where it is so already", () => {
+  test("is idempotent", () => {
     const { groups, files } = setUp();
     groups.setReadForbidden("g", "a", false);
     groups.setReadForbidden("g", "a", true);
@@ -199,7 +199,7 @@ describe("Groups.setReadForbidden()", () => {
     assert.equal(groups.dataVersion.counter, 1);
   });
 
-  test("leaves bits alone that it does not know", () => {
+  test("preserves unknown bits", () => {
     const { files, reopen } = setUp();
     files.replace(
       PATH,

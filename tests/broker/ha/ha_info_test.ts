@@ -15,7 +15,7 @@ function ask(options: HaInfoOptions, fields: Record<string, string>) {
   return new MemoryConnection().ask(dispatch, { code: RequestCode.EXCHANGE_BROKER_HA_INFO, fields });
 }
 
-test("a slave answers its master when it has done its last work for it", async () => {
+test("a slave responds once it has stopped acting as master", async () => {
   const told: AnnouncedMaster[] = [];
   let end = () => {};
   const onAnnounced = (master: AnnouncedMaster) => {
@@ -30,7 +30,7 @@ test("a slave answers its master when it has done its last work for it", async (
   assert.equal((await answered).code, ResponseCode.SUCCESS);
 });
 
-test("a master tells of itself, and is not told of others", async () => {
+test("a master reports its own details and ignores announcements", async () => {
   const onAnnounced = () => assert.fail("told");
   for (const fields of [{ masterHaAddress: "" }, { masterHaAddress: "10.0.0.9:1" }]) {
     const answer = await ask({ own: () => MASTER, onAnnounced }, fields);
@@ -39,7 +39,7 @@ test("a master tells of itself, and is not told of others", async () => {
   }
 });
 
-test("a slave has nothing to tell", async () => {
+test("a slave has no details to report", async () => {
   const { code, fields } = await ask({ own: undefined, onAnnounced: () => assert.fail("told") }, {});
   assert.equal(code, ResponseCode.SUCCESS);
   assert.equal(fields, undefined);

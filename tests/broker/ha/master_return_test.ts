@@ -16,6 +16,7 @@ import { RemotingIoError } from "../../../src/remoting/errors.ts";
 import { asBuffer, measureRecord, writeRecord } from "../../../src/protocol/message/record.ts";
 import { encodeTimerCheckpoint } from "../../../src/store/timer/timer_checkpoint.ts";
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { logged } from "../../harness/logged.ts";
 import { draft } from "../../harness/store.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -25,24 +26,24 @@ import { SYSTEM_TOPICS } from "../../harness/system_topics.ts";
 
 const SLAVE = "10.0.0.2:10911";
 
-/** What a slave answers; absent: nothing at all. */
+/** A slave's responses; undefined for an unresponsive slave. */
 interface SlaveTells {
   log?: [minOffset: number, maxOffset: number];
-  /** Absent: it is of the master's set. */
+  /** Defaults to the master's. */
   brokerName?: string;
-  /** Lines of its configuration beside what every slave here has. */
+  /** Extra configuration lines. */
   configuration?: string;
-  /** What it says of itself now; absent: nothing, as brokers of 4.9. */
+  /** Its role at run time; 4.9 reports none. */
   isMaster?: boolean;
-  /** When it was made the master in another one's place. */
+  /** When it was promoted. */
   promotedMs?: number;
   offsets?: string;
   topics?: string;
   delays?: string;
   checkpoint?: Uint8Array;
-  /** Of each queue. */
+  /** The end offset of every queue. */
   queueEnd?: number;
-  /** Its log has another message here; absent: it has the same ones. */
+  /** The offset at which its log differs, if any. */
   otherFrom?: number;
 }
 
@@ -79,13 +80,15 @@ function master(ownEnd: number, given: Partial<MasterReturnOptions> = {}) {
     if (code === RequestCode.VIEW_MESSAGE_BY_ID) {
       const at = Number(fields!.offset);
       return {
-        code: 0,
+        code: ResponseCode.SUCCESS,
         body: Uint8Array.of(tells.otherFrom !== undefined && at >= tells.otherFrom ? 255 : at),
       };
     }
-    if (code === RequestCode.GET_MAX_OFFSET) return { code: 0, fields: { offset: `${tells.queueEnd}` } };
+    if (code === RequestCode.GET_MAX_OFFSET) {
+      return { code: ResponseCode.SUCCESS, fields: { offset: `${tells.queueEnd}` } };
+    }
     if (code === RequestCode.GET_TIMER_CHECK_POINT && tells.checkpoint) {
-      return { code: 0, body: tells.checkpoint };
+      return { code: ResponseCode.SUCCESS, body: tells.checkpoint };
     }
     const text = code === RequestCode.GET_BROKER_RUNTIME_INFO
       ? JSON.stringify({
@@ -108,7 +111,7 @@ function master(ownEnd: number, given: Partial<MasterReturnOptions> = {}) {
         tells.configuration ?? "brokerRole=SLAVE"
       }\n`
       : "{}";
-    return { code: 0, body: new TextEncoder().encode(text) };
+    return { code: ResponseCode.SUCCESS, body: new TextEncoder().encode(text) };
   };
   const options: MasterReturnOptions = {
     ...{
@@ -164,14 +167,14 @@ function master(ownEnd: number, given: Partial<MasterReturnOptions> = {}) {
   };
 }
 
-test("the end of the log that a slave has is fetched", async () => {
+test("the missing tail of the log is fetched from a slave", async () => {
   const { options, slaves, fetched } = master(1000);
   slaves.set(SLAVE, { log: [0, 1500] });
   await returnToService(options);
   assert.deepEqual(fetched, [1500]);
 });
 
-test("a slave that has no more is only asked for positions", async () => {
+test("a slave that is not ahead is only asked for offsets", async () => {
   const { options, slaves, fetched, offsets } = master(1000);
   offsets.commit("g", "T", 0, 10);
   offsets.commit("g", "T", 1, 10);
@@ -190,7 +193,7 @@ test("a slave that has no more is only asked for positions", async () => {
   assert.equal(offsets.query("g", "gone", 0), -1);
 });
 
-test("a master does not start beside its former slave that was made the master", async () => {
+test("a master does not start beside its former slave that was promoted", async () => {
   for (const slaveEnd of [1500, 1000, 900]) {
     const { options, slaves, fetched } = master(1000);
     slaves.set(SLAVE, { log: [0, slaveEnd], configuration: "brokerClusterName=C\nbrokerRole=SYNC_MASTER" });
@@ -198,7 +201,7 @@ test("a master does not start beside its former slave that was made the master",
     slaves.delete(SLAVE);
     await assert.rejects(
       returnToService(options),
-      /it may have messages that are not here.*--give-up-slave-log/,
+      /it may have messages that are missing here.*--give-up-slave-log/,
     );
     assert.deepEqual(fetched, []);
     slaves.set(SLAVE, { log: [0, slaveEnd] });
@@ -209,7 +212,7 @@ test("a master does not start beside its former slave that was made the master",
   }
 });
 
-test("what a slave is counts, not what its configuration says of its next start", async () => {
+test("a slave's running role counts, not its configured one", async () => {
   const { options, slaves, fetched } = master(1000);
   slaves.set(SLAVE, { log: [0, 1500], configuration: "brokerRole=SYNC_MASTER", isMaster: false });
   await returnToService(options);
@@ -218,15 +221,18 @@ test("what a slave is counts, not what its configuration says of its next start"
   await assert.rejects(returnToService(options), /is the master of broker-a now/);
 });
 
-test("a master starts beside the one in whose place it was made the master, and takes nothing from it", async () => {
+test("a master starts beside the master it replaced and takes nothing from it", async () => {
   const { options, slaves, fetched } = master(1000, { isFormerMaster: (address) => address === SLAVE });
   slaves.set(SLAVE, { log: [0, 1500], configuration: "brokerClusterName=C\nbrokerRole=SYNC_MASTER" });
   const lines = await logged(() => returnToService(options));
-  assert.match(lines.join(), /10\.0\.0\.2:10911 runs still as the master of broker-a.*stop that one/);
+  assert.match(
+    lines.join(),
+    /10\.0\.0\.2:10911 is still running as the master of broker-a.*stop the old master/,
+  );
   assert.deepEqual(fetched, []);
 });
 
-test("a master does not start beside its successor that has the address of the one before", async () => {
+test("a master does not start beside a successor at its predecessor's address", async () => {
   const { options, slaves } = master(1000, { isFormerMaster: () => true, promotedMs: 2000 });
   const configuration = "brokerClusterName=C\nbrokerRole=SYNC_MASTER";
   for (const promotedMs of [undefined, 1000]) {
@@ -237,7 +243,7 @@ test("a master does not start beside its successor that has the address of the o
   await assert.rejects(returnToService(options), /is the master of broker-a now/);
 });
 
-test("a slave that goes while its tables are asked for does not keep the master from starting", async () => {
+test("a slave that fails during the table queries does not prevent the start", async () => {
   const { options, slaves, fetched } = master(1000);
   slaves.set(SLAVE, {
     log: [0, 1500],
@@ -246,11 +252,11 @@ test("a slave that goes while its tables are asked for does not keep the master 
     },
   });
   const lines = await logged(() => returnToService(options));
-  assert.match(lines.at(-1)!, /the slave 10\.0\.0\.2:10911 .*the connection was closed/);
+  assert.match(lines.at(-1)!, /from slave 10\.0\.0\.2:10911: the connection was closed/);
   assert.deepEqual(fetched, [1500]);
 });
 
-test("a master with a new disk knows how far groups are, though the slave goes as soon as the log is here", async () => {
+test("a master with a new disk has consumer offsets even if the slave fails right after the fetch", async () => {
   const { options, slaves, offsets, fetched } = master(0);
   slaves.set(SLAVE, {
     log: [0, 1500],
@@ -263,7 +269,7 @@ test("a master with a new disk knows how far groups are, though the slave goes a
   assert.equal(offsets.query("g", "T", 0), 7);
 });
 
-test("who has a slave's address now is no slave where it is the master of another cluster", async () => {
+test("a master of another cluster at a slave's address is ignored", async () => {
   const { options, slaves, fetched } = master(1000);
   slaves.set(SLAVE, { log: [0, 1500], configuration: "brokerClusterName=other\nbrokerRole=SYNC_MASTER" });
   await returnToService(options);
@@ -277,7 +283,7 @@ test("who has a slave's address now is no slave where it is the master of anothe
   assert.deepEqual(fetched, [1500], "a slave that was told its master's address");
 });
 
-test("who has a slave's old address now is no member where it has the same names, but another log from the start", async () => {
+test("a broker with the same names but an unrelated log at a slave's old address is ignored", async () => {
   const asMaster = "brokerClusterName=C\nbrokerRole=SYNC_MASTER";
   for (const configuration of ["brokerRole=SLAVE", asMaster]) {
     const { options, slaves, fetched } = master(1000, { remembered: [SLAVE] });
@@ -292,7 +298,7 @@ test("who has a slave's old address now is no member where it has the same names
   await assert.rejects(returnToService(options), /is the master of broker-a now/, "its log has parted later");
 });
 
-test("a slave that is waited for is found where name servers show it meanwhile", async () => {
+test("an awaited slave is found at its new address", async () => {
   const before = "10.0.0.9:10911";
   const another: SlaveTells = { log: [0, 900], brokerName: "broker-b" };
   for (const atOldAddress of [undefined, another]) {
@@ -319,7 +325,7 @@ test("a slave that is waited for is found where name servers show it meanwhile",
   }
 });
 
-test("a position in a topic that was deleted here does not come back from a slave that does not know of it", async () => {
+test("a stale slave does not restore offsets of a deleted topic", async () => {
   const { options, slaves, offsets } = master(1000);
   offsets.commit("g", "T", 0, 50);
   const before = JSON.stringify(offsets.dataVersion.toJson());
@@ -329,7 +335,7 @@ test("a position in a topic that was deleted here does not come back from a slav
   assert.equal(offsets.query("g", "T", 0), -1);
 });
 
-test("a position that was cloned here stays where the slave does not know of it", async () => {
+test("a stale slave does not undo a cloned offset", async () => {
   const { options, slaves, offsets } = master(1000);
   offsets.commit("from", "T", 0, 5);
   offsets.commit("g", "T", 0, 50);
@@ -340,7 +346,7 @@ test("a position that was cloned here stays where the slave does not know of it"
   assert.equal(offsets.query("g", "T", 0), 5);
 });
 
-test("a position in a deleted topic does not come back from a slave of Apache, which keeps it under the new version", async () => {
+test("an Apache slave does not restore offsets of a deleted topic under the new version", async () => {
   const { options, slaves, offsets } = master(1000);
   offsets.commit("g", "T", 0, 50);
   offsets.removeTopic("T");
@@ -354,12 +360,12 @@ test("a position in a deleted topic does not come back from a slave of Apache, w
   assert.equal(offsets.query("g", "T", 0), 50, "a slave that deletes, too, was told by the group itself");
 });
 
-test("nobody waits for an address where name servers have seen only the master: it may have been this one's", async () => {
+test("an address listed only as master is not waited for", async () => {
   const { options } = master(1000, { mayLackEnd: true, masters: [SLAVE] });
   await returnToService(options);
 });
 
-test("who took a master's place may have another address when it is a slave again", async () => {
+test("a temporary master may return as a slave at another address", async () => {
   const other = "10.0.0.3:10911";
   const { options, slaves, fetched } = master(1000, { slaves: [SLAVE, other] });
   slaves.set(SLAVE, { log: [0, 1500], configuration: "brokerClusterName=C\nbrokerRole=SYNC_MASTER" });
@@ -370,7 +376,7 @@ test("who took a master's place may have another address when it is a slave agai
   assert.deepEqual(fetched, [1500]);
 });
 
-test("a master that has lost its table counts on from the version of its slave", async () => {
+test("a master that has lost its table continues from its slave's version", async () => {
   const { options, slaves, offsets } = master(0);
   slaves.set(SLAVE, {
     log: [0, 900],
@@ -380,7 +386,7 @@ test("a master that has lost its table counts on from the version of its slave",
   assert.equal(offsets.dataVersion.counter, 5001);
 });
 
-test("a position that was reset here stays where the slave does not know of it", async () => {
+test("a stale slave does not undo a reset", async () => {
   const { options, slaves, offsets } = master(1000);
   offsets.commit("g", "T", 0, 50);
   const before = offsets.dataVersion;
@@ -399,7 +405,7 @@ test("a position that was reset here stays where the slave does not know of it",
   assert.equal(offsets.query("g", "T", 0), 60, "what the group has consumed since");
 });
 
-test("a position that was reset stays also where a crash had set back the version of the table here", async () => {
+test("a reset survives even if a crash has rewound the table's version", async () => {
   const { options, slaves, offsets, clock } = master(1000);
   const { counter, timestampMs } = offsets.dataVersion;
   const lost = { counter: counter + 10, stateVersion: 0, timestamp: timestampMs + 10 };
@@ -413,7 +419,7 @@ test("a position that was reset stays also where a crash had set back the versio
   assert.equal(offsets.query("g", "T", 0), 5);
 });
 
-test("a position that was reset before this broker was made the master stays where another slave had not heard of it", async () => {
+test("a stale slave does not undo a reset from before the promotion", async () => {
   const { options, slaves, offsets, clock } = master(1000);
   const before = offsets.dataVersion;
   const position = { group: "g", topic: "T", queueId: 0 };
@@ -426,7 +432,7 @@ test("a position that was reset before this broker was made the master stays whe
   assert.deepEqual([offsets.query("g", "T", 0), offsets.query("h", "T", 0)], [5, 7]);
 });
 
-test("a position that was deleted before this broker was made the master is not taken where another slave had not heard of it", async () => {
+test("a stale slave does not restore an offset deleted before the promotion", async () => {
   const { options, slaves, offsets, clock, files } = master(1000);
   const before = offsets.dataVersion.next(clock.nowMs());
   const table = `{"dataVersion":${
@@ -439,7 +445,7 @@ test("a position that was deleted before this broker was made the master is not 
   });
   options.topics.update(topicConfig("U", { readQueueNums: 4, writeQueueNums: 4 }));
   slave.adopt(["T", "U"].map((topic) => ({ group: "g", topic, queueId: 0, offset: 50 })), before);
-  // the topics are made again: one when the slave has seen that it was gone, the other sooner
+  // Recreate the topics: one after the slave has seen the deletion, one before.
   slave.removeTopic("T");
   slave.adopt([], before.next(clock.nowMs()).next(clock.nowMs()));
   await slave.close();
@@ -448,7 +454,7 @@ test("a position that was deleted before this broker was made the master is not 
   assert.deepEqual(["T", "U"].map((topic) => offsets.query("g", topic, 0)), [-1, -1]);
 });
 
-test("what can't be fetched stops the start, with the command that goes on without it", async () => {
+test("a failed fetch stops the start and names the override option", async () => {
   const fetchLog = () => Promise.reject(new Error("the slave is gone"));
   const { options, slaves } = master(1000, { fetchLog });
   slaves.set(SLAVE, { log: [0, 1500] });
@@ -463,7 +469,7 @@ test("what can't be fetched stops the start, with the command that goes on witho
   await assert.rejects(returnToService(older.options), /its log begins at 1200/);
 });
 
-test("a master that could not fetch what it lacks does not start without it the next time either", async () => {
+test("a failed fetch also blocks the next start", async () => {
   const { options, slaves, fetched } = master(1000);
   const { fetchLog } = options;
   slaves.set(SLAVE, { log: [0, 1500] });
@@ -471,9 +477,9 @@ test("a master that could not fetch what it lacks does not start without it the 
   await assert.rejects(returnToService(options), /the slave is gone/);
   options.fetchLog = fetchLog;
   slaves.delete(SLAVE);
-  await assert.rejects(returnToService(options), /10\.0\.0\.2:10911 at 1500 .*--give-up-slave-log/);
+  await assert.rejects(returnToService(options), /10\.0\.0\.2:10911 had it up to 1500 .*--give-up-slave-log/);
   slaves.set(SLAVE, { log: [0, 0] });
-  await assert.rejects(returnToService(options), /no slave that answers has that/);
+  await assert.rejects(returnToService(options), /no reachable slave has that range/);
   slaves.set(SLAVE, { log: [0, 1500] });
   await returnToService(options);
   assert.deepEqual(fetched, [1500]);
@@ -481,7 +487,7 @@ test("a master that could not fetch what it lacks does not start without it the 
   await returnToService(options);
 });
 
-test("what was given up is not missed at the next start", async () => {
+test("a range that was given up does not block the next start", async () => {
   const { options, slaves } = master(1000, {
     fetchLog: () => Promise.reject(new Error("the slave is gone")),
   });
@@ -494,14 +500,14 @@ test("what was given up is not missed at the next start", async () => {
   await returnToService(options);
 });
 
-test("a master without a log is filled from a slave whose oldest messages have expired", async () => {
+test("a master without a log is restored from a slave whose oldest messages have expired", async () => {
   const { options, slaves, fetched } = master(0);
   slaves.set(SLAVE, { log: [1200, 1500] });
   await returnToService(options);
   assert.deepEqual(fetched, [1500]);
 });
 
-test("of slaves that end at the same place, a master without a log takes that which has most", async () => {
+test("of slaves with the same end offset, an empty master picks the longest log", async () => {
   const other = "10.0.0.3:10911";
   const filledFrom: string[] = [];
   const { options, slaves } = master(0, {
@@ -514,7 +520,7 @@ test("of slaves that end at the same place, a master without a log takes that wh
   assert.deepEqual(filledFrom, [other]);
 });
 
-test("a master that was being filled when it was stopped has the slave's tables all the same", async () => {
+test("an interrupted restore keeps the slave's tables", async () => {
   const { options, slaves, fetched } = master(0);
   const { store, fetchLog } = options;
   slaves.set(SLAVE, { log: [0, 1500], delays: '{"offsetTable":{"1":7}}' });
@@ -529,7 +535,7 @@ test("a master that was being filled when it was stopped has the slave's tables 
   assert.deepEqual({ ...options.delayFile.load(({ offsetTable }) => offsetTable) as object }, { "1": 7 });
 });
 
-test("a master that was being filled when it was stopped has queues go on with the slave's numbers all the same", async () => {
+test("an interrupted restore still continues queues at the slave's offsets", async () => {
   const { options, slaves } = master(0);
   const { store, fetchLog } = options;
   const numbers: unknown[] = [];
@@ -548,7 +554,7 @@ test("a master that was being filled when it was stopped has queues go on with t
   assert.deepEqual(numbers, [["T", 0, 40]]);
 });
 
-test("a group that stands in a queue of which nobody knows the number is not taken for a new one", async () => {
+test("a group in a queue with an unknown end is not treated as new", async () => {
   const { options, slaves, offsets } = master(0);
   Object.assign(options.store, { minPhysicalOffset: 600, maxPhysicalOffset: 700, maxOffset: () => 0 });
   slaves.set(SLAVE, { log: [600, 700], offsets: '{"offsetTable":{"T@g":{0:30}}}', queueEnd: 0 });
@@ -556,7 +562,7 @@ test("a group that stands in a queue of which nobody knows the number is not tak
   assert.equal(offsets.query("g", "T", 0), 0);
 });
 
-test("another broker that is now where a slave was is asked for nothing more", async () => {
+test("an unrelated broker at a slave's address gets no further requests", async () => {
   const { options, slaves, fetched, offsets } = master(1000);
   slaves.set(SLAVE, { brokerName: "broker-b", log: [0, 1500], offsets: '{"offsetTable":{"T@g":{0:30}}}' });
   await returnToService(options);
@@ -607,7 +613,7 @@ test("a slave that never answers is given up after half a minute", async () => {
   assert.deepEqual(fetched, []);
 });
 
-test("a master that is to end waits for no slave", async () => {
+test("a stopping master waits for no slave", async () => {
   const stopping = new AbortController();
   const { options, clock } = master(1000, { mayLackEnd: true, stopping: stopping.signal });
   const returning = assert.rejects(returnToService(options), /asked to end/);
@@ -617,7 +623,7 @@ test("a master that is to end waits for no slave", async () => {
   await returning;
 });
 
-test("where slaves may do its work, a master tells them that it is back, and goes on where they have come to", async () => {
+test("with enableSlaveActingMaster, a master announces itself and adopts its slaves' progress", async () => {
   const announcement = {
     ...{ masterHaAddress: "10.0.0.1:1", masterFlushOffset: 0, masterAddress: "10.0.0.1:2" },
     brokerName: "broker-a",
@@ -649,7 +655,7 @@ test("where slaves may do its work, a master tells them that it is back, and goe
   assert.equal(adopted.length, 1);
 });
 
-test("progress in a log that has other messages is not this master's", async () => {
+test("progress from a diverged log is ignored", async () => {
   const announcement = {
     ...{ masterHaAddress: "10.0.0.1:1", masterFlushOffset: 0, masterAddress: "10.0.0.1:2" },
     brokerName: "broker-a",
@@ -684,14 +690,14 @@ test("progress in a log that has other messages is not this master's", async () 
   assert.equal(offsets.query("h", "T", 0), 0);
 });
 
-test("a slave that has not caught up yet is not taken for one with another log", async () => {
+test("a lagging slave is not treated as diverged", async () => {
   const { options, slaves, offsets } = master(1000);
   slaves.set(SLAVE, { log: [0, 10], offsets: '{"offsetTable":{"T@g":{0:30,1:9}}}', otherFrom: 10 });
   assert.deepEqual(await logged(() => returnToService(options)), []);
   assert.deepEqual([0, 1].map((queueId) => offsets.query("g", "T", queueId)), [-1, 9]);
 });
 
-test("what a slave never had is not left out, though it has gone on behind that", async () => {
+test("messages that a slave never had are not skipped", async () => {
   const announcement = {
     ...{ masterHaAddress: "10.0.0.1:1", masterFlushOffset: 0, masterAddress: "10.0.0.1:2" },
     brokerName: "broker-a",
@@ -746,7 +752,7 @@ function timedRecord({ dueMs, storedMs }: { dueMs: number; storedMs: number }): 
   return bytes;
 }
 
-test("one message tells whether the positions of a slave are those of this log, however many there are", async () => {
+test("one record comparison validates any number of offsets", async () => {
   const { options, slaves, asked, offsets } = master(1000);
   const positions = Array.from({ length: 50 }, (_, index) => `"T@g${index}":{0:${index + 1}}`);
   slaves.set(SLAVE, { log: [0, 900], offsets: `{"offsetTable":{${positions.join()}}}` });
@@ -755,14 +761,14 @@ test("one message tells whether the positions of a slave are those of this log, 
   assert.equal(asked.filter((code) => code === RequestCode.VIEW_MESSAGE_BY_ID).length, 1);
 });
 
-test("positions of which the slave's log can tell nothing any more are taken", async () => {
+test("offsets of messages that have expired on the slave are adopted", async () => {
   const { options, slaves, offsets } = master(1000);
   slaves.set(SLAVE, { log: [40, 900], offsets: '{"offsetTable":{"T@g":{0:30}}}', otherFrom: 0 });
   await returnToService(options);
   assert.equal(offsets.query("g", "T", 0), 30);
 });
 
-test("a slave that does nothing for its master is asked for nothing of that", async () => {
+test("a slave that can't act as master is not asked for delivery progress", async () => {
   const { options, slaves, asked } = master(1000);
   slaves.set(SLAVE, { log: [0, 900] });
   await returnToService(options);

@@ -8,6 +8,7 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { OutgoingRequest } from "../../../src/remoting/command.ts";
 import type { RemotingClient } from "../../../src/remoting/client.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
@@ -16,19 +17,19 @@ import { turns } from "../../harness/until.ts";
 const OWN = "10.0.0.1:10911";
 const OTHER = "10.0.0.2:10911";
 
-/** A master at `own`, two name servers, and whatever brokers a test puts somewhere. */
+/** A master at `own`, two name servers, and any brokers that the test adds. */
 function world(knownSlaves: string[] = [], formerMaster?: string, own = OWN) {
   const clock = new ManualClock();
   /** What each name server shows as the master. */
   const shown = new Map([["ns1:9876", own], ["ns2:9876", own]]);
   const brokers = new Map<string, string>();
   const replaced: OtherMaster[] = [];
-  /** Of both logs. */
+  /** The first byte of each log. */
   const firstByte = { here: 1, atOther: 1 };
   const disk = { isReadable: true };
-  /** What the other one tells of the master before it. */
+  /** The predecessor that the other master reports. */
   const told = new Map<string, string>();
-  /** When this one was made the master. */
+  /** When this broker was promoted. */
   const since = { promotedMs: 0 };
   let registrations = 0;
   const answer = (address: string, { code }: OutgoingRequest) => {
@@ -38,15 +39,17 @@ function world(knownSlaves: string[] = [], formerMaster?: string, own = OWN) {
       const group = { cluster: "C", brokerName: "broker-a", brokerAddrs, enableActingMaster: false };
       const clusterAddrTable = new Map([["C", new Set(["broker-a"])]]);
       return {
-        code: 0,
+        code: ResponseCode.SUCCESS,
         body: encodeClusterInfo({ brokerAddrTable: new Map([["broker-a", group]]), clusterAddrTable }),
       };
     }
-    if (code === RequestCode.VIEW_MESSAGE_BY_ID) return { code: 0, body: Uint8Array.of(firstByte.atOther) };
+    if (code === RequestCode.VIEW_MESSAGE_BY_ID) {
+      return { code: ResponseCode.SUCCESS, body: Uint8Array.of(firstByte.atOther) };
+    }
     const body = code === RequestCode.GET_BROKER_CONFIG
       ? new TextEncoder().encode(brokers.get(address))
       : encodeKvTable(new Map([["commitLogMinOffset", "0"], ["commitLogMaxOffset", "1000"], ...told]));
-    return { code: 0, body };
+    return { code: ResponseCode.SUCCESS, body };
   };
   const client = {
     request(address: string, request: OutgoingRequest) {
@@ -106,7 +109,7 @@ const configurationAt = (address: string, more = "brokerId=0\nbrokerRole=SYNC_MA
   return `brokerName=broker-a\nbrokerClusterName=C\nbrokerIP1=${host}\nlistenPort=${port}\n${more}\n`;
 };
 
-test("a master whose slave was made the master gives way, once", async () => {
+test("a master steps down once when its slave is promoted", async () => {
   const { others, shown, brokers, replaced, pass } = world([OTHER]);
   others.start();
   await pass(60);
@@ -119,12 +122,12 @@ test("a master whose slave was made the master gives way, once", async () => {
   assert.deepEqual([replaced, others.count], [[other], 1]);
   assert.match(
     lines[0],
-    /^10\.0\.0\.2:10911, a slave of this broker, 10\.0\.0\.1:10911, was made the master/,
+    /^slave 10\.0\.0\.2:10911 was promoted to master of broker-a, so this broker \(10\.0\.0\.1:10911\)/,
   );
   others.stop();
 });
 
-test("a master gives way also to a slave that has got another address since", async () => {
+test("a master steps down for a promoted slave at a new address", async () => {
   const cases = [
     { count: 1 },
     { count: 0, firstByte: 2 },
@@ -155,8 +158,13 @@ test("a master gives way also to a slave that has got another address since", as
   }
 });
 
-test("two masters of which nobody knows who is right go on, and say so every minute", async () => {
-  for (const [former, what] of [[undefined, /only you can tell/], [OTHER, /stop that one/]] as const) {
+test("two masters without a clear successor keep running and log an error every minute", async () => {
+  for (
+    const [former, what] of [[undefined, /neither has replaced the other/], [
+      OTHER,
+      /stop the old master/,
+    ]] as const
+  ) {
     const { others, shown, brokers, replaced, pass } = world([], former);
     others.start();
     brokers.set(OTHER, configurationAt(OTHER));
@@ -170,7 +178,7 @@ test("two masters of which nobody knows who is right go on, and say so every min
     assert.equal(lines.length, 3, "also while name servers show this one");
     assert.match(
       lines[0],
-      /^broker-a has two masters.*10\.0\.0\.2:10911 runs beside this one, 10\.0\.0\.1:10911/,
+      /^broker-a has two masters.*10\.0\.0\.2:10911 runs beside this broker, 10\.0\.0\.1:10911/,
     );
     assert.match(lines[0], what);
     assert.deepEqual([replaced, others.count], [[], 1]);
@@ -181,7 +189,7 @@ test("two masters of which nobody knows who is right go on, and say so every min
   }
 });
 
-test("an address that is an old one, this broker's own, or another broker's now alarms nobody", async () => {
+test("a stale, own or reassigned address raises no alarm", async () => {
   const { others, shown, brokers, replaced, pass } = world([OTHER]);
   others.start();
   const lines = await logged(async () => {
@@ -199,58 +207,58 @@ test("an address that is an old one, this broker's own, or another broker's now 
   others.stop();
 });
 
-test("a master at the address of a former slave that has another log has replaced nobody", async () => {
+test("a master with an unrelated log at a former slave's address is no successor", async () => {
   const { others, shown, brokers, replaced, firstByte, pass } = world([OTHER]);
   others.start();
   firstByte.atOther = 2;
   brokers.set(OTHER, configurationAt(OTHER));
   shown.set("ns1:9876", OTHER);
   const lines = await logged(() => pass(8));
-  assert.match(lines.join(), /only you can tell/);
+  assert.match(lines.join(), /neither has replaced the other/);
   assert.deepEqual([replaced, others.count], [[], 1]);
-  // it was told other name servers since
+  // It has moved to other name servers.
   shown.set("ns1:9876", OWN);
   await pass(700);
   assert.equal(others.count, 0);
   others.stop();
 });
 
-test("a master that only name servers reach is told of after a while", async () => {
+test("a master that only name servers can reach is reported after a while", async () => {
   const { others, shown, replaced, pass } = world([OTHER]);
   others.start();
   shown.set("ns2:9876", OTHER);
   const lines = await logged(() => pass(200));
   assert.equal(lines.length, 1);
-  assert.match(lines[0], /but does not answer this one/);
+  assert.match(lines[0], /but does not respond/);
   assert.deepEqual([replaced, others.count], [[], 1]);
   others.stop();
 });
 
-test("a slave that was made the master of another cluster has replaced nobody", async () => {
+test("a slave promoted into another cluster is no successor", async () => {
   const { others, shown, brokers, replaced, pass } = world([OTHER]);
   others.start();
-  // its start does not look for a master of this one
+  // Its startup does not check for a master in this cluster.
   brokers.set(OTHER, configurationAt(OTHER).replace("brokerClusterName=C", "brokerClusterName=Staging"));
   shown.set("ns1:9876", OTHER);
   const lines = await logged(() => pass(8));
-  assert.match(lines.join(), /only you can tell/);
+  assert.match(lines.join(), /neither has replaced the other/);
   assert.deepEqual([replaced, others.count], [[], 1]);
   others.stop();
 });
 
-test("another master is told of also where the disk does not give what is to be compared", async () => {
+test("another master is reported even if the local log is unreadable", async () => {
   const { others, shown, brokers, replaced, disk, pass } = world([OTHER]);
   others.start();
   disk.isReadable = false;
   brokers.set(OTHER, configurationAt(OTHER));
   shown.set("ns1:9876", OTHER);
   const lines = await logged(() => pass(8));
-  assert.match(lines.join(), /only you can tell/);
+  assert.match(lines.join(), /neither has replaced the other/);
   assert.deepEqual([replaced, others.count], [[], 1]);
   others.stop();
 });
 
-test("a master that has the address of the one before it does not register again and again", async () => {
+test("a master at its predecessor's address does not keep registering", async () => {
   const { others, registrations, pass } = world([], OWN);
   others.start();
   await pass(60);
@@ -259,7 +267,7 @@ test("a master that has the address of the one before it does not register again
 });
 
 for (const host of ["fd00::2", "[fd00::2]"]) {
-  test(`a master with the address ${host} knows itself under its old one`, async () => {
+  test(`a master at ${host} recognizes itself under its old address`, async () => {
     const { others, shown, brokers, pass } = world([], undefined, "[fd00::2]:10911");
     others.start();
     shown.set("ns2:9876", "[fd00::1]:10911");

@@ -92,7 +92,7 @@ function started() {
 
 const queue = (queueId: number, topic = "T") => JSON.stringify({ brokerName: "b", queueId, topic });
 
-test("GET_CONSUME_STATS tells where a group stands in the queues that can be read", async () => {
+test("GET_CONSUME_STATS reports a group's progress in the read queues", async () => {
   const { offsets, ask } = started();
   offsets.commit("G", "T", 0, 40);
   offsets.commit("G", "T", 1, 5);
@@ -124,7 +124,7 @@ test("GET_CONSUME_STATS leaves out topics that an online group does not subscrib
   assert.deepEqual(await topics({ topicList: "O;nope;T" }), ["O", "T"]);
 });
 
-test("where a group stands in what it popped and comes again is told while it is online, too", async () => {
+test("pop retry topics are reported while the group is online", async () => {
   const { offsets, online, ask } = started();
   offsets.commit("G", "T", 0, 100);
   offsets.commit("G", "%RETRY%G_T", 0, 40);
@@ -136,7 +136,7 @@ test("where a group stands in what it popped and comes again is told while it is
   }
 });
 
-test("GET_BROKER_CONSUME_STATS sums up what all groups have before them, also in queues only read", async () => {
+test("GET_BROKER_CONSUME_STATS sums the lag of all groups, including read-only queues", async () => {
   const { offsets, ask } = started();
   offsets.commit("G", "T", 0, 40);
   offsets.commit("G", "O", 0, 90);
@@ -150,7 +150,7 @@ test("GET_BROKER_CONSUME_STATS sums up what all groups have before them, also in
   assert.equal(ordered.body.totalDiff, 10);
 });
 
-test("where groups stand is read in slices, and others are served in between", async () => {
+test("progress is read without blocking the event loop", async () => {
   const { clock, queues, offsets, ask } = started();
   for (const group of ["G", "H"]) {
     for (const queueId of [0, 1, 2]) offsets.commit(group, "T", queueId, 40);
@@ -172,7 +172,7 @@ test("where groups stand is read in slices, and others are served in between", a
   }
 });
 
-test("groups of a topic are those online and those with positions; topics of a group those with positions", async () => {
+test("a topic's groups are online or have offsets; a group's topics have offsets", async () => {
   const { offsets, online, ask } = started();
   offsets.commit("H", "T", 0, 1);
   offsets.commit("G", "T", 0, 1);
@@ -186,7 +186,7 @@ test("groups of a topic are those online and those with positions; topics of a g
   assert.equal(topics.text, '{"brokerAddr":"10.0.0.1:10911","topicList":["T"]}');
 });
 
-test("QUERY_SUBSCRIPTION_BY_CONSUMER answers what the group wants of the topic, or that it wants nothing", async () => {
+test("QUERY_SUBSCRIPTION_BY_CONSUMER returns the subscription, if any", async () => {
   const { online, ask } = started();
   online.set("G", ["T"]);
   const found = await ask(RequestCode.QUERY_SUBSCRIPTION_BY_CONSUMER, { group: "G", topic: "T" });
@@ -199,7 +199,7 @@ test("QUERY_SUBSCRIPTION_BY_CONSUMER answers what the group wants of the topic, 
   assert.equal(none.text, '{"group":"G","topic":"O"}');
 });
 
-test("QUERY_CONSUME_TIME_SPAN tells how old the next message of each queue is", async () => {
+test("QUERY_CONSUME_TIME_SPAN reports how old the next message of each queue is", async () => {
   const { offsets, ask } = started();
   offsets.commit("G", "T", 0, 40);
   offsets.commit("G", "T", 1, 100);
@@ -219,7 +219,7 @@ test("QUERY_CONSUME_TIME_SPAN tells how old the next message of each queue is", 
   assert.equal(missing.code, ResponseCode.TOPIC_NOT_EXIST);
 });
 
-test("CLONE_GROUP_OFFSET gives one group the positions of another", async () => {
+test("CLONE_GROUP_OFFSET gives one group the offsets of another", async () => {
   const { offsets, online, ask } = started();
   offsets.commit("G", "T", 0, 40);
   offsets.commit("G", "O", 0, 50);
@@ -263,7 +263,7 @@ test("a reset to a time that is not forced only moves a group back", async () =>
   assert.deepEqual([0, 1, 2].map((id) => offsets.query("G", "T", id)), [20, 40, 40]);
 });
 
-test("a reset outside of the queue, or of what does not exist, changes nothing", async () => {
+test("a reset that is out of range or has an unknown target changes nothing", async () => {
   const { offsets, ask } = started();
   const reset = (fields: Fields) =>
     ask(RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, {
@@ -284,7 +284,7 @@ test("a reset outside of the queue, or of what does not exist, changes nothing",
   assert.deepEqual(offsets.topicsOf("G"), []);
 });
 
-test("with useServerSideResetOffset=false the consumers that are online are told", async () => {
+test("with useServerSideResetOffset=false the online consumers are notified", async () => {
   const { offsets, online, members, settings, woken, ask } = started();
   settings.serverSide = false;
   const reset = (isForce: string, language?: number) => {

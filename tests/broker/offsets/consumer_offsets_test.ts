@@ -48,11 +48,11 @@ const open = (files: MemoryFiles) =>
 const golden = (version: string) =>
   readFileSync(new URL(`../../golden/config/${version}/consumerOffset.json`, import.meta.url));
 
-/** Resolves when what timers have begun to write is written. */
+/** Resolves when the periodic write has finished. */
 const settled = (offsets: ConsumerOffsets) => offsets.flush();
 
 describe("ConsumerOffsets", () => {
-  test("answer what was committed, backwards too", () => {
+  test("return the last commit, even a lower one", () => {
     const { offsets } = setUp();
     assert.equal(offsets.query("g", "t", 0), NO_OFFSET);
     offsets.commit("g", "t", 0, 5);
@@ -98,7 +98,7 @@ describe("ConsumerOffsets", () => {
     assert.equal(offsets.pendingReset("g2", "t1", 0), undefined);
   });
 
-  test("are cloned in place of what the other group had", () => {
+  test("replace the target group's offsets when cloned", () => {
     const { offsets } = setUp();
     offsets.commit("from", "t", 0, 5);
     offsets.commit("from", "t", 1, 6);
@@ -114,7 +114,7 @@ describe("ConsumerOffsets", () => {
     assert.equal(offsets.query("to", "t", 0), 9);
   });
 
-  test("that are cloned count, though the group was to begin elsewhere and has not heard of it", () => {
+  test("override a pending reset when cloned", () => {
     const { offsets } = setUp();
     offsets.commit("from", "t", 0, 5);
     offsets.beginAnew("to", "t", 0);
@@ -122,7 +122,7 @@ describe("ConsumerOffsets", () => {
     assert.equal(offsets.pendingReset("to", "t", 0), undefined);
   });
 
-  test("remember what was pulled apart from what was committed", () => {
+  test("track pulled and committed offsets separately", () => {
     const { offsets } = setUp();
     offsets.notePulled("g", "t", 0, 9);
     assert.equal(offsets.pulled("g", "t", 0), 9);
@@ -130,7 +130,7 @@ describe("ConsumerOffsets", () => {
     assert.deepEqual(offsets.groups(), []);
   });
 
-  test("take a reset at once, and give it to one client", () => {
+  test("apply a reset at once and send it to one client", () => {
     const { offsets } = setUp();
     offsets.commit("g", "t", 0, 9);
     offsets.reset("g", "t", 0, 4);
@@ -144,7 +144,7 @@ describe("ConsumerOffsets", () => {
     assert.equal(offsets.takeReset("g", "t", 0), 0);
   });
 
-  test("keep a reset until the client that was told pulls again, and tell of the next one, too", () => {
+  test("keep a reset until the notified client pulls again, and report the next one too", () => {
     const { offsets } = setUp();
     for (let count = 0; count < 2; count++) {
       offsets.reset("g", "t", 0, 4);
@@ -200,7 +200,7 @@ describe("ConsumerOffsets.open()", () => {
     assert.equal(offsets.query("GroupB", "%RETRY%x|y_z-1", 0), 5);
   });
 
-  test("reads offsets beyond what a number can hold as the largest that it can", () => {
+  test("clamps offsets to the safe integer range", () => {
     const { offsets } = setUp(`{"offsetTable":{"t@g":{"0":9223372036854775807}}}`);
     assert.equal(offsets.query("g", "t", 0), Number.MAX_SAFE_INTEGER);
   });
@@ -249,7 +249,7 @@ describe("consumer offsets on disk", () => {
     assert.equal(files.writeCount, 1);
   });
 
-  test("are what JSON readers take, one line for each group and topic", async () => {
+  test("are standard JSON, one line per group and topic", async () => {
     const { offsets, files, clock } = setUp();
     offsets.commit("g", "t", 0, 5);
     offsets.commit("g", "t", 1, 6);
@@ -277,7 +277,7 @@ describe("consumer offsets on disk", () => {
     assert.equal(reopen().query("g9999", "t", 0), 1_000_000);
   });
 
-  test("are tried again at the next interval after a failure", async () => {
+  test("are retried at the next interval after a failure", async () => {
     const { offsets, files, clock, reopen } = setUp();
     const full = files.fail({ operation: "write", code: "ENOSPC", times: Infinity });
     offsets.commit("g", "t", 0, 5);
@@ -306,7 +306,7 @@ describe("consumer offsets on disk", () => {
     assert.equal(files.writeCount, before);
   });
 
-  test("keep the content before as backup", async () => {
+  test("keep the previous content as backup", async () => {
     const { offsets, files } = setUp();
     offsets.commit("g", "t", 0, 5);
     await offsets.flush();
@@ -344,7 +344,7 @@ describe("consumer offsets on disk", () => {
 });
 
 describe("ConsumerOffsets.cutAbove()", () => {
-  test("cuts what is above the end of its queue, and nothing else", async () => {
+  test("clamps only offsets past the end of their queue", async () => {
     const { offsets, reopen } = setUp();
     offsets.commit("g", "t", 0, 100);
     offsets.commit("g", "t", 1, 50);
@@ -364,7 +364,7 @@ describe("ConsumerOffsets.cutAbove()", () => {
     assert.equal(reopen().query("g", "t", 0), 50);
   });
 
-  test("changes nothing where all is well", async () => {
+  test("leaves valid offsets alone", async () => {
     const { offsets, files } = setUp(golden("5.4.0"));
     assert.equal(offsets.cutAbove(() => Number.MAX_SAFE_INTEGER), 0);
     await offsets.flush();
@@ -394,7 +394,7 @@ describe("ConsumerOffsets.dataVersion", () => {
   });
 });
 
-test("ConsumerOffsets.forSlaves() tells which resets wait, too", () => {
+test("ConsumerOffsets.forSlaves() includes pending resets", () => {
   const { offsets } = setUp();
   offsets.commit("g", "t", 1, 6);
   assert.deepEqual(offsets.forSlaves(), offsets.toJson());
@@ -412,7 +412,7 @@ test("ConsumerOffsets.toJson() is what slaves are given", () => {
   assert.deepEqual(dataVersion, offsets.dataVersion.toJson());
 });
 
-describe("what groups have committed at a slave", () => {
+describe("an offset committed on a slave", () => {
   const VERSION = new DataVersion(0, 1000, 7);
   const position = (offset: number, queueId = 0) => ({ group: "g", topic: "t", queueId, offset });
 
@@ -448,7 +448,7 @@ describe("what groups have committed at a slave", () => {
     });
   }
 
-  test("is left to the master when its table has another version: groups may have been moved there", async () => {
+  test("is dropped after a restart if the master's table version has changed", async () => {
     const { offsets, reopen } = newSlave();
     offsets.commit("g", "t", 0, 5);
     await offsets.close();
@@ -458,7 +458,7 @@ describe("what groups have committed at a slave", () => {
     await again.close();
   });
 
-  test("is left to a master of 4.9 after a restart: its table tells no version, so it may be any", async () => {
+  test("is dropped after a restart if the master is 4.9 and has no table version", async () => {
     const { offsets, reopen } = newSlave();
     offsets.adopt([position(3)], DataVersion.ZERO);
     offsets.commit("g", "t", 0, 5);
@@ -469,7 +469,7 @@ describe("what groups have committed at a slave", () => {
     await again.close();
   });
 
-  test("since the start counts, whatever was before", async () => {
+  test("in the current run always counts", async () => {
     const { offsets, reopen } = newSlave();
     offsets.commit("g", "t", 0, 5);
     await offsets.close();

@@ -8,6 +8,7 @@ import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
@@ -57,41 +58,50 @@ describe("QUERY_CONSUMER_OFFSET", () => {
   test("answers what was committed", async () => {
     const { offsets, query } = setUp();
     offsets.commit("g", "t", 0, 5_000_000_000);
-    assert.deepEqual(await query(), { code: 0, fields: { offset: "5000000000" } });
+    assert.deepEqual(await query(), { code: ResponseCode.SUCCESS, fields: { offset: "5000000000" } });
     offsets.commit("g", "t", 0, 0);
-    assert.deepEqual(await query({ setZeroIfNotFound: "false" }), { code: 0, fields: { offset: "0" } });
+    assert.deepEqual(await query({ setZeroIfNotFound: "false" }), {
+      code: ResponseCode.SUCCESS,
+      fields: { offset: "0" },
+    });
   });
 
   test("answers 0 to a new group while the queue's first message is still hot", async () => {
     const { query } = setUp();
-    assert.deepEqual(await query(), { code: 0, fields: { offset: "0" } });
-    assert.deepEqual(await query({ setZeroIfNotFound: "true" }), { code: 0, fields: { offset: "0" } });
+    assert.deepEqual(await query(), { code: ResponseCode.SUCCESS, fields: { offset: "0" } });
+    assert.deepEqual(await query({ setZeroIfNotFound: "true" }), {
+      code: ResponseCode.SUCCESS,
+      fields: { offset: "0" },
+    });
   });
 
   test("answers QUERY_NOT_FOUND to a new group otherwise", async () => {
     const { query, state } = setUp();
-    assert.equal((await query({ setZeroIfNotFound: "false" })).code, 22);
+    assert.equal((await query({ setZeroIfNotFound: "false" })).code, ResponseCode.QUERY_NOT_FOUND);
     state.isHot = false;
-    assert.equal((await query()).code, 22);
+    assert.equal((await query()).code, ResponseCode.QUERY_NOT_FOUND);
     state.isHot = true;
     state.minOffset = 1;
-    assert.equal((await query()).code, 22);
-    assert.equal((await query({ topic: "unknown", consumerGroup: "unknown" })).code, 22);
+    assert.equal((await query()).code, ResponseCode.QUERY_NOT_FOUND);
+    assert.equal(
+      (await query({ topic: "unknown", consumerGroup: "unknown" })).code,
+      ResponseCode.QUERY_NOT_FOUND,
+    );
   });
 
-  test("takes a negative offset for none", async () => {
+  test("treats a negative offset as none", async () => {
     const { query, offsets, state } = setUp();
     state.isHot = false;
     offsets.commit("g", "t", 0, -1);
-    assert.equal((await query()).code, 22);
+    assert.equal((await query()).code, ResponseCode.QUERY_NOT_FOUND);
   });
 
-  test("answers a reset that no client has been told yet", async () => {
+  test("returns a pending reset", async () => {
     const { query, offsets } = setUp();
     offsets.commit("g", "t", 0, 9);
     offsets.reset("g", "t", 0, 4);
     offsets.commit("g", "t", 0, 9);
-    assert.deepEqual(await query(), { code: 0, fields: { offset: "4" } });
+    assert.deepEqual(await query(), { code: ResponseCode.SUCCESS, fields: { offset: "4" } });
     assert.equal(offsets.pendingReset("g", "t", 0), 4);
   });
 
@@ -101,7 +111,7 @@ describe("QUERY_CONSUMER_OFFSET", () => {
       code: RequestCode.QUERY_CONSUMER_OFFSET,
       fields: { consumerGroup: "g", topic: "t" },
     });
-    assert.equal(code, 1);
+    assert.equal(code, ResponseCode.SYSTEM_ERROR);
     assert.match(remark!, /queueId/);
   });
 });
@@ -109,9 +119,9 @@ describe("QUERY_CONSUMER_OFFSET", () => {
 describe("UPDATE_CONSUMER_OFFSET", () => {
   test("commits, backwards too", async () => {
     const { update, offsets } = setUp();
-    assert.deepEqual(await update(), { code: 0, fields: {} });
+    assert.deepEqual(await update(), { code: ResponseCode.SUCCESS, fields: {} });
     assert.equal(offsets.query("g", "t", 0), 5);
-    assert.equal((await update({ commitOffset: "3" })).code, 0);
+    assert.equal((await update({ commitOffset: "3" })).code, ResponseCode.SUCCESS);
     assert.equal(offsets.query("g", "t", 0), 3);
   });
 
@@ -121,40 +131,46 @@ describe("UPDATE_CONSUMER_OFFSET", () => {
     assert.equal(offsets.query("g", "t", 0), Number.MAX_SAFE_INTEGER);
   });
 
-  // Codes and sentences as a 5.4.0 broker answered them.
-  test("refuses groups and topics that do not exist, and absent numbers", async () => {
+  // Codes and remarks recorded from a 5.4.0 broker.
+  test("rejects groups and topics that do not exist, and absent numbers", async () => {
     const { update } = setUp();
     const cases: [Record<string, string | undefined>, number, string][] = [
-      [{ consumerGroup: "x" }, 26, "Group x not exist!"],
-      [{ consumerGroup: "x", topic: "y" }, 26, "Group x not exist!"],
-      [{ topic: "y" }, 17, "Topic y not exist!"],
-      [{ queueId: undefined }, 29, "QueueId is null, topic is t"],
-      [{ commitOffset: undefined }, 29, "Offset is null, topic is t"],
+      [{ consumerGroup: "x" }, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, "Group x not exist!"],
+      [{ consumerGroup: "x", topic: "y" }, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, "Group x not exist!"],
+      [{ topic: "y" }, ResponseCode.TOPIC_NOT_EXIST, "Topic y not exist!"],
+      [{ queueId: undefined }, ResponseCode.INVALID_PARAMETER, "QueueId is null, topic is t"],
+      [{ commitOffset: undefined }, ResponseCode.INVALID_PARAMETER, "Offset is null, topic is t"],
     ];
     for (const [fields, code, remark] of cases) assert.deepEqual(await update(fields), { code, remark });
     assert.deepEqual(await update({ consumerGroup: undefined }), {
-      code: 26,
+      code: ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
       remark: "Group null not exist!",
     });
-    assert.equal((await update({ topic: undefined })).code, 17);
+    assert.equal((await update({ topic: undefined })).code, ResponseCode.TOPIC_NOT_EXIST);
   });
 
-  test("refuses queues that the topic does not have, but for those of a topic that has shrunk", async () => {
+  test("rejects unknown queues, except those of a topic that has shrunk", async () => {
     const { update, offsets } = setUp();
-    assert.equal((await update({ queueId: "7" })).code, 0, "written, though not read any more");
-    for (const queueId of ["8", "-1", "2147483647"]) assert.equal((await update({ queueId })).code, 29);
+    assert.equal(
+      (await update({ queueId: "7" })).code,
+      ResponseCode.SUCCESS,
+      "written, though not read any more",
+    );
+    for (const queueId of ["8", "-1", "2147483647"]) {
+      assert.equal((await update({ queueId })).code, ResponseCode.INVALID_PARAMETER);
+    }
     assert.equal(offsets.query("g", "t", 8), NO_OFFSET);
     offsets.commit("g", "t", 8, 1);
-    assert.equal((await update({ queueId: "8" })).code, 0);
+    assert.equal((await update({ queueId: "8" })).code, ResponseCode.SUCCESS);
     assert.equal(offsets.query("g", "t", 8), 5);
   });
 
-  test("ignores commits of the time before a reset", async () => {
+  test("ignores commits that predate a reset", async () => {
     const { update, offsets, state } = setUp();
     offsets.reset("g", "t", 0, 2);
-    assert.equal((await update()).code, 0);
+    assert.equal((await update()).code, ResponseCode.SUCCESS);
     assert.equal(offsets.query("g", "t", 0), 2);
-    assert.equal((await update({ queueId: "1" })).code, 0);
+    assert.equal((await update({ queueId: "1" })).code, ResponseCode.SUCCESS);
     assert.equal(offsets.query("g", "t", 1), 5);
     offsets.takeReset("g", "t", 0);
     await update();
@@ -165,7 +181,7 @@ describe("UPDATE_CONSUMER_OFFSET", () => {
     assert.equal(offsets.query("g", "t", 0), 5);
   });
 
-  test("takes a client that was told of a reset, and commits where that leads, for moved, wherever it pulls", async () => {
+  test("completes a reset when the notified client commits its offset", async () => {
     const { update, offsets } = setUp();
     offsets.reset("g", "t", 0, 2);
     await update({ commitOffset: "2" });
@@ -179,42 +195,45 @@ describe("UPDATE_CONSUMER_OFFSET", () => {
     assert.equal(offsets.query("g", "t", 0), 5);
   });
 
-  test("refuses what a slave hands over if the group was reset since, as far as the slave knew", async () => {
+  test("rejects a slave's handover that predates a reset", async () => {
     const { update, offsets } = setUp();
     const known = (counter: number) => ({
       queueId: "1",
       knownVersion: JSON.stringify(new DataVersion(0, 1000, counter).toJson()),
     });
-    const refusal = { code: 604, remark: "the offset was reset since" };
+    const refusal = {
+      code: ResponseCode.ILLEGAL_OPERATION,
+      remark: "the offset was reset after this commit",
+    };
     assert.deepEqual(await update(known(6)), refusal);
     assert.equal(offsets.query("g", "t", 1), NO_OFFSET);
-    assert.equal((await update(known(7))).code, 0);
+    assert.equal((await update(known(7))).code, ResponseCode.SUCCESS);
     assert.equal(offsets.query("g", "t", 1), 5);
     offsets.reset("g", "t", 1, 2);
     assert.deepEqual(await update(known(9)), refusal, "the group has not been told");
-    assert.equal((await update(known(9))).code, 0, "the slave has told it");
+    assert.equal((await update(known(9))).code, ResponseCode.SUCCESS, "the slave has told it");
     assert.equal(offsets.query("g", "t", 1), 5);
-    assert.equal((await update({ knownVersion: "no JSON" })).code, 29);
+    assert.equal((await update({ knownVersion: "no JSON" })).code, ResponseCode.INVALID_PARAMETER);
   });
 
-  test("makes a group that has begun at a slave", async () => {
+  test("creates a group that started on a slave", async () => {
     const { update, offsets } = setUp();
     const knownVersion = JSON.stringify(new DataVersion(0, 1000, 9).toJson());
-    assert.equal((await update({ consumerGroup: "new" })).code, 26);
-    assert.equal((await update({ consumerGroup: "new", knownVersion })).code, 0);
+    assert.equal((await update({ consumerGroup: "new" })).code, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST);
+    assert.equal((await update({ consumerGroup: "new", knownVersion })).code, ResponseCode.SUCCESS);
     assert.equal(offsets.query("new", "t", 0), 5);
     assert.equal(
       (await update({ consumerGroup: "other", knownVersion })).code,
-      26,
+      ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
       "where groups are not made so",
     );
   });
 
-  test("sets no group back to what a slave hands over, which may be older by the time that it comes", async () => {
+  test("never rewinds a group on a slave's handover", async () => {
     const { update, offsets } = setUp();
     offsets.commit("g", "t", 0, 8);
     const knownVersion = JSON.stringify(new DataVersion(0, 1000, 9).toJson());
-    assert.equal((await update({ knownVersion })).code, 0);
+    assert.equal((await update({ knownVersion })).code, ResponseCode.SUCCESS);
     assert.equal(offsets.query("g", "t", 0), 8);
   });
 

@@ -19,7 +19,7 @@ function setUp() {
   return { clock, files, open, version };
 }
 
-test("a table that is older than a move does not know of it, nor does one without a version", () => {
+test("an older or unversioned table has missed a reset", () => {
   const { open, version } = setUp();
   const resets = open();
   resets.note("g", "T", 0, version(5));
@@ -31,7 +31,7 @@ test("a table that is older than a move does not know of it, nor does one withou
   assert.equal(again.isUnknownTo(DataVersion.ZERO, "g", "T", 1), false);
 });
 
-test("however much is deleted, the file stays small, and older tables are not believed any more", () => {
+test("the file is bounded, and tables older than evicted entries are distrusted", () => {
   const { files, open, version } = setUp();
   const resets = open();
   for (let count = 1; count <= 30_000; count++) resets.note("g", `T${count}`, 0, version(count));
@@ -43,7 +43,7 @@ test("however much is deleted, the file stays small, and older tables are not be
   assert.equal(again.isUnknownTo(version(20_000), "g", "T30000", 0), true);
 });
 
-test("a slave that was away for longer than moves are kept is not believed where they may have been", () => {
+test("a slave that was offline for longer than resets are kept is distrusted", () => {
   const { clock, open, version } = setUp();
   const resets = open();
   const before = version(4);

@@ -4,6 +4,7 @@ import { describe, test } from "node:test";
 import { queueOffsetHandlers } from "../../../src/broker/offsets/queue_offset.ts";
 import type { Fields } from "../../../src/protocol/header.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 
 const asked: unknown[][] = [];
@@ -24,18 +25,21 @@ describe("requests about a queue's offsets", () => {
 
   test("are answered by the store", async () => {
     assert.deepEqual(await ask(RequestCode.GET_MAX_OFFSET, fields), {
-      code: 0,
+      code: ResponseCode.SUCCESS,
       fields: { offset: "7000000000" },
     });
     assert.deepEqual(asked, [["t", 2]]);
-    assert.deepEqual(await ask(RequestCode.GET_MIN_OFFSET, fields), { code: 0, fields: { offset: "3" } });
+    assert.deepEqual(await ask(RequestCode.GET_MIN_OFFSET, fields), {
+      code: ResponseCode.SUCCESS,
+      fields: { offset: "3" },
+    });
     assert.deepEqual(await ask(RequestCode.GET_EARLIEST_MSG_STORETIME, fields), {
-      code: 0,
+      code: ResponseCode.SUCCESS,
       fields: { timestamp: "-1" },
     });
   });
 
-  test("by time take the lower boundary unless told, in any case", async () => {
+  test("by time default to the lower boundary and ignore its case", async () => {
     for (
       const [boundaryType, boundary] of [
         [undefined, "LOWER"],
@@ -51,7 +55,7 @@ describe("requests about a queue's offsets", () => {
         timestamp: "1700",
         ...more,
       });
-      assert.deepEqual(response, { code: 0, fields: { offset: "5" } });
+      assert.deepEqual(response, { code: ResponseCode.SUCCESS, fields: { offset: "5" } });
       assert.deepEqual(asked, [["t", 2, 1700, boundary]]);
     }
   });
@@ -64,7 +68,7 @@ describe("requests about a queue's offsets", () => {
   test("name the field that is missing", async () => {
     for (const code of [29, 30, 31, 32]) {
       const response = await ask(code, { topic: "t" });
-      assert.equal(response.code, 1);
+      assert.equal(response.code, ResponseCode.SYSTEM_ERROR);
       assert.match(response.remark!, /queueId/);
     }
   });

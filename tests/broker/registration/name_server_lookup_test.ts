@@ -36,13 +36,13 @@ describe("name servers looked up over HTTP", () => {
     return { clock, found, lookup };
   }
 
-  test("the first line is taken apart at semicolons", async () => {
+  test("the first line is split at semicolons", async () => {
     const { found, lookup: started } = await lookup(" 10.0.0.1:9876;10.0.0.2:9876;\nmore\n");
     assert.deepEqual(found, [["10.0.0.1:9876", "10.0.0.2:9876"]]);
     started.stop();
   });
 
-  test("a list is handed on again only when it has changed", async () => {
+  test("the list is reported only when it changes", async () => {
     const { clock, found, lookup: started } = await lookup("a:1");
     const before = asked;
     clock.advance(10_000);
@@ -55,7 +55,7 @@ describe("name servers looked up over HTTP", () => {
     assert.equal(clock.timerCount, 0);
   });
 
-  test("what is no list, or no success, changes nothing", async () => {
+  test("an invalid list or an HTTP error changes nothing", async () => {
     for (const [text, status] of [["", 200], ["no port", 200], ["a:1", 404], ["a:99999", 200]] as const) {
       const { found, lookup: started } = await lookup(text, status);
       assert.deepEqual(found, []);

@@ -6,22 +6,23 @@ import { Registration, type RegistrationOptions } from "../../../src/broker/regi
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { encodeKvTable } from "../../../src/protocol/bodies/kv_table.ts";
 import { decodeRegisterBroker, registrationCrc32 } from "../../../src/protocol/bodies/register_broker.ts";
-import { type TopicConfig, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
+import { Perm, type TopicConfig, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { decodeTopicRoute, encodeTopicRoute } from "../../../src/protocol/bodies/topic_route.ts";
 import { encodeJson } from "../../../src/protocol/java_json.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { OutgoingRequest, Response } from "../../../src/remoting/command.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 
-/** A name server that keeps what it was told; down until it is told to be up. */
+/** A name server that records requests; down until the test brings it up. */
 class ToldNameServer {
   isUp = true;
   connectCount = 0;
   connection: MemoryConnection | undefined;
   readonly requests: OutgoingRequest[] = [];
-  answer: (request: OutgoingRequest) => Response | undefined = () => ({ code: 0 });
+  answer: (request: OutgoingRequest) => Response | undefined = () => ({ code: ResponseCode.SUCCESS });
 
   constructor(readonly clock: ManualClock) {}
 
@@ -148,7 +149,7 @@ test("everything is encoded once for all name servers, until something changes",
   assert.deepEqual(nameServers.flatMap((address) => server(address).takeRegistered()), [["B"], ["B"]]);
 });
 
-test("topics changed in one turn are registered together, alone", async () => {
+test("topics changed in one turn share a partial registration", async () => {
   const { registration, server, topics, advance } = broker();
   await registration.start();
   server("n1:9876").takeRegistered();
@@ -164,7 +165,7 @@ test("topics changed in one turn are registered together, alone", async () => {
   assert.deepEqual(server("n1:9876").takeRegistered(), []);
 });
 
-test("a change while a registration is under way follows it", async () => {
+test("a change during a registration is sent afterwards", async () => {
   const { registration, server, topics, advance } = broker();
   await registration.start();
   const told = server("n1:9876");
@@ -176,13 +177,13 @@ test("a change while a registration is under way follows it", async () => {
   registration.topicsChanged(["X"]);
   await advance(0);
   assert.deepEqual(told.takeRegistered(), [["A"]]);
-  told.answer = () => ({ code: 0 });
-  told.connection!.calls[0].answer({ code: 0 });
+  told.answer = () => ({ code: ResponseCode.SUCCESS });
+  told.connection!.calls[0].answer({ code: ResponseCode.SUCCESS });
   await setImmediate();
   assert.deepEqual(told.takeRegistered(), [["X"]]);
 });
 
-test("a name server that comes back is first of all told everything, within a second", async () => {
+test("a restarted name server gets a full registration within a second", async () => {
   const { registration, server, topics, advance } = broker();
   await registration.start();
   const told = server("n1:9876");
@@ -225,7 +226,7 @@ test("a name server that can't be reached holds up neither the start nor the oth
   assert.equal(server("down:1").connectCount - tries, 10);
 });
 
-test("a name server that does not answer is given up after the timeout, and tried over a new connection", async () => {
+test("a timed-out registration is retried on a new connection", async () => {
   const { registration, server, advance } = broker();
   const told = server("n1:9876");
   told.answer = () => undefined;
@@ -234,27 +235,27 @@ test("a name server that does not answer is given up after the timeout, and trie
   await advance(24_000);
   await started;
   assert.equal(told.connection!.closed, true);
-  told.answer = () => ({ code: 0 });
+  told.answer = () => ({ code: ResponseCode.SUCCESS });
   await advance(1000);
   assert.equal(registration.nameServers[0].isRegistered, true);
 });
 
-test("what a name server refuses is offered again at the next period", async () => {
+test("a rejected registration is retried at the next period", async () => {
   const { registration, server, advance } = broker();
   const told = server("n1:9876");
-  told.answer = () => ({ code: 1, remark: "register broker failed" });
+  told.answer = () => ({ code: ResponseCode.SYSTEM_ERROR, remark: "register broker failed" });
   await registration.start();
   assert.equal(registration.nameServers[0].isRegistered, false);
   told.takeRegistered();
   await advance(29_000);
   assert.deepEqual(told.takeRegistered(), []);
-  told.answer = () => ({ code: 0 });
+  told.answer = () => ({ code: ResponseCode.SUCCESS });
   await advance(1000);
   assert.deepEqual(told.takeRegistered(), [["A", "B"]]);
   assert.equal(registration.nameServers[0].isRegistered, true);
 });
 
-test("a topic that is refused alone is registered with all others", async () => {
+test("a rejected partial registration triggers a full one", async () => {
   const { registration, server, advance } = broker();
   await registration.start();
   const told = server("n1:9876");
@@ -267,41 +268,45 @@ test("a topic that is refused alone is registered with all others", async () => 
   assert.deepEqual(told.takeRegistered(), [["A"], ["A", "B"]]);
 });
 
-test("what the broker may not do, its topics may not either", async () => {
+test("the broker's permission limits its topics' permissions", async () => {
   const { registration, server, topics } = broker({ brokerPermission: () => 4 });
-  topics.table.set("W", topicConfig("W", { perm: 2 }));
+  topics.table.set("W", topicConfig("W", { perm: Perm.WRITE }));
   await registration.start();
   const body = decodeRegisterBroker(server("n1:9876").requests[0].body!, false, 493);
   assert.deepEqual([...body.topicConfigTable.values()].map(({ perm }) => perm), [4, 4, 0]);
 });
 
-test("order topics named by a name server are handed on, once they are ours and not yet in order", async () => {
+test("ordered topics are reported only if they are local and not yet marked", async () => {
   const named: string[][] = [];
   const { registration, server, topics, advance } = broker({
     onOrderTopics: (found) => named.push([...found]),
   });
   const told = server("n1:9876");
   const table = new Map([["A", "b:4"], ["elsewhere", "b:4"]]);
-  told.answer = () => ({ code: 0, body: encodeKvTable(table) });
+  told.answer = () => ({ code: ResponseCode.SUCCESS, body: encodeKvTable(table) });
   await registration.start();
   assert.deepEqual(named, [["A"]]);
   topics.table.set("A", topicConfig("A", { order: true }));
   await advance(30_000);
   assert.equal(named.length, 1);
-  told.answer = () => ({ code: 0, body: new TextEncoder().encode("[") });
+  told.answer = () => ({ code: ResponseCode.SUCCESS, body: new TextEncoder().encode("[") });
   await advance(30_000);
   assert.equal(registration.nameServers[0].isRegistered, true);
 });
 
-test("without forceRegister a period only asks, and registers what differs", async () => {
+test("without forceRegister, the broker registers only if the version differs", async () => {
   const { registration, server, topics, advance } = broker({ forceRegister: false });
   await registration.start();
   const told = server("n1:9876");
   told.takeRegistered();
   told.answer = (request) =>
     request.code === RequestCode.QUERY_DATA_VERSION
-      ? { code: 0, fields: { changed: "false" }, body: encodeJson(topics.dataVersion.toJson()) }
-      : { code: 0 };
+      ? {
+        code: ResponseCode.SUCCESS,
+        fields: { changed: "false" },
+        body: encodeJson(topics.dataVersion.toJson()),
+      }
+      : { code: ResponseCode.SUCCESS };
   await advance(30_000);
   assert.deepEqual(told.requests.map(({ code }) => code), [RequestCode.QUERY_DATA_VERSION]);
   assert.deepEqual(told.requests[0].fields, {
@@ -314,8 +319,12 @@ test("without forceRegister a period only asks, and registers what differs", asy
   topics.dataVersion = topics.dataVersion.next(1_700_000_000_001);
   told.answer = (request) =>
     request.code === RequestCode.QUERY_DATA_VERSION
-      ? { code: 0, fields: { changed: "false" }, body: encodeJson(new DataVersion(0, 1, 1).toJson()) }
-      : { code: 0 };
+      ? {
+        code: ResponseCode.SUCCESS,
+        fields: { changed: "false" },
+        body: encodeJson(new DataVersion(0, 1, 1).toJson()),
+      }
+      : { code: ResponseCode.SUCCESS };
   await advance(30_000);
   assert.deepEqual(told.takeRegistered(), [["A", "B"]]);
   told.answer = (request) => ({ code: request.code === RequestCode.QUERY_DATA_VERSION ? 3 : 0 });
@@ -323,16 +332,17 @@ test("without forceRegister a period only asks, and registers what differs", asy
   assert.deepEqual(told.takeRegistered(), []);
 });
 
-test("a name server that is asked for its data is told everything if that is wished meanwhile", async () => {
+test("a full registration requested during a version query is not lost", async () => {
   const { registration, server, topics, advance } = broker({ forceRegister: false });
   await registration.start();
   const told = server("n1:9876");
   told.takeRegistered();
-  told.answer = ({ code }) => code === RequestCode.QUERY_DATA_VERSION ? undefined : { code: 0 };
+  told.answer = ({ code }) =>
+    code === RequestCode.QUERY_DATA_VERSION ? undefined : { code: ResponseCode.SUCCESS };
   await advance(30_000);
   registration.registerAll();
   const same = encodeJson(topics.dataVersion.toJson());
-  told.connection!.calls[0].answer({ code: 0, fields: { changed: "false" }, body: same });
+  told.connection!.calls[0].answer({ code: ResponseCode.SUCCESS, fields: { changed: "false" }, body: same });
   await setImmediate();
   assert.deepEqual(told.takeRegistered(), [["A", "B"]]);
 });
@@ -348,7 +358,7 @@ test("with singleTopicRegister changed topics are registered without the broker"
   assert.equal(request.code, RequestCode.REGISTER_TOPIC_IN_NAMESRV);
   assert.deepEqual(request.fields, { topic: "A" });
   assert.deepEqual(decodeTopicRoute(request.body!).queueDatas, [
-    { brokerName: "b", readQueueNums: 4, writeQueueNums: 4, perm: 6, topicSysFlag: 1 },
+    { brokerName: "b", readQueueNums: 4, writeQueueNums: 4, perm: Perm.READ | Perm.WRITE, topicSysFlag: 1 },
   ]);
 });
 
@@ -378,7 +388,7 @@ test("stop() waits three seconds at most for a name server that hangs", async ()
   assert.equal(clock.timerCount, 0);
 });
 
-test("setNameServers() registers with those that are new and takes leave of those that are gone", async () => {
+test("setNameServers() registers with added servers and unregisters from removed ones", async () => {
   const { registration, server, advance } = broker();
   await registration.start();
   registration.setNameServers(["n2:9876"]);
@@ -388,7 +398,7 @@ test("setNameServers() registers with those that are new and takes leave of thos
   assert.deepEqual(registration.nameServers.map(({ address }) => address), ["n2:9876"]);
 });
 
-test("a name server that is named otherwise from now on still knows the broker", async () => {
+test("the broker stays registered when a name server's address changes to an alias", async () => {
   const { clock, registration, advance } = broker({ connect: () => told.connect() });
   const told = new ToldNameServer(clock);
   await registration.start();
@@ -421,31 +431,39 @@ test("route() asks a name server that knows this broker, and the next one where 
   const route = {
     brokerDatas: [],
     filterServerTable: new Map(),
-    queueDatas: [{ brokerName: "b", readQueueNums: 4, writeQueueNums: 4, perm: 6, topicSysFlag: 0 }],
+    queueDatas: [{
+      brokerName: "b",
+      readQueueNums: 4,
+      writeQueueNums: 4,
+      perm: Perm.READ | Perm.WRITE,
+      topicSysFlag: 0,
+    }],
   };
   server("n2:9876").answer = (request) =>
     request.code === RequestCode.GET_ROUTEINFO_BY_TOPIC && request.fields!.topic === "A"
-      ? { code: 0, body: encodeTopicRoute(route) }
-      : { code: 17 };
+      ? { code: ResponseCode.SUCCESS, body: encodeTopicRoute(route) }
+      : { code: ResponseCode.TOPIC_NOT_EXIST };
   server("n1:9876").answer = () => undefined;
   const asked = registration.route("A");
   await advance(1000);
   await setImmediate();
   assert.deepEqual((await asked)!.queueDatas, route.queueDatas);
-  server("n1:9876").answer = () => ({ code: 1, remark: "name server not ready" });
+  server("n1:9876").answer = () => ({ code: ResponseCode.SYSTEM_ERROR, remark: "name server not ready" });
   assert.deepEqual((await registration.route("A"))!.queueDatas, route.queueDatas);
   server("n1:9876").connection!.close();
   assert.equal(await registration.route("B"), undefined);
 });
 
-test("route() asks a name server that was away last: it may not know all other brokers yet", async () => {
+test("route() asks a restarted name server last", async () => {
   const { registration, server, advance } = broker({ nameServers: ["n1:9876", "n2:9876"] });
   await registration.start();
   const route = { brokerDatas: [], filterServerTable: new Map(), queueDatas: [] };
   const isAsked = (code: number) => code === RequestCode.GET_ROUTEINFO_BY_TOPIC;
   server("n1:9876").answer = ({ code }) => ({ code: isAsked(code) ? 17 : 0 });
   server("n2:9876").answer = ({ code }) =>
-    isAsked(code) ? { code: 0, body: encodeTopicRoute(route) } : { code: 0 };
+    isAsked(code)
+      ? { code: ResponseCode.SUCCESS, body: encodeTopicRoute(route) }
+      : { code: ResponseCode.SUCCESS };
   assert.equal(await registration.route("A"), undefined);
   server("n1:9876").connection!.close();
   await advance(100);
@@ -453,7 +471,7 @@ test("route() asks a name server that was away last: it may not know all other b
   assert.notEqual(await registration.route("A"), undefined);
 });
 
-test("with heartbeats, name servers get signs of life and are told when to give the broker up", async () => {
+test("with heartbeats, name servers receive them and their timeout", async () => {
   for (const asVersionQuery of [true, false]) {
     const heartbeats = { intervalMs: 1000, timeoutMs: 10_000, asVersionQuery };
     const { registration, server, advance } = broker({ heartbeats });

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A SYNC_MASTER and its slave with a bad network between: what is acknowledged is on the slave, and the logs are equal. */
+/**
+ * A SYNC_MASTER and its slave on a faulty network: acknowledged messages are on the slave, and logs match.
+ */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +12,7 @@ import { SeededRandom } from "../../harness/seeded_random.ts";
 import { TcpProxy } from "../../harness/tcp_proxy.ts";
 import { eventually, until } from "../../harness/until.ts";
 
-/** Generous: a busy machine. */
+/** Allows for a busy machine. */
 const TIMEOUT_MS = 300_000;
 
 const QUICK = [
@@ -59,7 +61,7 @@ function assertSameLogs({ master, slave }: BrokerSet, end: number): void {
   assert.ok(logOf(master.store).subarray(0, end).equals(logOf(slave.store).subarray(0, end)));
 }
 
-/** Sends, and after each SEND_OK looks whether the slave has the message. */
+/** Sends messages, and checks after each SEND_OK that the slave has the message. */
 async function sendWatched({ set, producer }: Link, count: number, bodyBytes: number): Promise<SendResult[]> {
   const results: SendResult[] = [];
   for (let sent = 0; sent < count; sent++) {
@@ -104,7 +106,7 @@ test(
     ),
 );
 
-test("a connection that is half open is noticed and made again; senders are told until then", {
+test("a half-open connection is detected and replaced; sends report the failure until then", {
   timeout: TIMEOUT_MS,
 }, () =>
   withLink(async (link) => {
@@ -119,7 +121,7 @@ test("a connection that is half open is noticed and made again; senders are told
     );
   }));
 
-test("a slave that takes bytes slowly falls behind, its master says so, and it catches up", {
+test("a slow slave is reported as lagging, and catches up", {
   timeout: TIMEOUT_MS,
 }, () =>
   withLink(async (link) => {
@@ -135,7 +137,7 @@ test("a slave that takes bytes slowly falls behind, its master says so, and it c
     assert.ok((await set.haStatus(set.master)).haConnectionInfo[0].diff > 0);
   }));
 
-test("a slave that is stopped while frames come goes on where its last whole message ended", {
+test("a slave stopped during a transfer resumes after its last whole message", {
   timeout: TIMEOUT_MS,
 }, () =>
   withLink(async (link) => {
@@ -157,7 +159,7 @@ test(
   () =>
     withLink(async (link) => {
       const { set, proxy } = link;
-      // The master still holds the first one, which nobody speaks on any more.
+      // The master still holds the first, now silent, connection.
       proxy.weather = { isHalfOpen: true };
       await until(() => proxy.connectionCount > 1);
       proxy.weather = {};

@@ -20,11 +20,12 @@ import { decodeTimerCheckpoint } from "../../../src/store/timer/timer_checkpoint
 import { loadNameServerConfiguration } from "../../../src/config/name_server_config.ts";
 import { sourceOfPairs } from "../../../src/config/sources.ts";
 import { startNameServer } from "../../../src/namesrv/name_server.ts";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { logged } from "../../harness/logged.ts";
 import { TcpProxy } from "../../harness/tcp_proxy.ts";
 import { eventually, until } from "../../harness/until.ts";
 
-/** Generous: a busy machine. */
+/** Allows for a busy machine. */
 const TIMEOUT_MS = 300_000;
 
 async function withSet(run: (set: BrokerSet) => Promise<void>, ...pairs: string[]): Promise<void> {
@@ -53,7 +54,7 @@ async function startWithMessages(set: BrokerSet): Promise<void> {
   await set.caughtUp();
 }
 
-/** Runs `work` on the master and then takes it all back: what a power cut does to a disk that was not synced. */
+/** Runs `work` on the master and rolls its disk back, like a power failure before a sync. */
 async function lostAgain(set: BrokerSet, work: () => Promise<void>): Promise<void> {
   const { master } = set;
   const kept = join(set.directory, "kept");
@@ -66,7 +67,7 @@ async function lostAgain(set: BrokerSet, work: () => Promise<void>): Promise<voi
   cpSync(kept, master.store, { recursive: true });
 }
 
-/** What is said of a pull from T/0. */
+/** The result of a pull from T/0. */
 async function pull(set: BrokerSet, member: Member, queueOffset = 0) {
   return await set.pull(member, "g", "T", queueOffset);
 }
@@ -81,7 +82,7 @@ async function bodiesAt(set: BrokerSet, member: Member): Promise<string[]> {
   }
 }
 
-/** Has the slave copy the master's tables now: it does when a message of an unknown topic comes. */
+/** Triggers a metadata copy by sending to an unknown topic. */
 async function copyTables(set: BrokerSet): Promise<void> {
   const topic = `New_${Date.now()}`;
   await send(set, topic, "new");
@@ -125,7 +126,7 @@ test(
     }),
 );
 
-test("positions committed at the slave while the master was away are the master's when it is back", {
+test("a returning master adopts the offsets committed on its slave", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -161,7 +162,7 @@ test(
       const request = { code: RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, fields };
       assert.equal((await client.request(master.address, request, 3000)).code, ResponseCode.SUCCESS);
       client.close();
-      // the group is told
+      // The group receives the reset.
       assert.equal((await pull(set, master, 3)).code, ResponseCode.PULL_OFFSET_MOVED);
       await copyTables(set);
       await eventually(async () => await positionAt(master, "T", "h") === 3);
@@ -195,7 +196,7 @@ test(
     }),
 );
 
-test("a master that has lost its disk is filled from its slave, with topics, groups and positions", {
+test("a master that has lost its disk is restored from its slave, with topics, groups and offsets", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -213,7 +214,7 @@ test("a master that has lost its disk is filled from its slave, with topics, gro
     await master.stop();
     master.loseStore();
     const warnings = await logged(() => master.start());
-    assert.match(warnings.join("\n"), /^the slave .* are fetched before this master serves anybody$/);
+    assert.match(warnings.join("\n"), /^the slave .* fetching them before serving clients$/);
     assert.equal(await master.logEnd(), await slave.logEnd());
     assert.equal(await master.admin.maxOffset("T", 0), 3);
     assert.equal((await master.api.topics()).topics.get("T")!.readQueueNums, 2);
@@ -221,7 +222,7 @@ test("a master that has lost its disk is filled from its slave, with topics, gro
     assert.equal(await positionAt(master, "T", "g"), 2);
   }));
 
-test("a master that has lost its disk is filled from a slave that has not got the oldest messages", {
+test("a master that has lost its disk is restored from a slave that has not got the oldest messages", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -363,7 +364,7 @@ test("a slave that has lost its disk copies everything while its master takes me
     assert.equal(await slave.admin.minOffset("T", 0), 0);
   }));
 
-test("a master may be told to give up what its slave has; the slave then does not follow, nor serve", {
+test("after --give-up-slave-log, the slave neither follows nor serves", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -387,7 +388,7 @@ test("a master may be told to give up what its slave has; the slave then does no
     await set.caughtUp();
   }));
 
-test("a master that was stopped while it fetched what it lacks waits for the slave that has it", {
+test("after an interrupted fetch, a master waits for the slave that has the log", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -404,14 +405,14 @@ test("a master that was stopped while it fetched what it lacks waits for the sla
         join(master.store, "rmq", "lacking.json"),
         JSON.stringify({ slave: address, endOffset: end }),
       );
-      await assert.rejects(master.start(), /no slave that answers has that/);
+      await assert.rejects(master.start(), /no reachable slave has that range/);
     }
     await slave.start();
     await master.start();
     assert.equal(await master.logEnd(), end);
   }));
 
-test("a slave refuses what only its master may do", { timeout: TIMEOUT_MS }, () =>
+test("a slave rejects master-only requests", { timeout: TIMEOUT_MS }, () =>
   withSet(async (set) => {
     const { master, slave } = set;
     await master.start();
@@ -478,7 +479,7 @@ test(
     }),
 );
 
-test("SYNC_MASTER answers when its slave has the message, and says so where there is none", {
+test("SYNC_MASTER waits for its slave, and reports a missing one", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -496,7 +497,7 @@ test("SYNC_MASTER answers when its slave has the message, and says so where ther
     await eventually(async () => (await set.send(master, "T")).code === ResponseCode.SLAVE_NOT_AVAILABLE);
   }));
 
-test("what too few members would have is refused with enableSlaveActingMaster, and not stored", {
+test("with enableSlaveActingMaster, a send without a quorum is rejected and not stored", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(
@@ -538,7 +539,7 @@ test("what too few members would have is refused with enableSlaveActingMaster, a
     "haSendHeartbeatInterval=200",
   ));
 
-test("enableAutoInSyncReplicas waits for those that are there, down to minInSyncReplicas", {
+test("enableAutoInSyncReplicas lowers the quorum, down to minInSyncReplicas", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(
@@ -568,7 +569,7 @@ test("enableAutoInSyncReplicas waits for those that are there, down to minInSync
     "haSendHeartbeatInterval=200",
   ));
 
-test("light queues and the positions of their groups are the slave's, too, also when it builds them again", {
+test("light queues and their offsets are replicated, and survive a rebuild", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(
@@ -608,7 +609,7 @@ test("light queues and the positions of their groups are the slave's, too, also 
     "enableMultiDispatch=true",
   ));
 
-test("with enableSlaveActingMaster a slave stands in for its master, and makes way for it", {
+test("with enableSlaveActingMaster, a slave acts as master until the master returns", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(
@@ -628,7 +629,7 @@ test("with enableSlaveActingMaster a slave stands in for its master, and makes w
 
       await master.stop();
       await eventually(async () => await masterInRoute() === slave.address);
-      assert.equal((await route()).queueDatas[0].perm, 4, "nobody is to send there");
+      assert.equal((await route()).queueDatas[0].perm, Perm.READ, "nobody is to send there");
       await eventually(isActive);
       const body = encodeJson({
         ...{ clientId: "c", consumerGroup: "g", onlyThisBroker: false },
@@ -649,7 +650,7 @@ test("with enableSlaveActingMaster a slave stands in for its master, and makes w
     "brokerNotActiveTimeoutMillis=1000",
   ));
 
-test("a slave stands in also for a master that went together with a name server", {
+test("a slave acts for a master that failed together with a name server", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(
@@ -681,7 +682,7 @@ test("a slave stands in also for a master that went together with a name server"
     "brokerNotActiveTimeoutMillis=1000",
   ));
 
-test("a slave can be made the master: what waited is delivered, what was delivered is not", {
+test("a promoted slave delivers pending messages and repeats none", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(
@@ -742,7 +743,7 @@ test(
     }),
 );
 
-test("a master that has lost its disk is filled also where a web server tells the name servers", {
+test("a master with a new disk finds its slave through the HTTP name server lookup", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -766,7 +767,7 @@ test("a master that has lost its disk is filled also where a web server tells th
     }
   }));
 
-test("a master with a new disk does not start beside its former slave that was made the master", {
+test("a master with a new disk does not start beside its former slave that was promoted", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -795,7 +796,7 @@ test(
         await eventually(async () => (await set.pull(slave, "g", "T", 0)).code === ResponseCode.SYSTEM_BUSY);
         await slave.stop();
       });
-      assert.match(refused.join(), /mappedFileSizeCommitLog is 2097152 here and 1048576 there/);
+      assert.match(refused.join(), /mappedFileSizeCommitLog is 2097152 here and 1048576 on the master/);
       const mended = await logged(async () => {
         await slave.start();
         await set.caughtUp();
@@ -840,7 +841,7 @@ test(
       await slave.stop();
       master.loseStore();
       await slave.start({}, "brokerRole=ASYNC_MASTER", "brokerId=0");
-      await assert.rejects(master.start(), /give this one another brokerName/);
+      await assert.rejects(master.start(), /give this broker a different brokerName/);
       await master.start({}, "brokerName=broker-b");
     }),
 );
@@ -861,7 +862,7 @@ test(
       await slave.stop();
       await master.start({}, ...asSlave);
       await master.stop();
-      await assert.rejects(master.start(), /was the master of broker-a when this one was started before/);
+      await assert.rejects(master.start(), /was the master of broker-a at the previous start/);
       await slave.start({}, ...asMaster);
       await master.start({}, ...asSlave);
       await eventually(async () => (await set.haStatus(master)).haClientRuntimeInfo.lastReadTimestamp > 0);
@@ -914,7 +915,7 @@ test(
     }),
 );
 
-test("a master that was cut off while its slave was made the master gives way when it is back", {
+test("a partitioned master whose slave was promoted steps down on reconnecting", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -928,7 +929,7 @@ test("a master that was cut off while its slave was made the master gives way wh
     try {
       await startWithMessages(set);
       await master.stop();
-      // what a master writes down after a while
+      // A master records this periodically.
       writeFileSync(known, JSON.stringify({ slaves: [slave.address] }));
       await master.start({}, `namesrvAddr=${way.address}`);
       await eventually(async () => await masterInRoute() === master.address);
@@ -944,7 +945,8 @@ test("a master that was cut off while its slave was made the master gives way wh
       way.weather = {};
       await eventually(async () => {
         const { code, remark } = await set.send(master, "T");
-        return code === ResponseCode.SERVICE_NOT_AVAILABLE && /was made the master of broker-a/.test(remark!);
+        return code === ResponseCode.SERVICE_NOT_AVAILABLE &&
+          /was promoted to master of broker-a/.test(remark!);
       });
       await eventually(async () => await masterInRoute() !== master.address);
       await slave.stop();
@@ -956,7 +958,7 @@ test("a master that was cut off while its slave was made the master gives way wh
       await slave.stop();
       await assert.rejects(
         master.start(),
-        /it may have messages that are not here/,
+        /it may have messages that are missing here/,
         "also while that one is away",
       );
     } finally {
@@ -1021,7 +1023,7 @@ test(
     }),
 );
 
-test("a slave that is made the master takes what only the old one has, if that is a slave by then", {
+test("a promoted slave catches up from the old master once that is a slave", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -1036,7 +1038,7 @@ test("a slave that is made the master takes what only the old one has, if that i
     await eventually(async () => (await set.haStatus(master)).haClientRuntimeInfo.lastReadTimestamp > 0);
   }));
 
-test("a slave that was the master for a while does not become one beside its master again", {
+test("a slave that was temporarily master can't be promoted beside its master", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -1054,7 +1056,7 @@ test("a slave that was the master for a while does not become one beside its mas
     await assert.rejects(slave.start({}, ...asMaster), /is the master of broker-a now/);
   }));
 
-test("a slave does not become a second master either while no name server answers", {
+test("a slave does not become a second master while name servers are unreachable", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {

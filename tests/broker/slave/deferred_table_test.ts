@@ -16,7 +16,7 @@ function log() {
   return { writtenOffset: 100, flushCount: 0, flush: () => Promise.resolve() };
 }
 
-test("progress is believed when the log holds what it tells of, and that is durable", async () => {
+test("progress applies once the flushed log covers it", async () => {
   let flushed = 0;
   const held = new DeferredTable<string>(
     { writtenOffset: 100, flush: () => Promise.resolve(void flushed++) },
@@ -28,7 +28,7 @@ test("progress is believed when the log holds what it tells of, and that is dura
   assert.equal(flushed, 1);
 });
 
-test("under load, progress that was told a while ago is believed", async () => {
+test("under load, earlier progress applies", async () => {
   const here = log();
   const held = new DeferredTable<string>(here, new PassingClock());
   assert.equal(await held.acceptWhenCaughtUp("a", 150), undefined);
@@ -41,7 +41,7 @@ test("under load, progress that was told a while ago is believed", async () => {
   assert.equal(await held.acceptWhenCaughtUp("e", 450), "e");
 });
 
-test("a log that is a moment behind is waited for", async () => {
+test("a slightly lagging log is waited for", async () => {
   const here = log();
   const clock = new PassingClock();
   clock.after(50, () => here.writtenOffset = 150);

@@ -13,7 +13,7 @@ function watched(configured?: string) {
   return { master, changes: () => changes };
 }
 
-test("the master is where any name server says", () => {
+test("any name server can report the master", () => {
   const { master, changes } = watched();
   assert.equal(master.address, undefined);
   master.answered("n1", {});
@@ -24,7 +24,7 @@ test("the master is where any name server says", () => {
   assert.equal(changes(), 1);
 });
 
-test("the master is gone when no name server names it; its log is still expected where it was", () => {
+test("an unlisted master is offline, but its replication address is kept", () => {
   const { master } = watched();
   master.answered("n1", MASTER);
   master.answered("n2", MASTER);
@@ -34,15 +34,15 @@ test("the master is gone when no name server names it; its log is still expected
   assert.deepEqual([master.address, master.haAddress], [undefined, "10.0.0.1:10912"]);
 });
 
-test("that no name server names the master is not said to be its end: one that was restarted does not know it yet", async () => {
+test("an unlisted master is not logged as dead, since the name server may have restarted", async () => {
   const { master } = watched();
   master.answered("n1", MASTER);
   const said = await logged(() => master.answered("n1", {}));
   assert.equal(said.length, 1);
-  assert.match(said[0], /^no name server knows the master now/);
+  assert.match(said[0], /^no name server knows the master: /);
 });
 
-test("what a name server has said counts no longer when it is gone, and another one answers", () => {
+test("a lost name server's report is dropped when another one responds", () => {
   const { master, changes } = watched();
   master.answered("n1", {});
   master.answered("n2", MASTER);
@@ -76,7 +76,7 @@ test("a slave does not follow itself", () => {
   assert.deepEqual([master.address, master.haAddress, changes()], [undefined, undefined, 0]);
 });
 
-test("where the master took requests is kept while it is gone, until its log is expected elsewhere", () => {
+test("the request address is kept until the replication address changes", () => {
   const { master } = watched();
   assert.equal(master.lastAddress, undefined);
   master.answered("n1", MASTER);
@@ -89,7 +89,7 @@ test("where the master took requests is kept while it is gone, until its log is 
   assert.equal(master.lastAddress, "10.0.0.9:10911");
 });
 
-test("after a restart the master is expected where it was, until somebody says otherwise", () => {
+test("the master's addresses survive a restart", () => {
   const kept: unknown[] = [];
   const keep = (place: unknown) => void kept.push(place);
   const place = { address: "10.0.0.1:10911", haAddress: "10.0.0.1:10912" };
@@ -109,7 +109,7 @@ test("after a restart the master is expected where it was, until somebody says o
   assert.deepEqual([itself.lastAddress, itself.haAddress], [undefined, undefined]);
 });
 
-test("a master that announces itself is expected where it says, before name servers know of it", () => {
+test("announced addresses are used before the master registers", () => {
   const { master, changes } = watched();
   master.announced("10.0.0.9:10912", "10.0.0.9:10911");
   assert.deepEqual([master.address, master.haAddress, changes()], [undefined, "10.0.0.9:10912", 1]);

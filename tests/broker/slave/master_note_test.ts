@@ -12,7 +12,7 @@ function noteOn(files: MemoryFiles): MasterNote {
   return new MasterNote(new JsonFile(files, new ManualClock(), "/rmq/master.json"));
 }
 
-test("what was kept is there after a restart", () => {
+test("the note survives a restart", () => {
   const files = new MemoryFiles();
   files.makeDirectory("/rmq");
   assert.equal(noteOn(files).place, undefined);
@@ -23,7 +23,7 @@ test("what was kept is there after a restart", () => {
   assert.deepEqual(noteOn(files).place, unknown);
 });
 
-test("where it can't be written, the slave goes on", () => {
+test("a failed write does not stop the slave", () => {
   const files = new MemoryFiles();
   files.makeDirectory("/rmq");
   const note = noteOn(files);

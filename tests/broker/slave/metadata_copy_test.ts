@@ -18,12 +18,13 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { decodeTimerCheckpoint, encodeTimerCheckpoint } from "../../../src/store/timer/timer_checkpoint.ts";
 import type { OutgoingRequest } from "../../../src/remoting/command.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { SYSTEM_TOPICS } from "../../harness/system_topics.ts";
 
-/** What a master of 5.4.0 answers; keys that are numbers come without quotes. */
+/** Responses of a 5.4.0 master; numeric keys are unquoted. */
 const ANSWERS: Record<number, string> = {
   [RequestCode.GET_ALL_TOPIC_CONFIG]:
     `{"dataVersion":{"counter":7,"stateVersion":0,"timestamp":1700000000007},"topicConfigTable":{"T":{"attributes":{},"order":true,"perm":6,"readQueueNums":3,"topicFilterType":"SINGLE_TAG","topicName":"T","topicSysFlag":0,"writeQueueNums":3}}}`,
@@ -80,7 +81,7 @@ function newSlave(answers: Record<number, string>) {
   });
   const tables = { ...open(), clock };
   const asked: OutgoingRequest[] = [];
-  /** By queue: the code of the answer to a position that is handed over, or none at all. */
+  /** Per queue: the response code for a handover, or no response. */
   const refused = new Map<string, number | "broken">();
   /** Happens while the first position is handed over. */
   const meanwhile: (() => void)[] = [];
@@ -94,9 +95,11 @@ function newSlave(answers: Record<number, string>) {
         if (code === "broken") throw new RemotingIoError("the connection is broken");
         return { code };
       }
-      if (request.code === RequestCode.GET_TIMER_CHECK_POINT) return { code: 0, body: CHECKPOINT };
-      if (text === undefined) return { code: 1 };
-      return { code: 0, body: new TextEncoder().encode(text) };
+      if (request.code === RequestCode.GET_TIMER_CHECK_POINT) {
+        return { code: ResponseCode.SUCCESS, body: CHECKPOINT };
+      }
+      if (text === undefined) return { code: ResponseCode.SYSTEM_ERROR };
+      return { code: ResponseCode.SUCCESS, body: new TextEncoder().encode(text) };
     },
   });
   const network = { hasMaster: true };
@@ -105,7 +108,7 @@ function newSlave(answers: Record<number, string>) {
     master: () => network.hasMaster ? new MasterApi(connection) : undefined,
     steps: copySteps(tables),
   });
-  /** Copies while the log here gets nothing more. */
+  /** Copies while the local log is stalled. */
   const copyBehind = async () => {
     let isDone = false;
     const copying = copy.copy().finally(() => isDone = true);
@@ -118,7 +121,7 @@ function newSlave(answers: Record<number, string>) {
   return { ...tables, log, network, open, copy, copyBehind, asked, answers, refused, meanwhile, clock };
 }
 
-/** Long enough queues for the progress that the master tells. */
+/** Queues long enough for the master's progress. */
 const noStore = {
   writtenOffset: 0,
   flushedOffset: 0,
@@ -132,7 +135,7 @@ const noStore = {
   },
 };
 
-test("copy() takes topics, positions, progress of delays and groups as a master of 5.4.0 answers them", async () => {
+test("copy() reads the topics, offsets, delay progress and groups of a 5.4.0 master", async () => {
   const { topics, groups, offsets, delay, copy, open } = newSlave({ ...ANSWERS });
   await copy.copy();
   assert.deepEqual([topics.get("T")!.readQueueNums, topics.get("T")!.order], [3, true]);
@@ -147,7 +150,7 @@ test("copy() takes topics, positions, progress of delays and groups as a master 
   groups.flush();
   const again = open();
   assert.equal(again.modes.get("T", "g")!.popShareQueueNum, 2);
-  // the wheel is made anew of the messages, less those that the master has delivered
+  // The wheel is rebuilt without the messages that the master has delivered.
   const { readTimeMs, logFlushPosition, queueOffset, masterQueueOffset } = decodeTimerCheckpoint(
     again.timers.checkpoint()!,
   );
@@ -161,7 +164,7 @@ test("copy() takes topics, positions, progress of delays and groups as a master 
   assert.deepEqual(again.delay.progress().map(({ offset }) => offset), [5, 9]);
 });
 
-test("copy() tells of timed messages that were delivered only when the log here holds them", async () => {
+test("copy() applies timer progress only once the local log covers it", async () => {
   const { timers, log, copy, copyBehind } = newSlave({ ...ANSWERS });
   log.writtenOffset = 499;
   await copyBehind();
@@ -171,7 +174,7 @@ test("copy() tells of timed messages that were delivered only when the log here 
   assert.equal(decodeTimerCheckpoint(timers.checkpoint()!).masterQueueOffset, 10);
 });
 
-test("copy() follows what the master deletes, and forgets the positions with a topic", async () => {
+test("copy() applies deletions, and removes a deleted topic's offsets", async () => {
   const { topics, offsets, copy, answers } = newSlave({
     ...ANSWERS,
     [RequestCode.GET_ALL_TOPIC_CONFIG]:
@@ -189,7 +192,7 @@ test("copy() follows what the master deletes, and forgets the positions with a t
   assert.equal(offsets.query("g", "U", 0), -1);
 });
 
-test("a position may go back where the master's has", async () => {
+test("an offset is rewound with the master's", async () => {
   const { offsets, copy, answers } = newSlave({ ...ANSWERS });
   await copy.copy();
   answers[RequestCode.GET_ALL_CONSUMER_OFFSET] = `{"dataVersion":{"counter":4},"offsetTable":{"T@g":{0:2}}}`;
@@ -197,7 +200,7 @@ test("a position may go back where the master's has", async () => {
   assert.equal(offsets.query("g", "T", 0), 2);
 });
 
-test("a position committed at the slave that is further goes to the master and is not set back", async () => {
+test("a higher offset committed on the slave is kept and sent to the master", async () => {
   const { offsets, copy, asked, answers } = newSlave({ ...ANSWERS });
   await copy.copy();
   offsets.commit("g", "T", 0, 40);
@@ -217,7 +220,7 @@ test("a position committed at the slave that is further goes to the master and i
   assert.equal(offsets.query("g", "T", 0), 30, "the master has had it, and another one since");
 });
 
-test("a position committed at the slave is given up where the master has moved the group since", async () => {
+test("an offset committed on the slave is dropped after a reset on the master", async () => {
   const { offsets, copy, answers, refused } = newSlave({ ...ANSWERS });
   await copy.copy();
   offsets.commit("g", "T", 0, 40);
@@ -246,7 +249,7 @@ test("a slave knows which resets wait at its master", async () => {
   assert.equal(offsets.isResetAtMaster("g", "T", 0), false);
 });
 
-test("a hand-over that breaks off is told again of the version that was known at first", async () => {
+test("an interrupted handover is retried with the original version", async () => {
   const { offsets, copy, asked, answers, refused } = newSlave({ ...ANSWERS });
   await copy.copy();
   offsets.commit("g", "T", 0, 40);
@@ -264,7 +267,7 @@ test("a hand-over that breaks off is told again of the version that was known at
   assert.equal(offsets.dataVersion.counter, 5);
 });
 
-test("an empty master takes nothing away", async () => {
+test("an empty master does not erase the slave's tables", async () => {
   const { topics, groups, offsets, copy, answers } = newSlave({ ...ANSWERS });
   await copy.copy();
   answers[RequestCode.GET_ALL_TOPIC_CONFIG] =
@@ -278,7 +281,7 @@ test("an empty master takes nothing away", async () => {
   assert.equal(offsets.query("g", "T", 0), 12);
 });
 
-test("a master whose last group was deleted has not lost its positions", async () => {
+test("a master whose last group was deleted has not lost its offsets", async () => {
   const { offsets, copy, answers } = newSlave({ ...ANSWERS });
   await copy.copy();
   answers[RequestCode.GET_ALL_CONSUMER_OFFSET] = `{"dataVersion":{"counter":4},"offsetTable":{}}`;
@@ -286,7 +289,7 @@ test("a master whose last group was deleted has not lost its positions", async (
   assert.equal(offsets.query("g", "T", 0), -1);
 });
 
-test("a master in whose reach no group has ever been is given what the first one commits at the slave", async () => {
+test("a master without offsets receives the first commit from its slave", async () => {
   const nothing = `{"dataVersion":{"counter":0},"offsetTable":{}}`;
   const { offsets, copy, asked } = newSlave({ ...ANSWERS, [RequestCode.GET_ALL_CONSUMER_OFFSET]: nothing });
   await copy.copy();
@@ -297,7 +300,7 @@ test("a master in whose reach no group has ever been is given what the first one
   assert.equal(offsets.query("g", "T", 0), 5);
 });
 
-test("topics and groups that took the place of all others are copied, but for those of a master that began anew", async () => {
+test("completely replaced topics and groups are copied, unless the master lost its tables", async () => {
   const { topics, groups, copy, answers } = newSlave({ ...ANSWERS });
   await copy.copy();
   const answer = (counter: number) => {
@@ -327,7 +330,7 @@ test("a master that has other topics and groups since all were deleted has not l
   assert.deepEqual([topics.has("T"), topics.get("U")?.readQueueNums, groups.has("g")], [false, 8, false]);
 });
 
-test("what the master told before it was away does not set progress back that was made meanwhile", async () => {
+test("progress deferred before an outage does not undo later progress", async () => {
   const answers = { ...ANSWERS };
   const { timers, delay, copy, copyBehind, log, network } = newSlave(answers);
   log.writtenOffset = 400;
@@ -340,7 +343,7 @@ test("what the master told before it was away does not set progress back that wa
   delay.adopt(new Map([[1, 50]]), DataVersion.ZERO);
   const delays = JSON.stringify(delay.toJson());
   network.hasMaster = true;
-  // the log holds what the master told then, and not yet what it tells now
+  // The log covers the earlier progress but not the current one.
   log.writtenOffset = 600;
   answers[RequestCode.GET_BROKER_RUNTIME_INFO] = ANSWERS[RequestCode.GET_BROKER_RUNTIME_INFO].replace(
     "500",
@@ -359,7 +362,7 @@ test("a step that fails leaves the others alone", async () => {
   const copied = await copy.copy();
   assert.ok(topics.has("T"));
   assert.ok(groups.has("g"));
-  assert.ok(!copied.has("positions of groups") && !copied.has("progress of delays"));
+  assert.ok(!copied.has("consumer offsets") && !copied.has("delay offsets"));
 });
 
 test("start() copies at once and every ten seconds, until stop()", async () => {
@@ -376,7 +379,7 @@ test("start() copies at once and every ten seconds, until stop()", async () => {
   assert.equal(roundCount(), 2);
 });
 
-test("topics and groups are asked for as a whole only where their version is another one", async () => {
+test("topics and groups are fetched in full only if their version differs", async () => {
   const { copy, asked, answers, topics, groups } = newSlave({ ...ANSWERS });
   const wholeCount = () => {
     const tables = [
@@ -397,7 +400,7 @@ test("topics and groups are asked for as a whole only where their version is ano
   assert.deepEqual([topics.dataVersion.counter, groups.dataVersion.counter], [20, 20]);
 });
 
-test("progress that tells of messages is believed when they are here", async () => {
+test("progress applies once its messages have arrived", async () => {
   const { log, offsets, delay, copy, copyBehind, answers } = newSlave({ ...ANSWERS });
   await copy.copy();
   const positions = () => [offsets.query("g", "T", 0), offsets.query("CID_RMQ_SYS_TRANS", "H", 0)];
@@ -414,7 +417,7 @@ test("progress that tells of messages is believed when they are here", async () 
   assert.deepEqual(delay.progress().map(({ offset }) => offset), [6, 9]);
 });
 
-test("a slave that is always behind has the positions that belong to its log", async () => {
+test("a permanently lagging slave has the offsets that match its log", async () => {
   const { log, offsets, copy, copyBehind, answers } = newSlave({ ...ANSWERS });
   await copy.copy();
   const at = (position: number, endOffset: number, counter = 3) => {
@@ -440,7 +443,7 @@ test("a slave that is always behind has the positions that belong to its log", a
   assert.deepEqual(positions(), [26, 26]);
 });
 
-test("what groups commit while others' positions are handed over does not undo a reset", async () => {
+test("a commit during a handover does not undo a reset", async () => {
   const { offsets, copy, asked, answers, refused, meanwhile } = newSlave({ ...ANSWERS });
   await copy.copy();
   offsets.commit("g", "T", 0, 40);

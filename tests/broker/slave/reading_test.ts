@@ -66,7 +66,7 @@ test("a group's brokerId is where its consumers of new messages are sent", async
   await broker.close();
 });
 
-test("a slave sends a group back to the master that has moved it, for only that tells", async () => {
+test("a slave redirects a group with a pending reset to the master", async () => {
   const broker = await holding(["a"], { isSlave: true, pairs: ["slaveReadEnable=true"] });
   broker.groups.update(groupConfig("g", { brokerId: 1 }));
   broker.masterServes = () => true;
@@ -79,7 +79,7 @@ test("a slave sends a group back to the master that has moved it, for only that 
   await broker.close();
 });
 
-test("a consumer ahead of its slave waits for what is copied and keeps its place", async () => {
+test("a consumer ahead of its slave waits for replication and keeps its offset", async () => {
   const broker = await holding(["a"], { isSlave: true });
   const later = broker.pullLater({ group: "g", topic: "T", header: { queueOffset: "3", sysFlag: "6" } });
   await broker.bodies("T");
@@ -90,7 +90,7 @@ test("a consumer ahead of its slave waits for what is copied and keeps its place
   await broker.close();
 });
 
-test("a pull that the slave can't serve ends with the offset that it came with", async () => {
+test("a pull that the slave can't serve keeps its offset", async () => {
   const broker = await holding(["a"], { isSlave: true });
   const answer = await pull(broker, 9);
   assert.equal(answer.code, ResponseCode.PULL_RETRY_IMMEDIATELY);

@@ -10,7 +10,7 @@ import { ManualClock } from "../../harness/manual_clock.ts";
 
 const MASTER = { masterAddr: "10.0.0.1:10911", haServerAddr: "10.0.0.1:10912" };
 
-/** A slave without network: what its log follows, what it copies and makes. */
+/** A slave without a network, which records what it follows, copies and creates. */
 function newSlave(tables: ReadonlySet<string> = new Set()) {
   const clock = new ManualClock();
   const known = new Set<string>();
@@ -74,7 +74,7 @@ function newSlave(tables: ReadonlySet<string> = new Set()) {
   };
 }
 
-test("a slave follows the master that name servers tell, and asks again while it does not", async () => {
+test("a slave follows the reported master, and polls name servers until it does", async () => {
   const { slave, followed, become, advance, asked } = newSlave();
   slave.start();
   assert.deepEqual(followed, [undefined]);
@@ -106,7 +106,7 @@ test("tables are copied when the log begins to follow, and not before", async ()
   await slave.stop();
 });
 
-test("the master serves consumers while it is followed, and while its log is another one", async () => {
+test("the master serves consumers while it is followed or the logs have diverged", async () => {
   const { slave, become } = newSlave();
   assert.equal(slave.masterServes, false);
   await become("FOLLOWING");
@@ -117,7 +117,7 @@ test("the master serves consumers while it is followed, and while its log is ano
   assert.equal(slave.masterServes, false);
 });
 
-test("a slave serves consumers in place of a master that it follows, but name servers show to nobody", async () => {
+test("a slave serves consumers if its master replicates but is unregistered", async () => {
   const { slave, become, advance, asked } = newSlave();
   slave.start();
   slave.answered("n1", MASTER);
@@ -135,7 +135,7 @@ test("a slave serves consumers in place of a master that it follows, but name se
   await slave.stop();
 });
 
-test("a topic that was deleted once and is made again is made here, too, when the master goes", async () => {
+test("a recreated topic is created locally when the master fails", async () => {
   const { slave, become, advance, made } = newSlave();
   slave.start();
   slave.answered("n1", MASTER);
@@ -148,7 +148,7 @@ test("a topic that was deleted once and is made again is made here, too, when th
   await slave.stop();
 });
 
-test("a message of a new topic has the tables copied at once", async () => {
+test("a message for a new topic triggers a metadata copy", async () => {
   const { slave, become, advance, copies } = newSlave(new Set(["T"]));
   slave.start();
   slave.answered("n1", MASTER);
@@ -161,7 +161,7 @@ test("a message of a new topic has the tables copied at once", async () => {
   await slave.stop();
 });
 
-test("topics that the master has deleted are not asked for again and again", async () => {
+test("deleted topics don't trigger repeated copies", async () => {
   const { slave, become, advance, copies, made } = newSlave();
   slave.start();
   slave.answered("n1", MASTER);
@@ -176,7 +176,7 @@ test("topics that the master has deleted are not asked for again and again", asy
   await slave.stop();
 });
 
-test("a topic of which the master had no time to tell is made when it goes", async () => {
+test("a topic that was not copied yet is created when the master fails", async () => {
   const { slave, become, made } = newSlave();
   slave.start();
   slave.answered("n1", MASTER);
@@ -190,7 +190,7 @@ test("a topic of which the master had no time to tell is made when it goes", asy
   await slave.stop();
 });
 
-test("a topic is not taken for deleted because the master could not be asked", async () => {
+test("a failed copy does not mark a topic as deleted", async () => {
   const { slave, failing, become, advance, copies, made } = newSlave();
   slave.start();
   slave.answered("n1", MASTER);

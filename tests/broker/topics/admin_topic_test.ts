@@ -7,6 +7,7 @@ import { after, test } from "node:test";
 import { adminTopicHandlers, parseAttributeChanges } from "../../../src/broker/topics/admin_topic.ts";
 import { Topics } from "../../../src/broker/topics/topics.ts";
 import {
+  Perm,
   type TopicConfig,
   topicConfig,
   topicConfigToJson,
@@ -81,7 +82,7 @@ function started(given: { metadataPageCount: number | undefined } = { metadataPa
 const invalid = (remark: string) => ({ code: ResponseCode.INVALID_PARAMETER, remark, body: "" });
 const failed = (remark: string) => ({ code: ResponseCode.SYSTEM_ERROR, remark, body: "" });
 
-test("UPDATE_AND_CREATE_TOPIC makes a topic, and changes it", async () => {
+test("UPDATE_AND_CREATE_TOPIC creates and updates a topic", async () => {
   const { topics, update } = started();
   const made = await update("T", { attributes: "+message.type=FIFO", order: "true", topicSysFlag: "1" });
   assert.equal(made.code, ResponseCode.SUCCESS);
@@ -99,10 +100,13 @@ test("UPDATE_AND_CREATE_TOPIC makes a topic, and changes it", async () => {
   await update("T", { order: "true", topicSysFlag: "1" });
   assert.ok(topics.dataVersion.equals(version), "an update that changes nothing is no change");
   await update("T", { readQueueNums: "8", perm: "4", attributes: "-message.type" });
-  assert.deepEqual(topics.get("T"), topicConfig("T", { readQueueNums: 8, writeQueueNums: 4, perm: 4 }));
+  assert.deepEqual(
+    topics.get("T"),
+    topicConfig("T", { readQueueNums: 8, writeQueueNums: 4, perm: Perm.READ }),
+  );
 });
 
-test("UPDATE_AND_CREATE_TOPIC refuses what can't be, in Apache's words where tools show them", async () => {
+test("UPDATE_AND_CREATE_TOPIC rejects invalid values with Apache's remarks", async () => {
   const { topics, settings, update } = started();
   assert.deepEqual(
     await update("T 1"),
@@ -115,7 +119,7 @@ test("UPDATE_AND_CREATE_TOPIC refuses what can't be, in Apache's words where too
     invalid("MIXED message type is not supported."),
   );
   settings.mixedMessageType = true;
-  assert.equal((await update("Mixed", { attributes: "+message.type=MIXED" })).code, 0);
+  assert.equal((await update("Mixed", { attributes: "+message.type=MIXED" })).code, ResponseCode.SUCCESS);
   assert.deepEqual(await update("T", { attributes: "+foo=bar" }), failed("unsupported key: foo"));
   assert.deepEqual(
     await update("T", { topicFilterType: "FOO" }),
@@ -159,14 +163,14 @@ test("UPDATE_AND_CREATE_TOPIC_LIST changes all topics or none", async () => {
   const bad = topicConfig("D", { attributes: new Map([["+foo", "1"]]) });
   assert.equal((await list(topicConfig("B"), bad)).code, ResponseCode.SYSTEM_ERROR);
   assert.equal(topics.has("B"), false);
-  // Apache changes nothing where one of the list is as it was already.
+  // Apache ignores the whole list if one topic is unchanged.
   const delayed = topicConfig("B", { attributes: new Map([["+message.type", "DELAY"]]) });
   assert.equal((await list(same, delayed)).code, ResponseCode.SUCCESS);
   assert.deepEqual(topics.get("B")!.attributes, new Map([["message.type", "DELAY"]]));
   assert.equal((await ask(RequestCode.UPDATE_AND_CREATE_TOPIC_LIST)).code, ResponseCode.SYSTEM_ERROR);
 });
 
-test("DELETE_TOPIC_IN_BROKER forgets positions and queues before the topic, and its retry topics too", async () => {
+test("DELETE_TOPIC_IN_BROKER forgets offsets and queues before the topic, and its retry topics too", async () => {
   const { topics, events, ask, update } = started();
   for (const topic of ["T", "%RETRY%G_T", "%RETRY%G"]) await update(topic);
   const deleted = await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
@@ -187,7 +191,7 @@ test("DELETE_TOPIC_IN_BROKER forgets positions and queues before the topic, and 
   );
 });
 
-test("GET_ALL_TOPIC_CONFIG gives everything to who does not ask for parts", async () => {
+test("GET_ALL_TOPIC_CONFIG returns the whole table by default", async () => {
   const { topics, ask } = started();
   const { code, fields, body } = await ask(RequestCode.GET_ALL_TOPIC_CONFIG);
   assert.equal(code, ResponseCode.SUCCESS);
@@ -206,7 +210,7 @@ test("GET_ALL_TOPIC_CONFIG gives everything to who does not ask for parts", asyn
   assert.deepEqual(table.topicConfigTable.TBW102, {
     attributes: {},
     order: false,
-    perm: 7,
+    perm: Perm.READ | Perm.WRITE | Perm.INHERIT,
     readQueueNums: 8,
     topicFilterType: "SINGLE_TAG",
     topicName: "TBW102",
@@ -215,7 +219,7 @@ test("GET_ALL_TOPIC_CONFIG gives everything to who does not ask for parts", asyn
   });
 });
 
-test("GET_ALL_TOPIC_CONFIG gives parts of the table, sorted by name, as long as it stays the same", async () => {
+test("GET_ALL_TOPIC_CONFIG returns sorted pages while the table is unchanged", async () => {
   const { topics, ask, update } = started();
   const sorted = [...topics.table.keys()].sort();
   const page = async (topicSeq: string, dataVersion: string, maxTopicNum = "3") => {
@@ -234,7 +238,7 @@ test("GET_ALL_TOPIC_CONFIG gives parts of the table, sorted by name, as long as 
   assert.deepEqual((await page("3", "no JSON")).names, sorted.slice(0, 3));
 });
 
-test("a page is never longer than the operator allows, and parts can be switched off", async () => {
+test("the page size is limited, and paging can be disabled", async () => {
   const fields = { topicSeq: "0", dataVersion: "", maxTopicNum: "5" };
   const count = async (metadataPageCount: number | undefined) => {
     const { body } = await started({ metadataPageCount }).ask(RequestCode.GET_ALL_TOPIC_CONFIG, fields);
@@ -244,7 +248,7 @@ test("a page is never longer than the operator allows, and parts can be switched
   assert.equal(await count(undefined), started().topics.table.size);
 });
 
-test("GET_TOPIC_CONFIG answers TOPIC_NOT_EXIST, which the tools of 5.x go on after", async () => {
+test("GET_TOPIC_CONFIG returns TOPIC_NOT_EXIST, which 5.x tools tolerate", async () => {
   const { ask } = started();
   const { code, body } = await ask(RequestCode.GET_TOPIC_CONFIG, { topic: "BenchmarkTest", lo: "true" });
   assert.equal(code, ResponseCode.SUCCESS);
@@ -260,7 +264,7 @@ test("GET_TOPIC_CONFIG answers TOPIC_NOT_EXIST, which the tools of 5.x go on aft
   });
 });
 
-test("GET_TOPIC_STATS_INFO tells every queue that can be read or written", async () => {
+test("GET_TOPIC_STATS_INFO reports every queue that can be read or written", async () => {
   const { ask, update } = started();
   await update("T", { readQueueNums: "4", writeQueueNums: "2" });
   const { body } = await ask(RequestCode.GET_TOPIC_STATS_INFO, { topic: "T" });
@@ -287,7 +291,7 @@ test("GET_TOPIC_STATS_INFO tells every queue that can be read or written", async
   });
 });
 
-test("GET_SYSTEM_TOPIC_LIST_FROM_BROKER names what administrators may not touch", async () => {
+test("GET_SYSTEM_TOPIC_LIST_FROM_BROKER lists the protected topics", async () => {
   const { ask } = started();
   const { topicList } = JSON.parse((await ask(RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_BROKER)).body);
   for (const topic of ["TBW102", "C", "b", "SCHEDULE_TOPIC_XXXX", "C_REPLY_TOPIC"]) {

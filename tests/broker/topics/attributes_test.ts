@@ -7,6 +7,7 @@ import {
   TOPIC_ATTRIBUTES,
 } from "../../../src/broker/topics/attributes.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 
 const alter = (current: Record<string, string> | undefined, changes: Record<string, string>) =>
   Object.fromEntries(
@@ -29,7 +30,7 @@ describe("alterAttributes()", () => {
     assert.deepEqual(alter(undefined, {}), {});
   });
 
-  test("refuses keys without sign, unknown ones and doubled ones", () => {
+  test("rejects unsigned, unknown and duplicate keys", () => {
     assert.throws(() => alter({}, { "message.type": "FIFO" }), /wrong format key/);
     assert.throws(() => alter({}, { "+colour": "red" }), /unsupported key: colour/);
     assert.throws(() => alter({ x: "y" }, { "-x": "" }), /unsupported key: x/);
@@ -41,22 +42,22 @@ describe("alterAttributes()", () => {
     );
   });
 
-  test("refuses to remove what is not there", () => {
+  test("rejects the removal of a missing attribute", () => {
     assert.throws(() => alter({}, { "-message.type": "" }), /nonexistent key: message.type/);
     assert.throws(() => alter(undefined, { "-message.type": "" }), /only add attribute is supported/);
   });
 
-  test("refuses values that the attribute can't have", () => {
+  test("rejects invalid values", () => {
     assert.throws(() => alter(undefined, { "+message.type": "SOMETHING" }), /is not one of/);
     assert.throws(() => alter(undefined, { "+queue.type": "RoundCQ" }), /is not one of/);
   });
 
-  test("refuses what this broker can't do rather than pretend", () => {
+  test("rejects unsupported values", () => {
     assert.throws(() => alter(undefined, { "+cleanup.policy": "COMPACTION" }), /not supported/);
     assert.throws(() => alter(undefined, { "+reserve.time": "100" }), /tiered storage/);
   });
 
-  test("leaves those of a topic that Apache has made as they are", () => {
+  test("preserves attributes inherited from Apache", () => {
     const compacted = { "cleanup.policy": "COMPACTION" };
     assert.deepEqual(alter(compacted, {}), compacted);
     assert.deepEqual(alter(compacted, { "+message.type": "NORMAL" }), {
@@ -80,7 +81,7 @@ describe("alterAttributes()", () => {
   test("throws SYSTEM_ERROR", () => {
     assert.throws(
       () => alter({}, { "+a": "" }),
-      (error) => error instanceof ResponseError && error.code === 1,
+      (error) => error instanceof ResponseError && error.code === ResponseCode.SYSTEM_ERROR,
     );
   });
 

@@ -20,7 +20,7 @@ function setUp() {
   return { open, store, forgotten };
 }
 
-test("a slave forgets the messages of a deleted topic when its log has come so far", async () => {
+test("a slave drops a deleted topic's messages once its log reaches the deletion", async () => {
   const { open, store, forgotten } = setUp();
   const deleted = open();
   deleted.adopt(new Map([["T", 900], ["U", 1100]]));
@@ -31,7 +31,7 @@ test("a slave forgets the messages of a deleted topic when its log has come so f
   assert.deepEqual(forgotten, [["T", 900], ["U", 1100]]);
 });
 
-test("others have their turn between two topics whose messages are forgotten", async () => {
+test("cleanup yields between topics", async () => {
   const { open, forgotten } = setUp();
   const deleted = open();
   deleted.adopt(new Map([["T", 900], ["U", 900]]));
@@ -40,7 +40,7 @@ test("others have their turn between two topics whose messages are forgotten", a
   assert.deepEqual([await countAtTurn, forgotten.length], [1, 2]);
 });
 
-test("a queue that can't be read keeps nobody from forgetting others", async () => {
+test("an unreadable queue does not block the cleanup of others", async () => {
   const { open, store, forgotten } = setUp();
   const { forgetBefore } = store;
   store.forgetBefore = (topic, endOffset) => {
@@ -53,7 +53,7 @@ test("a queue that can't be read keeps nobody from forgetting others", async () 
   assert.deepEqual(forgotten, [["U", 900]]);
 });
 
-test("what a master appends was never deleted, though its log had been longer", async () => {
+test("new messages never count as deleted, even after the log has shrunk", async () => {
   const { open, store, forgotten } = setUp();
   const before = open();
   before.note("T");

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { Topics, type TopicsOptions } from "../../../src/broker/topics/topics.ts";
-import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
+import { Perm, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -15,7 +15,7 @@ import { turns } from "../../harness/until.ts";
 
 const PATH = "/store/config/topics.json";
 const JOURNAL = "/store/rmq";
-/** As long as one call of the disk, or a fold, may take. */
+/** Enough time for one disk call or one compaction. */
 const FOLD_MS = 1000;
 
 describe("a large table of topics", () => {
@@ -84,7 +84,7 @@ describe("a large table of topics", () => {
     }
   });
 
-  test("is written as Apache reads it a moment later, once for many changes, and the journal goes", async () => {
+  test("is compacted into Apache's file shortly afterwards, once for many changes", async () => {
     create("a", "b", "c");
     topics.delete("b");
     assert.equal(journals().length, 1);
@@ -105,7 +105,7 @@ describe("a large table of topics", () => {
     );
   });
 
-  test("is complete after a proper stop, whenever that comes", async () => {
+  test("is complete after a clean stop at any time", async () => {
     for (let turnCount = 0; turnCount < 12; turnCount++) {
       create(`x${turnCount}`);
       clock.advance(FOLD_MS);
@@ -120,7 +120,7 @@ describe("a large table of topics", () => {
     }
   });
 
-  test("changes that come while it is written are in the journal until it is written again", async () => {
+  test("keeps changes made during compaction in the journal", async () => {
     create("a");
     clock.advance(FOLD_MS);
     create("b");
@@ -135,8 +135,8 @@ describe("a large table of topics", () => {
     assert.deepEqual(journals(), []);
   });
 
-  test("what heartbeats make is in it soon, and an administrator's change after it is not lost", async () => {
-    topics.createForSendBack("%RETRY%g", { queueCount: 1, perm: 6, soon: true });
+  test("saves topics created by heartbeats soon, without losing a later admin change", async () => {
+    topics.createForSendBack("%RETRY%g", { queueCount: 1, perm: Perm.READ | Perm.WRITE, soon: true });
     create("a");
     topics.update(topicConfig("a", { readQueueNums: 7 }));
     await topics.close().catch(() => {});
@@ -146,7 +146,7 @@ describe("a large table of topics", () => {
     assert.ok(topics.has("%RETRY%g"));
   });
 
-  test("what heartbeats make while it is written after a crash is in it at the next stop", async () => {
+  test("saves topics created by heartbeats during the compaction after a crash", async () => {
     for (const turnCount of [0, 1, 30]) {
       newDisk();
       open();
@@ -156,7 +156,7 @@ describe("a large table of topics", () => {
       files = files.kill();
       open();
       clock.advance(0);
-      topics.createForSendBack("%RETRY%g", { queueCount: 1, perm: 6, soon: true });
+      topics.createForSendBack("%RETRY%g", { queueCount: 1, perm: Perm.READ | Perm.WRITE, soon: true });
       await turns(turnCount);
       await topics.close();
       assert.ok(["a", "b", "%RETRY%g"].every((name) => namesInFile().includes(name)), `${turnCount} turns`);
@@ -178,11 +178,15 @@ describe("a large table of topics", () => {
     }
   });
 
-  describe("loses no deletion with what heartbeats made while it was written", () => {
+  describe("loses no deletion after heartbeats create topics during compaction", () => {
     const heartbeat = (group: string) =>
-      topics.createForSendBack(`%RETRY%${group}`, { queueCount: 1, perm: 6, soon: true });
+      topics.createForSendBack(`%RETRY%${group}`, {
+        queueCount: 1,
+        perm: Perm.READ | Perm.WRITE,
+        soon: true,
+      });
 
-    /** What is deleted now is in the journal, which must fit what was written. */
+    /** This deletion goes to the journal, which must match the written table. */
     async function deleteAndDie(name: string): Promise<void> {
       await turns(30);
       topics.delete(name);
@@ -238,7 +242,7 @@ describe("a large table of topics", () => {
         attempt("t2", 3);
         await turns(30);
         attempt("t3", undefined);
-        // what waits for the disk of a dead process waits for ever
+        // Disk calls of a dead process never finish.
         await Promise.race([topics.close(), turns(100)]);
       } catch (error) {
         if (!files.isDead) throw error;
@@ -274,12 +278,12 @@ describe("a large table of topics", () => {
     table.dataVersion = { counter: table.dataVersion.counter + 1, stateVersion: 0, timestamp: 1 };
     files.replace(PATH, new TextEncoder().encode(JSON.stringify(table)));
     const notes = await logged(() => Promise.resolve(void open()));
-    assert.match(notes.join(), /changed by something else after a crash.*added: c$/);
+    assert.match(notes.join(), /changed externally after a crash.*added from the journal: c$/);
     assert.deepEqual([topics.get("a")?.readQueueNums, topics.has("b"), topics.has("d")], [3, false, false]);
     assert.ok(topics.has("c"));
   });
 
-  test("where the journal can't be written, the whole table is; where neither can, nothing has changed", async () => {
+  test("is written in full if the journal fails, and is unchanged if both fail", async () => {
     create("a");
     for (const operation of ["write", "sync"] as const) {
       const fault = files.fail({ operation, code: "EIO", path: /journal/, times: 1 });
@@ -302,11 +306,11 @@ describe("a large table of topics", () => {
     assert.equal(topics.has("refused"), false);
   });
 
-  test("that can't be written as a whole is tried again, and keeps its journal", async () => {
+  test("keeps its journal and retries after a failed compaction", async () => {
     create("a");
     const fault = files.fail({ operation: "create", code: "ENOSPC", path: /topics.json/, times: 1 });
     const notes = await logged(fold);
-    assert.match(notes.join(), /tried again in 5 s/);
+    assert.match(notes.join(), /can't be written, will retry/);
     assert.equal(fault.hits, 1);
     assert.equal(journals().length, 1);
     clock.advance(5000);
@@ -333,7 +337,7 @@ describe("a large table of topics", () => {
     assert.equal(namesInFile().length, topics.table.size);
   });
 
-  test("a small one is written with every change, as ever", () => {
+  test("a small table is written on every change", () => {
     open({ maxPlainTopics: 200 });
     create("a");
     assert.ok(namesInFile().includes("a"));

@@ -135,7 +135,7 @@ describe("Topics.open()", () => {
       topicConfig("TopicB", {
         readQueueNums: 4,
         writeQueueNums: 4,
-        perm: 4,
+        perm: Perm.READ,
         order: true,
         topicFilterType: "MULTI_TAG",
         topicSysFlag: 1,
@@ -149,13 +149,19 @@ describe("Topics.open()", () => {
   test("reads the file of 4.9.7, and adds the system topics that it lacks", () => {
     const { topics } = setUp({}, "4.9.7");
     assert.deepEqual(topics.dataVersion.toJson(), { counter: 4, stateVersion: 0, timestamp: 1795261615144 });
-    assert.equal(topics.get("TopicB")!.perm, 4);
+    assert.equal(topics.get("TopicB")!.perm, Perm.READ);
     assert.equal(topics.has("rmq_sys_wheel_timer"), true);
   });
 
-  test("lets the file say what a system topic is like", () => {
+  test("lets the file override a system topic", () => {
     const { topics, files, reopen } = setUp();
-    topics.update(topicConfig("TBW102", { readQueueNums: 2, writeQueueNums: 2, perm: 7 }));
+    topics.update(
+      topicConfig("TBW102", {
+        readQueueNums: 2,
+        writeQueueNums: 2,
+        perm: Perm.READ | Perm.WRITE | Perm.INHERIT,
+      }),
+    );
     assert.ok(files.stat(PATH));
     assert.deepEqual(queuesAndPerm(reopen().get("TBW102")!), [2, 7]);
   });
@@ -176,7 +182,7 @@ describe("Topics.open()", () => {
     assert.deepEqual(reopen().get("New")!.attributes, new Map([["message.type", "DELAY"]]));
   });
 
-  test("fails where the table can't be read", () => {
+  test("fails if the table can't be read", () => {
     const { files, reopen } = setUp();
     for (const text of ["{", `{"topicConfigTable":[]}`]) {
       files.replace(PATH, new TextEncoder().encode(text));
@@ -186,21 +192,21 @@ describe("Topics.open()", () => {
 });
 
 describe("Topics.update()", () => {
-  test("is durable, moves the version and tells listeners", () => {
+  test("is durable, advances the version and notifies listeners", () => {
     const { topics, clock, reopen } = setUp();
     const told: string[][] = [];
     topics.onChange((changed) => told.push(changed.map((config) => config.topicName)));
     const before = topics.dataVersion;
     clock.advance(5);
-    topics.update(topicConfig("A"), topicConfig("B", { perm: 2 }));
+    topics.update(topicConfig("A"), topicConfig("B", { perm: Perm.WRITE }));
     assert.deepEqual(told, [["A", "B"]]);
     assert.equal(topics.dataVersion.counter, before.counter + 1);
     assert.equal(topics.dataVersion.timestampMs, clock.nowMs());
-    assert.equal(reopen().get("B")!.perm, 2);
+    assert.equal(reopen().get("B")!.perm, Perm.WRITE);
     assert.deepEqual(reopen().dataVersion, topics.dataVersion);
   });
 
-  test("leaves alone what is already so", () => {
+  test("skips unchanged topics", () => {
     const { topics, files } = setUp();
     topics.update(topicConfig("A", { attributes: new Map([["+message.type", "FIFO"]]) }));
     const before = topics.dataVersion;
@@ -213,12 +219,12 @@ describe("Topics.update()", () => {
   test("keeps attributes that are not named", () => {
     const { topics } = setUp();
     topics.update(topicConfig("A", { attributes: new Map([["+message.type", "FIFO"]]) }));
-    topics.update(topicConfig("A", { perm: 4 }));
+    topics.update(topicConfig("A", { perm: Perm.READ }));
     assert.deepEqual(topics.get("A")!.attributes, new Map([["message.type", "FIFO"]]));
-    assert.equal(topics.get("A")!.perm, 4);
+    assert.equal(topics.get("A")!.perm, Perm.READ);
   });
 
-  test("does nothing at all where one attribute can't be", () => {
+  test("changes nothing if one attribute is invalid", () => {
     const { topics } = setUp();
     const wrong = topicConfig("B", { attributes: new Map([["+colour", "red"]]) });
     assert.throws(() => topics.update(topicConfig("A"), wrong), ResponseError);
@@ -227,14 +233,17 @@ describe("Topics.update()", () => {
 
   test("changes nothing when it can't be written", () => {
     const { topics, files } = setUp();
-    topics.update(topicConfig("A", { perm: 6 }));
+    topics.update(topicConfig("A", { perm: Perm.READ | Perm.WRITE }));
     const before = topics.dataVersion;
     topics.onChange(() => assert.fail("nothing has changed"));
     files.fail({ operation: "create", code: "ENOSPC", times: Infinity });
-    assert.throws(() => topics.update(topicConfig("A", { perm: 4 }), topicConfig("B")), ResponseError);
+    assert.throws(
+      () => topics.update(topicConfig("A", { perm: Perm.READ }), topicConfig("B")),
+      ResponseError,
+    );
     assert.throws(() => topics.delete("A"), ResponseError);
     assert.throws(() => topics.createForSend("C", "TBW102", 4, 0), ResponseError);
-    assert.equal(topics.get("A")!.perm, 6);
+    assert.equal(topics.get("A")!.perm, Perm.READ | Perm.WRITE);
     assert.equal(topics.has("B"), false);
     assert.equal(topics.has("C"), false);
     assert.equal(topics.dataVersion, before);
@@ -242,7 +251,7 @@ describe("Topics.update()", () => {
 });
 
 describe("Topics.delete()", () => {
-  test("is durable and tells listeners that something has gone", () => {
+  test("is durable and notifies listeners", () => {
     const { topics, reopen } = setUp();
     topics.update(topicConfig("A"));
     const told: number[] = [];
@@ -256,7 +265,7 @@ describe("Topics.delete()", () => {
   });
 });
 
-// Numbers as a 5.4.0 broker answered them.
+// Values recorded from a 5.4.0 broker.
 describe("Topics.createForSend()", () => {
   test("takes the smaller number of queues of client and template, and the template's permission", () => {
     const { topics, reopen } = setUp();
@@ -268,7 +277,7 @@ describe("Topics.createForSend()", () => {
     assert.deepEqual(reopen().get("A"), topics.get("A"), "durable on return");
   });
 
-  test("gives the topic that exists as it is", () => {
+  test("returns an existing topic unchanged", () => {
     const { topics, files } = setUp();
     const config = topics.createForSend("A", "TBW102", 4, 0);
     assert.equal(topics.createForSend("A", "TBW102", 8, 1), config);
@@ -276,7 +285,7 @@ describe("Topics.createForSend()", () => {
     assert.equal(files.writeCount, 1);
   });
 
-  test("makes nothing without a template that may be inherited from, or without queues", () => {
+  test("creates nothing without an inheritable template or without queues", () => {
     const { topics } = setUp();
     topics.update(topicConfig("Plain"));
     for (const template of ["nothing", "Plain", "BenchmarkTest"]) {
@@ -286,7 +295,7 @@ describe("Topics.createForSend()", () => {
     assert.equal(topics.has("A"), false);
   });
 
-  test("makes nothing after TBW102 once that is forbidden, though the table holds it", () => {
+  test("ignores a stored TBW102 if auto-creation is off", () => {
     const { topics, settings } = setUp();
     settings.autoCreateTopic = false;
     assert.equal(topics.has("TBW102"), true);
@@ -294,7 +303,7 @@ describe("Topics.createForSend()", () => {
     assert.notEqual(topics.createForSend("A", "DefaultCluster", 4, 0), undefined);
   });
 
-  test("tells listeners of the topic", () => {
+  test("notifies listeners", () => {
     const { topics } = setUp();
     const told: (readonly TopicConfig[])[] = [];
     topics.onChange((changed) => told.push(changed));
@@ -303,23 +312,26 @@ describe("Topics.createForSend()", () => {
     assert.deepEqual(told, [[config]]);
   });
 
-  test("stops at a number that no one reaches but by malice, which administrators may pass", () => {
+  test("stops at a limit that does not apply to administrators", () => {
     const { topics } = setUp({ maxAutoCreated: 16 });
     const made = Array.from({ length: 10 }, (_, i) => topics.createForSend(`T${i}`, "TBW102", 4, 0));
     assert.equal(topics.table.size, 16);
     assert.equal(made.at(-1), undefined);
-    assert.equal(topics.createForSendBack("%RETRY%g", { queueCount: 1, perm: 6 }), undefined);
+    assert.equal(
+      topics.createForSendBack("%RETRY%g", { queueCount: 1, perm: Perm.READ | Perm.WRITE }),
+      undefined,
+    );
     topics.update(topicConfig("Wanted"));
     assert.equal(topics.table.size, 17);
   });
 });
 
 describe("Topics.createForSendBack()", () => {
-  test("makes the topic as asked, at once or at the end of the turn", async () => {
+  test("creates the topic, written at once or at the end of the turn", async () => {
     const { topics, clock, reopen } = setUp();
     const config = topics.createForSendBack("%RETRY%a", {
       queueCount: 2,
-      perm: 6,
+      perm: Perm.READ | Perm.WRITE,
       order: true,
       topicSysFlag: 2,
     })!;
@@ -328,8 +340,8 @@ describe("Topics.createForSendBack()", () => {
       topicConfig("%RETRY%a", { readQueueNums: 2, writeQueueNums: 2, order: true, topicSysFlag: 2 }),
     );
     assert.deepEqual(reopen().get("%RETRY%a"), config);
-    topics.createForSendBack("%RETRY%b", { queueCount: 1, perm: 6, soon: true });
-    topics.createForSendBack("%RETRY%c", { queueCount: 1, perm: 6, soon: true });
+    topics.createForSendBack("%RETRY%b", { queueCount: 1, perm: Perm.READ | Perm.WRITE, soon: true });
+    topics.createForSendBack("%RETRY%c", { queueCount: 1, perm: Perm.READ | Perm.WRITE, soon: true });
     assert.equal(topics.has("%RETRY%c"), true);
     assert.equal(reopen().has("%RETRY%b"), false);
     clock.advance(0);
@@ -339,31 +351,40 @@ describe("Topics.createForSendBack()", () => {
 
   test("changes only the order of a topic that exists, and only if asked", () => {
     const { topics } = setUp();
-    topics.createForSendBack("%RETRY%a", { queueCount: 2, perm: 6 });
+    topics.createForSendBack("%RETRY%a", { queueCount: 2, perm: Perm.READ | Perm.WRITE });
     const before = topics.dataVersion;
     assert.equal(
-      topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: 4, order: false })!.readQueueNums,
+      topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: Perm.READ, order: false })!.readQueueNums,
       2,
     );
-    assert.equal(topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: 4 })!.perm, 6);
+    assert.equal(
+      topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: Perm.READ })!.perm,
+      Perm.READ | Perm.WRITE,
+    );
     assert.equal(topics.dataVersion, before);
-    assert.equal(topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: 4, order: true })!.order, true);
-    assert.equal(topics.get("%RETRY%a")!.perm, 6);
-    assert.equal(topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: 4 })!.order, true);
+    assert.equal(
+      topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: Perm.READ, order: true })!.order,
+      true,
+    );
+    assert.equal(topics.get("%RETRY%a")!.perm, Perm.READ | Perm.WRITE);
+    assert.equal(topics.createForSendBack("%RETRY%a", { queueCount: 9, perm: Perm.READ })!.order, true);
   });
 
   test("gives queues to a topic that was made while its group had no retries", () => {
     const { topics, reopen } = setUp();
-    topics.createForSendBack("%RETRY%a", { queueCount: 0, perm: 6, order: true });
-    assert.equal(topics.createForSendBack("%RETRY%a", { queueCount: 0, perm: 6 })!.readQueueNums, 0);
-    const config = topics.createForSendBack("%RETRY%a", { queueCount: 2, perm: 6 })!;
+    topics.createForSendBack("%RETRY%a", { queueCount: 0, perm: Perm.READ | Perm.WRITE, order: true });
+    assert.equal(
+      topics.createForSendBack("%RETRY%a", { queueCount: 0, perm: Perm.READ | Perm.WRITE })!.readQueueNums,
+      0,
+    );
+    const config = topics.createForSendBack("%RETRY%a", { queueCount: 2, perm: Perm.READ | Perm.WRITE })!;
     assert.deepEqual(config, topicConfig("%RETRY%a", { readQueueNums: 2, writeQueueNums: 2, order: true }));
     assert.deepEqual(reopen().get("%RETRY%a"), config);
   });
 
   test("is written by flush() when the broker stops", () => {
     const { topics, clock, reopen } = setUp();
-    topics.createForSendBack("%RETRY%a", { queueCount: 1, perm: 6, soon: true });
+    topics.createForSendBack("%RETRY%a", { queueCount: 1, perm: Perm.READ | Perm.WRITE, soon: true });
     topics.flush();
     assert.equal(reopen().has("%RETRY%a"), true);
     assert.equal(clock.timerCount, 0);
@@ -383,7 +404,7 @@ describe("Topics.markOrdered()", () => {
   });
 });
 
-test("Topics.touch() moves the version of an unchanged table, also while the disk is full", async () => {
+test("Topics.touch() advances the version of an unchanged table, also while the disk is full", async () => {
   const { files, clock, topics, reopen } = setUp();
   const full = files.fail({ operation: "create", code: "ENOSPC", times: Infinity });
   let toldCount = 0;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JsonFile } from "../../../src/broker/files/json_file.ts";
-import { KnownSlaves } from "../../../src/broker/ha/replica_files.ts";
+import { KnownSlaves, MissingLogNote } from "../../../src/broker/ha/replica_files.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 
@@ -17,7 +17,7 @@ function directory() {
   };
 }
 
-test("slaves are remembered, and whether the machine was started since", () => {
+test("slaves are remembered, and a reboot is detected", () => {
   const { open } = directory();
   open("boot-1").keep(["10.0.0.3:10911", "10.0.0.2:10911"]);
   const same = open("boot-1");
@@ -29,7 +29,7 @@ test("slaves are remembered, and whether the machine was started since", () => {
   assert.equal(open("boot-2").machineWasRestarted, false);
 });
 
-test("where the system does not tell, or nothing is kept, the machine may have been restarted", () => {
+test("a reboot is assumed without a boot id or a file", () => {
   const { open } = directory();
   assert.equal(open("boot-1").machineWasRestarted, true);
   open(undefined).keep(["10.0.0.2:10911"]);
@@ -47,7 +47,7 @@ test("a master without slaves writes nothing, and nothing is written twice", () 
   assert.equal(files.stat("/rmq/slaves.json"), undefined);
 });
 
-test("whom a broker has replaced is remembered until that is its slave", () => {
+test("a replaced master is remembered until it rejoins as a slave", () => {
   const { open } = directory();
   const slave = open("boot-1");
   slave.keep(["10.0.0.1:10911"]);
@@ -62,4 +62,15 @@ test("whom a broker has replaced is remembered until that is its slave", () => {
   master.keep(["10.0.0.3:10911"]);
   assert.equal(open("boot-1").isFormerMaster("10.0.0.1:10911"), false, "also when it is away");
   assert.equal(open("boot-1").promotedMs, 5000);
+});
+
+test("a log that has not grown since another broker was master may be missing messages", () => {
+  const clock = new ManualClock();
+  const files = new MemoryFiles({ nowMs: () => clock.nowMs() });
+  files.makeDirectory("/rmq");
+  const open = () => new MissingLogNote(new JsonFile(files, clock, "/rmq/lacking.json"), "broker-a@C");
+  open().note({ slave: "10.0.0.2:10911", endOffset: 800, asMasterFrom: 1000 });
+  assert.equal(open().beyond(1000)?.slave, "10.0.0.2:10911");
+  assert.equal(open().beyond(900)?.slave, "10.0.0.2:10911", "a power cut has taken its end");
+  assert.equal(open().beyond(1100), undefined);
 });

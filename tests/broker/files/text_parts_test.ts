@@ -12,7 +12,7 @@ const table = new Map(
   Array.from({ length: 2000 }, (_, i) => [`tópic ${i}`, { perm: 6, queues: "x".repeat(50) }]),
 );
 
-/** Encodes the table. @returns its bytes, and how often others had their turn */
+/** Encodes the table. @returns its bytes and the number of yields */
 async function encode(): Promise<{ bytes: Buffer; turnCount: number }> {
   let turnCount = 0;
   let isEncoding = true;
@@ -27,13 +27,13 @@ async function encode(): Promise<{ bytes: Buffer; turnCount: number }> {
   return { bytes: Buffer.concat(body), turnCount };
 }
 
-test("a large table is encoded in parts, and others are served in between", async () => {
+test("a large table is encoded in parts without blocking the event loop", async () => {
   const { bytes, turnCount } = await encode();
   assert.ok(turnCount > 100);
   assert.equal(`${bytes}`.replaceAll("\n", ""), stringifyJson({ table }));
 });
 
-test("who waits for a table does not wait for background work", async () => {
+test("encoding does not queue behind background work", async () => {
   const alone = await encode();
   const end = endlessWorks(10);
   const beside = await encode();
