@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { IndexKey, KeyIndex } from "../index/message_index.ts";
+import type { IndexKey, KeyIndex } from "../index/message_index.ts";
 import { getLogger } from "@logtape/logtape";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import type { FurtherEntry } from "./light_queues.ts";
@@ -125,16 +125,7 @@ export class Dispatcher {
       this.#head++;
       this.#dispatchedOffset = endOffset;
       this.#lastRecordOffset = entry.physicalOffset;
-      try {
-        this.#dispatch(entry);
-      } catch (error) {
-        logger.error("{topic}, queue {queueId}: message {queueOffset} could not be passed on: {error}", {
-          topic: entry.topic,
-          queueId: entry.queue?.queueId,
-          queueOffset: entry.queueOffset,
-          error,
-        });
-      }
+      this.#dispatch(entry);
     }
     let head = this.#head;
     if (head === entries.length) {
@@ -158,27 +149,36 @@ export class Dispatcher {
     }
   }
 
+  /** Each step is guarded separately: a record is dispatched only once, so a skipped step is never retried. */
   #dispatch(entry: DispatchEntry): void {
-    const { topic, queue, queueOffset, tagsCode, storeTimestampMs } = entry;
-    let isShown = false;
-    if (queue !== undefined) {
-      const bitMap = queue.extension?.isWritten ? this.#bitMap(entry) : undefined;
-      isShown = this.#enqueue(queue, entry, bitMap);
+    const { topic, queue, queueOffset, storeTimestampMs } = entry;
+    const bitMap = queue?.extension?.isWritten ? this.#bitMap(entry) : undefined;
+    const isQueued = queue !== undefined && this.#enqueue(queue, entry, bitMap);
+    try {
+      this.#index?.put(topic, entry.uniqueKey, entry.keys, entry.physicalOffset, storeTimestampMs);
+    } catch (error) {
+      logger.error("cannot index the message at offset {offset}: {error}", {
+        offset: entry.physicalOffset,
+        error,
+      });
     }
-    this.#index?.put(topic, entry.uniqueKey, entry.keys, entry.physicalOffset, storeTimestampMs);
     this.#dispatchedTimestampMs = storeTimestampMs;
-    if (isShown) {
-      for (const listener of this.#listeners) {
-        listener(topic, queue!.queueId, queueOffset, tagsCode, storeTimestampMs, entry.properties);
-      }
+    if (isQueued) this.#notify(queue, queueOffset, entry);
+    if (entry.further === undefined) return;
+    for (const { queue, queueOffset } of entry.further) {
+      if (this.#enqueue(queue, { ...entry, queueOffset })) this.#notify(queue, queueOffset, entry);
     }
-    if (entry.further !== undefined) this.#dispatchFurther(entry, entry.further);
   }
 
   #enqueue(queue: AnyQueue, record: QueuedRecord, bitMap?: Uint8Array): boolean {
-    if (beginsAnew(queue, record)) this.#onRestart(queue);
-    this.#dirty.add(queue);
-    return enqueue(queue, record, undefined, bitMap);
+    try {
+      if (beginsAnew(queue, record)) this.#onRestart(queue);
+      this.#dirty.add(queue);
+      return enqueue(queue, record, undefined, bitMap);
+    } catch (error) {
+      logFailure("cannot enqueue", queue, record.queueOffset, error);
+      return false;
+    }
   }
 
   /** Undefined also where the message can't be read now: then each filter looks at it when it is pulled. */
@@ -194,14 +194,19 @@ export class Dispatcher {
     }
   }
 
-  #dispatchFurther(entry: DispatchEntry, further: readonly FurtherEntry[]): void {
-    for (const { queue, queueOffset } of further) {
-      const isShown = this.#enqueue(queue, { ...entry, queueOffset });
-      if (!isShown) continue;
-      for (const listener of this.#listeners) {
-        const { tagsCode, storeTimestampMs, properties } = entry;
+  #notify(queue: AnyQueue, queueOffset: number, entry: DispatchEntry): void {
+    const { tagsCode, storeTimestampMs, properties } = entry;
+    for (const listener of this.#listeners) {
+      try {
         listener(queue.topic, queue.queueId, queueOffset, tagsCode, storeTimestampMs, properties);
+      } catch (error) {
+        logFailure("an arrival listener failed on", queue, queueOffset, error);
       }
     }
   }
+}
+
+function logFailure(what: string, { topic, queueId }: AnyQueue, queueOffset: number, error: unknown): void {
+  const fields = { topic, queueId, what, queueOffset, error };
+  logger.error("{topic}, queue {queueId}: {what} message {queueOffset}: {error}", fields);
 }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ConsumeQueue } from "../../../src/store/queues/consume_queue.ts";
 import { Dispatcher } from "../../../src/store/dispatch/dispatcher.ts";
+import type { KeyIndex } from "../../../src/store/index/message_index.ts";
 import { logged } from "../../harness/logged.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { consumeQueue } from "../parts.ts";
@@ -13,8 +14,9 @@ function newDispatcher(queue = consumeQueue(new MemoryFiles(), 10_000)) {
   const indexed: number[] = [];
   const arrived: number[] = [];
   const dirty = new Set<ConsumeQueue>();
+  const index: KeyIndex = { put: (_topic, _uniqueKey, _keys, offset) => void indexed.push(offset) };
   const dispatcher = new Dispatcher({
-    index: { put: (_topic, _uniqueKey, _keys, physicalOffset) => void indexed.push(physicalOffset) },
+    index,
     dirty,
     dispatchedOffset: 0,
     dispatchedTimestampMs: 0,
@@ -22,7 +24,7 @@ function newDispatcher(queue = consumeQueue(new MemoryFiles(), 10_000)) {
     onRestart: () => {},
   });
   dispatcher.onArrival((_topic, _queueId, queueOffset) => void arrived.push(queueOffset));
-  const add = (count: number) => {
+  const add = (count: number, lightQueues: ConsumeQueue[] = []) => {
     for (; count > 0; count--) {
       const queueOffset = queue.nextOffset++;
       dispatcher.add({
@@ -37,10 +39,11 @@ function newDispatcher(queue = consumeQueue(new MemoryFiles(), 10_000)) {
         uniqueKey: undefined,
         keys: undefined,
         properties: new Map(),
+        further: lightQueues.map((queue) => ({ queue, queueOffset })),
       });
     }
   };
-  return { dispatcher, queue, indexed, arrived, dirty, add };
+  return { dispatcher, queue, index, indexed, arrived, dirty, add };
 }
 
 test("messages are passed on in their order, never beyond what may be seen", () => {
@@ -123,3 +126,31 @@ test("messages of a topic that was deleted meanwhile go nowhere, and leave no fi
   queue.write();
   assert.deepEqual([queue.maxOffset, files.stat("/queue"), dispatcher.dispatchedOffset], [0, undefined, 300]);
 });
+
+for (
+  const [failing, expected] of Object.entries({
+    "queue": { ends: [0, 1, 1], indexed: [0], notified: 2, errors: 1 },
+    "index": { ends: [1, 1, 1], indexed: [], notified: 3, errors: 1 },
+    "listener": { ends: [1, 1, 1], indexed: [0], notified: 3, errors: 3 },
+    "light queue": { ends: [1, 0, 1], indexed: [0], notified: 2, errors: 1 },
+  })
+) {
+  test(`a failing ${failing} does not keep a message from its other destinations`, async () => {
+    const { dispatcher, queue, index, indexed, add } = newDispatcher();
+    const lightQueues = [0, 1].map(() => consumeQueue(new MemoryFiles(), 10));
+    const fail = () => {
+      throw new Error("injected");
+    };
+    if (failing === "queue") queue.put = fail;
+    if (failing === "index") index.put = fail;
+    if (failing === "listener") dispatcher.onArrival(fail);
+    if (failing === "light queue") lightQueues[0].put = fail;
+    let notified = 0;
+    dispatcher.onArrival(() => notified++);
+    add(1, lightQueues);
+    const errors = await logged(() => dispatcher.dispatchUpTo(Infinity), "error");
+    const ends = [queue, ...lightQueues].map(({ maxOffset }) => maxOffset);
+    assert.deepEqual({ ends, indexed, notified, errors: errors.length }, expected);
+    assert.match(errors[0], /injected/);
+  });
+}
