@@ -2,11 +2,11 @@
 /** What the store does by the clock: writes queues and index, deletes what has expired, looks at queues that were left. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../base/clock.ts";
-import type { DeletedFiles } from "./files/deleted_files.ts";
 import { type DerivedFlusher, MAX_FAILED_ROUNDS } from "./checkpoint/derived_flusher.ts";
-import type { LogExpiry } from "./cleaning/log_expiry.ts";
-import type { Refusal } from "./log/refusal.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
+import type { LogExpiry } from "./cleaning/log_expiry.ts";
+import type { DeletedFiles } from "./files/deleted_files.ts";
+import type { Refusal } from "./log/refusal.ts";
 import type { RefusalReason } from "./types.ts";
 
 /** Queues that a start has not looked at are looked at afterwards, for so long after each pause. */

@@ -10,34 +10,33 @@
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import type { MessageRecord } from "../protocol/message/record.ts";
-import type { AnyQueue } from "./queues/any_queue.ts";
-import { Appender } from "./log/appender.ts";
 import { BackgroundRounds } from "./background_rounds.ts";
 import { forgetLeftQueues, leaveCleanly } from "./checkpoint/clean_stop.ts";
-import { CommitLog } from "./log/commit_log.ts";
 import { DerivedFlusher } from "./checkpoint/derived_flusher.ts";
+import { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DiskSpace } from "./cleaning/disk_space.ts";
+import { LogExpiry } from "./cleaning/log_expiry.ts";
 import { type ArrivalListener, type BitMapOf, Dispatcher } from "./dispatch/dispatcher.ts";
 import { enqueue } from "./dispatch/enqueue.ts";
 import { LightQueues } from "./dispatch/light_queues.ts";
+import type { MessageIndex } from "./index/message_index.ts";
+import { Appender } from "./log/appender.ts";
+import { CommitLog } from "./log/commit_log.ts";
 import { LogCopy } from "./log/log_copy.ts";
-import { LogExpiry } from "./cleaning/log_expiry.ts";
 import { LogFailures, type LossListener } from "./log/log_failures.ts";
 import { LogFlusher } from "./log/log_flusher.ts";
 import { LogTurn } from "./log/log_turn.ts";
-import type { MessageIndex } from "./index/message_index.ts";
-import { type KeyQueryResult, MessageLookup } from "./read/message_lookup.ts";
-import { type OpenedFiles, openFiles } from "./opening.ts";
-import type { QueueEntry } from "./queues/queue_entry.ts";
-import { QueueReader } from "./read/queue_reader.ts";
-import type { QueueTable, QueueTableOptions } from "./queues/queue_table.ts";
-import { reopenQueues } from "./recovery/reopen_queues.ts";
 import { HEAD_BYTES } from "./log/record_head.ts";
 import { Refusal, type RefusalNow } from "./log/refusal.ts";
 import { ReplicaAppender } from "./log/replica_appender.ts";
-import { StoreDirectory } from "./checkpoint/store_directory.ts";
+import { type OpenedFiles, openFiles } from "./opening.ts";
+import type { AnyQueue } from "./queues/any_queue.ts";
+import type { QueueEntry, TimeBoundary } from "./queues/queue_entry.ts";
+import type { QueueTable, QueueTableOptions } from "./queues/queue_table.ts";
+import { type KeyQueryResult, MessageLookup } from "./read/message_lookup.ts";
+import { QueueReader } from "./read/queue_reader.ts";
+import { reopenQueues } from "./recovery/reopen_queues.ts";
 import type { StoreOptions } from "./store_options.ts";
-import type { TimeBoundary } from "./queues/queue_entry.ts";
 import {
   type Appended,
   type EncodedMessage,
@@ -67,6 +66,7 @@ export class MessageStore {
   readonly #reader: QueueReader;
   readonly #lookup: MessageLookup;
   readonly #copy: LogCopy;
+  readonly #replica: ReplicaAppender;
   #isCopy = false;
   readonly #expiry: LogExpiry;
   readonly #disk: DiskSpace;
@@ -129,80 +129,49 @@ export class MessageStore {
       },
     });
     this.#reader = new QueueReader(this.#log, options);
+    const { clock, flushMode, delayLevelsMs, multiDispatch } = options;
+    const shared = {
+      clock,
+      flushMode,
+      delayLevelsMs,
+      directory,
+      log: this.#log,
+      queues: this.#queues,
+      index: this.#index,
+      dispatcher: this.#dispatcher,
+      refusal: this.#refusal,
+    };
     this.#lookup = new MessageLookup({
-      log: this.#log,
-      queues: this.#queues,
-      index: this.#index,
+      ...shared,
       reader: this.#reader,
-      dispatcher: this.#dispatcher,
-      flushMode: options.flushMode,
       inMemoryBytes: options.inMemoryBytes,
-      delayLevelsMs: options.delayLevelsMs,
-      clock: options.clock,
     });
-    const replica = new ReplicaAppender({
-      log: this.#log,
-      queues: this.#queues,
-      dispatcher: this.#dispatcher,
-      delayLevelsMs: options.delayLevelsMs,
-      multiDispatch: options.multiDispatch,
-      index: this.#index,
-    });
-    this.#flusher = new LogFlusher(
+    const replica = this.#replica = new ReplicaAppender({ ...shared, multiDispatch });
+    const flusher = this.#flusher = new LogFlusher(
       this.#log,
-      options.clock,
+      clock,
       options,
       () => this.#turn.onFlushed(),
       (error) => this.#failures.onSyncFailed(error),
     );
-    this.#failures = new LogFailures({
-      clock: options.clock,
-      log: this.#log,
-      directory,
-      dispatcher: this.#dispatcher,
-      replica,
-      flusher: this.#flusher,
-      refusal: this.#refusal,
-    });
-    this.#turn = new LogTurn({
-      log: this.#log,
-      dispatcher: this.#dispatcher,
-      flusher: this.#flusher,
-      flushMode: options.flushMode,
-      describe: () => replica.describe(),
-      onWriteFailed: (error) => this.#failures.onWriteFailed(error),
-    });
+    const failures = this.#failures = new LogFailures({ ...shared, replica, flusher });
+    const onWriteFailed = (error: unknown) => failures.onWriteFailed(error);
+    this.#turn = new LogTurn({ ...shared, flusher, describe: () => replica.describe(), onWriteFailed });
     this.#appender = new Appender({
-      clock: options.clock,
-      log: this.#log,
-      queues: this.#queues,
-      dispatcher: this.#dispatcher,
-      index: this.#index,
-      lightQueues: options.multiDispatch
-        ? new LightQueues(this.#queues, options.maxLightQueueCount)
-        : undefined,
+      ...shared,
+      lightQueues: multiDispatch ? new LightQueues(this.#queues, options.maxLightQueueCount) : undefined,
       limits: options,
       appendRecordCrc: options.appendRecordCrc,
-      delayLevelsMs: options.delayLevelsMs,
       lastStoreTimestampMs: recovered.storeTimestampMs,
       onAppended: this.#turn.schedule,
-      onWriteFailed: (error) => this.#failures.onWriteFailed(error),
+      onWriteFailed,
     });
-    this.#copy = new LogCopy({
-      log: this.#log,
-      replica,
-      turn: this.#turn,
-      refusal: this.#refusal,
-      failures: this.#failures,
-      appender: this.#appender,
-    });
+    this.#copy = new LogCopy({ ...shared, replica, turn: this.#turn, failures, appender: this.#appender });
     this.#disk = new DiskSpace(options.files, options);
     this.#derived = new DerivedFlusher({
-      clock: options.clock,
+      ...shared,
       thoroughIntervalMs: options.consumeQueueFlushThoroughIntervalMs,
-      dispatcher: this.#dispatcher,
-      flusher: this.#flusher,
-      index: this.#index,
+      flusher,
       checkpoint: opened.checkpoint,
       dirty: this.#dirtyQueues,
       placeFile: opened.placeFile,
@@ -212,24 +181,17 @@ export class MessageStore {
       settledOffset: directory.wasStoppedCleanly && !directory.isBuildingQueues ? recovered.endOffset : 0,
     });
     this.#expiry = new LogExpiry({
-      clock: options.clock,
-      log: this.#log,
-      queues: this.#queues,
-      index: this.#index,
-      dispatcher: this.#dispatcher,
+      ...shared,
       derived: this.#derived,
       disk: this.#disk,
-      refusal: this.#refusal,
       limits: options,
       deletePauseMs: options.commitLogDeletePauseMs,
     });
     this.#rounds = new BackgroundRounds({
-      clock: options.clock,
-      directory,
+      ...shared,
       derived: this.#derived,
       expiry: this.#expiry,
       deletedFiles: opened.deletedFiles,
-      refusal: this.#refusal,
       consumeQueueFlushIntervalMs: options.consumeQueueFlushIntervalMs,
       cleanIntervalMs: options.cleanIntervalMs,
     }, this.#queues.look());
@@ -384,9 +346,9 @@ export class MessageStore {
       : this.#log.readRawAsync(target, at, offset, bytes);
   }
 
-  /** See `LogCopy.nextOffset`. */
+  /** Offset of the next byte expected from the master, counting a buffered partial record. */
   get replicatedOffset(): number {
-    return this.#copy.nextOffset;
+    return this.#replica.nextOffset;
   }
 
   /** See `LogCopy.append`. @throws ReplicaError, StoreRefusedError */
@@ -401,7 +363,7 @@ export class MessageStore {
 
   /** Forgets what waits of an unfinished record: its master will send it again. */
   dropUnfinished(): void {
-    this.#copy.dropUnfinished();
+    this.#replica.dropUnfinished();
   }
 
   // Reading
@@ -584,7 +546,7 @@ export class MessageStore {
 
   /** From now on, expired log files are deleted at any hour, for some rounds. */
   deleteExpiredFiles(): void {
-    this.#expiry.deleteAtNextRounds();
+    this.#expiry.cleaner.deleteAtNextRounds();
   }
 
   /** How full the disks are, in percent. */

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens what a store has on the disk, and recovers it: log, queues and index then go on where they end. */
-import type { AnyQueue } from "./queues/any_queue.ts";
 import { Checkpoint } from "./checkpoint/checkpoint.ts";
 import { leftQueues, placesOfQueues, readCleanStop, statesAtStop } from "./checkpoint/clean_stop.ts";
+import { DurableMarkFile, readDurableMarks } from "./checkpoint/durable_mark.ts";
+import type { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DeletedFiles } from "./files/deleted_files.ts";
-import { MessageIndex } from "./index/message_index.ts";
 import { OpenFiles } from "./files/open_files.ts";
+import { SegmentFiles } from "./files/segment_files.ts";
+import { MessageIndex } from "./index/message_index.ts";
+import type { AnyQueue } from "./queues/any_queue.ts";
 import { QueueTable, type QueueTableOptions } from "./queues/queue_table.ts";
 import { RebuildNote } from "./queues/rebuild_note.ts";
 import { recover, type Recovered } from "./recovery/recovery.ts";
-import { SegmentFiles } from "./files/segment_files.ts";
-import { DurableMarkFile, readDurableMarks } from "./checkpoint/durable_mark.ts";
-import type { StoreDirectory } from "./checkpoint/store_directory.ts";
 import type { StoreOptions } from "./store_options.ts";
 
 export interface Opening {
@@ -57,7 +57,7 @@ export function openFiles(opening: Opening): OpenedFiles {
     const recovered = recoverAll(opening, { segments, queues, index, checkpoint, placeFile, rebuildNote });
     directory.clearDoubt();
     index?.cutAt(recovered.endOffset);
-    for (const queue of queues.opened()) if (queue.isUnsynced) dirtyQueues.add(queue);
+    for (const queue of queues.opened()) if (queue.entries.isUnsynced) dirtyQueues.add(queue);
     return { open, segments, queues, deletedFiles, index, checkpoint, placeFile, rebuildNote, recovered };
   } catch (error) {
     index?.closeFiles();
@@ -149,7 +149,7 @@ function recoverAll(
     statesAtStop: () => statesAtStop(lastStop?.queues, places),
     rebuildNote,
     onOpened: (queue) => {
-      if (queue.isUnsynced) dirtyQueues.add(queue);
+      if (queue.entries.isUnsynced) dirtyQueues.add(queue);
     },
     settledPlaces: isClean ? [] : readDurableMarks(files, directory.settledPlace),
     forgetPlaces: () => placeFile.forget(),

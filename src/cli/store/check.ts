@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join, sep } from "node:path";
-import { type Finding, Findings } from "../../store/inspect/findings.ts";
 import { REPAIR_DIRECTORY } from "../../store/index/index_exchange.ts";
+import { type Finding, Findings } from "../../store/inspect/findings.ts";
 import { isInterrupted } from "../../store/inspect/rebuild.ts";
 import { type StoredTables, type Verified, verifyStore } from "../../store/inspect/verify.ts";
 import type { Surroundings } from "../command/command.ts";
-import { readLiveTables, readTables } from "./tables.ts";
+import { counted, formatBytes, wrap } from "../command/text.ts";
 import { describeState, type OpenedStore, openStore } from "./open.ts";
 import { Progress } from "./progress.ts";
-import { counted, formatBytes, wrap } from "../command/text.ts";
+import { readLiveTables, readTables } from "./tables.ts";
 
 /** A store and what was found in it. */
 export interface Checked {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import { complainOfUsage } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
+import { complainOfUsage } from "../command/args.ts";
 import type { Command } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 import { setImmediate } from "node:timers/promises";
+import { UsageError } from "../../base/usage_error.ts";
 import { type Bound, select, type Selection } from "../../store/inspect/select.ts";
 import { describeOptions, parseCommandLine } from "../command/args.ts";
-import { UsageError } from "../../base/usage_error.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
-import { readTables } from "./tables.ts";
-import { messageJson, messageLine } from "./message.ts";
-import { directoryOf, type OpenedStore, openStore, storeOptions } from "./open.ts";
 import { asWord } from "../command/text.ts";
 import { parseTime } from "../command/time_text.ts";
+import { messageJson, messageLine } from "./message.ts";
+import { directoryOf, type OpenedStore, openStore, storeOptions } from "./open.ts";
+import { readTables } from "./tables.ts";
 
 const options = {
   topic: { short: "t", value: "TOPIC", help: "Messages of this topic only" },

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-import { markdownTable } from "markdown-table";
 import { basename } from "node:path";
+import { markdownTable } from "markdown-table";
 import { type MessageMark, type Overview, readOverview } from "../../store/inspect/overview.ts";
 import type { StoredTables } from "../../store/inspect/verify.ts";
 import { describeOptions, parseCommandLine } from "../command/args.ts";
 import type { Command } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
-import { readTables } from "./tables.ts";
-import { describeState, directoryOf, type OpenedStore, openStore, storeOptions } from "./open.ts";
 import { asWord, counted, formatBytes, formatTime } from "../command/text.ts";
+import { describeState, directoryOf, type OpenedStore, openStore, storeOptions } from "./open.ts";
+import { readTables } from "./tables.ts";
 
 const options = {
   queues: { help: "Each queue and not only each topic; each queue of a group" },

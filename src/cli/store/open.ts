@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join, resolve } from "node:path";
 import { findLockHolder, type LockHolder } from "../../base/runtime/file_lock.ts";
+import { UsageError } from "../../base/usage_error.ts";
 import type { Findings } from "../../store/inspect/findings.ts";
 import { readLayout, type StoreLayout } from "../../store/inspect/layout.ts";
 import type { StoreState } from "../../store/inspect/queue_check.ts";
 import { diskReader, type StoreReader } from "../../store/inspect/reader.ts";
-import { type Option } from "../command/args.ts";
-import { UsageError } from "../../base/usage_error.ts";
+import type { Option } from "../command/args.ts";
 
 /** Options of all commands that look into a store. */
 export const storeOptions = {

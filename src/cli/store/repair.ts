@@ -4,6 +4,7 @@ import { systemClock } from "../../base/system_clock.ts";
 import { loadBrokerConfiguration } from "../../config/broker_config.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { sourceOfKey } from "../../config/sources.ts";
+import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
 import { diskFiles } from "../../store/files/disk_files.ts";
 import { indexFileBytes, type IndexShape } from "../../store/index/index_file.ts";
 import type { QueueCheck } from "../../store/inspect/queue_check.ts";
@@ -16,11 +17,12 @@ import {
   type Rebuilt,
   undoInterrupted,
 } from "../../store/inspect/rebuild.ts";
-import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
+import { UNIT_BYTES } from "../../store/queues/batch_unit.ts";
+import { ENTRY_BYTES } from "../../store/queues/consume_queue.ts";
 import type { Surroundings } from "../command/command.ts";
+import { counted } from "../command/text.ts";
 import { type Checked, checkStore, describeChecked } from "./check.ts";
 import { Progress } from "./progress.ts";
-import { counted } from "../command/text.ts";
 
 export interface RepairOptions {
   readonly directory: string;
@@ -132,9 +134,6 @@ function unknown(what: string): Error {
   );
 }
 
-const ENTRY_BYTES = 20;
-const BATCH_UNIT_BYTES = 46;
-
 /** Size of the files to be made: what the files say, if two of them agree; else what is configured. */
 function fileBytes(
   { store }: Checked,
@@ -145,7 +144,7 @@ function fileBytes(
   const configured = isBatched ? settings.batchConsumeQueueFileBytes : settings.consumeQueueFileBytes;
   const { queues, queueFileBytes, batchFileBytes } = store.layout;
   const found = isBatched ? batchFileBytes : queueFileBytes;
-  const entryBytes = isBatched ? BATCH_UNIT_BYTES : ENTRY_BYTES;
+  const entryBytes = isBatched ? UNIT_BYTES : ENTRY_BYTES;
   const sizes = queues.filter((queue) => queue.isBatched === isBatched)
     .flatMap(({ segments }) => segments.files.map(({ sizeBytes }) => sizeBytes));
   const isTold = sizes.filter((size) => size === found).length > 1 && found % entryBytes === 0;

@@ -2,9 +2,9 @@
 /** Reads the tables in a store's `config` as a broker would, without changing anything, and says what is wrong. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { readJournal } from "../../broker/files/table_journal.ts";
 import { parseOffsets } from "../../broker/offsets/offset_table.ts";
 import { keepsInnerBatches } from "../../broker/topics/queue_kinds.ts";
-import { readJournal } from "../../broker/files/table_journal.ts";
 import {
   applyTopicsJournal,
   TOPICS_JOURNAL,

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 import { mkdtempSync, rmdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import process from "node:process";
 import { type FileLock, FileLockedError, lockFile } from "../../base/runtime/file_lock.ts";
+import { UsageError } from "../../base/usage_error.ts";
 import { REPAIR_DIRECTORY } from "../../store/index/index_exchange.ts";
 import { describeOptions, parseCommandLine } from "../command/args.ts";
-import { UsageError } from "../../base/usage_error.ts";
 import type { Command } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { checkedFacts, checkStore, describeChecked, statusOf } from "./check.ts";
 import { directoryOf, openStore, storeOptions } from "./open.ts";
 import { type Repaired, repairStore } from "./repair.ts";
+import process from "node:process";
 
 const options = {
   repair: { help: "Build again from the log what is wrong of queues and index, then check again" },

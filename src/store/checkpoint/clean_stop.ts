@@ -11,12 +11,12 @@ import { Buffer } from "node:buffer";
 import { dirname } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { BLANK_BYTES, MAGIC_BLANK } from "../../protocol/message/record.ts";
-import type { Checkpoint } from "./checkpoint.ts";
-import type { CommitLog } from "../log/commit_log.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { Files } from "../files/files.ts";
-import { recordAt } from "../log/log_scan.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
+import type { CommitLog } from "../log/commit_log.ts";
+import { recordAt } from "../log/log_scan.ts";
 import {
   namesChecksum,
   type QueueStates,
@@ -25,7 +25,7 @@ import {
   writeQueueStates,
 } from "../queues/queue_states.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
-import type { SegmentFiles } from "../files/segment_files.ts";
+import type { Checkpoint } from "./checkpoint.ts";
 import type { StoreDirectory } from "./store_directory.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -59,24 +59,6 @@ export interface LeftQueues {
   deletedTopics?: readonly string[];
 }
 
-/** The state to be written; undefined where the log does not end with a record. */
-function cleanStopOf(
-  log: { endOffset: number; lastRecordOffset: number },
-  queues: QueueTable,
-  checkpoint: Checkpoint,
-): CleanStop | undefined {
-  if (log.lastRecordOffset < 0) return undefined;
-  const { physicMsgTimestampMs, logicsMsgTimestampMs, indexMsgTimestampMs } = checkpoint.values;
-  return {
-    logEnd: log.endOffset,
-    lastRecordOffset: log.lastRecordOffset,
-    ...queues.totals(),
-    physicMsgTimestampMs,
-    logicsMsgTimestampMs,
-    indexMsgTimestampMs,
-  };
-}
-
 /** Durable on return. */
 function writeCleanStop(files: Files, path: string, state: CleanStop): void {
   makeDurableDirectory(files, dirname(path));
@@ -99,15 +81,22 @@ export interface CleanEnd {
 export function leaveCleanly(
   { files, directory, log, queues, queuesBeginRight, dispatcher, checkpoint }: CleanEnd,
 ): void {
-  const { dispatchedOffset: endOffset, lastRecordOffset } = dispatcher;
-  const state = cleanStopOf({ endOffset, lastRecordOffset }, queues, checkpoint);
+  const { dispatchedOffset: logEnd, lastRecordOffset } = dispatcher;
+  const { physicMsgTimestampMs, logicsMsgTimestampMs, indexMsgTimestampMs } = checkpoint.values;
+  const times = { physicMsgTimestampMs, logicsMsgTimestampMs, indexMsgTimestampMs };
   const { cleanStop } = directory;
   try {
-    if (state !== undefined) {
+    if (lastRecordOffset >= 0) {
       const left = queuesBeginRight
         ? leaveQueues(placesOfQueues(files, directory), queues, log.minOffset)
         : undefined;
-      writeCleanStop(files, cleanStop, { ...state, queues: left });
+      writeCleanStop(files, cleanStop, {
+        logEnd,
+        lastRecordOffset,
+        ...queues.totals(),
+        ...times,
+        queues: left,
+      });
     }
   } catch (error) {
     logger.warn("{cleanStop} can't be written, so the next start takes longer: {error}", {

@@ -12,13 +12,13 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { eachSliced, pauseMsAfter } from "../../base/each_sliced.ts";
 import { SmallSet } from "../../base/small_set.ts";
-import type { Checkpoint } from "./checkpoint.ts";
-import type { AnyQueue } from "../queues/any_queue.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import { isSpaceError, lacksDescriptors } from "../files/files.ts";
-import type { LogFlusher } from "../log/log_flusher.ts";
 import type { MessageIndex } from "../index/message_index.ts";
+import type { LogFlusher } from "../log/log_flusher.ts";
+import type { AnyQueue } from "../queues/any_queue.ts";
 import type { QueueTotals } from "../queues/queue_states.ts";
+import type { Checkpoint } from "./checkpoint.ts";
 import type { DurableMark, DurableMarkFile } from "./durable_mark.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -180,7 +180,7 @@ export class DerivedFlusher {
     const lacking: AnyQueue[] = [];
     this.#lastWriteMs = clock.monotonicMs();
     this.#writingMs = await eachSliced(clock, [...dirty], (queue) => {
-      if (queue.lacksFile && !this.#isHurried) lacking.push(queue);
+      if (queue.entries.lacksFile && !this.#isHurried) lacking.push(queue);
       else this.#write(queue, failures);
     }, (sliceMs) => this.#pauseFor(pauseMsAfter(sliceMs)));
     await Promise.all(Array.from({ length: PARALLEL_FILES }, () => this.#makeFiles(lacking, failures)));
@@ -193,7 +193,7 @@ export class DerivedFlusher {
     const { dirty } = this.#options;
     if (!dirty.has(queue)) return;
     try {
-      queue.write();
+      queue.entries.write();
       dirty.delete(queue);
       this.#unsynced.add(queue);
     } catch (error) {
@@ -205,7 +205,7 @@ export class DerivedFlusher {
   async #makeFiles(lacking: AnyQueue[], failures: unknown[]): Promise<void> {
     for (let queue = lacking.pop(); queue !== undefined; queue = lacking.pop()) {
       try {
-        if (!this.#isHurried && this.#options.dirty.has(queue)) await queue.makeFile();
+        if (!this.#isHurried && this.#options.dirty.has(queue)) await queue.entries.makeFile();
         this.#write(queue, failures);
       } catch (error) {
         failures.push(error);
@@ -263,7 +263,7 @@ export class DerivedFlusher {
         const queue = queues.pop()!;
         this.#unsynced.delete(queue);
         try {
-          await queue.sync();
+          await queue.entries.sync();
         } catch (error) {
           failure ??= error;
           if (lacksDescriptors(error)) this.#unsynced.add(queue);

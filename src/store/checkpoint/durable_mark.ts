@@ -18,12 +18,12 @@ import { Buffer } from "node:buffer";
 import { dirname } from "node:path";
 import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
-import type { Checkpoint } from "./checkpoint.ts";
 import type { Files, StoreFile } from "../files/files.ts";
-import { recordAt } from "../log/log_scan.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
-import type { QueueTotals } from "../queues/queue_states.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
+import { recordAt } from "../log/log_scan.ts";
+import type { QueueTotals } from "../queues/queue_states.ts";
+import type { Checkpoint } from "./checkpoint.ts";
 
 const logger = getLogger(["rmq", "store"]);
 

@@ -16,8 +16,8 @@ import { pid } from "node:process";
 import { getLogger } from "@logtape/logtape";
 import { type FileLock, FileLockedError, lockFile } from "../../base/runtime/file_lock.ts";
 import type { Files } from "../files/files.ts";
-import { finishExchange } from "../index/index_exchange.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { finishExchange } from "../index/index_exchange.ts";
 import { refuseWhatIsNotBuilt, warnOfWhatIsLeftAlone } from "./store_contents.ts";
 
 const logger = getLogger(["rmq", "store"]);

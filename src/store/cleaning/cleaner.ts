@@ -77,8 +77,4 @@ export class Cleaner {
     await this.#log.deleteOldestFile();
     return true;
   }
-
-  get batchMaxFiles(): number {
-    return this.#options.deleteBatchMaxFiles;
-  }
 }

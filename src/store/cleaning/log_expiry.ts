@@ -3,14 +3,14 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { eachSliced } from "../../base/each_sliced.ts";
-import { Cleaner, type CleanOptions } from "./cleaner.ts";
-import type { CommitLog } from "../log/commit_log.ts";
 import type { DerivedFlusher } from "../checkpoint/derived_flusher.ts";
-import type { DiskCheck, DiskSpace } from "./disk_space.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { MessageIndex } from "../index/message_index.ts";
-import type { QueueTable } from "../queues/queue_table.ts";
+import type { CommitLog } from "../log/commit_log.ts";
 import type { Refusal } from "../log/refusal.ts";
+import type { QueueTable } from "../queues/queue_table.ts";
+import { Cleaner, type CleanOptions } from "./cleaner.ts";
+import type { DiskCheck, DiskSpace } from "./disk_space.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -30,12 +30,12 @@ export interface LogExpiryOptions {
 
 export class LogExpiry {
   readonly #options: LogExpiryOptions;
-  readonly #cleaner: Cleaner;
+  readonly cleaner: Cleaner;
   #queuesBeginRight = true;
 
   constructor(options: LogExpiryOptions) {
     this.#options = options;
-    this.#cleaner = new Cleaner(options.log, options.clock, options.limits);
+    this.cleaner = new Cleaner(options.log, options.clock, options.limits);
   }
 
   /** Off while queues may begin before the log does. */
@@ -43,24 +43,19 @@ export class LogExpiry {
     return this.#queuesBeginRight;
   }
 
-  /** From now on the next rounds delete what has expired, whatever the hour. */
-  deleteAtNextRounds(): void {
-    this.#cleaner.deleteAtNextRounds();
-  }
-
   /** One round; to be done again and again. @throws what the disk says */
   round = async (): Promise<void> => {
-    const { disk, clock, deletePauseMs, derived, refusal } = this.#options;
+    const { disk, clock, deletePauseMs, derived, refusal, limits } = this.#options;
     let state = disk.check();
     this.#refuseIfFull(state);
     // Inodes or a quota can be used up while the disk has bytes left.
     const hasNoRoom = derived.needsRoom || refusal.now?.reason === "DISK_FULL";
-    if (!this.#cleaner.isDue({ ...state, cleanNow: state.cleanNow || hasNoRoom })) return;
+    if (!this.cleaner.isDue({ ...state, cleanNow: state.cleanNow || hasNoRoom })) return;
     let deleted = 0;
     try {
       while (
-        deleted < this.#cleaner.batchMaxFiles &&
-        await this.#cleaner.deleteOne(state, this.#deletableOffset(state))
+        deleted < limits.deleteBatchMaxFiles &&
+        await this.cleaner.deleteOne(state, this.#deletableOffset(state))
       ) {
         deleted++;
         await new Promise<void>((resolve) => clock.after(deletePauseMs, resolve));

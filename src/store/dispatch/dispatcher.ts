@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { IndexKey, KeyIndex } from "../index/message_index.ts";
 import { getLogger } from "@logtape/logtape";
+import type { IndexKey, KeyIndex } from "../index/message_index.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
-import type { FurtherEntry } from "./light_queues.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
 import { beginsAnew, enqueue, type QueuedRecord } from "./enqueue.ts";
+import type { FurtherEntry } from "./light_queues.ts";
 
 const logger = getLogger(["rmq", "store"]);
 

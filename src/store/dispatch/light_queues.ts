@@ -5,18 +5,17 @@
  * that point to the records of other topics, with numbers of its own, which the record keeps in
  * INNER_MULTI_QUEUE_OFFSET: recovery finds from it what belongs where. [RMQ LmqDispatch, MultiDispatchUtils]
  */
-import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import { isDlqTopic, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
+import { isDirectoryName, isStorableName } from "../queues/queue_files.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
-import { SCHEDULE_TOPIC } from "./queue_tags.ts";
 import type { MessageDraft } from "../types.ts";
+import { SCHEDULE_TOPIC } from "./queue_tags.ts";
 
 export const LIGHT_PREFIX = "%LMQ%";
 const SEPARATOR = ",";
-const MAX_NAME_BYTES = 255;
 /** A number of a queue, and what separates it from the next. */
 const MAX_OFFSET_LENGTH = 20;
 /** Leaves room for what brokers add to a message on its way. */
@@ -61,15 +60,6 @@ export function furtherQueues(
   );
 }
 
-/** Whether a topic's name can be one of a directory. */
-export function isDirectoryName(topic: string): boolean {
-  return topic !== "" && topic !== "." && topic !== ".." && !/[/\\\0]/.test(topic);
-}
-
-function isPossibleName(name: string): boolean {
-  return isDirectoryName(name) && Buffer.byteLength(name) <= MAX_NAME_BYTES;
-}
-
 /** Of these topics a message comes to its own one later, or has been there. */
 function isNeverSpread(topic: string): boolean {
   return isRetryTopic(topic) || topic.startsWith("rmq_sys_") || topic === SCHEDULE_TOPIC;
@@ -106,7 +96,7 @@ export class LightQueues {
       return `with its places in ${list.length} light queues its properties are too long`;
     }
     for (const name of list) {
-      if (name.length > LIGHT_PREFIX.length && isLightQueue(name) && isPossibleName(name)) continue;
+      if (name.length > LIGHT_PREFIX.length && isLightQueue(name) && isStorableName(name)) continue;
       return `${Property.INNER_MULTI_DISPATCH} names ${
         JSON.stringify(name.slice(0, 128))
       }, which is no light ` +

@@ -12,6 +12,10 @@ export function isInQueues({ sysFlag }: RecordFrame): boolean {
   return transaction !== SysFlag.TRANSACTION_PREPARED && transaction !== SysFlag.TRANSACTION_ROLLBACK;
 }
 
+export function isIndexed({ sysFlag }: RecordFrame): boolean {
+  return (sysFlag & TRANSACTION_MASK) !== SysFlag.TRANSACTION_ROLLBACK;
+}
+
 /**
  * The queues that a record belongs to: its own one first.
  * @param multiDispatch whether messages are in the light queues that they name
@@ -39,4 +43,8 @@ export function queuedRecord(
 /** @param bytes those that the frame's positions refer to */
 export function topicOf({ topicAt, topicBytes }: RecordFrame, bytes: Buffer): string {
   return bytes.toString("utf8", topicAt, topicAt + topicBytes);
+}
+
+export function propertyTextOf({ propertiesAt, propertiesBytes }: RecordFrame, bytes: Buffer): string {
+  return bytes.toString("utf8", propertiesAt, propertiesAt + propertiesBytes);
 }

@@ -88,9 +88,7 @@ export const diskFiles: Files = {
     }
   },
 
-  read(path) {
-    return readFileSync(path);
-  },
+  read: (path) => readFileSync(path),
 
   replace(path, content, backup) {
     const temporary = `${path}.tmp`;
@@ -110,9 +108,7 @@ export const diskFiles: Files = {
     this.syncDirectory(dirname(path));
   },
 
-  rename(from, to) {
-    renameSync(from, to);
-  },
+  rename: renameSync,
 
   remove(path) {
     ifPresent(() => unlinkSync(path), "ENOENT");

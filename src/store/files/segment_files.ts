@@ -2,15 +2,15 @@
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { SmallSet } from "../../base/small_set.ts";
+import { StoreCorruptError } from "../types.ts";
 import type { Files, StoreFile } from "./files.ts";
 import { makeDirectory, makeDirectoryAsync } from "./make_directory.ts";
 import type { OpenFiles } from "./open_files.ts";
-import { StoreCorruptError } from "../types.ts";
 import { UnsyncedNames } from "./unsynced_names.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-const NAME = /^[0-9]{20}$/;
+export const SEGMENT_NAME = /^[0-9]{20}$/;
 const REWRITE_BYTES = 4 << 20;
 
 export interface SegmentFilesOptions {
@@ -96,7 +96,7 @@ export class SegmentFiles {
   }
 
   path(startOffset: number): string {
-    return this.#kept?.get(startOffset) ?? join(this.directory, String(startOffset).padStart(20, "0"));
+    return this.#kept?.get(startOffset) ?? segmentPath(this.directory, startOffset);
   }
 
   has(offset: number): boolean {
@@ -366,15 +366,11 @@ export class SegmentFiles {
   #load(): void {
     const found: { name: string; sizeBytes: number }[] = [];
     for (const name of this.#files.list(this.directory)) {
-      const stat = this.#files.stat(join(this.directory, name));
+      const file = join(this.directory, name);
+      const stat = this.#files.stat(file);
       if (stat?.kind !== "file") continue;
-      if (NAME.test(name)) found.push({ name, sizeBytes: stat.sizeBytes });
-      else {logger.warn(
-          "{file} does not belong here: move it away. Apache RocketMQ would not start with it",
-          {
-            file: join(this.directory, name),
-          },
-        );}
+      if (SEGMENT_NAME.test(name)) found.push({ name, sizeBytes: stat.sizeBytes });
+      else logger.warn("{file} does not belong here: move it away. Apache would not start with it", { file });
     }
     found.sort((one, other) => one.name < other.name ? -1 : 1);
     const { length } = found;
@@ -412,9 +408,13 @@ export class SegmentFiles {
   }
 }
 
+export function segmentPath(directory: string, startOffset: number): string {
+  return join(directory, String(startOffset).padStart(20, "0"));
+}
+
 /** Removes whatever has the name of such a file. */
 export function removeSegmentFiles(files: Files, directory: string): void {
-  for (const name of files.list(directory).filter((name) => NAME.test(name))) {
+  for (const name of files.list(directory).filter((name) => SEGMENT_NAME.test(name))) {
     if (files.stat(join(directory, name))?.kind === "file") files.remove(join(directory, name));
   }
 }

@@ -5,8 +5,8 @@
  */
 import { Buffer } from "node:buffer";
 import { writeLong } from "../../protocol/message/record.ts";
+import { INDEX_ENTRY_BYTES } from "./index_format.ts";
 
-export const ENTRY_BYTES = 20;
 /** How far memory grows for entries as they come; more is given back when the file has taken them. */
 const USUAL_ENTRIES = 131_072;
 const FIRST_ENTRIES = 4096;
@@ -36,7 +36,7 @@ export class WaitingEntries {
   }
 
   add(keyHash: number, physicalOffset: number, seconds: number): void {
-    const at = this.count * ENTRY_BYTES;
+    const at = this.count * INDEX_ENTRY_BYTES;
     if (at === this.#bytes.length) this.#resize(Math.max(FIRST_ENTRIES, this.count * 2));
     this.#bytes.writeInt32BE(keyHash, at);
     writeLong(this.#bytes, physicalOffset, at + 4);
@@ -46,20 +46,23 @@ export class WaitingEntries {
   }
 
   keyHashOf(index: number): number {
-    return this.#bytes.readInt32BE((index - this.#first) * ENTRY_BYTES);
+    return this.#bytes.readInt32BE((index - this.#first) * INDEX_ENTRY_BYTES);
   }
 
   previousOf(index: number): number {
-    return this.#bytes.readInt32BE((index - this.#first) * ENTRY_BYTES + 16);
+    return this.#bytes.readInt32BE((index - this.#first) * INDEX_ENTRY_BYTES + 16);
   }
 
   setPrevious(index: number, previous: number): void {
-    this.#bytes.writeInt32BE(previous, (index - this.#first) * ENTRY_BYTES + 16);
+    this.#bytes.writeInt32BE(previous, (index - this.#first) * INDEX_ENTRY_BYTES + 16);
   }
 
   /** The bytes of some, valid until the next change. */
   slice(from: number, to: number): Buffer {
-    return this.#bytes.subarray((from - this.#first) * ENTRY_BYTES, (to - this.#first) * ENTRY_BYTES);
+    return this.#bytes.subarray(
+      (from - this.#first) * INDEX_ENTRY_BYTES,
+      (to - this.#first) * INDEX_ENTRY_BYTES,
+    );
   }
 
   /** Forgets those before `index`. */
@@ -67,7 +70,7 @@ export class WaitingEntries {
     const rest = this.slice(index, this.#end);
     this.#bytes.set(rest);
     this.#first = index;
-    if (this.#bytes.length > USUAL_ENTRIES * ENTRY_BYTES && this.count <= USUAL_ENTRIES) {
+    if (this.#bytes.length > USUAL_ENTRIES * INDEX_ENTRY_BYTES && this.count <= USUAL_ENTRIES) {
       this.#resize(USUAL_ENTRIES);
     }
   }
@@ -79,8 +82,8 @@ export class WaitingEntries {
   }
 
   #resize(entryCount: number): void {
-    const bytes = Buffer.allocUnsafeSlow(entryCount * ENTRY_BYTES);
-    this.#bytes.copy(bytes, 0, 0, this.count * ENTRY_BYTES);
+    const bytes = Buffer.allocUnsafeSlow(entryCount * INDEX_ENTRY_BYTES);
+    this.#bytes.copy(bytes, 0, 0, this.count * INDEX_ENTRY_BYTES);
     this.#bytes = bytes;
   }
 }

@@ -6,18 +6,14 @@
  */
 import { Buffer } from "node:buffer";
 import { dirname, join } from "node:path";
-import { readLong, writeLong } from "../../protocol/message/record.ts";
+import { writeLong } from "../../protocol/message/record.ts";
+import { CHECKPOINT_AT, CHECKPOINT_FILE_BYTES } from "../files/checkpoint_format.ts";
 import type { Files, StoreFile } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { decodeHeader, HEADER_BYTES } from "./index_format.ts";
 
 /** Where a repair has what it builds (`new`) and what it replaces (`old`). Apache looks at no such name. */
 export const REPAIR_DIRECTORY = "rmq-repair";
-
-const CHECKPOINT_BYTES = 4096;
-/** In the file `checkpoint`. */
-const INDEX_TIMESTAMP_AT = 16;
-/** In a file of the index: the store time of its last message. */
-const END_TIMESTAMP_AT = 8;
 
 /** Of one store. */
 export interface IndexPlaces {
@@ -58,9 +54,9 @@ function placeIndex({ files, storeDirectory, commitLogDirectory }: IndexPlaces):
       const path = join(commitLogDirectory, name);
       if (files.stat(path)?.kind === "file") withFile(files, path, (file) => file.syncNow());
     }
-    const timestamp = Buffer.alloc(8);
-    withFile(files, join(built, last), (file) => file.readAt(timestamp, END_TIMESTAMP_AT));
-    writeIndexTimestamp(files, storeDirectory, readLong(timestamp, 0));
+    const header = Buffer.alloc(HEADER_BYTES);
+    withFile(files, join(built, last), (file) => file.readAt(header, 0));
+    writeIndexTimestamp(files, storeDirectory, decodeHeader(header).endTimestampMs);
   }
   move(files, built, join(storeDirectory, "index"));
 }
@@ -68,11 +64,11 @@ function placeIndex({ files, storeDirectory, commitLogDirectory }: IndexPlaces):
 /** Says that the index is durable up to a store time. Durable on return. */
 function writeIndexTimestamp(files: Files, directory: string, timestampMs: number): void {
   const path = join(directory, "checkpoint");
-  if (files.stat(path) === undefined) files.create(path, CHECKPOINT_BYTES).close();
+  if (files.stat(path) === undefined) files.create(path, CHECKPOINT_FILE_BYTES).close();
   const bytes = Buffer.alloc(8);
   writeLong(bytes, timestampMs, 0);
   withFile(files, path, (file) => {
-    file.writeAt(bytes, INDEX_TIMESTAMP_AT);
+    file.writeAt(bytes, CHECKPOINT_AT.indexMsgTimestampMs);
     file.syncNow();
   });
   files.syncDirectory(directory);

@@ -1,28 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * One file of the index by key: a hash table of which each slot holds the newest entry of a chain.
- * [RMQ IndexFile, IndexHeader]
+ * One file of the key index; see `index_format.ts` for the layout. [RMQ IndexFile]
  *
- * ```
- * header 40: beginTimestamp 8 · endTimestamp 8 · beginPhyOffset 8 · endPhyOffset 8 · hashSlotCount 4 · indexCount 4
- * slots    : index of the newest entry 4 each, 0 = none
- * entries  : keyHash 4 · phyOffset 8 · seconds since beginTimestamp 4 · index of the entry before 4
- * ```
- * Entry 0 is never used, so indexCount begins at 1.
- *
- * New entries wait in memory until there are many of them, or until a flush. Then those whose slots lie close together
- * are linked in one go, so that the table need not be in memory; before that there is no file. On disk the header
- * counts only what is durable. Slots may lead further after a crash, and are made again from the entries.
+ * New entries are buffered until a flush, or until there are many. They are then linked region by region, so
+ * the slot table need not be in memory. The file is created by the first write. The header on disk counts
+ * only durable entries. After a crash slots may point past them, and are rebuilt from the entries.
  */
 import { Buffer } from "node:buffer";
 import { dirname } from "node:path";
 import { readLong, writeLong } from "../../protocol/message/record.ts";
 import type { Files, StoreFile } from "../files/files.ts";
-import { ENTRY_BYTES, WaitingEntries } from "./index_entries.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { WaitingEntries } from "./index_entries.ts";
+import {
+  decodeHeader,
+  entryPosition,
+  HEADER_BYTES,
+  INDEX_ENTRY_BYTES,
+  SLOT_BYTES,
+  slotPosition,
+} from "./index_format.ts";
 
-const HEADER_BYTES = 40;
-const SLOT_BYTES = 4;
 /** Slots that are read, changed and written together: as much as a processor's cache holds. */
 const REGION_SLOTS = 16_384;
 /** When so many entries wait they are linked, which reads and writes the whole table: fewer would cost more for each. */
@@ -47,8 +45,8 @@ export interface IndexShape {
 }
 
 /** A file's bytes in full. */
-export function indexFileBytes({ slotCount, entryCount }: IndexShape): number {
-  return HEADER_BYTES + slotCount * SLOT_BYTES + entryCount * ENTRY_BYTES;
+export function indexFileBytes(shape: IndexShape): number {
+  return entryPosition(shape, shape.entryCount);
 }
 
 interface FileEnd {
@@ -160,10 +158,10 @@ export class IndexFile {
     let low = 1;
     const { count } = this.#inFile;
     let high = count;
-    const entry = Buffer.alloc(ENTRY_BYTES);
+    const entry = Buffer.alloc(INDEX_ENTRY_BYTES);
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      this.#file.readAt(entry, this.#entryPosition(middle));
+      this.#file.readAt(entry, entryPosition(this.#shape, middle));
       if (readLong(entry, 4) < physicalOffset) low = middle + 1;
       else high = middle;
     }
@@ -171,7 +169,7 @@ export class IndexFile {
     this.endPhysicalOffset = this.beginPhysicalOffset;
     this.endTimestampMs = this.beginTimestampMs;
     if (low > 1) {
-      this.#file.readAt(entry, this.#entryPosition(low - 1));
+      this.#file.readAt(entry, entryPosition(this.#shape, low - 1));
       this.endPhysicalOffset = readLong(entry, 4);
       this.endTimestampMs += entry.readInt32BE(12) * 1000;
     }
@@ -220,7 +218,7 @@ export class IndexFile {
     for (let index = waiting.end - 1; index >= waiting.first && found.length < maxCount; index--) {
       if (waiting.keyHashOf(index) === keyHash && !take(waiting.slice(index, index + 1), 0)) return;
     }
-    const block = Buffer.allocUnsafe(BLOCK_ENTRIES * ENTRY_BYTES);
+    const block = Buffer.allocUnsafe(BLOCK_ENTRIES * INDEX_ENTRY_BYTES);
     let firstOfBlock = Infinity;
     let blocks = 0;
     let index = this.#beforeWaiting(this.#slotValue(keyHash));
@@ -229,7 +227,7 @@ export class IndexFile {
         if (blocks++ === MAX_BLOCKS) return;
         firstOfBlock = this.#readBlockUpTo(index, block);
       }
-      const at = (index - firstOfBlock) * ENTRY_BYTES;
+      const at = (index - firstOfBlock) * INDEX_ENTRY_BYTES;
       if (!take(block, at)) return;
       const previous = block.readInt32BE(at + 16);
       if (previous >= index) return;
@@ -297,21 +295,13 @@ export class IndexFile {
   #readHeader(): boolean {
     const header = Buffer.alloc(HEADER_BYTES);
     if (this.#file.readAt(header, 0) < HEADER_BYTES) return false;
-    this.beginTimestampMs = readLong(header, 0);
-    this.endTimestampMs = readLong(header, 8);
-    this.beginPhysicalOffset = readLong(header, 16);
-    this.endPhysicalOffset = readLong(header, 24);
-    this.#usedSlots = header.readInt32BE(32);
-    this.#durableCount = Math.max(1, header.readInt32BE(36));
+    const { usedSlots, count, ...bounds } = decodeHeader(header);
+    Object.assign(this, bounds);
+    this.#usedSlots = usedSlots;
+    this.#durableCount = count;
     this.#waiting.clear(this.#durableCount);
     this.#inFile = this.#end();
-    const values = [
-      this.beginTimestampMs,
-      this.beginPhysicalOffset,
-      this.endTimestampMs,
-      this.endPhysicalOffset,
-    ];
-    return values.every((value) => value >= 0 && Number.isSafeInteger(value)) &&
+    return Object.values(bounds).every((value) => value >= 0 && Number.isSafeInteger(value)) &&
       this.endPhysicalOffset >= this.beginPhysicalOffset &&
       this.#usedSlots >= 0 && this.#durableCount <= this.#shape.entryCount;
   }
@@ -328,19 +318,15 @@ export class IndexFile {
   #slotValue(keyHash: number): number {
     if (this.#opened === undefined) return 0;
     const slot = Buffer.alloc(SLOT_BYTES);
-    this.#opened.readAt(slot, HEADER_BYTES + this.#slotOf(keyHash) * SLOT_BYTES);
+    this.#opened.readAt(slot, slotPosition(this.#slotOf(keyHash)));
     return slot.readInt32BE(0);
-  }
-
-  #entryPosition(index: number): number {
-    return HEADER_BYTES + this.#shape.slotCount * SLOT_BYTES + index * ENTRY_BYTES;
   }
 
   /** Reads entries of which `index` is the last. @returns the first of them */
   #readBlockUpTo(index: number, block: Buffer): number {
     const first = Math.max(1, index - BLOCK_ENTRIES + 1);
-    const wanted = block.subarray(0, (index - first + 1) * ENTRY_BYTES);
-    const bytes = this.#file.readAt(wanted, this.#entryPosition(first));
+    const wanted = block.subarray(0, (index - first + 1) * INDEX_ENTRY_BYTES);
+    const bytes = this.#file.readAt(wanted, entryPosition(this.#shape, first));
     wanted.fill(0, bytes);
     return first;
   }
@@ -385,7 +371,7 @@ export class IndexFile {
     }
     for (let from = waiting.first; from < end.count; from += WRITE_ENTRIES) {
       const to = Math.min(from + WRITE_ENTRIES, end.count);
-      this.#file.writeAt(waiting.slice(from, to), this.#entryPosition(from));
+      this.#file.writeAt(waiting.slice(from, to), entryPosition(this.#shape, from));
       yield;
     }
     this.#inFile = end;
@@ -423,7 +409,7 @@ export class IndexFile {
       if (slot > high) high = slot;
     }
     const slots = region.subarray(0, (high - low + 1) * SLOT_BYTES);
-    const position = HEADER_BYTES + low * SLOT_BYTES;
+    const position = slotPosition(low);
     slots.fill(0, this.#file.readAt(slots, position));
     let newSlots = 0;
     for (let next = 0; next < indexes.length; next++) {
@@ -443,16 +429,16 @@ export class IndexFile {
     const slots = Buffer.alloc(this.#shape.slotCount * SLOT_BYTES);
     const { count } = this.#inFile;
     this.#usedSlots = 0;
-    const block = Buffer.allocUnsafe(Math.min(SCAN_ENTRIES, count) * ENTRY_BYTES);
+    const block = Buffer.allocUnsafe(Math.min(SCAN_ENTRIES, count) * INDEX_ENTRY_BYTES);
     for (let from = 1; from < count; from += SCAN_ENTRIES) {
-      const wanted = Math.min(SCAN_ENTRIES, count - from) * ENTRY_BYTES;
-      const bytes = this.#file.readAt(block.subarray(0, wanted), this.#entryPosition(from));
-      for (let at = 0; at + ENTRY_BYTES <= bytes; at += ENTRY_BYTES) {
+      const wanted = Math.min(SCAN_ENTRIES, count - from) * INDEX_ENTRY_BYTES;
+      const bytes = this.#file.readAt(block.subarray(0, wanted), entryPosition(this.#shape, from));
+      for (let at = 0; at + INDEX_ENTRY_BYTES <= bytes; at += INDEX_ENTRY_BYTES) {
         const keyHash = block.readInt32BE(at);
         if (keyHash < 0) continue;
         const slotAt = this.#slotOf(keyHash) * SLOT_BYTES;
         if (slots.readInt32BE(slotAt) === 0) this.#usedSlots++;
-        slots.writeInt32BE(from + at / ENTRY_BYTES, slotAt);
+        slots.writeInt32BE(from + at / INDEX_ENTRY_BYTES, slotAt);
       }
     }
     return slots;

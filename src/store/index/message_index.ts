@@ -13,9 +13,9 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { eachSliced, pauseMsAfter } from "../../base/each_sliced.ts";
 import { javaHashCode, javaHashOfAscii, topicHashOf } from "../../protocol/message/java_string.ts";
-
 import { type Files, isMediumError, lacksDescriptors } from "../files/files.ts";
 import { IndexFile, indexFileBytes, type IndexShape } from "./index_file.ts";
+import { INDEX_NAME, positiveHash } from "./index_format.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -98,7 +98,7 @@ export class MessageIndex implements KeyIndex {
 
   /** What stands for a key in `bytes[start..end)`, which is ASCII, when it is put. @param topicHash see `topicHashOf` */
   hashOf(topicHash: number, bytes: Uint8Array, start: number, end: number): number {
-    return positive(javaHashOfAscii(bytes, start, end, topicHash));
+    return positiveHash(javaHashOfAscii(bytes, start, end, topicHash));
   }
 
   /**
@@ -106,7 +106,7 @@ export class MessageIndex implements KeyIndex {
    * keys may have the same hash. Of a key with millions of messages, old ones may be left out.
    */
   query(topic: string, key: string, maxCount: number, beginMs: number, endMs: number): number[] {
-    const keyHash = positive(javaHashCode(`${topic}#${key}`));
+    const keyHash = positiveHash(javaHashCode(`${topic}#${key}`));
     const found: number[] = [];
     for (const file of this.#files.toReversed()) {
       if (found.length >= maxCount) break;
@@ -167,7 +167,7 @@ export class MessageIndex implements KeyIndex {
   }
 
   #putKey(topic: string, key: IndexKey, physicalOffset: number, storeTimestampMs: number): void {
-    const keyHash = typeof key === "number" ? key : positive(javaHashCode(key, this.#topicHash(topic)));
+    const keyHash = typeof key === "number" ? key : positiveHash(javaHashCode(key, this.#topicHash(topic)));
     let file = this.#files[this.#files.length - 1];
     if (file === undefined || file.isFull) file = this.#addFile(file);
     file.put(keyHash, physicalOffset, storeTimestampMs);
@@ -263,7 +263,7 @@ export class MessageIndex implements KeyIndex {
 
   #load(): void {
     const { files, directory, isClean, durableTimestampMs } = this.#options;
-    const names = files.list(directory).filter((name) => /^[0-9]+$/.test(name)).sort();
+    const names = files.list(directory).filter((name) => INDEX_NAME.test(name)).sort();
     for (const name of names) {
       const file = this.#loadFile(join(directory, name));
       if (file !== undefined) this.#files.push(file);
@@ -334,11 +334,6 @@ export class MessageIndex implements KeyIndex {
     file.close();
     this.#options.files.remove(file.path);
   }
-}
-
-/** Java's `Math.abs`, whose one negative result counts as 0. */
-function positive(hash: number): number {
-  return hash === -0x80000000 ? 0 : Math.abs(hash);
 }
 
 /** Local time to the millisecond, 17 digits. */

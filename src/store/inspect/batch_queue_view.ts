@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type BatchUnit, isUnit, readUnit, UNIT_BYTES } from "../queues/batch_unit.ts";
+import { bisect } from "../queues/bisect.ts";
 import { EntryBlock } from "./entry_block.ts";
 import type { FindingPlace } from "./findings.ts";
 import type { QueuePlace } from "./layout.ts";
@@ -29,25 +30,9 @@ export class BatchQueueView implements EntryView {
 
   constructor(reader: StoreReader, place: QueuePlace, blockUnits: number) {
     this.place = place;
-    this.#block = new EntryBlock({
-      reader,
-      segments: place.segments,
-      entryBytes: UNIT_BYTES,
-      blockEntries: blockUnits,
-    });
+    const { segments } = place;
+    this.#block = new EntryBlock({ reader, segments, entryBytes: UNIT_BYTES, blockEntries: blockUnits });
     this.first = this.#unit(this.#startIndex)?.baseOffset ?? 0;
-  }
-
-  get topic(): string {
-    return this.place.topic;
-  }
-
-  get queueId(): number {
-    return this.place.queueId;
-  }
-
-  get directory(): string {
-    return this.place.segments.directory;
   }
 
   get hasFiles(): boolean {
@@ -107,14 +92,8 @@ export class BatchQueueView implements EntryView {
   }
 
   firstFrom(minPhysicalOffset: number, end: number): number {
-    let low = this.#startIndex;
-    let high = this.#usedEnd();
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      if ((this.#unit(middle, true)?.physicalOffset ?? 0) < minPhysicalOffset) low = middle + 1;
-      else high = middle;
-    }
-    return this.#unit(low, true)?.baseOffset ?? end;
+    const isExpired = (index: number) => (this.#unit(index, true)?.physicalOffset ?? 0) < minPhysicalOffset;
+    return this.#unit(bisect(this.#startIndex, this.#usedEnd(), isExpired), true)?.baseOffset ?? end;
   }
 
   placeOf(queueOffset: number): FindingPlace {
@@ -132,26 +111,16 @@ export class BatchQueueView implements EntryView {
 
   /** One past the last unit. */
   #usedEnd(): number {
-    let low = this.#startIndex;
-    let high = this.#endIndex;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      if (this.#unit(middle, true) !== undefined) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(this.#startIndex, this.#endIndex, (index) => this.#unit(index, true) !== undefined);
   }
 
   /** Index of the last unit that begins at or before a message; undefined where none does. */
   #search(queueOffset: number, fresh: boolean): number | undefined {
-    let low = this.#startIndex;
-    let high = this.#endIndex;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      const unit = this.#unit(middle, fresh);
-      if (unit !== undefined && unit.baseOffset <= queueOffset) low = middle + 1;
-      else high = middle;
-    }
+    const isBefore = (index: number) => {
+      const unit = this.#unit(index, fresh);
+      return unit !== undefined && unit.baseOffset <= queueOffset;
+    };
+    const low = bisect(this.#startIndex, this.#endIndex, isBefore);
     return low > this.#startIndex ? low - 1 : undefined;
   }
 

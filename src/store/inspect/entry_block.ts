@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
+import { bisect } from "../queues/bisect.ts";
 import type { FindingPlace } from "./findings.ts";
 import type { Segment, SegmentSequence } from "./layout.ts";
 import { isGone, type StoreReader } from "./reader.ts";
@@ -75,12 +76,6 @@ export class EntryBlock {
 
 /** By halving: a queue may have hundreds of files. */
 function fileOf(files: readonly Segment[], fileBytes: number, offset: number): Segment | undefined {
-  let low = 0;
-  let high = files.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (files[middle].start + fileBytes <= offset) low = middle + 1;
-    else high = middle;
-  }
+  const low = bisect(0, files.length, (index) => files[index].start + fileBytes <= offset);
   return files[low] !== undefined && files[low].start <= offset ? files[low] : undefined;
 }

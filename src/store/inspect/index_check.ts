@@ -8,8 +8,9 @@
  */
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import { indexFileBytes, type IndexShape } from "../index/index_file.ts";
+import { entryPosition, positiveHash, SLOT_BYTES, slotPosition } from "../index/index_format.ts";
 import type { Findings } from "./findings.ts";
-import { DEFAULT_INDEX_SHAPE, type IndexEntry, IndexView, positiveHash } from "./index_view.ts";
+import { DEFAULT_INDEX_SHAPE, type IndexEntry, IndexView } from "./index_view.ts";
 import type { IndexPlace } from "./layout.ts";
 import type { StoreState } from "./queue_check.ts";
 import { isGone, type StoreReader } from "./reader.ts";
@@ -133,7 +134,8 @@ export class IndexCheck {
 
   #checkEntry(entry: IndexEntry, message: IndexedMessage, wanted: Map<number, string>): void {
     const { physicalOffset, tags, topic } = message;
-    if (!wanted.delete(entry.keyHash) && !this.#isKnownTwice(entry, message)) {
+    // An entry may appear twice: recovery indexes the last message again.
+    if (!wanted.delete(entry.keyHash) && !hashesOf(message).has(entry.keyHash)) {
       // Apache 5.4 indexes tags, too.
       if (tags !== undefined && entry.keyHash === hashOf(`${topic}#${tagKey(tags)}`)) this.hasTags = true;
       else {
@@ -155,19 +157,13 @@ export class IndexCheck {
     }
   }
 
-  /** Recovery indexes the last message again, as it can't know whether all its keys were there. */
-  #isKnownTwice(entry: IndexEntry, message: IndexedMessage): boolean {
-    return hashesOf(message).has(entry.keyHash);
-  }
-
   #missing(message: IndexedMessage, wanted: ReadonlyMap<number, string>): void {
     const { path } = this.#file!.view.place;
     for (const key of wanted.values()) {
       const what =
         `the key ${JSON.stringify(key)} of the message at ${message.physicalOffset} of the log (topic ` +
         `${message.topic}) is not there`;
-      this.isWrong = true;
-      this.#findings.add("INDEX_KEY_MISSING", { file: path }, what);
+      this.#wrong("INDEX_KEY_MISSING", { file: path }, what);
     }
   }
 
@@ -295,21 +291,16 @@ export class IndexCheck {
 
   #enterSlot({ slots, shape, index, view }: OpenFile, entry: IndexEntry): void {
     if (entry.keyHash < 0) {
-      this.isWrong = true;
-      this.#findings.add(
+      return this.#wrong(
         "INDEX_CHAIN",
         { file: view.place.path },
         `entry ${index} has the hash ${entry.keyHash}`,
       );
-      return;
     }
     const slot = entry.keyHash % shape.slotCount;
     if (entry.previous !== slots[slot]) {
-      this.isWrong = true;
-      const what = `entry ${index} leads on to entry ${entry.previous}; ${
-        slots[slot]
-      } is the one before it in slot ${slot}`;
-      this.#findings.add("INDEX_CHAIN", { file: view.place.path }, what);
+      const what = `entry ${index} links to entry ${entry.previous} in slot ${slot}; expected ${slots[slot]}`;
+      this.#wrong("INDEX_CHAIN", { file: view.place.path }, what);
     }
     slots[slot] = index;
   }
@@ -324,33 +315,31 @@ export class IndexCheck {
 
   #checkSlots({ slots, shape, view }: OpenFile): void {
     for (const { first, bytes } of view.slots(shape)) {
-      for (let at = 0; at < bytes.length; at += 4) {
+      for (let at = 0; at < bytes.length; at += SLOT_BYTES) {
         const found = bytes.readInt32BE(at);
-        const slot = first + at / 4;
+        const slot = first + at / SLOT_BYTES;
         if (found === slots[slot]) continue;
         // Slots are written before the header counts what they point to.
         if (this.#state !== "clean" && found >= view.header.count) continue;
-        this.isWrong = true;
-        const place = { file: view.place.path, position: 40 + slot * 4 };
-        this.#findings.add(
-          "INDEX_CHAIN",
-          place,
-          `slot ${slot} points to entry ${found}; ${slots[slot]} is its newest`,
-        );
+        const place = { file: view.place.path, position: slotPosition(slot) };
+        this.#wrong("INDEX_CHAIN", place, `slot ${slot} points to entry ${found}; expected ${slots[slot]}`);
       }
     }
   }
 
   #wrongEntry(what: string): void {
-    this.isWrong = true;
     const { view, index, shape } = this.#file!;
-    const position = 40 + shape.slotCount * 4 + index * 20;
-    this.#findings.add("INDEX_ENTRY_WRONG", { file: view.place.path, position }, `entry ${index} ${what}`);
+    const position = entryPosition(shape, index);
+    this.#wrong("INDEX_ENTRY_WRONG", { file: view.place.path, position }, `entry ${index} ${what}`);
   }
 
   #wrongFile(place: IndexPlace, what: string): void {
+    this.#wrong("INDEX_FILE", { file: place.path }, what);
+  }
+
+  #wrong(...finding: Parameters<Findings["add"]>): void {
     this.isWrong = true;
-    this.#findings.add("INDEX_FILE", { file: place.path }, what);
+    this.#findings.add(...finding);
   }
 }
 

@@ -6,26 +6,22 @@
 import { Buffer } from "node:buffer";
 import { readLong } from "../../protocol/message/record.ts";
 import { indexFileBytes, type IndexShape } from "../index/index_file.ts";
+import {
+  decodeHeader,
+  entryPosition,
+  HEADER_BYTES,
+  INDEX_ENTRY_BYTES,
+  type IndexHeader,
+  SLOT_BYTES,
+  slotPosition,
+} from "../index/index_format.ts";
 import type { IndexPlace } from "./layout.ts";
 import type { StoreReader } from "./reader.ts";
 
-const HEADER_BYTES = 40;
-const SLOT_BYTES = 4;
-const ENTRY_BYTES = 20;
-const BLOCK_BYTES = ENTRY_BYTES * 50_000;
+const BLOCK_BYTES = INDEX_ENTRY_BYTES * 50_000;
 
 /** As Apache makes them, and we, unless configured otherwise. */
 export const DEFAULT_INDEX_SHAPE: IndexShape = { slotCount: 5_000_000, entryCount: 20_000_000 };
-
-export interface IndexHeader {
-  readonly beginTimestampMs: number;
-  readonly endTimestampMs: number;
-  readonly beginPhysicalOffset: number;
-  readonly endPhysicalOffset: number;
-  readonly usedSlots: number;
-  /** One past the last entry; entry 0 is never used. */
-  readonly count: number;
-}
 
 export interface IndexEntry {
   keyHash: number;
@@ -49,14 +45,7 @@ export class IndexView {
   static open(reader: StoreReader, place: IndexPlace): IndexView | undefined {
     const bytes = Buffer.alloc(HEADER_BYTES);
     if (reader.readAt(place.path, bytes, 0) < HEADER_BYTES) return undefined;
-    return new IndexView(reader, place, {
-      beginTimestampMs: readLong(bytes, 0),
-      endTimestampMs: readLong(bytes, 8),
-      beginPhysicalOffset: readLong(bytes, 16),
-      endPhysicalOffset: readLong(bytes, 24),
-      usedSlots: bytes.readInt32BE(32),
-      count: Math.max(1, bytes.readInt32BE(36)),
-    });
+    return new IndexView(reader, place, decodeHeader(bytes));
   }
 
   get isEmpty(): boolean {
@@ -77,7 +66,7 @@ export class IndexView {
     if (endPhysicalOffset < beginPhysicalOffset) {
       return `its last message (${endPhysicalOffset}) lies before its first one (${beginPhysicalOffset})`;
     }
-    const room = (this.place.sizeBytes - HEADER_BYTES) / ENTRY_BYTES;
+    const room = (this.place.sizeBytes - HEADER_BYTES) / INDEX_ENTRY_BYTES;
     return count > room ? `it counts ${count} entries, the file has no room for them` : undefined;
   }
 
@@ -98,11 +87,11 @@ export class IndexView {
     const entry: IndexEntry = { keyHash: 0, physicalOffset: 0, seconds: 0, previous: 0 };
     const block = Buffer.allocUnsafe(BLOCK_BYTES);
     for (let index = 1; index < this.header.count;) {
-      const wanted = Math.min(block.length, (this.header.count - index) * ENTRY_BYTES);
+      const wanted = Math.min(block.length, (this.header.count - index) * INDEX_ENTRY_BYTES);
       const position = entryPosition(shape, index);
       const got = this.#reader.readAt(this.place.path, block.subarray(0, wanted), position);
       block.fill(0, got, wanted);
-      for (let at = 0; at < wanted; at += ENTRY_BYTES, index++) {
+      for (let at = 0; at < wanted; at += INDEX_ENTRY_BYTES, index++) {
         entry.keyHash = block.readInt32BE(at);
         entry.physicalOffset = readLong(block, at + 4);
         entry.seconds = block.readInt32BE(at + 12);
@@ -117,7 +106,7 @@ export class IndexView {
     const block = Buffer.allocUnsafe(1 << 20);
     for (let first = 0; first < shape.slotCount;) {
       const wanted = Math.min(block.length, (shape.slotCount - first) * SLOT_BYTES);
-      const position = HEADER_BYTES + first * SLOT_BYTES;
+      const position = slotPosition(first);
       const got = this.#reader.readAt(this.place.path, block.subarray(0, wanted), position);
       block.fill(0, got, wanted);
       yield { first, bytes: block.subarray(0, wanted) };
@@ -137,13 +126,13 @@ export class IndexView {
     const keyHash = bytes.readInt32BE(0);
     if (keyHash < 0 || readLong(bytes, 4) !== endPhysicalOffset) return false;
     const slot = Buffer.alloc(SLOT_BYTES);
-    this.#reader.readAt(this.place.path, slot, HEADER_BYTES + (keyHash % shape.slotCount) * SLOT_BYTES);
+    this.#reader.readAt(this.place.path, slot, slotPosition(keyHash % shape.slotCount));
     // Slots may be written before the header counts what they point to.
     return slot.readInt32BE(0) >= last;
   }
 
   #entry(shape: IndexShape, index: number): Buffer {
-    const bytes = Buffer.alloc(ENTRY_BYTES);
+    const bytes = Buffer.alloc(INDEX_ENTRY_BYTES);
     this.#reader.readAt(this.place.path, bytes, entryPosition(shape, index));
     return bytes;
   }
@@ -152,33 +141,24 @@ export class IndexView {
   #search(): IndexShape | undefined {
     const { sizeBytes, path } = this.place;
     const last = this.header.count - 1;
-    const unitCount = Math.floor((sizeBytes - HEADER_BYTES) / ENTRY_BYTES);
+    const unitCount = Math.floor((sizeBytes - HEADER_BYTES) / INDEX_ENTRY_BYTES);
     const block = Buffer.allocUnsafe(BLOCK_BYTES);
     for (let end = unitCount; end > last;) {
-      const count = Math.min(BLOCK_BYTES / ENTRY_BYTES, end);
-      const start = sizeBytes - (unitCount - end + count) * ENTRY_BYTES;
-      this.#reader.readAt(path, block.subarray(0, count * ENTRY_BYTES), start);
+      const count = Math.min(BLOCK_BYTES / INDEX_ENTRY_BYTES, end);
+      const start = sizeBytes - (unitCount - end + count) * INDEX_ENTRY_BYTES;
+      this.#reader.readAt(path, block.subarray(0, count * INDEX_ENTRY_BYTES), start);
       for (let unit = count - 1; unit >= 0; unit--) {
-        const at = unit * ENTRY_BYTES;
+        const at = unit * INDEX_ENTRY_BYTES;
         if (block.readInt32BE(at + 8) === 0 && block.readInt32BE(at) === 0) continue;
         if (readLong(block, at + 4) !== this.header.endPhysicalOffset) continue;
-        const slotBytes = start + at - last * ENTRY_BYTES - HEADER_BYTES;
+        const slotBytes = start + at - last * INDEX_ENTRY_BYTES - HEADER_BYTES;
         if (slotBytes <= 0 || slotBytes % SLOT_BYTES !== 0) continue;
         const slotCount = slotBytes / SLOT_BYTES;
-        const shape = { slotCount, entryCount: (sizeBytes - HEADER_BYTES - slotBytes) / ENTRY_BYTES };
+        const shape = { slotCount, entryCount: (sizeBytes - HEADER_BYTES - slotBytes) / INDEX_ENTRY_BYTES };
         if (Number.isInteger(shape.entryCount) && this.#suits(shape)) return shape;
       }
       end -= count;
     }
     return undefined;
   }
-}
-
-function entryPosition({ slotCount }: IndexShape, index: number): number {
-  return HEADER_BYTES + slotCount * SLOT_BYTES + index * ENTRY_BYTES;
-}
-
-/** Java's `Math.abs`, whose one negative result counts as 0. */
-export function positiveHash(hash: number): number {
-  return hash === -0x80000000 ? 0 : Math.abs(hash);
 }

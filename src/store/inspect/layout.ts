@@ -4,6 +4,8 @@
  * configuration is needed: files of one kind have one size, and a file that has another one stands out.
  */
 import { join } from "node:path";
+import { SEGMENT_NAME } from "../files/segment_files.ts";
+import { INDEX_NAME } from "../index/index_format.ts";
 import { ENTRY_BYTES } from "../queues/consume_queue.ts";
 import type { Findings, Kind } from "./findings.ts";
 import type { StoreReader } from "./reader.ts";
@@ -54,9 +56,7 @@ export interface StoreLayout {
   readonly unknownParts: readonly string[];
 }
 
-const SEGMENT_NAME = /^[0-9]{20}$/;
 const QUEUE_NAME = /^[0-9]{1,9}$/;
-const INDEX_NAME = /^[0-9]+$/;
 
 const UNKNOWN_PARTS = [
   "consumequeue_ext",
@@ -75,7 +75,7 @@ export function readLayout(
   findings?: Findings,
 ): StoreLayout {
   const logFiles = listSegments(reader, commitLogDirectory, findings);
-  const log = sequence(commitLogDirectory, logFiles, logFileBytes(logFiles));
+  const log = { directory: commitLogDirectory, fileBytes: logFileBytes(logFiles), files: logFiles };
   checkLogFiles(log, findings);
   const simple = readQueues(reader, directory, false, findings);
   const batched = readQueues(reader, directory, true, findings);
@@ -105,7 +105,7 @@ function readQueues(
   const found = listQueues(reader, join(directory, queueRoot(isBatched)), findings);
   const fileBytes = mostCommon(found.flatMap(({ files }) => files.map(({ sizeBytes }) => sizeBytes)));
   const queues = found.map(({ topic, queueId, path, files }) => {
-    const segments = sequence(path, files, fileBytes);
+    const segments = { directory: path, fileBytes, files };
     return { topic, queueId, segments, isBatched, isSound: checkQueueFiles(segments, findings) };
   });
   return { queues, fileBytes };
@@ -114,10 +114,6 @@ function readQueues(
 /** The file that holds an offset; undefined where there is none. */
 export function segmentAt({ files, fileBytes }: SegmentSequence, offset: number): Segment | undefined {
   return files.find(({ start }) => offset >= start && offset < start + fileBytes);
-}
-
-function sequence(directory: string, files: readonly Segment[], fileBytes: number): SegmentSequence {
-  return { directory, fileBytes, files };
 }
 
 function listSegments(reader: StoreReader, directory: string, findings?: Findings): Segment[] {

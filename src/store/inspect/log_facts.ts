@@ -1,13 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import { frameRecord, type RecordFrame } from "../../protocol/message/record.ts";
+import { CHECKPOINT_MARGIN_MS } from "../files/checkpoint_format.ts";
 import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
 import type { CheckpointView } from "./checkpoint_view.ts";
 import { type Segment, segmentAt, type SegmentSequence } from "./layout.ts";
 import type { StoreReader } from "./reader.ts";
-
-/** Apache takes away so much from the checkpoint's times before it trusts them; so do we. */
-const CHECKPOINT_MARGIN_MS = 3000;
 
 /** A message and its bytes. */
 export interface FoundRecord {

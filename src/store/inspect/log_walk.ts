@@ -16,6 +16,7 @@ import {
   MAGIC_V2,
   type RecordFrame,
 } from "../../protocol/message/record.ts";
+import { isZero, MAGIC_PREFIX } from "../log/log_scan.ts";
 import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
 import type { Segment, SegmentSequence } from "./layout.ts";
 import type { StoreReader } from "./reader.ts";
@@ -23,8 +24,6 @@ import type { StoreReader } from "./reader.ts";
 const BLOCK_BYTES = 4 << 20;
 /** What a disk that can't read fails by. */
 const SECTOR_BYTES = 4096;
-/** Common to the magic of both versions of messages. */
-const MAGIC_PREFIX = Buffer.from("daa320", "hex");
 const BLANK_MAGIC = intBytes(MAGIC_BLANK);
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
@@ -308,16 +307,6 @@ function* magics(bytes: Buffer): Generator<number> {
     if (magic === MAGIC_V1 || magic === MAGIC_V2) yield at;
   }
   for (let at = bytes.indexOf(BLANK_MAGIC); at !== -1; at = bytes.indexOf(BLANK_MAGIC, at + 1)) yield at;
-}
-
-function isZero(bytes: Buffer, at: number): boolean {
-  return ZEROS.compare(
-    bytes,
-    at,
-    Math.min(bytes.length, at + BLANK_BYTES),
-    0,
-    Math.min(bytes.length - at, BLANK_BYTES),
-  ) === 0;
 }
 
 function codeOf(error: unknown): unknown {

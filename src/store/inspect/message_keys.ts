@@ -1,17 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import { FIXED_BYTES } from "../../protocol/message/record.ts";
-import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
-
-/** Whether a record of the log is in its queue: the halves of transactions written by old brokers are not. */
-export function isQueued(sysFlag: number): boolean {
-  const transaction = sysFlag & TRANSACTION_MASK;
-  return transaction !== SysFlag.TRANSACTION_PREPARED && transaction !== SysFlag.TRANSACTION_ROLLBACK;
-}
-
-/** Whether a record of the log is found by key. */
-export function isIndexed(sysFlag: number): boolean {
-  return (sysFlag & TRANSACTION_MASK) !== SysFlag.TRANSACTION_ROLLBACK;
-}
 
 /** Without loss, a queue's numbers follow one by one; so many more are taken for loss without a trace in the log. */
 const UNEXPLAINED_GAP = 1000;

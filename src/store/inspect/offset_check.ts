@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Holds what is kept of groups' and delay levels' progress against the queues, and the checkpoint against the log. */
+import { formatTime } from "../../base/local_time.ts";
 import { SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
 import type { CheckpointView } from "./checkpoint_view.ts";
 import type { Findings } from "./findings.ts";
-import { formatTime } from "../../base/local_time.ts";
 import type { StoreState } from "./queue_check.ts";
 
 /** How far a group has come in a queue. */

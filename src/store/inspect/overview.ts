@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a store holds, found in seconds: from names, sizes and a few reads in each queue, not by reading the log. */
 import { setImmediate } from "node:timers/promises";
-import type { CheckpointValues } from "../checkpoint/checkpoint.ts";
+import { topicOf } from "../dispatch/record_targets.ts";
+import type { CheckpointValues } from "../files/checkpoint_format.ts";
+import type { IndexHeader } from "../index/index_format.ts";
 import { openView } from "./batch_queue_view.ts";
 import { readCheckpoint } from "./checkpoint_view.ts";
-import { type IndexHeader, IndexView } from "./index_view.ts";
+import { IndexView } from "./index_view.ts";
 import type { StoreLayout } from "./layout.ts";
 import { recordAt } from "./log_facts.ts";
 import { walkLog } from "./log_walk.ts";
@@ -100,8 +102,7 @@ function markAt(reader: StoreReader, { log }: StoreLayout, physicalOffset: numbe
   const found = recordAt(reader, log, physicalOffset);
   if (found === undefined) return undefined;
   const { frame, bytes } = found;
-  const topic = bytes.toString("utf8", frame.topicAt, frame.topicAt + frame.topicBytes);
-  return { physicalOffset, storeTimestampMs: frame.storeTimestampMs, topic };
+  return { physicalOffset, storeTimestampMs: frame.storeTimestampMs, topic: topicOf(frame, bytes) };
 }
 
 function readIndex(reader: StoreReader, layout: StoreLayout): IndexOverview[] {

@@ -8,6 +8,7 @@
  * broker runs or after it was killed; entries of expired messages stay until their file is deleted.
  */
 import type { BatchUnit } from "../queues/batch_unit.ts";
+import { extensionOffset } from "../queues/consume_queue_extension.ts";
 import type { FindingPlace, Findings } from "./findings.ts";
 import { queueRoot } from "./layout.ts";
 import { canFollow } from "./message_keys.ts";
@@ -16,8 +17,6 @@ import type { EntryView } from "./queue_view.ts";
 /** How the last process left the store, or that one has it now. */
 export type StoreState = "clean" | "unclean" | "in use";
 
-/** Tags codes this small are addresses in `consumequeue_ext`, not hashes. */
-const EXT_ADDRESS_MAX = -2147483649;
 /** Longer delays than ten years are taken for damage. */
 const MAX_DELAY_MS = 10 * 366 * 86_400_000;
 
@@ -393,7 +392,7 @@ function isRightUnit(unit: BatchUnit, queueOffset: number, batch: BatchFacts): b
 }
 
 function isRightTagsCode(found: number, right: number, delayedFromMs: number | undefined): boolean {
-  if (found <= EXT_ADDRESS_MAX) return true;
+  if (extensionOffset(found) !== undefined) return true;
   if (delayedFromMs === undefined) return found === right;
   return found >= delayedFromMs && found - delayedFromMs <= MAX_DELAY_MS;
 }

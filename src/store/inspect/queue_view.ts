@@ -2,6 +2,7 @@
 import { Buffer } from "node:buffer";
 import { readLong } from "../../protocol/message/record.ts";
 import type { BatchUnit } from "../queues/batch_unit.ts";
+import { bisect } from "../queues/bisect.ts";
 import { ENTRY_BYTES } from "../queues/consume_queue.ts";
 import { FILLER_SIZE } from "../queues/queue_entry.ts";
 import { DELETED, EntryBlock } from "./entry_block.ts";
@@ -16,9 +17,6 @@ const ZEROS = Buffer.alloc(SEARCH_BYTES);
 /** A queue of either kind as it is on the disk. */
 export interface EntryView {
   readonly place: QueuePlace;
-  readonly topic: string;
-  readonly queueId: number;
-  readonly directory: string;
   readonly hasFiles: boolean;
   /** Whether an entry may stand for several messages, and what is not there takes no room. */
   readonly isBatched: boolean;
@@ -73,18 +71,6 @@ export class QueueView implements EntryView {
     const { first, end } = queueRange(place.segments);
     this.first = first;
     this.capacityEnd = end;
-  }
-
-  get topic(): string {
-    return this.place.topic;
-  }
-
-  get queueId(): number {
-    return this.place.queueId;
-  }
-
-  get directory(): string {
-    return this.place.segments.directory;
   }
 
   get hasFiles(): boolean {
@@ -146,27 +132,13 @@ export class QueueView implements EntryView {
    * zeros follows the last entry.
    */
   end(): number {
-    let low = this.first;
-    let high = this.capacityEnd;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      if (this.seek(middle, true) && this.size > 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(this.first, this.capacityEnd, (index) => this.seek(index, true) && this.size > 0);
   }
 
-  /** By halving. */
   firstFrom(minPhysicalOffset: number, end: number): number {
-    let low = this.first;
-    let high = end;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      const isGone = !this.seek(middle, true) || this.isFiller || this.physicalOffset < minPhysicalOffset;
-      if (isGone) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    const isExpired = (index: number) =>
+      !this.seek(index, true) || this.isFiller || this.physicalOffset < minPhysicalOffset;
+    return bisect(this.first, end, isExpired);
   }
 
   placeOf(queueOffset: number): FindingPlace {

@@ -13,21 +13,22 @@ import { dirname, join } from "node:path";
 import type { Clock } from "../../base/clock.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
-import { type BatchUnit, innerMessageCount } from "../queues/batch_unit.ts";
+import { furtherQueues } from "../dispatch/light_queues.ts";
+import { queueTagsCode } from "../dispatch/queue_tags.ts";
+import { isIndexed, isInQueues, propertyTextOf, topicOf } from "../dispatch/record_targets.ts";
 import type { Files } from "../files/files.ts";
+import { makeDurableDirectory } from "../files/make_directory.ts";
 import { exchangeIndex, move, REPAIR_DIRECTORY } from "../index/index_exchange.ts";
 import type { IndexShape } from "../index/index_file.ts";
-import { makeDurableDirectory } from "../files/make_directory.ts";
 import { MessageIndex } from "../index/message_index.ts";
+import { type BatchUnit, innerMessageCount } from "../queues/batch_unit.ts";
+import { isDirectoryName } from "../queues/queue_files.ts";
 import { type NotedQueue, RebuildNote } from "../queues/rebuild_note.ts";
-import { queueTagsCode } from "../dispatch/queue_tags.ts";
-import { BatchQueueWriter } from "./batch_queue_writer.ts";
 import { tagKey } from "./index_check.ts";
 import { queueRoot, type StoreLayout } from "./layout.ts";
 import { walkLog } from "./log_walk.ts";
-import { furtherQueues, isDirectoryName } from "../dispatch/light_queues.ts";
-import { isIndexed, isQueued } from "./message_keys.ts";
-import { QueueWriter } from "./queue_writer.ts";
+import type { ExpiredEntry } from "./queue_check.ts";
+import { BatchQueueWriter, QueueWriter } from "./queue_writer.ts";
 import type { StoreReader } from "./reader.ts";
 
 /** A queue to be built again. */
@@ -37,13 +38,7 @@ export interface QueueToBuild {
   /** Whether it is one of inner batches. */
   readonly isBatched?: boolean;
   /** Its last entry whose message has expired; a queue of which the log has no message keeps its numbers by it. */
-  readonly lastExpired?: {
-    readonly queueOffset: number;
-    readonly physicalOffset: number;
-    readonly size: number;
-    readonly tagsCode: number;
-    readonly batch?: BatchUnit | undefined;
-  } | undefined;
+  readonly lastExpired?: ExpiredEntry | undefined;
 }
 
 export interface RebuildOptions {
@@ -250,11 +245,10 @@ class Builder {
 
   #add(frame: RecordFrame, bytes: Buffer): void {
     this.#messageCount++;
-    const { physicalOffset, storeTimestampMs, sysFlag, queueId, queueOffset, totalBytes } = frame;
-    const topic = bytes.toString("utf8", frame.topicAt, frame.topicAt + frame.topicBytes);
-    const text = bytes.toString("utf8", frame.propertiesAt, frame.propertiesAt + frame.propertiesBytes);
-    const properties = parseProperties(text);
-    if (isQueued(sysFlag) && isDirectoryName(topic)) {
+    const { physicalOffset, storeTimestampMs, queueId, queueOffset, totalBytes } = frame;
+    const topic = topicOf(frame, bytes);
+    const properties = parseProperties(propertyTextOf(frame, bytes));
+    if (isInQueues(frame) && isDirectoryName(topic)) {
       const tagsCode = queueTagsCode(topic, properties, storeTimestampMs, this.#options.delayLevelsMs);
       const messageCount = innerMessageCount(properties);
       const unit = { physicalOffset, size: totalBytes, tagsCode, storeTimestampMs, messageCount };
@@ -263,7 +257,7 @@ class Builder {
         this.#put(target.topic, target.queueId, { ...unit, baseOffset: target.queueOffset });
       }
     }
-    if (this.#index === undefined || !isIndexed(sysFlag)) return;
+    if (this.#index === undefined || !isIndexed(frame)) return;
     const uniqueKey = properties.get(Property.UNIQ_KEY);
     const keys = this.#keysOf(properties);
     if (uniqueKey !== undefined || keys !== undefined) this.#indexedCount++;

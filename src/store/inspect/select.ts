@@ -8,15 +8,17 @@
 import type { Buffer } from "node:buffer";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import {
-  asBuffer,
   decodeRecord,
   frameRecord,
   type MessageRecord,
   type RecordFrame,
 } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
-import { openView } from "./batch_queue_view.ts";
+import { isLightQueue } from "../dispatch/light_queues.ts";
+import { propertyTextOf, topicOf } from "../dispatch/record_targets.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
+import { bisect } from "../queues/bisect.ts";
+import { openView } from "./batch_queue_view.ts";
 import type { StoreLayout } from "./layout.ts";
 import { fileBefore, recordAt } from "./log_facts.ts";
 import { type Damage, walkLog } from "./log_walk.ts";
@@ -168,9 +170,9 @@ function take(
   const found = recordAt(reader, layout.log, physicalOffset);
   const topic = found && topicOf(found.frame, found.bytes);
   const isOurs = found !== undefined && found.frame.totalBytes === size &&
-    (topic === view.topic || view.topic.startsWith("%LMQ%"));
+    (topic === view.place.topic || isLightQueue(view.place.topic));
   if (!isOurs) {
-    const queue = `${view.topic} queue ${view.queueId}`;
+    const queue = `${view.place.topic} queue ${view.place.queueId}`;
     listener.unreadable(
       `${queue}: entry ${queueOffset} points to ${physicalOffset}, where its message is not`,
     );
@@ -183,7 +185,7 @@ function take(
   const record = decodeRecord(found.bytes, 0, false) as MessageRecord;
   const properties = parseProperties(record.properties);
   if (!isWantedKey(properties, selection)) return "ON";
-  const defect = frameRecord(asBuffer(found.bytes), 0, true) === "BODY_CRC" ? "BODY_CRC" : undefined;
+  const defect = frameRecord(found.bytes, 0, true) === "BODY_CRC" ? "BODY_CRC" : undefined;
   return listener.found({ record, properties, defect }) ? "ON" : "END";
 }
 
@@ -214,8 +216,10 @@ function firstWanted(
   { from, backlog }: Selection,
 ): number {
   const logStart = layout.log.files[0]?.start ?? 0;
-  const committed = backlog === undefined ? 0 : backlog.get(view.topic)?.get(view.queueId) ?? Infinity;
-  let first = Math.max(view.first, committed);
+  const committed = backlog === undefined
+    ? 0
+    : backlog.get(view.place.topic)?.get(view.place.queueId) ?? Infinity;
+  const first = Math.max(view.first, committed);
   if (from === undefined || !Number.isFinite(first)) return first;
   if ("queueOffset" in from) return Math.max(first, from.queueOffset);
   const isBefore = (queueOffset: number): boolean => {
@@ -224,13 +228,7 @@ function firstWanted(
     const found = recordAt(reader, layout.log, view.physicalOffset);
     return found === undefined || found.frame.storeTimestampMs < from.timeMs;
   };
-  let high = view.end();
-  while (first < high) {
-    const middle = Math.floor((first + high) / 2);
-    if (isBefore(middle)) first = middle + 1;
-    else high = middle;
-  }
-  return first;
+  return bisect(first, view.end(), isBefore);
 }
 
 function isWantedFrame(frame: RecordFrame, bytes: Buffer, selection: Selection): boolean {
@@ -242,10 +240,6 @@ function isWantedFrame(frame: RecordFrame, bytes: Buffer, selection: Selection):
   if (topic !== undefined && itsTopic !== topic) return false;
   if (backlog === undefined) return true;
   return lastOffsetOf(frame, bytes) >= (backlog.get(itsTopic)?.get(frame.queueId) ?? Infinity);
-}
-
-function topicOf(frame: RecordFrame, bytes: Buffer): string {
-  return bytes.toString("utf8", frame.topicAt, frame.topicAt + frame.topicBytes);
 }
 
 function isInBounds(frame: RecordFrame, bytes: Buffer, { from, to }: Selection): boolean {
@@ -269,10 +263,8 @@ function lastValueFor(bound: Bound, frame: RecordFrame, bytes: Buffer): number {
 }
 
 function lastOffsetOf(frame: RecordFrame, bytes: Buffer): number {
-  const { sysFlag, queueOffset, propertiesAt, propertiesBytes } = frame;
-  if ((sysFlag & SysFlag.INNER_BATCH) === 0) return queueOffset;
-  const text = bytes.toString("utf8", propertiesAt, propertiesAt + propertiesBytes);
-  return queueOffset + innerMessageCount(parseProperties(text)) - 1;
+  if ((frame.sysFlag & SysFlag.INNER_BATCH) === 0) return frame.queueOffset;
+  return frame.queueOffset + innerMessageCount(parseProperties(propertyTextOf(frame, bytes))) - 1;
 }
 
 function limitOf(bound: Bound): number {

@@ -11,19 +11,21 @@ import { parseProperties, Property } from "../../protocol/message/properties.ts"
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import { isRecordCrcRight } from "../../protocol/message/record_crc.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
+import { furtherQueues, isLightQueue, type QueueTarget } from "../dispatch/light_queues.ts";
+import { SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
+import { isIndexed, isInQueues, propertyTextOf, topicOf } from "../dispatch/record_targets.ts";
+import type { IndexShape } from "../index/index_file.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
 import { ENTRY_BYTES } from "../queues/consume_queue.ts";
-import type { IndexShape } from "../index/index_file.ts";
-import { SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
+import { isDirectoryName } from "../queues/queue_files.ts";
 import { openView } from "./batch_queue_view.ts";
 import { type CheckpointView, readCheckpoint } from "./checkpoint_view.ts";
-import type { Findings } from "./findings.ts";
+import type { Findings, Kind } from "./findings.ts";
 import { IndexCheck } from "./index_check.ts";
 import { queueRoot, type Segment, segmentAt, type StoreLayout } from "./layout.ts";
 import { crashRecoveryStart } from "./log_facts.ts";
 import { type Damage, type LogEnd, type LogVisitor, walkLog } from "./log_walk.ts";
-import { furtherQueues, isDirectoryName, isLightQueue, type QueueTarget } from "../dispatch/light_queues.ts";
-import { isIndexed, isQueued, propertiesDefect } from "./message_keys.ts";
+import { propertiesDefect } from "./message_keys.ts";
 import {
   checkCheckpoint,
   checkConsumerOffsets,
@@ -152,7 +154,7 @@ class Verification implements LogVisitor {
     const { topics } = tables;
     for (const queue of this.#allQueues()) {
       queue.finish(end.offset);
-      if (await this.#breathe(end.offset) === false) return this.#result({ ...end, isStopped: true });
+      if (await this.pause(end.offset) === false) return this.#result({ ...end, isStopped: true });
     }
     this.#index.finish(end.offset);
     const boundsOf = (topic: string, queueId: number): QueueBounds | undefined => {
@@ -167,10 +169,10 @@ class Verification implements LogVisitor {
   }
 
   record(frame: RecordFrame, bytes: Buffer, at: number, defect?: "BODY_CRC" | "TORN"): boolean {
-    const { physicalOffset, storeTimestampMs, queueId, sysFlag } = frame;
+    const { physicalOffset, storeTimestampMs, queueId } = frame;
     this.#messageCount++;
-    const topic = bytes.toString("utf8", frame.topicAt, frame.topicAt + frame.topicBytes);
-    const text = bytes.toString("utf8", frame.propertiesAt, frame.propertiesAt + frame.propertiesBytes);
+    const topic = topicOf(frame, bytes);
+    const text = propertyTextOf(frame, bytes);
     const properties = parseProperties(text);
     if (defect !== "TORN") this.#checkFields(frame, bytes, at, topic, text);
     if (this.#lastTimestampMs !== undefined && storeTimestampMs < this.#lastTimestampMs) {
@@ -179,9 +181,9 @@ class Verification implements LogVisitor {
     }
     this.#lastTimestampMs = storeTimestampMs;
     this.#latestTimestampMs = Math.max(storeTimestampMs, this.#latestTimestampMs ?? 0);
-    const isInQueue = isQueued(sysFlag) && queueId >= 0 && isDirectoryName(topic);
+    const isInQueue = isInQueues(frame) && queueId >= 0 && isDirectoryName(topic);
     if (isInQueue) this.#checkQueues(frame, topic, properties, defect !== undefined);
-    if (isIndexed(sysFlag)) {
+    if (isIndexed(frame)) {
       this.#index.onMessage({
         topic,
         uniqueKey: properties.get(Property.UNIQ_KEY),
@@ -198,29 +200,14 @@ class Verification implements LogVisitor {
     if (this.#damages.length < MAX_DAMAGES) this.#damages.push(damage);
     const { file, offset, endOffset, reason, claimedOffset } = damage;
     const place = { file: file.path, position: offset - file.start };
-    const where = `at ${offset} of the log`;
+    const add = (kind: Kind, what: string) =>
+      this.#findings.add(kind, place, `at log offset ${offset}: ${what}`);
     const bytes = endOffset - offset;
-    switch (reason) {
-      case "BODY_CRC":
-        return this.#findings.add(
-          "RECORD_CRC",
-          place,
-          `${where}: the body of the message does not fit its checksum`,
-        );
-      case "UNREADABLE":
-        return this.#findings.add(
-          "UNREADABLE",
-          place,
-          `${where}: the disk can't read it, ${bytes} bytes are lost`,
-        );
-      case "MISPLACED":
-        return this.#findings.add(
-          "RECORD_DAMAGED",
-          place,
-          `${where}: a message that says it belongs at ${claimedOffset}; ${bytes} bytes in all hold no message`,
-        );
-    }
-    this.#findings.add("RECORD_DAMAGED", place, `${where}: ${bytes} bytes ${DAMAGE_TEXTS[reason]}`);
+    if (reason === "BODY_CRC") add("RECORD_CRC", "the message body does not match its checksum");
+    else if (reason === "UNREADABLE") add("UNREADABLE", `read error; ${bytes} bytes are lost`);
+    else if (reason === "MISPLACED") {
+      add("RECORD_DAMAGED", `the record claims offset ${claimedOffset}; ${bytes} bytes hold no message`);
+    } else add("RECORD_DAMAGED", `${bytes} bytes ${DAMAGE_TEXTS[reason]}`);
   }
 
   gone({ start }: Segment): void {
@@ -234,12 +221,8 @@ class Verification implements LogVisitor {
     this.#findings.add("BLANK_SIZE", { file: file.path, position: offset - file.start }, what);
   }
 
-  pause(offset: number): Promise<boolean> {
-    return this.#breathe(offset);
-  }
-
-  /** Lets signals through and tells where we are. */
-  async #breathe(offset: number): Promise<boolean> {
+  /** Yields so that signals are handled, and reports progress. */
+  async pause(offset: number): Promise<boolean> {
     await setImmediate();
     const { layout, onProgress } = this.#options;
     const { files, fileBytes } = layout.log;
@@ -361,17 +344,10 @@ class Verification implements LogVisitor {
     } else this.#findings.add("BEHIND_END", place, what);
   }
 
-  #addAt(
-    kind: "STORE_TIME_BACK" | "RECORD_FIELDS" | "RECORD_PROPERTIES_CRC",
-    offset: number,
-    what: string,
-  ): void {
+  #addAt(kind: Kind, offset: number, what: string): void {
     const file = segmentAt(this.#options.layout.log, offset)!;
-    this.#findings.add(
-      kind,
-      { file: file.path, position: offset - file.start },
-      `at ${offset} of the log: ${what}`,
-    );
+    const place = { file: file.path, position: offset - file.start };
+    this.#findings.add(kind, place, `at log offset ${offset}: ${what}`);
   }
 
   #result(end: LogEnd): Verified {

@@ -9,26 +9,26 @@ import { encodeProperties, Property } from "../../protocol/message/properties.ts
 import { measureRecord, type RecordFields, type RecordLengths } from "../../protocol/message/record.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
+import type { Dispatcher } from "../dispatch/dispatcher.ts";
+import type { FurtherEntry, LightQueues } from "../dispatch/light_queues.ts";
+import { queueTagsCode } from "../dispatch/queue_tags.ts";
+import type { MessageIndex } from "../index/message_index.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { MAX_INNER_MESSAGES } from "../queues/batch_unit.ts";
-import type { CommitLog } from "./commit_log.ts";
-import type { Dispatcher } from "../dispatch/dispatcher.ts";
-import type { KnownTopic } from "../types.ts";
-import type { FurtherEntry, LightQueues } from "../dispatch/light_queues.ts";
-import type { MessageIndex } from "../index/message_index.ts";
-import { plainEntry } from "./plain_entry.ts";
-import { queueTagsCode } from "../dispatch/queue_tags.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import {
   type Appended,
   type EncodedMessage,
   type EncodedParts,
+  type KnownTopic,
   MAX_PROPERTIES_BYTES,
   type MessageDraft,
   MessageIllegalError,
   QueueRefusedError,
   StoreRefusedError,
 } from "../types.ts";
+import type { CommitLog } from "./commit_log.ts";
+import { plainEntry } from "./plain_entry.ts";
 
 const MAX_TOPIC_BYTES = 127;
 const MAX_RETRY_TOPIC_BYTES = 255;

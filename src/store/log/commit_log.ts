@@ -220,12 +220,7 @@ export class CommitLog {
 
   /** Whether the record at `offset` is in memory, so that reading it costs no system call. */
   isInTail(offset: number): boolean {
-    return this.#chunkAt(offset) !== undefined;
-  }
-
-  /** The memory in which the record at `offset` is; undefined where it is in none. To be read from at once. */
-  memoryAt(offset: number): LogMemory | undefined {
-    return this.#chunkAt(offset);
+    return this.memoryAt(offset) !== undefined;
   }
 
   /**
@@ -235,7 +230,7 @@ export class CommitLog {
    */
   copy(target: Buffer, at: number, offset: number, bytes: number): boolean {
     if (offset + bytes > this.#appendedOffset || offset < this.#segments.minOffset) return false;
-    const chunk = this.#chunkAt(offset);
+    const chunk = this.memoryAt(offset);
     if (chunk === undefined) return this.#segments.read(target.subarray(at, at + bytes), offset) === bytes;
     const from = offset - chunk.startOffset;
     if (offset + bytes > chunk.endOffset) return false;
@@ -256,7 +251,7 @@ export class CommitLog {
   readRaw(target: Buffer, at: number, offset: number, bytes: number): number {
     const count = this.#writtenBytes(offset, bytes);
     if (count <= 0) return 0;
-    const chunk = this.#chunkAt(offset);
+    const chunk = this.memoryAt(offset);
     if (chunk === undefined) return this.#segments.read(target.subarray(at, at + count), offset);
     const end = Math.min(offset + count, chunk.endOffset);
     return chunk.buffer.copy(target, at, offset - chunk.startOffset, end - chunk.startOffset);
@@ -356,7 +351,8 @@ export class CommitLog {
     if (count > 0) this.#chunks.splice(0, count);
   }
 
-  #chunkAt(offset: number): Chunk | undefined {
+  /** The chunk that holds `offset`, if it is in memory. Read it at once: buffers are reused. */
+  memoryAt(offset: number): LogMemory | undefined {
     for (let index = this.#chunks.length - 1; index >= 0; index--) {
       const chunk = this.#chunks[index];
       if (offset >= chunk.startOffset) return offset < chunk.endOffset ? chunk : undefined;

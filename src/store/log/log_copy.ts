@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Buffer } from "node:buffer";
+import { ReplicaError, StoreRefusedError } from "../types.ts";
 import type { Appender } from "./appender.ts";
 import type { CommitLog } from "./commit_log.ts";
 import type { LogFailures } from "./log_failures.ts";
 import type { LogTurn } from "./log_turn.ts";
 import type { Refusal } from "./refusal.ts";
 import type { ReplicaAppender } from "./replica_appender.ts";
-import { ReplicaError, StoreRefusedError } from "../types.ts";
 
 export interface LogCopyOptions {
   log: CommitLog;
@@ -23,11 +23,6 @@ export class LogCopy {
 
   constructor(options: LogCopyOptions) {
     this.#options = options;
-  }
-
-  /** Where the next byte of a master's log belongs: the log's end, and what waits there of an unfinished record. */
-  get nextOffset(): number {
-    return this.#options.replica.nextOffset;
   }
 
   /**
@@ -62,10 +57,5 @@ export class LogCopy {
     const { reason, message } = refusal.now ??
       { reason: "WRITE_FAILED", message: "the log was not written" };
     throw new StoreRefusedError(reason, message);
-  }
-
-  /** Forgets what waits of an unfinished record: its master will send it again. */
-  dropUnfinished(): void {
-    this.#options.replica.dropUnfinished();
   }
 }

@@ -2,13 +2,13 @@
 /** What becomes of the store when the log can't be written or flushed: what is taken back, refused, and told to whom. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
-import type { CommitLog } from "./commit_log.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import { isSpaceError, lacksDescriptors } from "../files/files.ts";
+import { StoreRefusedError } from "../types.ts";
+import type { CommitLog } from "./commit_log.ts";
 import type { LogFlusher } from "./log_flusher.ts";
 import type { Refusal } from "./refusal.ts";
 import type { ReplicaAppender } from "./replica_appender.ts";
-import { StoreRefusedError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -18,8 +18,6 @@ const LOG_WRITES = "writes of the log";
 const RETRY_WRITE_MS = 1000;
 /** A write that failed counts for so long where no other one was tried: there may be few senders. */
 const FAILURE_COUNTS_MS = 60_000;
-/** What may be there again a moment later: space, descriptors. */
-const PASSING_CODES: readonly unknown[] = ["ENOSPC", "EDQUOT", "EMFILE", "ENFILE"];
 
 export interface LogFailuresOptions {
   clock: Clock;
@@ -62,9 +60,9 @@ export class LogFailures {
    */
   onWriteFailed(error: unknown): StoreRefusedError {
     const { log, clock, dispatcher, replica, refusal, flusher } = this.#options;
-    const { code, message: why } = error as { code?: string; message: string };
+    const why = (error as Error).message;
     const isFull = isSpaceError(error);
-    const isPassing = PASSING_CODES.includes(code);
+    const isPassing = isFull || lacksDescriptors(error);
     const reason = isFull ? "DISK_FULL" : "WRITE_FAILED";
     const message = isFull
       ? `the disk of the CommitLog is full (${why}): make room, and sends go on`

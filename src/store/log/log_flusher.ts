@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
-import type { CommitLog } from "./commit_log.ts";
 import { lacksDescriptors } from "../files/files.ts";
+import type { CommitLog } from "./commit_log.ts";
 
 const logger = getLogger(["rmq", "store"]);
 

@@ -11,12 +11,12 @@
 import { Buffer } from "node:buffer";
 import { BLANK_BYTES, frameRecord, type RecordFrame } from "../../protocol/message/record.ts";
 import { isRecordCrcRight } from "../../protocol/message/record_crc.ts";
-import { believedLength, HEAD_BYTES } from "./record_head.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
+import { believedLength, HEAD_BYTES } from "./record_head.ts";
 
 const BLOCK_BYTES = 4 << 20;
 /** A record's magic number, as far as it is the same in both versions, and its place. */
-const MAGIC_START = Buffer.of(0xda, 0xa3, 0x20);
+export const MAGIC_PREFIX = Buffer.of(0xda, 0xa3, 0x20);
 const MAGIC_AT = 4;
 /** What a disk writes at least in one go. */
 const SECTOR_BYTES = 512;
@@ -160,18 +160,18 @@ export function wholeRecordBehind(segments: SegmentFiles, offset: number): Recor
   while (segments.has(from)) {
     const bytes = block.subarray(0, segments.read(block, from));
     const fileEnd = segments.startOf(from) + segments.fileBytes;
-    for (let at = bytes.indexOf(MAGIC_START); at >= 0; at = bytes.indexOf(MAGIC_START, at + 1)) {
+    for (let at = bytes.indexOf(MAGIC_PREFIX); at >= 0; at = bytes.indexOf(MAGIC_PREFIX, at + 1)) {
       const frame = at < MAGIC_AT ? undefined : recordAt(segments, from + at - MAGIC_AT);
       if (frame !== undefined) return frame;
     }
     // The next block begins where a magic number may have been cut, with the size before it.
-    const next = from + bytes.length - MAGIC_AT - MAGIC_START.length;
+    const next = from + bytes.length - MAGIC_AT - MAGIC_PREFIX.length;
     from = from + bytes.length >= fileEnd || next <= from ? fileEnd : next;
   }
   return undefined;
 }
 
-function isZero(bytes: Buffer, at: number): boolean {
+export function isZero(bytes: Buffer, at: number): boolean {
   const end = Math.min(bytes.length, at + BLANK_BYTES);
   for (let i = at; i < end; i++) if (bytes[i] !== 0) return false;
   return true;

@@ -6,8 +6,8 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { atEndOfTurn } from "../../base/turn.ts";
-import type { CommitLog } from "./commit_log.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
+import type { CommitLog } from "./commit_log.ts";
 import type { LogFlusher } from "./log_flusher.ts";
 
 const logger = getLogger(["rmq", "store"]);

@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
+import { javaHashOfAscii } from "../../protocol/message/java_string.ts";
 import { type DescribedProperties, Property, PropertyText } from "../../protocol/message/properties.ts";
 import { frameRecord } from "../../protocol/message/record.ts";
-import type { CommitLog } from "./commit_log.ts";
-import { javaHashOfAscii } from "../../protocol/message/java_string.ts";
-import type { AnyQueue } from "../queues/any_queue.ts";
 import type { DispatchEntry } from "../dispatch/dispatcher.ts";
+import { propertyTextOf } from "../dispatch/record_targets.ts";
 import type { IndexKey, MessageIndex } from "../index/message_index.ts";
+import type { AnyQueue } from "../queues/any_queue.ts";
 import type { Appended } from "../types.ts";
+import type { CommitLog } from "./commit_log.ts";
 
 /** Stands between keys. */
 const SPACE = 0x20;
@@ -99,7 +100,6 @@ export class LoggedProperties extends PropertyText {
     if (typeof frame === "string") {
       throw new Error(`the message at offset ${this.#physicalOffset} can't be read (${frame})`);
     }
-    const { propertiesAt, propertiesBytes } = frame;
-    return record.toString("utf8", propertiesAt, propertiesAt + propertiesBytes);
+    return propertyTextOf(frame, record);
   }
 }

@@ -11,17 +11,18 @@ import { nothingDescribed, Property, PropertyText } from "../../protocol/message
 import { PropertyScan } from "../../protocol/message/property_scan.ts";
 import { BLANK_BYTES, frameRecord, MAGIC_BLANK, type RecordFrame } from "../../protocol/message/record.ts";
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
-import { innerMessageCount } from "../queues/batch_unit.ts";
-import type { CommitLog, LogMemory } from "./commit_log.ts";
 import type { DispatchEntry, Dispatcher } from "../dispatch/dispatcher.ts";
 import { MAX_QUEUE_OFFSET } from "../dispatch/enqueue.ts";
-import type { MessageIndex } from "../index/message_index.ts";
-import { keysOf, LoggedProperties, uniqueKeyOf } from "./plain_entry.ts";
-import { queueTagsCode, SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
-import type { QueueTable } from "../queues/queue_table.ts";
-import { believedLength, HEAD_BYTES } from "./record_head.ts";
 import { type FurtherEntry, furtherQueues } from "../dispatch/light_queues.ts";
+import { queueTagsCode, SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
+import { isInQueues, propertyTextOf } from "../dispatch/record_targets.ts";
+import type { MessageIndex } from "../index/message_index.ts";
+import { innerMessageCount } from "../queues/batch_unit.ts";
+import type { QueueTable } from "../queues/queue_table.ts";
 import { ReplicaError } from "../types.ts";
+import type { CommitLog, LogMemory } from "./commit_log.ts";
+import { keysOf, LoggedProperties, uniqueKeyOf } from "./plain_entry.ts";
+import { believedLength, HEAD_BYTES } from "./record_head.ts";
 
 /** A record, or the filler of a file's end, is never believed to be longer. */
 const MAX_UNFINISHED_BYTES = 64 << 20;
@@ -215,9 +216,7 @@ export class ReplicaAppender {
     const { physicalOffset, storeTimestampMs, sysFlag, propertiesBytes } = frame;
     const { queues, multiDispatch, dispatcher } = this.#options;
     const topic = this.#topicOf(frame, bytes);
-    const transaction = sysFlag & TRANSACTION_MASK;
-    const isQueued = transaction !== SysFlag.TRANSACTION_ROLLBACK &&
-      transaction !== SysFlag.TRANSACTION_PREPARED;
+    const isQueued = isInQueues(frame);
     const entry: DispatchEntry = {
       topic,
       queue: isQueued ? queues.ofRecord(topic, frame) : undefined,
@@ -290,12 +289,9 @@ export class ReplicaAppender {
     return this.#topic;
   }
 
-  #furtherOf(
-    topic: string,
-    { queueId, physicalOffset, sysFlag, propertiesAt, propertiesBytes }: RecordFrame,
-    bytes: Buffer,
-  ): FurtherEntry[] | undefined {
-    const properties = new PropertyText(bytes.toString("utf8", propertiesAt, propertiesAt + propertiesBytes));
+  #furtherOf(topic: string, frame: RecordFrame, bytes: Buffer): FurtherEntry[] | undefined {
+    const { queueId, physicalOffset, sysFlag } = frame;
+    const properties = new PropertyText(propertyTextOf(frame, bytes));
     const targets = furtherQueues(topic, properties, queueId);
     if (targets.length === 0) return undefined;
     return targets.flatMap((target) => {

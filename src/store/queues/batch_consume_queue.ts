@@ -9,13 +9,12 @@
  */
 import type { Buffer } from "node:buffer";
 import { topicHashOf } from "../../protocol/message/java_string.ts";
-import { type BatchUnit, isUnit, readUnit, UNIT_BYTES, writeUnitTail } from "./batch_unit.ts";
 import { isMediumError } from "../files/files.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
+import { type BatchUnit, isUnit, readUnit, UNIT_BYTES, writeUnitTail } from "./batch_unit.ts";
 import { NEAR_ENTRIES } from "./queue_end.ts";
 import { QueueEntries } from "./queue_entries.ts";
-import type { EntryCheck } from "./queue_entry.ts";
-import type { SegmentFiles } from "../files/segment_files.ts";
-import type { TimeBoundary } from "./queue_entry.ts";
+import type { EntryCheck, TimeBoundary } from "./queue_entry.ts";
 
 export class BatchConsumeQueue {
   /** A unit may stand for many messages. */
@@ -27,7 +26,7 @@ export class BatchConsumeQueue {
   /** Units have none. */
   readonly extension = undefined;
   /** One for each unit. */
-  readonly #entries: QueueEntries;
+  readonly entries: QueueEntries;
   /** Next offset to be given to a message; runs ahead of `maxOffset` by what is not yet visible. */
   nextOffset = 0;
   #minOffset = 0;
@@ -41,7 +40,7 @@ export class BatchConsumeQueue {
     this.topic = topic;
     this.topicHash = topicHashOf(topic);
     this.queueId = queueId;
-    this.#entries = new QueueEntries({ segments, entryBytes: UNIT_BYTES });
+    this.entries = new QueueEntries({ segments, entryBytes: UNIT_BYTES });
   }
 
   /** First message that is still in the log. */
@@ -61,12 +60,8 @@ export class BatchConsumeQueue {
 
   /** The last unit as it is, which tells where the queue ends; undefined without any. */
   get lastUnit(): BatchUnit | undefined {
-    const { end } = this.#entries;
+    const { end } = this.entries;
     return end > this.#minUnit ? this.#unitAt(end - 1) : undefined;
-  }
-
-  get isUnsynced(): boolean {
-    return this.#entries.isUnsynced;
   }
 
   /** Whether nothing is known of the queue, so that its first unit may have any offset. Files without units tell nothing. */
@@ -76,7 +71,7 @@ export class BatchConsumeQueue {
 
   /** The longest gap between two units that is believed. */
   get maxGap(): number {
-    return this.#entries.perFile;
+    return this.entries.perFile;
   }
 
   /**
@@ -93,9 +88,9 @@ export class BatchConsumeQueue {
   ): void {
     if (this.#isDestroyed) return;
     if (this.isYoung) this.#minOffset = queueOffset;
-    const at = this.#entries.makeRoom();
-    writeUnitTail(this.#entries.memory, at, storeTimestampMs, queueOffset, messageCount);
-    this.#entries.add(physicalOffset, size, tagsCode);
+    const at = this.entries.makeRoom();
+    writeUnitTail(this.entries.memory, at, storeTimestampMs, queueOffset, messageCount);
+    this.entries.add(physicalOffset, size, tagsCode);
     this.#maxOffset = queueOffset + messageCount;
     this.#lastPhysicalEnd = physicalOffset + size;
     if (this.nextOffset < this.#maxOffset) this.nextOffset = this.#maxOffset;
@@ -109,7 +104,7 @@ export class BatchConsumeQueue {
     if (queueOffset < this.#minOffset || queueOffset >= this.#maxOffset) return [];
     const from = this.#find(queueOffset);
     // one more, which tells where the last one ends; it may be in the next file
-    const all = unitsIn(this.#entries.read(from, count + 1));
+    const all = unitsIn(this.entries.read(from, count + 1));
     if (all.length <= count) all.push(this.#unitIfReadable(from + all.length));
     return all.slice(0, -1).flatMap((unit, index) => {
       if (unit === undefined || this.#isMisnumbered(all[index - 1], unit, all[index + 1])) return [];
@@ -122,7 +117,7 @@ export class BatchConsumeQueue {
   /** The first message of the units behind those that one `read` from `queueOffset` on looks at. */
   offsetBehind(queueOffset: number, count: number): number {
     const from = this.#find(queueOffset);
-    const behind = from + Math.max(1, this.#entries.read(from, count).length / UNIT_BYTES);
+    const behind = from + Math.max(1, this.entries.read(from, count).length / UNIT_BYTES);
     return Math.max(this.#goodUnitFrom(behind)?.baseOffset ?? this.#maxOffset, queueOffset + 1);
   }
 
@@ -134,9 +129,9 @@ export class BatchConsumeQueue {
 
   /** All units whose records are in the log, first to last. */
   *units(): Generator<BatchUnit> {
-    for (let unit = this.#realUnitFrom(this.#minUnit, this.#entries.end); unit !== undefined;) {
+    for (let unit = this.#realUnitFrom(this.#minUnit, this.entries.end); unit !== undefined;) {
       yield unit;
-      unit = this.#realUnitFrom(unit.index + 1, this.#entries.end);
+      unit = this.#realUnitFrom(unit.index + 1, this.entries.end);
     }
   }
 
@@ -154,36 +149,13 @@ export class BatchConsumeQueue {
     return found.before?.baseOffset ?? this.#minOffset;
   }
 
-  get lacksFile(): boolean {
-    return this.#entries.lacksFile;
-  }
-
-  makeFile(): Promise<void> {
-    return this.#entries.makeFile();
-  }
-
-  /** Hands the units in memory to the kernel. @throws what the disk says; the units stay in memory */
-  write(): void {
-    this.#entries.write();
-  }
-
-  /** Makes durable what is written. */
-  sync(): Promise<void> {
-    return this.#entries.sync();
-  }
-
-  /** Writes and makes durable everything, blocking. @throws what the disk says */
-  syncNow(): void {
-    this.#entries.syncNow();
-  }
-
   /**
    * Finds the end of the queue on disk: the last unit that points below `physicalEnd`. What stands behind it is cut
    * off; that is durable after the next `sync`. See `queueEnd` for what may stand there.
    * @param isClean true: behind the end there is nothing, or what Apache has left there
    */
   recover(physicalEnd: number, isClean: boolean, isInLog: EntryCheck): void {
-    const entries = this.#entries;
+    const entries = this.entries;
     entries.recover({ physicalEnd, isInLog, isWhole: (bytes) => isUnit(readUnit(bytes, 0)) });
     this.#minUnit = entries.filesStart;
     const last = this.lastUnit;
@@ -195,13 +167,10 @@ export class BatchConsumeQueue {
 
   /** Forgets all units: the first one put may have any offset. */
   clear(): void {
-    this.#entries.clear();
+    this.entries.clear();
     this.#minUnit = 0;
-    this.#minOffset =
-      this.#maxOffset =
-      this.nextOffset =
-      this.#lastPhysicalEnd =
-        0;
+    this.#minOffset = this.#maxOffset = this.nextOffset = 0;
+    this.#lastPhysicalEnd = 0;
   }
 
   /**
@@ -209,10 +178,10 @@ export class BatchConsumeQueue {
    * nothing is left keeps its numbering: its start becomes its end.
    */
   correctMinOffset(minPhysicalOffset: number): void {
-    this.#minUnit = Math.max(this.#minUnit, this.#entries.filesStart);
+    this.#minUnit = Math.max(this.#minUnit, this.entries.filesStart);
     const { after } = this.#search((unit) => unit.physicalOffset < minPhysicalOffset);
     const first = after && this.#goodUnitFrom(after.index);
-    this.#minUnit = after?.index ?? this.#entries.end;
+    this.#minUnit = after?.index ?? this.entries.end;
     this.#minOffset = first?.baseOffset ?? this.#maxOffset;
   }
 
@@ -221,7 +190,7 @@ export class BatchConsumeQueue {
    * got.
    */
   deleteExpiredFiles(): void {
-    this.#entries.deleteFilesBefore(this.#minUnit);
+    this.entries.deleteFilesBefore(this.#minUnit);
   }
 
   /** Removes the queue from the disk. */
@@ -236,7 +205,7 @@ export class BatchConsumeQueue {
    */
   #find(queueOffset: number): number {
     let low = this.#minUnit;
-    let high = this.#entries.end;
+    let high = this.entries.end;
     let isCut = false;
     for (;;) {
       const { before, after } = this.#search((unit) => unit.baseOffset <= queueOffset, low, high);
@@ -253,10 +222,10 @@ export class BatchConsumeQueue {
 
   /** Whether a unit's place among its neighbours is not the one that its offset tells. */
   #misleads({ index }: IndexedUnit): boolean {
-    const isFirst = index % this.#entries.perFile === 0 || index === this.#minUnit;
+    const isFirst = index % this.entries.perFile === 0 || index === this.#minUnit;
     const [before, unit, after] = isFirst
-      ? [undefined, ...unitsIn(this.#entries.read(index, 2))]
-      : unitsIn(this.#entries.read(index - 1, 3));
+      ? [undefined, ...unitsIn(this.entries.read(index, 2))]
+      : unitsIn(this.entries.read(index - 1, 3));
     return unit !== undefined && this.#isMisnumbered(before, unit, after);
   }
 
@@ -272,7 +241,7 @@ export class BatchConsumeQueue {
   #search(
     isBefore: (unit: BatchUnit) => boolean,
     low = this.#minUnit,
-    high = this.#entries.end,
+    high = this.entries.end,
   ): { before?: IndexedUnit | undefined; after?: IndexedUnit | undefined } {
     let before: IndexedUnit | undefined;
     let after: IndexedUnit | undefined;
@@ -293,7 +262,7 @@ export class BatchConsumeQueue {
   /** The first unit from an index on; undefined also where the disk does not give it. */
   #unitIfReadable(index: number): IndexedUnit | undefined {
     try {
-      return this.#realUnitFrom(index, this.#entries.end);
+      return this.#realUnitFrom(index, this.entries.end);
     } catch (error) {
       if (!isMediumError(error)) throw error;
       return undefined;
@@ -302,9 +271,9 @@ export class BatchConsumeQueue {
 
   /** The first unit from an index on whose offset can be believed. */
   #goodUnitFrom(index: number): IndexedUnit | undefined {
-    let unit = this.#realUnitFrom(index, this.#entries.end);
+    let unit = this.#realUnitFrom(index, this.entries.end);
     while (unit !== undefined && this.#misleads(unit)) {
-      unit = this.#realUnitFrom(unit.index + 1, this.#entries.end);
+      unit = this.#realUnitFrom(unit.index + 1, this.entries.end);
     }
     return unit;
   }
@@ -312,7 +281,7 @@ export class BatchConsumeQueue {
   /** The first unit from an index on that is not damaged. */
   #realUnitFrom(index: number, end: number): IndexedUnit | undefined {
     for (let wanted = 1; index < end; wanted = NEAR_ENTRIES) {
-      const bytes = this.#entries.read(index, Math.min(wanted, end - index));
+      const bytes = this.entries.read(index, Math.min(wanted, end - index));
       for (let at = 0; at < bytes.length; at += UNIT_BYTES, index++) {
         const unit = readUnit(bytes, at);
         if (isUnit(unit)) return { ...unit, index };
@@ -323,7 +292,7 @@ export class BatchConsumeQueue {
   }
 
   #unitAt(index: number): BatchUnit | undefined {
-    const bytes = this.#entries.read(index, 1);
+    const bytes = this.entries.read(index, 1);
     return bytes.length < UNIT_BYTES ? undefined : readUnit(bytes, 0);
   }
 }

@@ -6,7 +6,7 @@
 import type { Buffer } from "node:buffer";
 import { Property } from "../../protocol/message/properties.ts";
 import { readLong, writeLong } from "../../protocol/message/record.ts";
-import { type QueueEntry, readEntry } from "./queue_entry.ts";
+import { type QueueEntry, readEntry, writeEntry } from "./queue_entry.ts";
 
 export const UNIT_BYTES = 46;
 /** A count is a Java short. */
@@ -21,9 +21,7 @@ export interface BatchUnit extends QueueEntry {
 }
 
 export function writeUnit(target: Buffer, at: number, unit: BatchUnit): void {
-  writeLong(target, unit.physicalOffset, at);
-  target.writeInt32BE(unit.size, at + 8);
-  writeLong(target, unit.tagsCode, at + 12);
+  writeEntry(target, at, unit);
   writeUnitTail(target, at, unit.storeTimestampMs, unit.baseOffset, unit.messageCount);
 }
 

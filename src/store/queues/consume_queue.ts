@@ -10,6 +10,8 @@
 import { Buffer } from "node:buffer";
 import { topicHashOf } from "../../protocol/message/java_string.ts";
 import { readLong } from "../../protocol/message/record.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
+import type { QueueExtension } from "../types.ts";
 import { type ConsumeQueueExtension, extensionOffset } from "./consume_queue_extension.ts";
 import { NEAR_ENTRIES } from "./queue_end.ts";
 import { QueueEntries } from "./queue_entries.ts";
@@ -22,8 +24,6 @@ import {
   readEntry,
 } from "./queue_entry.ts";
 import type { QueueState } from "./queue_states.ts";
-import type { SegmentFiles } from "../files/segment_files.ts";
-import type { QueueExtension } from "../types.ts";
 
 export const ENTRY_BYTES = 20;
 
@@ -39,7 +39,7 @@ export class ConsumeQueue {
   readonly queueId: number;
   /** Absent where entries have none. */
   readonly extension: ConsumeQueueExtension | undefined;
-  readonly #entries: QueueEntries;
+  readonly entries: QueueEntries;
   /** Next offset to be given to a message; runs ahead of `maxOffset` by what is not yet visible. */
   nextOffset = 0;
   #minOffset = 0;
@@ -51,7 +51,7 @@ export class ConsumeQueue {
     this.topicHash = topicHashOf(topic);
     this.queueId = queueId;
     this.extension = extension;
-    this.#entries = new QueueEntries({ segments, entryBytes: ENTRY_BYTES, extension });
+    this.entries = new QueueEntries({ segments, entryBytes: ENTRY_BYTES, extension });
   }
 
   /**
@@ -77,21 +77,12 @@ export class ConsumeQueue {
 
   /** One past the last entry that consumers may see. */
   get maxOffset(): number {
-    return this.#entries.end;
+    return this.entries.end;
   }
 
   /** The physical end of the last entry's message; 0 where there is none. */
   get lastPhysicalEnd(): number {
     return this.#lastPhysicalEnd;
-  }
-
-  /** How often entries may have been taken away: after that, those read before may be others. */
-  get cutCount(): number {
-    return this.#entries.cutCount;
-  }
-
-  get isUnsynced(): boolean {
-    return this.#entries.isUnsynced;
   }
 
   /**
@@ -100,8 +91,8 @@ export class ConsumeQueue {
    */
   put(queueOffset: number, physicalOffset: number, size: number, tagsCode: number): void {
     if (this.#isDestroyed) return;
-    if (queueOffset !== this.#entries.end) this.#fillUpTo(queueOffset);
-    this.#entries.add(physicalOffset, size, tagsCode);
+    if (queueOffset !== this.entries.end) this.#fillUpTo(queueOffset);
+    this.entries.add(physicalOffset, size, tagsCode);
     this.#lastPhysicalEnd = physicalOffset + size;
     if (this.nextOffset <= queueOffset) this.nextOffset = queueOffset + 1;
   }
@@ -111,7 +102,7 @@ export class ConsumeQueue {
    * @returns the entries' bytes, a multiple of 20; empty where there are none
    */
   read(queueOffset: number, count: number): Buffer {
-    return this.#entries.read(queueOffset, count);
+    return this.entries.read(queueOffset, count);
   }
 
   /** The entry at `queueOffset`; undefined outside the queue, for a filler, or where the file doesn't have it. */
@@ -125,33 +116,8 @@ export class ConsumeQueue {
 
   /** Start of the file after the one that holds `queueOffset`, as a queue offset. */
   nextFileOffset(queueOffset: number): number {
-    const { perFile } = this.#entries;
+    const { perFile } = this.entries;
     return queueOffset - queueOffset % perFile + perFile;
-  }
-
-  /** Whether there is no file yet for the entries in memory. */
-  get lacksFile(): boolean {
-    return this.#entries.lacksFile;
-  }
-
-  /** Makes it, without blocking the caller. @throws what the disk says */
-  makeFile(): Promise<void> {
-    return this.#entries.makeFile();
-  }
-
-  /** Hands the entries in memory to the kernel. @throws what the disk says; the entries stay in memory */
-  write(): void {
-    this.#entries.write();
-  }
-
-  /** Writes and makes durable everything, blocking. @throws what the disk says */
-  syncNow(): void {
-    this.#entries.syncNow();
-  }
-
-  /** Makes durable what is written. */
-  sync(): Promise<void> {
-    return this.#entries.sync();
   }
 
   /**
@@ -162,19 +128,19 @@ export class ConsumeQueue {
    * @param isClean true: behind the end there is nothing, or what Apache has left there
    */
   recover(physicalEnd: number, isClean: boolean, isInLog: EntryCheck): void {
-    this.#entries.recover({ physicalEnd, isInLog });
-    const { filesStart: first, end } = this.#entries;
+    this.entries.recover({ physicalEnd, isInLog });
+    const { filesStart: first, end } = this.entries;
     this.#minOffset = first;
     this.nextOffset = end;
     this.#lastPhysicalEnd = end > first ? this.#physicalEndInFiles(end - 1) : 0;
     this.extension?.recover(this.#lastExtension(first, end), end);
-    this.#entries.cutFiles(isClean);
+    this.entries.cutFiles(isClean);
   }
 
   /** Place of the last extension that one of the last entries names. */
   #lastExtension(first: number, end: number): number | undefined {
     for (let queueOffset = end - 1; queueOffset >= Math.max(first, end - NEAR_ENTRIES); queueOffset--) {
-      const offset = extensionOffset(readEntry(this.#entries.inFiles(queueOffset), 0).tagsCode);
+      const offset = extensionOffset(readEntry(this.entries.inFiles(queueOffset), 0).tagsCode);
       if (offset !== undefined) return offset;
     }
     return undefined;
@@ -185,11 +151,11 @@ export class ConsumeQueue {
    * @returns false where its files are not as they were left, as far as their end tells; nothing is changed then
    */
   resume({ minOffset, maxOffset, lastPhysicalEnd }: QueueState): boolean {
-    const { filesStart: first, filesEnd: end, hasFiles } = this.#entries;
+    const { filesStart: first, filesEnd: end, hasFiles } = this.entries;
     if (!hasFiles || maxOffset < first || maxOffset > end) return false;
     const lastEnd = maxOffset > first ? this.#physicalEndInFiles(maxOffset - 1) : 0;
-    if (lastEnd !== lastPhysicalEnd || (maxOffset < end && !this.#entries.isUnused(maxOffset))) return false;
-    this.#entries.goOnAt(maxOffset);
+    if (lastEnd !== lastPhysicalEnd || (maxOffset < end && !this.entries.isUnused(maxOffset))) return false;
+    this.entries.goOnAt(maxOffset);
     this.nextOffset = maxOffset;
     // Files that have gone since had expired.
     this.#minOffset = Math.min(maxOffset, Math.max(first, minOffset));
@@ -197,19 +163,10 @@ export class ConsumeQueue {
     return true;
   }
 
-  get hasFiles(): boolean {
-    return this.#entries.hasFiles;
-  }
-
-  /** For a queue that will not be asked again. */
-  closeFiles(): void {
-    this.#entries.closeFiles();
-  }
-
   /** Cuts a recovered queue so that `queueOffset` is given next: its topic was deleted and made again. */
   restartAt(queueOffset: number): void {
-    if (queueOffset >= this.#entries.end) return;
-    if (!this.#entries.truncate(queueOffset)) {
+    if (queueOffset >= this.entries.end) return;
+    if (!this.entries.truncate(queueOffset)) {
       this.clear();
       return;
     }
@@ -221,7 +178,7 @@ export class ConsumeQueue {
 
   /** Forgets all entries: the first one put may have any offset. */
   clear(): void {
-    this.#entries.clear();
+    this.entries.clear();
     this.#minOffset = this.nextOffset = this.#lastPhysicalEnd = 0;
   }
 
@@ -235,7 +192,7 @@ export class ConsumeQueue {
       this.#minOffset = this.maxOffset;
       return;
     }
-    let low = Math.max(this.#minOffset, this.#entries.filesStart);
+    let low = Math.max(this.#minOffset, this.entries.filesStart);
     let high = this.maxOffset;
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
@@ -273,7 +230,7 @@ export class ConsumeQueue {
     const first = this.extension && this.entry(this.#minOffset);
     const offset = first && extensionOffset(first.tagsCode);
     if (offset !== undefined) this.extension!.deleteBefore(offset);
-    this.#entries.deleteFilesBefore(this.#minOffset);
+    this.entries.deleteFilesBefore(this.#minOffset);
   }
 
   /** Removes the queue from the disk. */
@@ -284,28 +241,28 @@ export class ConsumeQueue {
 
   /** Whether nothing is known of the queue, so that its first entry may have any offset. */
   get isYoung(): boolean {
-    return !this.#entries.hasFiles && this.#entries.end === 0;
+    return !this.entries.hasFiles && this.entries.end === 0;
   }
 
   /** The longest gap that `put` fills: as many entries as one file holds. */
   get maxGap(): number {
-    return this.#entries.perFile;
+    return this.entries.perFile;
   }
 
   /** Physical end of the message of an entry in the files; 0 for a filler. */
   #physicalEndInFiles(queueOffset: number): number {
-    const entry = readEntry(this.#entries.inFiles(queueOffset), 0);
+    const entry = readEntry(this.entries.inFiles(queueOffset), 0);
     return isFiller(entry) ? 0 : entry.physicalOffset + entry.size;
   }
 
   #fillUpTo(queueOffset: number): void {
     const { isYoung, maxGap: entriesPerFile } = this;
     const gap = queueOffset - this.maxOffset;
-    if (isYoung) this.#entries.goOnAt(queueOffset - queueOffset % entriesPerFile);
+    if (isYoung) this.entries.goOnAt(queueOffset - queueOffset % entriesPerFile);
     else if (gap < 0 || gap > entriesPerFile) {
-      throw new Error(`${this.#entries.directory}: after ${this.maxOffset} entries comes ${queueOffset}`);
+      throw new Error(`${this.entries.directory}: after ${this.maxOffset} entries comes ${queueOffset}`);
     }
-    this.#entries.fill(FILLER, queueOffset);
+    this.entries.fill(FILLER, queueOffset);
     if (isYoung) this.#minOffset = queueOffset;
   }
 }

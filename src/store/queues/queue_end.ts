@@ -4,8 +4,9 @@
  * physicalOffset 8 · size 4 · tagsCode 8.
  */
 import { Buffer } from "node:buffer";
-import { type EntryCheck, FILLER_SIZE, isFiller, type QueueEntry, readEntry } from "./queue_entry.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
+import { bisect } from "./bisect.ts";
+import { type EntryCheck, FILLER_SIZE, isFiller, type QueueEntry, readEntry } from "./queue_entry.ts";
 
 /** What a lost page of the file holds of entries, and a few more. */
 export const NEAR_ENTRIES = 256;
@@ -59,12 +60,7 @@ class EndSearch {
 
   /** One past the last of the entries from `low` on that point below the end, if they come first. */
   #searchEnd(low: number, high: number): number {
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      if (isBelow(this.#probe(middle), this.#physicalEnd)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(low, high, (index) => isBelow(this.#probe(index), this.#physicalEnd));
   }
 
   /**

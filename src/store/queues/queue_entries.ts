@@ -7,12 +7,9 @@
 import { Buffer } from "node:buffer";
 import { SmallSet } from "../../base/small_set.ts";
 import { writeLong } from "../../protocol/message/record.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
 import { type ConsumeQueueExtension, writeTagsCode } from "./consume_queue_extension.ts";
 import { queueEnd, type QueueEndOptions } from "./queue_end.ts";
-import type { SegmentFiles } from "../files/segment_files.ts";
-
-/** Of what all entries begin with. */
-export const ENTRY_HEAD_BYTES = 20;
 
 const NO_MEMORY = Buffer.alloc(0);
 const FIRST_ENTRIES_IN_MEMORY = 8;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What an entry of a queue says of its message, and how its beginning is read. */
 import type { Buffer } from "node:buffer";
-import { readLong } from "../../protocol/message/record.ts";
+import { readLong, writeLong } from "../../protocol/message/record.ts";
 import { readTagsCode } from "./consume_queue_extension.ts";
 
 /** Size of an entry that stands for no message. */
@@ -29,6 +29,13 @@ export function readEntry(bytes: Buffer, at: number, entry = emptyEntry()): Queu
   entry.size = bytes.readInt32BE(at + 8);
   entry.tagsCode = readTagsCode(bytes, at + 12);
   return entry;
+}
+
+/** Writes `tagsCode` as it is; see `writeTagsCode` for extension addresses. */
+export function writeEntry(target: Buffer, at: number, entry: QueueEntry): void {
+  writeLong(target, entry.physicalOffset, at);
+  target.writeInt32BE(entry.size, at + 8);
+  writeLong(target, entry.tagsCode, at + 12);
 }
 
 /** Whether an entry stands for a message that never was in this queue's files. */

@@ -1,20 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
+import { Buffer } from "node:buffer";
 import { dirname, join } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import type { AnyQueue } from "./any_queue.ts";
-import { BatchConsumeQueue } from "./batch_consume_queue.ts";
-import { ConsumeQueue } from "./consume_queue.ts";
-import { ConsumeQueueExtension } from "./consume_queue_extension.ts";
 import type { DeletedFiles } from "../files/deleted_files.ts";
 import type { Files } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
 import type { OpenFiles } from "../files/open_files.ts";
 import { removeSegmentFiles, SegmentFiles } from "../files/segment_files.ts";
 import { StoreCorruptError } from "../types.ts";
+import type { AnyQueue } from "./any_queue.ts";
+import { BatchConsumeQueue } from "./batch_consume_queue.ts";
+import { ConsumeQueue } from "./consume_queue.ts";
+import { ConsumeQueueExtension } from "./consume_queue_extension.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
 export const MAX_QUEUE_ID = 0x7fffffff;
+/** File name limit of Linux file systems. */
+const MAX_NAME_BYTES = 255;
 
 export interface QueueFilesOptions {
   directory: string;
@@ -169,4 +172,12 @@ export class QueueFiles {
 /** Whether a directory's name is the id of a queue: a Java int as Java writes it. */
 function isQueueId(name: string): boolean {
   return /^(0|[1-9][0-9]{0,9})$/.test(name) && Number(name) <= MAX_QUEUE_ID;
+}
+
+export function isDirectoryName(topic: string): boolean {
+  return topic !== "" && topic !== "." && topic !== ".." && !/[/\\\0]/.test(topic);
+}
+
+export function isStorableName(topic: string): boolean {
+  return isDirectoryName(topic) && Buffer.byteLength(topic) <= MAX_NAME_BYTES;
 }

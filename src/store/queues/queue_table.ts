@@ -1,19 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
+import { type KnownTopic, MessageIllegalError, StoreCorruptError } from "../types.ts";
 import type { AnyQueue } from "./any_queue.ts";
 import { ConsumeQueue } from "./consume_queue.ts";
-import type { KnownTopic } from "../types.ts";
-import { MAX_QUEUE_ID, QueueFiles, type QueueFilesOptions } from "./queue_files.ts";
+import { isStorableName, MAX_QUEUE_ID, QueueFiles, type QueueFilesOptions } from "./queue_files.ts";
 import { type QueueState, QueueStates, type QueueTotals, totalsOf } from "./queue_states.ts";
 import type { NotedQueue } from "./rebuild_note.ts";
-import { MessageIllegalError, StoreCorruptError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
-
-/** Of Linux file systems. */
-const MAX_NAME_BYTES = 255;
 
 interface FoundQueues {
   /** As long as this is what the queues' table has, none of them was taken away. */
@@ -171,7 +166,7 @@ export class QueueTable {
     let queue = this.#topics.get(topic)?.get(queueId);
     if (queue === undefined && this.#left !== undefined) queue = this.#openLeft(topic, queueId);
     if (queue === undefined) {
-      if (!isDirectoryName(topic) || !(queueId >= 0 && queueId <= MAX_QUEUE_ID)) {
+      if (!isStorableName(topic) || !(queueId >= 0 && queueId <= MAX_QUEUE_ID)) {
         throw new MessageIllegalError(
           `the topic ${JSON.stringify(topic)}, queue ${queueId}, can't be stored`,
         );
@@ -331,7 +326,7 @@ export class QueueTable {
         if (ofTopic.get(state.queueId) === undefined) continue;
         this.#sayWhereFailed(topic, state.queueId, () => {
           const queue = this.#resumed(topic, state);
-          queue?.closeFiles();
+          queue?.entries.closeFiles();
           if (queue === undefined) this.#lookAtAll(this.#files.directoryOf(false, topic, state.queueId));
         });
         yield;
@@ -411,7 +406,7 @@ export class QueueTable {
     for (const [topic, queues] of this.#topics) {
       const flat = [...states.get(topic)?.flat ?? []];
       for (const queue of queues.values()) {
-        if (queue.isBatched || !queue.hasFiles) continue;
+        if (queue.isBatched || !queue.entries.hasFiles) continue;
         flat.push(queue.queueId, queue.minOffset, queue.maxOffset, queue.lastPhysicalEnd);
       }
       if (flat.length > 0) states.set(topic, new QueueStates(flat));
@@ -450,9 +445,4 @@ export class QueueTable {
     this.#files.removeTopic(topic);
     this.#undeleted.delete(topic);
   }
-}
-
-function isDirectoryName(topic: string): boolean {
-  return topic !== "." && topic !== ".." && !/[/\\\0]/.test(topic) && topic !== "" &&
-    Buffer.byteLength(topic) <= MAX_NAME_BYTES;
 }

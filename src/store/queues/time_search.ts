@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { TimeBoundary } from "./queue_entry.ts";
-import type { AnyQueue } from "./any_queue.ts";
 import { isMediumError } from "../files/files.ts";
-import type { QueueEntry } from "./queue_entry.ts";
+import type { AnyQueue } from "./any_queue.ts";
+import type { QueueEntry, TimeBoundary } from "./queue_entry.ts";
 
 /**
  * Binary search in a queue by store time, which never falls along a queue. Before the first message the

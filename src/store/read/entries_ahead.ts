@@ -27,7 +27,7 @@ export class EntriesAhead {
   read(queue: ConsumeQueue, queueOffset: number, count: number): Buffer {
     const kept = this.#kept.get(queue);
     // An entry never changes, unless its queue was cut before it.
-    if (kept !== undefined && kept.cutCount === queue.cutCount) {
+    if (kept !== undefined && kept.cutCount === queue.entries.cutCount) {
       const from = (queueOffset - kept.queueOffset) * ENTRY_BYTES;
       const to = from + count * ENTRY_BYTES;
       if (from >= 0 && to <= kept.bytes.length) return kept.bytes.subarray(from, to);
@@ -42,7 +42,7 @@ export class EntriesAhead {
       return queue.read(queueOffset, count);
     }
     this.#kept.delete(queue);
-    this.#kept.set(queue, { queueOffset, bytes, cutCount: queue.cutCount });
+    this.#kept.set(queue, { queueOffset, bytes, cutCount: queue.entries.cutCount });
     if (this.#kept.size > MAX_QUEUES) this.#kept.delete(this.#kept.keys().next().value!);
     return bytes.subarray(0, count * ENTRY_BYTES);
   }

@@ -2,8 +2,8 @@
 import type { Clock } from "../../base/clock.ts";
 import { asBuffer, frameRecord } from "../../protocol/message/record.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
-import { nothing, type Picked, Reading, type ReadingParts } from "./reading.ts";
 import type { GetResult, PropertyFilter } from "../types.ts";
+import { nothing, type Picked, Reading, type ReadingParts } from "./reading.ts";
 
 export interface FilteredReadingOptions {
   parts: ReadingParts;

@@ -2,19 +2,18 @@
 /** Finds single messages: by their place in the log, by their queue offset, by time and by key. */
 import type { Clock } from "../../base/clock.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
-import { decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
+import { decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";
+import type { Dispatcher } from "../dispatch/dispatcher.ts";
+import { queueTagsCode } from "../dispatch/queue_tags.ts";
+import type { MessageIndex } from "../index/message_index.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import { extensionOffset } from "../queues/consume_queue_extension.ts";
-import type { Dispatcher } from "../dispatch/dispatcher.ts";
-import type { MessageIndex } from "../index/message_index.ts";
-import type { QueueEntry } from "../queues/queue_entry.ts";
-import type { QueueReader } from "./queue_reader.ts";
+import type { QueueEntry, TimeBoundary } from "../queues/queue_entry.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
-import { queueTagsCode } from "../dispatch/queue_tags.ts";
-import { offsetsByTag, type QueueSpan } from "./tag_search.ts";
 import { offsetByTime } from "../queues/time_search.ts";
-import { type TimeBoundary } from "../queues/queue_entry.ts";
+import type { QueueReader } from "./queue_reader.ts";
+import { offsetsByTag, type QueueSpan } from "./tag_search.ts";
 
 export interface MessageLookupOptions {
   log: CommitLog;

@@ -10,23 +10,22 @@ import { Buffer } from "node:buffer";
 import type { Clock } from "../../base/clock.ts";
 import { asBuffer, FIXED_BYTES, MAGIC_V1, MAGIC_V2, readLong } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
+import { isMediumError } from "../files/files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
+import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import type { BatchConsumeQueue } from "../queues/batch_consume_queue.ts";
 import type { BatchUnit } from "../queues/batch_unit.ts";
 import { type ConsumeQueue, ENTRY_BYTES } from "../queues/consume_queue.ts";
-import { emptyEntry, isFiller, readEntry } from "../queues/queue_entry.ts";
 import { extensionOffset } from "../queues/consume_queue_extension.ts";
+import { emptyEntry, isFiller, readEntry } from "../queues/queue_entry.ts";
+import type { GetLimits, GetResult, MessageFilter } from "../types.ts";
 import { DamageReport } from "./damage_report.ts";
 import { EntriesAhead } from "./entries_ahead.ts";
-import { LogBlocks } from "./log_blocks.ts";
-import { isMediumError } from "../files/files.ts";
 import { FilteredReading } from "./filtered_reading.ts";
+import { LogBlocks } from "./log_blocks.ts";
 import { ReadBuffers } from "./read_buffers.ts";
-import { nothing, type Picked, Reading, type ReadingParts } from "./reading.ts";
-import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
-import { SharedRecords } from "./reading.ts";
-import type { GetLimits, GetResult, MessageFilter } from "../types.ts";
+import { nothing, type Picked, Reading, type ReadingParts, SharedRecords } from "./reading.ts";
 
 /** Limits of one read beside the reader's own. [RMQ MessageStoreConfig.maxTransfer…] */
 export interface ReadOptions {
@@ -61,10 +60,9 @@ export class QueueReader {
 
   constructor(log: CommitLog, options: ReadOptions) {
     this.#log = log;
-    this.#parts = {
-      ...{ log, blocks: new LogBlocks(log), damage: this.#damage },
-      ...{ buffers: new ReadBuffers(), shared: new SharedRecords() },
-    };
+    const blocks = new LogBlocks(log);
+    const buffers = new ReadBuffers();
+    this.#parts = { log, blocks, buffers, damage: this.#damage, shared: new SharedRecords() };
     this.#options = options;
     const longest = Math.max(MAX_RECORD_BYTES, options.maxMessageBytes + MAX_OVERHEAD_BYTES);
     this.#maxRecordBytes = Math.min(log.fileBytes, longest);

@@ -6,8 +6,8 @@
  */
 import { Buffer } from "node:buffer";
 
-/** What is longer is not copied when it is sent, and so can't be given back soon. */
-const MAX_BYTES = 32 << 10;
+/** Longer responses are sent without a copy, so their buffers cannot be reused soon. */
+export const MAX_POOLED_BYTES = 32 << 10;
 const MIN_BYTES = 1 << 10;
 /** Of each size that wait. */
 const MAX_WAITING = 32;
@@ -18,7 +18,7 @@ export class ReadBuffers {
 
   /** A buffer of at least so many bytes, which may hold anything. */
   take(bytes: number): Buffer {
-    if (bytes > MAX_BYTES) return Buffer.allocUnsafeSlow(bytes);
+    if (bytes > MAX_POOLED_BYTES) return Buffer.allocUnsafeSlow(bytes);
     const size = Math.max(MIN_BYTES, 1 << (32 - Math.clz32(bytes - 1)));
     return this.#waiting.get(size)?.pop() ?? Buffer.allocUnsafeSlow(size);
   }
@@ -26,7 +26,7 @@ export class ReadBuffers {
   /** Takes a buffer back that came from here. Nobody may look into it any more. */
   giveBack(buffer: Buffer): void {
     const size = buffer.length;
-    if (size > MAX_BYTES) return;
+    if (size > MAX_POOLED_BYTES) return;
     const waiting = this.#waiting.get(size);
     if (waiting === undefined) this.#waiting.set(size, [buffer]);
     else if (waiting.length < MAX_WAITING) waiting.push(buffer);

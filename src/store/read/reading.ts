@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import { emptyFrame, frameRecord } from "../../protocol/message/record.ts";
+import { isMediumError } from "../files/files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
-import { isMediumError } from "../files/files.ts";
-import { BLOCK_BYTES, type LogBlocks } from "./log_blocks.ts";
-import type { DamageReport } from "./damage_report.ts";
-import type { ReadBuffers } from "./read_buffers.ts";
 import type { GetResult, GetStatus } from "../types.ts";
+import type { DamageReport } from "./damage_report.ts";
+import { BLOCK_BYTES, type LogBlocks } from "./log_blocks.ts";
+import { MAX_POOLED_BYTES, type ReadBuffers } from "./read_buffers.ts";
 
 /** It costs as much to read a block as to read so many messages of it. */
 const MIN_PER_BLOCK = 4;
@@ -222,9 +222,6 @@ function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: Picked): 
     lastFrame.physicalOffset === physicalOffset;
 }
 
-/** What is shorter is copied when it is sent, and its buffer used again. */
-const MIN_BYTES = 32 << 10;
-
 /**
  * The long messages that were read last, for as long as somebody needs their bytes: a message that a thousand consumers
  * wait for, each for itself, would else be in memory a thousand times until they have taken it.
@@ -245,7 +242,7 @@ export class SharedRecords {
 
   /** Remembers what was read, if it is worth it. All of `picked` must be in `records`, which never change any more. */
   remember(picked: readonly Picked[], records: Uint8Array): void {
-    if (records.length <= MIN_BYTES) return;
+    if (records.length <= MAX_POOLED_BYTES) return;
     this.#picked = picked;
     this.#records = new WeakRef(records);
   }

@@ -5,8 +5,8 @@
  */
 import { setImmediate } from "node:timers/promises";
 import type { Clock } from "../../base/clock.ts";
-import { extensionOffset } from "../queues/consume_queue_extension.ts";
 import { type ConsumeQueue, ENTRY_BYTES } from "../queues/consume_queue.ts";
+import { extensionOffset } from "../queues/consume_queue_extension.ts";
 import { isOfMessage, readEntry } from "../queues/queue_entry.ts";
 
 /** Entries of a queue from `from` on, up to `end`. */

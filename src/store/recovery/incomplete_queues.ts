@@ -4,13 +4,14 @@ import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { parseProperties } from "../../protocol/message/properties.ts";
 import { frameRecord } from "../../protocol/message/record.ts";
+import { isLightQueue } from "../dispatch/light_queues.ts";
+import { propertyTextOf } from "../dispatch/record_targets.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
-import { isLightQueue } from "../dispatch/light_queues.ts";
 import type { QueueState, QueueStates } from "../queues/queue_states.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import type { RebuildNote } from "../queues/rebuild_note.ts";
-import type { SegmentFiles } from "../files/segment_files.ts";
 import { MessageIllegalError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -67,9 +68,8 @@ export function wronglyNumberedQueues(queues: Iterable<AnyQueue>, log: SegmentFi
     if (log.read(bytes, unit.physicalOffset) < unit.size) return false;
     const frame = frameRecord(bytes, 0, false);
     if (typeof frame === "string") return false;
-    const text = bytes.toString("utf8", frame.propertiesAt, frame.propertiesAt + frame.propertiesBytes);
     return frame.queueOffset !== unit.baseOffset ||
-      innerMessageCount(parseProperties(text)) !== unit.messageCount;
+      innerMessageCount(parseProperties(propertyTextOf(frame, bytes))) !== unit.messageCount;
   });
 }
 

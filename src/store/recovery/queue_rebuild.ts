@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What takes a walk through the whole log: finding queues that end at a wrong place, and making queues again. */
-import { getLogger } from "@logtape/logtape";
-import type { SegmentFiles } from "../files/segment_files.ts";
 import type { Buffer } from "node:buffer";
+import { getLogger } from "@logtape/logtape";
 import { parseProperties } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
-import type { AnyQueue } from "../queues/any_queue.ts";
-import { innerMessageCount } from "../queues/batch_unit.ts";
 import { enqueue, type QueuedRecord } from "../dispatch/enqueue.ts";
 import { isLightQueue, type QueueTarget } from "../dispatch/light_queues.ts";
-import { scanPastDamage } from "../log/log_scan.ts";
 import { queueTagsCode } from "../dispatch/queue_tags.ts";
+import { isInQueues, propertyTextOf, queuedRecord, targetsOf, topicOf } from "../dispatch/record_targets.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
+import { scanPastDamage } from "../log/log_scan.ts";
+import type { AnyQueue } from "../queues/any_queue.ts";
+import { innerMessageCount } from "../queues/batch_unit.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
-import { isInQueues, queuedRecord, targetsOf, topicOf } from "../dispatch/record_targets.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -55,7 +55,7 @@ export function rebuildQueues(
   });
   for (const [queue, last] of expired) if (queue.maxOffset === 0) enqueue(queue, last);
   // The checkpoint says that entries of old messages are durable: nobody would look for them after a power cut.
-  for (const queue of incomplete) queue.syncNow();
+  for (const queue of incomplete) queue.entries.syncNow();
   queues.removeMisplaced();
 }
 
@@ -97,8 +97,7 @@ function eachTarget(
   const onRecord = (frame: RecordFrame, bytes: Buffer) => {
     if (frame.physicalOffset >= endOffset || !isInQueues(frame)) return;
     const topic = topicOf(frame, bytes);
-    const text = bytes.toString("utf8", frame.propertiesAt, frame.propertiesAt + frame.propertiesBytes);
-    const properties = parseProperties(text);
+    const properties = parseProperties(propertyTextOf(frame, bytes));
     for (const target of targetsOf(topic, frame, properties, multiDispatch)) {
       onTarget(target, frame, topic, properties);
     }

@@ -20,33 +20,38 @@ import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
-import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
-import type { AnyQueue } from "../queues/any_queue.ts";
-import { innerMessageCount } from "../queues/batch_unit.ts";
 import type { Checkpoint } from "../checkpoint/checkpoint.ts";
 import { type CleanStop, confirmCleanStop, confirmLog } from "../checkpoint/clean_stop.ts";
-import type { EntryCheck } from "../queues/queue_entry.ts";
-import type { KeyIndex } from "../index/message_index.ts";
+import { type DurableMark, placeOf, settledRecordOf } from "../checkpoint/durable_mark.ts";
 import { beginsAnew, enqueue } from "../dispatch/enqueue.ts";
-import { incompleteQueues, interruptedQueues, wronglyNumberedQueues } from "./incomplete_queues.ts";
 import { isLightQueue } from "../dispatch/light_queues.ts";
-import { recordAt, type ScanEnd, scanLog, scanPastDamage, wholeRecordBehind } from "../log/log_scan.ts";
-import { queuesEndingElsewhere, rebuildQueues, walkProgress } from "./queue_rebuild.ts";
 import { queueTagsCode } from "../dispatch/queue_tags.ts";
+import {
+  isIndexed,
+  isInQueues,
+  propertyTextOf,
+  queuedRecord,
+  targetsOf,
+  topicOf,
+} from "../dispatch/record_targets.ts";
+import { CHECKPOINT_MARGIN_MS } from "../files/checkpoint_format.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
+import type { KeyIndex } from "../index/message_index.ts";
+import { recordAt, type ScanEnd, scanLog, scanPastDamage, wholeRecordBehind } from "../log/log_scan.ts";
+import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
+import type { AnyQueue } from "../queues/any_queue.ts";
+import { innerMessageCount } from "../queues/batch_unit.ts";
+import type { EntryCheck } from "../queues/queue_entry.ts";
 import { type QueueState, type QueueStates, type QueueTotals, totalsOf } from "../queues/queue_states.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import type { RebuildNote } from "../queues/rebuild_note.ts";
-import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
-import { isInQueues, queuedRecord, targetsOf, topicOf } from "../dispatch/record_targets.ts";
-import type { SegmentFiles } from "../files/segment_files.ts";
-import { type DurableMark, placeOf, settledRecordOf } from "../checkpoint/durable_mark.ts";
-import { QueueTotalsCheck } from "./queue_totals_check.ts";
 import { StoreCorruptError } from "../types.ts";
+import { incompleteQueues, interruptedQueues, wronglyNumberedQueues } from "./incomplete_queues.ts";
+import { queuesEndingElsewhere, rebuildQueues, walkProgress } from "./queue_rebuild.ts";
+import { QueueTotalsCheck } from "./queue_totals_check.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** Apache takes away so much from the checkpoint's times before it trusts them with queues. */
-const CHECKPOINT_MARGIN_MS = 3000;
 /** A store time further in the future than this is not taken for a time. */
 const MAX_AHEAD_MS = 24 * 3_600_000;
 
@@ -293,18 +298,13 @@ function redispatch(
   queuesFrom: number,
 ): void {
   const topic = topicOf(frame, bytes);
-  const text = bytes.toString("utf8", frame.propertiesAt, frame.propertiesAt + frame.propertiesBytes);
-  const properties = parseProperties(text);
-  const { physicalOffset, storeTimestampMs } = frame;
+  const properties = parseProperties(propertyTextOf(frame, bytes));
+  const { physicalOffset, storeTimestampMs, sysFlag } = frame;
   if (physicalOffset >= queuesFrom && isInQueues(frame)) {
     const tagsCode = queueTagsCode(topic, properties, storeTimestampMs, options.delayLevelsMs);
     for (const target of targetsOf(topic, frame, properties, options.multiDispatch)) {
-      const { sysFlag } = frame;
-      const queue = options.queues.ofRecord(target.topic, {
-        queueId: target.queueId,
-        physicalOffset,
-        sysFlag,
-      });
+      const { queueId } = target;
+      const queue = options.queues.ofRecord(target.topic, { queueId, physicalOffset, sysFlag });
       if (queue === undefined || incomplete.has(queue)) continue;
       // Its topic was made again: all that is in the queue comes from here on.
       if (target.queueOffset === 0) lacking.delete(queue);
@@ -320,7 +320,7 @@ function redispatch(
       enqueue(queue, queuedRecord(frame, target, tagsCode, messageCount), lacking);
     }
   }
-  if ((frame.sysFlag & TRANSACTION_MASK) !== SysFlag.TRANSACTION_ROLLBACK) {
+  if (isIndexed(frame)) {
     const uniqueKey = properties.get(Property.UNIQ_KEY);
     options.index?.put(topic, uniqueKey, properties.get(Property.KEYS), physicalOffset, storeTimestampMs);
   }
@@ -439,10 +439,10 @@ function crashStart(
   if (found !== undefined) {
     const { place, endOffset, storeTimestampMs } = found;
     recoverQueues(queues, endOffset, false, isInLog);
-    const isIndexed = index === undefined || index.lastUpdatePhysicalOffset >= place.indexEnd;
+    const isIndexWhole = index === undefined || index.lastUpdatePhysicalOffset >= place.indexEnd;
     settled = new QueueTotalsCheck(queues, place, endOffset);
     const areQueuesSame = settled.areWholeNow();
-    if (isIndexed && areQueuesSame) {
+    if (isIndexWhole && areQueuesSame) {
       const before = { physicalOffset: place.lastRecordOffset, storeTimestampMs };
       return { startOffset: endOffset, before, wholeEnd: endOffset };
     }

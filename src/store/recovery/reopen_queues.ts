@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import { parseProperties } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
-import type { AnyQueue } from "../queues/any_queue.ts";
-import { innerMessageCount } from "../queues/batch_unit.ts";
-import { enqueue } from "../dispatch/enqueue.ts";
 import type { DerivedFlusher } from "../checkpoint/derived_flusher.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
-import type { MessageLookup } from "../read/message_lookup.ts";
+import { enqueue } from "../dispatch/enqueue.ts";
+import type { AnyQueue } from "../queues/any_queue.ts";
+import { innerMessageCount } from "../queues/batch_unit.ts";
 import type { QueueEntry } from "../queues/queue_entry.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
+import type { MessageLookup } from "../read/message_lookup.ts";
 
 export interface Reopening {
   queues: QueueTable;
@@ -28,7 +28,7 @@ export function reopenQueues(topic: string, { queues, dispatcher, derived, looku
     for (const { from, to } of reopened) {
       refill(from, to, (physicalOffset) => lookup.readMessage(physicalOffset));
       to.nextOffset = Math.max(from.nextOffset, to.nextOffset);
-      to.syncNow();
+      to.entries.syncNow();
     }
   } catch (error) {
     queues.putBack(topic, reopened);
@@ -49,13 +49,9 @@ function refill(
   for (const { physicalOffset, size, tagsCode } of entriesOf(from)) {
     const message = messageAt(physicalOffset);
     if (message === undefined) continue;
-    enqueue(to, {
-      ...{ physicalOffset, tagsCode },
-      queueOffset: message.queueOffset,
-      bytes: size,
-      storeTimestampMs: message.storeTimestampMs,
-      messageCount: innerMessageCount(parseProperties(message.properties)),
-    });
+    const { queueOffset, storeTimestampMs } = message;
+    const messageCount = innerMessageCount(parseProperties(message.properties));
+    enqueue(to, { queueOffset, physicalOffset, bytes: size, tagsCode, storeTimestampMs, messageCount });
   }
 }
 

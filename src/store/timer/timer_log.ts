@@ -49,13 +49,9 @@ export class TimerLog {
       throw new StoreCorruptError(directory, `a file of ${fileBytes} bytes holds no unit`);
     }
     const open = new OpenFiles(files, MAX_OPEN_FILES);
-    const unsyncedDirectories = [directory];
     try {
-      const segments = SegmentFiles.load({
-        ...{ directory, fileBytes, files, open, unsyncedDirectories },
-        keepsUnsyncedOpen: true,
-      });
-      return new TimerLog(segments, open);
+      const options = { directory, fileBytes, files, open, unsyncedDirectories: [directory] };
+      return new TimerLog(SegmentFiles.load({ ...options, keepsUnsyncedOpen: true }), open);
     } catch (error) {
       open.closeAll();
       throw error;

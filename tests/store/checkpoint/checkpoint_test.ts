@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { Checkpoint, type CheckpointValues } from "../../../src/store/checkpoint/checkpoint.ts";
+import { Checkpoint } from "../../../src/store/checkpoint/checkpoint.ts";
+import type { CheckpointValues } from "../../../src/store/files/checkpoint_format.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { SeededRandom } from "../../harness/seeded_random.ts";

@@ -147,7 +147,7 @@ test("rounds in which a queue can't be written are counted, until one succeeds",
     assert.deepEqual([derived.failedRounds, derived.isStuck], [round, false]);
   }
   await derived.flush(true);
-  assert.deepEqual([derived.failedRounds, derived.isStuck, queue.isUnsynced], [0, false, false]);
+  assert.deepEqual([derived.failedRounds, derived.isStuck, queue.entries.isUnsynced], [0, false, false]);
 });
 
 test("room is needed where the disk had none in many rounds, and not where it fails otherwise", async () => {

@@ -123,7 +123,7 @@ test("messages of a topic that was deleted meanwhile go nowhere, and leave no fi
   add(3);
   queue.destroy();
   dispatcher.dispatchUpTo(Infinity);
-  queue.write();
+  queue.entries.write();
   assert.deepEqual([queue.maxOffset, files.stat("/queue"), dispatcher.dispatchedOffset], [0, undefined, 300]);
 });
 

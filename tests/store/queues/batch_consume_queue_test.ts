@@ -30,7 +30,7 @@ function written(count: number) {
   const files = new MemoryFiles();
   const queue = batchQueue(files);
   put(queue, 0, count);
-  queue.write();
+  queue.entries.write();
   return { files, queue, again: () => batchQueue(files) };
 }
 
@@ -54,7 +54,7 @@ test("a unit has 46 bytes, in the order that Apache reads", () => {
   const files = new MemoryFiles();
   const queue = batchQueue(files);
   queue.put(7, 0x0102030405, 0x060708, -2, 0x0a0b0c0d0e, 300);
-  queue.write();
+  queue.entries.write();
   const bytes = Buffer.from(files.read(FILE(0)));
   assert.equal(bytes.length, UNITS_PER_FILE * 46);
   assert.equal(
@@ -99,7 +99,7 @@ test("recover() finds the end, wherever it lies, and cuts what points behind the
       assert.equal(queue.nextOffset, expected(kept).length);
       assert.equal(queue.lastPhysicalEnd, kept === 0 ? 0 : (kept - 1) * 1000 + SIZE);
       put(queue, kept, 10);
-      queue.write();
+      queue.entries.write();
       const whole = again();
       whole.recover(1e9, true, ALL_TRUE);
       assert.deepEqual(recordsOfMessages(whole), expected(10), `${kept} of ${count}, and on`);
@@ -110,7 +110,7 @@ test("recover() finds the end, wherever it lies, and cuts what points behind the
 test("what was cut off does not come back after a power cut", async () => {
   for (let seed = 0; seed < 20; seed++) {
     const { files, queue, again } = written(10);
-    await queue.sync();
+    await queue.entries.sync();
     const cut = again();
     cut.recover(6000, false, ALL_TRUE);
     await cut.sync();
@@ -150,7 +150,7 @@ test("a young queue begins with any offset, and needs no fillers", () => {
   const queue = batchQueue(files);
   queue.put(1_000_000, 5000, SIZE, 0, 50, 10);
   assert.deepEqual([queue.minOffset, queue.maxOffset, queue.nextOffset], [1_000_000, 1_000_010, 1_000_010]);
-  queue.write();
+  queue.entries.write();
   const again = batchQueue(files);
   again.recover(1e9, true, ALL_TRUE);
   assert.deepEqual([again.minOffset, again.maxOffset], [1_000_000, 1_000_010]);
@@ -169,7 +169,7 @@ test("a queue of which the log has lost all messages begins with any offset, tho
 
 test("the start follows the log's; whole files go, but never what tells where the queue goes on", async () => {
   const { files, queue } = written(10);
-  await queue.sync();
+  await queue.entries.sync();
   queue.correctMinOffset(2000);
   assert.equal(queue.minOffset, 3);
   queue.deleteExpiredFiles();
@@ -204,7 +204,7 @@ test("a destroyed queue is gone from the disk, and takes nothing more", () => {
   const { files, queue } = written(6);
   queue.destroy();
   put(queue, 6, 8);
-  queue.write();
+  queue.entries.write();
   assert.deepEqual(files.list("/queue"), []);
   assert.equal(queue.maxOffset, 0);
 });
@@ -214,10 +214,10 @@ test("while the disk takes nothing, units wait in memory, and can be read", () =
   const fault = files.fail({ operation: "create", code: "ENOSPC", times: Infinity });
   const queue = batchQueue(files);
   put(queue, 0, 3000);
-  assert.throws(() => queue.write(), { code: "ENOSPC" });
+  assert.throws(() => queue.entries.write(), { code: "ENOSPC" });
   assert.deepEqual(recordsOfMessages(queue), expected(3000));
   fault.remove();
-  queue.write();
+  queue.entries.write();
   assert.deepEqual(recordsOfMessages(queue), expected(3000));
 });
 

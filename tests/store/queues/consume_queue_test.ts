@@ -31,14 +31,14 @@ function written(count: number, entriesPerFile = 10) {
   const files = new MemoryFiles();
   const queue = consumeQueue(files, entriesPerFile);
   put(queue, 0, count);
-  queue.write();
+  queue.entries.write();
   return { files, queue, again: () => consumeQueue(files, entriesPerFile) };
 }
 
 test("entries can be read before and after they are written, up to the end of a file at a time, and on from there into memory", () => {
   const queue = consumeQueue(new MemoryFiles(), 10);
   put(queue, 0, 15);
-  queue.write();
+  queue.entries.write();
   put(queue, 15, 18);
   assert.deepEqual(physicalOffsets(queue), upTo(18));
   assert.deepEqual([queue.minOffset, queue.maxOffset, queue.nextOffset], [0, 18, 18]);
@@ -61,7 +61,7 @@ test("entries can be read before and after they are written, up to the end of a 
 test("tags codes keep their sign, and times their length", () => {
   const queue = consumeQueue(new MemoryFiles(), 10);
   for (const [n, code] of [-1, -2147483648, 1_800_000_000_000].entries()) queue.put(n, n, SIZE, code);
-  queue.write();
+  queue.entries.write();
   assert.deepEqual([0, 1, 2].map((n) => queue.entry(n)!.tagsCode), [-1, -2147483648, 1_800_000_000_000]);
 });
 
@@ -78,10 +78,10 @@ test("while the disk takes nothing, entries wait in memory, and can be read", ()
   const fault = files.fail({ operation: "create", code: "ENOSPC", times: Infinity });
   const queue = consumeQueue(files, 1000);
   put(queue, 0, 5000);
-  assert.throws(() => queue.write(), { code: "ENOSPC" });
+  assert.throws(() => queue.entries.write(), { code: "ENOSPC" });
   assert.deepEqual(physicalOffsets(queue), upTo(5000));
   fault.remove();
-  queue.write();
+  queue.entries.write();
   const again = consumeQueue(files, 1000);
   again.recover(Infinity, true, ALL_TRUE);
   assert.deepEqual(physicalOffsets(again), upTo(5000));
@@ -91,9 +91,9 @@ test("a write that broke off is done again as a whole", () => {
   const { files, queue } = written(5);
   put(queue, 5, 25);
   files.fail({ operation: "write", code: "EIO", skip: 1, writtenBytes: 33 });
-  assert.throws(() => queue.write(), { code: "EIO" });
+  assert.throws(() => queue.entries.write(), { code: "EIO" });
   put(queue, 25, 27);
-  queue.write();
+  queue.entries.write();
   const again = consumeQueue(files, 10);
   again.recover(Infinity, true, ALL_TRUE);
   assert.deepEqual(physicalOffsets(again), upTo(27));
@@ -118,7 +118,7 @@ test("recover() cuts what points behind the log's end, so that it never comes ba
     queue.recover(end, false, ALL_TRUE);
     const left = Math.floor((end + 1000 - SIZE) / 1000);
     assert.deepEqual(physicalOffsets(queue), upTo(left), `the log ends at ${end}`);
-    await queue.sync();
+    await queue.entries.sync();
     const after = consumeQueue(files.crash(new SeededRandom(end)), 10);
     after.recover(Infinity, false, ALL_TRUE);
     assert.equal(after.maxOffset, left);
@@ -129,7 +129,7 @@ test("a queue that is cut to nothing keeps its numbers", () => {
   const files = new MemoryFiles();
   const queue = consumeQueue(files, 10);
   queue.put(37, 5000, SIZE, 0);
-  queue.write();
+  queue.entries.write();
   const again = consumeQueue(files, 10);
   again.recover(4000, false, ALL_TRUE);
   assert.deepEqual([again.maxOffset, again.nextOffset, again.isYoung], [37, 37, false]);
@@ -183,7 +183,7 @@ test("a young queue may begin anywhere; fillers stand before its first entry, fo
   const queue = consumeQueue(files, 10);
   queue.put(1234, 5000, SIZE, 0);
   assert.deepEqual([queue.minOffset, queue.maxOffset], [1234, 1235]);
-  queue.write();
+  queue.entries.write();
   assert.deepEqual(files.list("/queue"), [FILE(1230 * 20).slice(7)]);
   assert.equal(queue.entry(1233), undefined);
   const again = consumeQueue(files, 10);
@@ -215,7 +215,7 @@ test("restartAt() makes room for a queue that begins again", () => {
       0,
     ]);
     for (let n = 0; n < 4; n++) queue.put(n, 90_000 + n * 1000, SIZE, 0);
-    queue.write();
+    queue.entries.write();
     const again = consumeQueue(files, 10);
     again.recover(Infinity, true, ALL_TRUE);
     assert.deepEqual(physicalOffsets(again), [90_000, 91_000, 92_000, 93_000]);
@@ -225,11 +225,11 @@ test("restartAt() makes room for a queue that begins again", () => {
 test("restartAt() while a queue's first file is made for later entries leaves one that can be written", async () => {
   const queue = consumeQueue(new MemoryFiles(), 10);
   queue.put(25, 25_000, SIZE, 0);
-  const making = queue.makeFile();
+  const making = queue.entries.makeFile();
   queue.restartAt(0);
   queue.put(0, 90_000, SIZE, 0);
   await making;
-  queue.write();
+  queue.entries.write();
   assert.deepEqual(physicalOffsets(queue), [90_000]);
 });
 
@@ -261,7 +261,7 @@ test("correctMinOffset() moves the start to the first message that the log still
 test("the start is found beside fillers and damaged entries, which stand for no message", () => {
   const { files, queue } = written(20, 100);
   queue.put(60, 60_000, SIZE, 0);
-  queue.write();
+  queue.entries.write();
   files.damage(FILE(0), 5 * 20, new Uint8Array(13 * 20));
   for (
     const [minPhysicalOffset, expected] of [[0, 0], [3000, 3], [4001, 18], [18_000, 18], [19_001, 60], [
@@ -281,12 +281,12 @@ test("files of which no entry is left go, but never the last durable one", async
   queue.correctMinOffset(99_000);
   queue.deleteExpiredFiles();
   assert.equal(files.list("/queue").length, 3);
-  await queue.sync();
+  await queue.entries.sync();
   queue.deleteExpiredFiles();
   assert.deepEqual(files.list("/queue"), [FILE(400).slice(7)]);
   for (let seed = 0; seed < 20; seed++) {
     put(queue, 25 + seed, 26 + seed);
-    queue.write();
+    queue.entries.write();
     queue.correctMinOffset(99_000);
     queue.deleteExpiredFiles();
   }
@@ -301,13 +301,13 @@ test("a destroyed queue is gone from the disk, and takes nothing more", () => {
   queue.destroy();
   assert.equal(files.stat("/queue"), undefined);
   put(queue, 28, 30);
-  queue.write();
+  queue.entries.write();
   assert.deepEqual([queue.maxOffset, files.stat("/queue")], [0, undefined]);
 });
 
 test("a sync that failed leaves the file unsynced", async () => {
   const { files, queue } = written(25);
   files.fail({ operation: "sync", code: "EIO" });
-  await assert.rejects(queue.sync(), { code: "EIO" });
-  assert.ok(queue.isUnsynced);
+  await assert.rejects(queue.entries.sync(), { code: "EIO" });
+  assert.ok(queue.entries.isUnsynced);
 });

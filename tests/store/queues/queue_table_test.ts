@@ -35,7 +35,7 @@ function newTable(
 function fill(table: QueueTable, topic: string, queueId: number): void {
   const queue = table.getOrCreate(topic, queueId);
   queue.put(queue.nextOffset, 0, 100, 0, 1000, 1);
-  queue.write();
+  queue.entries.write();
 }
 
 test("queues that the disk has are there after a start, under their topics", () => {
@@ -77,7 +77,7 @@ test("a deleted topic is gone for good, also after a power cut", async () => {
     const { files, table } = newTable();
     for (const queueId of [0, 1]) fill(table, "A", queueId);
     fill(table, "B", 0);
-    for (const queue of table.all()) await queue.sync();
+    for (const queue of table.all()) await queue.entries.sync();
     table.delete("A");
     table.delete("unknown");
     assert.deepEqual(table.topics(), ["B"]);
@@ -93,7 +93,7 @@ test("a topic that is deleted while it gets its first file has a next life that 
     queue.put(0, 0, 100, 0, 1000, 1);
     const fault = files.fail({ operation: "makeDirectory", code: "ENOSPC", skip: 1 });
     if (seed % 2 === 0) fault.remove();
-    const making = queue.makeFile().catch(() => {});
+    const making = queue.entries.makeFile().catch(() => {});
     await turns(seed % 4);
     table.delete("A");
     await making;
@@ -140,7 +140,7 @@ test("a topic's queues are all of one kind: what its configuration says, else wh
   assert.equal(table.getOrCreate("V", 1, true).isBatched, false, "as the first one");
   for (const queue of table.all()) {
     queue.put(0, 0, 100, 0, 1000, 1);
-    queue.write();
+    queue.entries.write();
   }
   assert.deepEqual(files.list("/batches").sort(), ["B", "U"]);
   const again = newTable(files).table;
@@ -151,7 +151,7 @@ test("a topic's queues are all of one kind: what its configuration says, else wh
   assert.deepEqual([...other.misplacedTopics].sort(), ["B", "U", "V"]);
   for (const queue of other.all()) {
     queue.put(0, 0, 100, 0, 1000, 1);
-    queue.write();
+    queue.entries.write();
   }
   other.removeMisplaced();
   assert.deepEqual([files.list("/batches"), files.list("/queues").sort()], [["V"], ["B", "U"]]);

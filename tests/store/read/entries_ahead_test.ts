@@ -19,7 +19,7 @@ function longQueue() {
   const files = new MemoryFiles();
   const queue = consumeQueue(files, PER_FILE);
   put(queue, 2500);
-  queue.write();
+  queue.entries.write();
   put(queue, 2600);
   return { files, queue };
 }
