@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What the store does by the clock: writes queues and index, deletes what has expired, looks at queues that were left. */
+/**
+ * The store's periodic tasks: flushing queues and index, deleting expired files, checking unopened queues.
+ */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../base/clock.ts";
 import { type DerivedFlusher, MAX_FAILED_ROUNDS } from "./checkpoint/derived_flusher.ts";
@@ -9,10 +11,10 @@ import type { DeletedFiles } from "./files/deleted_files.ts";
 import type { Refusal } from "./log/refusal.ts";
 import type { RefusalReason } from "./types.ts";
 
-/** Queues that a start has not looked at are looked at afterwards, for so long after each pause. */
-const LOOK_MS = 1;
-const LOOK_PAUSE_MS = 10;
-/** Reason for which nothing is taken while queues can't be written. */
+/** Queues not checked at startup are checked later in slices of this length. */
+const CHECK_MS = 1;
+const CHECK_PAUSE_MS = 10;
+/** Why appends are rejected while queues cannot be written. */
 const QUEUES_REFUSED: RefusalReason = "WRITE_FAILED";
 
 export interface BackgroundRoundsOptions {
@@ -29,13 +31,13 @@ export interface BackgroundRoundsOptions {
 export class BackgroundRounds {
   readonly #options: BackgroundRoundsOptions;
   readonly #work = new BackgroundWork();
-  /** What may take minutes, and is in nobody's way. */
+  /** Runs separately because removing files can take minutes. */
   readonly #removal = new BackgroundWork();
   readonly #timers: Timer[];
-  #lookTimer: Timer | undefined;
+  #checkTimer: Timer | undefined;
 
-  /** @param looks looks at one queue at each step */
-  constructor(options: BackgroundRoundsOptions, looks: Iterator<void>) {
+  /** @param checks checks one queue per step */
+  constructor(options: BackgroundRoundsOptions, checks: Iterator<void>) {
     this.#options = options;
     const { clock, expiry, consumeQueueFlushIntervalMs, cleanIntervalMs } = options;
     this.#timers = [
@@ -43,13 +45,13 @@ export class BackgroundRounds {
       clock.every(cleanIntervalMs, () => this.#work.run(expiry.round)),
       clock.every(cleanIntervalMs, () => this.#removal.run(this.#removeDeleted)),
     ];
-    this.#lookAtQueues(looks);
+    this.#checkQueues(checks);
   }
 
-  /** Begins nothing more. Resolves when what is under way has ended, maybe unfinished. */
+  /** Starts no more tasks. Resolves when the running tasks have ended, possibly early. */
   async stop(): Promise<void> {
     for (const timer of this.#timers) timer.cancel();
-    this.#lookTimer?.cancel();
+    this.#checkTimer?.cancel();
     this.#options.derived.hurry();
     await Promise.all([this.#work.stop(), this.#removal.stop()]);
   }
@@ -63,27 +65,24 @@ export class BackgroundRounds {
       await derived.flush();
       refusal.accept(QUEUES_REFUSED);
     } catch (error) {
-      // Their entries wait in memory, which has an end.
+      // Unwritten entries pile up in memory, so stop accepting messages.
       if (derived.failedRounds >= MAX_FAILED_ROUNDS) {
         const { code, message } = error as Error & { code?: string };
-        const remedy = code === "ENOENT"
-          ? "; files that somebody has removed are made again by a restart"
-          : "";
+        const remedy = code === "ENOENT" ? "; restart the broker to rebuild deleted files" : "";
         refusal.refuse(QUEUES_REFUSED, `ConsumeQueues can't be written: ${message}${remedy}`, false);
       }
       throw error;
     }
   };
 
-  /** A bit at a time, all the while that something is left to look at. */
-  #lookAtQueues(looks: Iterator<void>): void {
+  #checkQueues(checks: Iterator<void>): void {
     const { clock } = this.#options;
-    this.#lookTimer = clock.after(LOOK_PAUSE_MS, () => {
+    this.#checkTimer = clock.after(CHECK_PAUSE_MS, () => {
       const startMs = clock.monotonicMs();
       do {
-        if (looks.next().done) return;
-      } while (clock.monotonicMs() - startMs < LOOK_MS);
-      this.#lookAtQueues(looks);
+        if (checks.next().done) return;
+      } while (clock.monotonicMs() - startMs < CHECK_MS);
+      this.#checkQueues(checks);
     });
   }
 }
@@ -92,24 +91,20 @@ const logger = getLogger(["rmq", "store"]);
 
 type Work = () => Promise<void>;
 
-/**
- * Runs one piece of work after the other, each once at a time; a failure is tried again next time, and logged once
- * until it has gone.
- */
+/** Runs tasks one at a time. A repeated failure is logged only once. */
 export class BackgroundWork {
   #last: Promise<void> = Promise.resolve();
-  /** Work that waits for its turn. */
   readonly #waiting = new Set<Work>();
-  /** How it failed last, until it succeeds. */
+  /** The last error of each task, cleared on success. */
   readonly #failures = new Map<Work, string>();
   #isStopped = false;
 
-  /** Whether it takes no more: what may take long is to end then. */
+  /** Long tasks poll this and end early. */
   get isStopped(): boolean {
     return this.#isStopped;
   }
 
-  /** Runs `work` when what was asked for before is done; not if it waits already. */
+  /** Queues `work`, unless it is already queued. */
   run(work: Work): void {
     if (this.#isStopped || this.#waiting.has(work)) return;
     this.#waiting.add(work);
@@ -121,7 +116,7 @@ export class BackgroundWork {
       } catch (error) {
         const failure = String(error);
         if (failure !== this.#failures.get(work)) {
-          logger.error("background work of the store failed, and is tried again: {error}", { error });
+          logger.error("a background task of the store failed and will be retried: {error}", { error });
         }
         this.#failures.set(work, failure);
       }

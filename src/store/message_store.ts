@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The store of one broker: log, queues, index, and what keeps them going. It knows nothing of sockets, slaves
- * or permissions; who may be told what when is the broker's business, which watches the watermarks.
+ * A broker's store: log, queues, index and their background tasks. It knows nothing of sockets or
+ * permissions; the broker watches the watermarks and decides when to acknowledge.
  *
- * This file puts the parts together and offers what they can: `opening` and `recovery` before anything else,
- * `Appender` → `LogTurn` → `Dispatcher` for what is appended, `LogCopy` on a slave, `QueueReader` and
- * `MessageLookup` for who reads, `BackgroundRounds` and `LogFailures` for what nobody asks for.
+ * This file wires the parts together. Writes flow `Appender` → `LogTurn` → `Dispatcher`, or through `LogCopy`
+ * on a slave. Reads use `QueueReader` and `MessageLookup`.
  */
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import type { MessageRecord } from "../protocol/message/record.ts";
 import { BackgroundRounds } from "./background_rounds.ts";
-import { forgetLeftQueues, leaveCleanly } from "./checkpoint/clean_stop.ts";
+import { forgetSavedQueues, recordCleanStop } from "./checkpoint/clean_stop.ts";
 import { DerivedFlusher } from "./checkpoint/derived_flusher.ts";
 import { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DiskSpace } from "./cleaning/disk_space.ts";
@@ -80,10 +79,7 @@ export class MessageStore {
   #closed: Promise<void> | undefined;
   readonly #rounds: BackgroundRounds;
 
-  /**
-   * Takes the directory for this process, recovers, and is ready for messages.
-   * @throws StoreCorruptError or an error with a sentence for the operator
-   */
+  /** Locks the directory and runs recovery. @throws StoreCorruptError, or an error meant for the operator */
   static async open(options: StoreOptions): Promise<MessageStore> {
     const directory = await StoreDirectory.take(options);
     let isBatched: QueueTableOptions["isBatched"] | undefined;
@@ -91,7 +87,7 @@ export class MessageStore {
       isBatched = options.queueKinds?.() ?? (() => undefined);
       return new MessageStore(options, directory, isBatched);
     } catch (error) {
-      // Who finds fault with the files has left them as they were.
+      // A StoreCorruptError leaves the files unchanged.
       const isUntouched = isBatched === undefined ||
         (error instanceof StoreCorruptError && !directory.isBuildingQueues);
       if (isUntouched && directory.wasStoppedCleanly) directory.markClean();
@@ -124,7 +120,7 @@ export class MessageStore {
       dispatchedTimestampMs: recovered.storeTimestampMs,
       lastRecordOffset: recovered.lastRecordOffset,
       onRestart: (queue) => {
-        this.#opened.placeFile.forget();
+        this.#opened.markFile.forget();
         if (queue !== undefined) this.#onQueueRestart?.(queue);
       },
     });
@@ -174,7 +170,7 @@ export class MessageStore {
       flusher,
       checkpoint: opened.checkpoint,
       dirty: this.#dirtyQueues,
-      placeFile: opened.placeFile,
+      markFile: opened.markFile,
       syncFileSystem: () => directory.syncQueueFileSystems(),
       totals: () => this.#queues.hasLeftovers ? undefined : this.#queues.totals(),
       // Queues that were just built are in memory only.
@@ -216,17 +212,17 @@ export class MessageStore {
     return this.#log.flushedOffset;
   }
 
-  /** Up to here messages are in their queues. */
+  /** Messages before this offset are in their queues. */
   get dispatchedOffset(): number {
     return this.#dispatcher.dispatchedOffset;
   }
 
-  /** Where the last message that is in its queue begins; -1 without any. */
+  /** Offset of the last dispatched message; -1 if none. */
   get lastRecordOffset(): number {
     return this.#dispatcher.lastRecordOffset;
   }
 
-  /** Calls `listener` as soon as more is written, before consumers are shown it: for those who copy the log. */
+  /** For replication: calls `listener` after each write, before dispatch. */
   onWritten(listener: () => void): void {
     this.#turn.onWritten(listener);
   }
@@ -236,7 +232,7 @@ export class MessageStore {
     this.#turn.writeEarly();
   }
 
-  /** Calls `listener` after each growth of *written* or *flushed*, when consumers can see what is new. */
+  /** See `LogTurn.onWatermark`. */
   onWatermark(listener: () => void): void {
     this.#turn.onWatermark(listener);
   }
@@ -246,12 +242,12 @@ export class MessageStore {
     this.#failures.onLoss(listener);
   }
 
-  /** From now on extended entries of queues tell which filters their message fulfils. */
+  /** Enables filter bitmaps in extended queue entries. */
   calculateBitMaps(bitMapOf: BitMapOf): void {
     this.#dispatcher.calculateBitMaps(bitMapOf);
   }
 
-  /** Store time of the last message; the next one's is not below. */
+  /** Store times never decrease. */
   get lastStoreTimestampMs(): number {
     return this.#appender.lastStoreTimestampMs;
   }
@@ -260,22 +256,19 @@ export class MessageStore {
     this.#dispatcher.onArrival(listener);
   }
 
-  /** Of a copy: `listener` is told of a queue whose topic was deleted and made again, as it was before. */
+  /** On a slave: calls `listener` with a queue's old state before it restarts for a recreated topic. */
   onQueueRestart(listener: QueueRestartListener): void {
     this.#onQueueRestart = listener;
   }
 
   // Appending
 
-  /** Why nothing is taken now; undefined when messages are welcome. */
+  /** Why appends are rejected; undefined while they are accepted. */
   get refusal(): RefusalNow | undefined {
     return this.#refusal.now;
   }
 
-  /**
-   * The same for who watches: also between two tries to write onto a full disk, when messages are welcome because nobody
-   * knows whether there is room again.
-   */
+  /** Like `refusal`, for monitoring: stays set between write attempts on a full disk. */
   get trouble(): string | undefined {
     return this.#refusal.now?.message ?? this.#failures.lastFailure;
   }
@@ -307,7 +300,7 @@ export class MessageStore {
     return this.#appender.appendInnerBatch(draft, messageCount);
   }
 
-  /** Appends messages of one queue with consecutive offsets: all, or none where this throws. */
+  /** Appends messages of one queue with consecutive offsets: all, or none if this throws. */
   appendBatch(drafts: readonly MessageDraft[]): Appended[] {
     this.#checkAppend();
     return this.#appender.appendBatch(drafts);
@@ -320,12 +313,12 @@ export class MessageStore {
 
   // Replication
 
-  /** From now on this log is another one's copy: nothing is appended but what `appendReplicated` brings. */
+  /** Makes this a slave's store: only `appendReplicated` may append. */
   becomeCopy(): void {
     this.#isCopy = true;
   }
 
-  /** Another broker goes on in this one's place: nothing is appended any more. @param message for those who try */
+  /** Rejects all appends with `message`, because another broker has taken over. */
   fence(message: string): void {
     this.#refusal.refuse("REPLACED", message, false);
   }
@@ -336,9 +329,9 @@ export class MessageStore {
   }
 
   /**
-   * Copies up to `bytes` written bytes of one log file into `target`: at once from memory, else by promise.
-   * @returns how many there were; 0 where the log does not have them (any more)
-   * @throws what the disk says
+   * Copies up to `bytes` written bytes of one log file; synchronous if they are in memory.
+   * @returns how many there were; 0 if the log does not have them (any more)
+   * @throws I/O errors
    */
   readLog(target: Buffer, at: number, offset: number, bytes: number): number | Promise<number> {
     return this.#log.isInTail(offset)
@@ -361,7 +354,7 @@ export class MessageStore {
     this.#copy.write();
   }
 
-  /** Forgets what waits of an unfinished record: its master will send it again. */
+  /** Discards a partial record, which the master will resend. */
   dropUnfinished(): void {
     this.#replica.dropUnfinished();
   }
@@ -411,7 +404,7 @@ export class MessageStore {
     return this.#lookup.readMessage(physicalOffset);
   }
 
-  /** See `MessageLookup.fetchMessage`. @throws what the disk says */
+  /** See `MessageLookup.fetchMessage`. @throws I/O errors */
   fetchMessage(
     physicalOffset: number,
     bytes: number,
@@ -429,12 +422,12 @@ export class MessageStore {
     return this.#lookup.isHot(topic, queueId, queueOffset);
   }
 
-  /** Store time of a message; -1 where it can't be read. */
+  /** Store time of a message; -1 if it can't be read. */
   storeTimestampOf(topic: string, queueId: number, queueOffset: number): number {
     return this.#lookup.storeTimestampOf(topic, queueId, queueOffset);
   }
 
-  /** Store time of the oldest message of a queue; -1 where it has none. */
+  /** Store time of the oldest message of a queue; -1 if it has none. */
   earliestTimestampOf(topic: string, queueId: number): number {
     return this.#lookup.storeTimestampOf(topic, queueId, this.minOffset(topic, queueId));
   }
@@ -478,15 +471,15 @@ export class MessageStore {
   }
 
   /**
-   * Has a queue without messages go on with a number: where this log was copied from, those before have expired. An entry
-   * stands for the last of them, as in any queue of which all has expired, so that later starts know as well.
+   * Starts an empty queue at `queueOffset`, because earlier messages have expired on the master. A
+   * placeholder entry for the last expired message preserves the offset across restarts.
    */
   startQueueAt(topic: string, queueId: number, queueOffset: number): void {
     const { minOffset } = this.#log;
     const queue = this.#queues.getOrCreate(topic, queueId);
     if (queue.maxOffset > 0 || queueOffset <= 0 || minOffset === 0) return;
-    this.#opened.placeFile.forget();
-    if (!queue.isYoung) queue.clear();
+    this.#opened.markFile.forget();
+    if (!queue.isBlank) queue.clear();
     enqueue(queue, {
       ...{ queueOffset: queueOffset - 1, messageCount: 1 },
       ...{ physicalOffset: 0, bytes: HEAD_BYTES, tagsCode: 0, storeTimestampMs: 0 },
@@ -501,9 +494,9 @@ export class MessageStore {
   }
 
   /**
-   * To be called when it is known that a topic keeps inner batches, or does not: its queues are made again as such, if
-   * they are not. A slave gets messages before it knows their topic.
-   * @throws what the disk says; the queues stay as they were
+   * Rebuilds a topic's queues if their kind differs from its configuration. A slave may receive messages
+   * before it learns of their topic.
+   * @throws I/O errors; the queues stay as they were
    */
   reopenQueues(topic: string): void {
     reopenQueues(topic, {
@@ -514,26 +507,25 @@ export class MessageStore {
     });
   }
 
-  /** Forgets a topic's queues; their messages stay in the log until their files expire. */
+  /** Discards a topic's queues; their messages stay in the log until their files expire. */
   deleteTopic(topic: string): void {
-    forgetLeftQueues(this.#options.files, this.directory, topic);
+    forgetSavedQueues(this.#options.files, this.directory, topic);
     this.#derived.forget(this.#queues.openedOf(topic));
     this.#queues.delete(topic);
     this.#opened.rebuildNote.forgetTopic(topic);
   }
 
   /**
-   * The same where this log was copied from, when it ended at `endOffset`: forgets the topic's queues that have got nothing
-   * since.
-   * @returns whether there were any
+   * Applies a topic deletion that the master made at log offset `endOffset`: clears the queues that have
+   * received nothing since. @returns whether there were any
    */
   forgetBefore(topic: string, endOffset: number): boolean {
     const queues = this.#queues.queueIdsOf(topic).flatMap((queueId) => this.#queues.get(topic, queueId) ?? [])
       .filter((queue) => queue.maxOffset > 0 && queue.lastPhysicalEnd <= endOffset);
     if (queues.length === 0) return false;
-    forgetLeftQueues(this.#options.files, this.directory, topic);
+    forgetSavedQueues(this.#options.files, this.directory, topic);
     this.#derived.forget(queues);
-    // not deleted: messages that came since may be on their way to them
+    // Cleared rather than deleted: newer messages may be awaiting dispatch.
     this.#queues.clear(topic, queues);
     return true;
   }
@@ -544,7 +536,7 @@ export class MessageStore {
     await this.#flusher.flushed();
   }
 
-  /** From now on, expired log files are deleted at any hour, for some rounds. */
+  /** Makes the next cleaning rounds delete expired log files regardless of the hour. */
   deleteExpiredFiles(): void {
     this.#expiry.cleaner.deleteAtNextRounds();
   }
@@ -555,8 +547,8 @@ export class MessageStore {
   }
 
   /**
-   * Writes and flushes everything, so that the next start is a clean one, and gives the directory back.
-   * @param isClean false: the next start is to know of the crash that came before this one, and recovers again
+   * Flushes everything and releases the directory.
+   * @param isClean false keeps the crash marker, so that the next start recovers again
    */
   close(isClean = true): Promise<void> {
     return this.#closed ??= this.#close(isClean);
@@ -564,7 +556,7 @@ export class MessageStore {
 
   async #close(isClean: boolean): Promise<void> {
     this.#refusal.refuse("SHUT_DOWN", "the store is shut down", false);
-    // what is under way may wait for a flush
+    // Running tasks may be waiting for a flush.
     this.#flusher.hurry();
     await this.#rounds.stop();
     try {
@@ -572,13 +564,13 @@ export class MessageStore {
       await this.#flusher.stop();
       await this.#derived.flush(true);
       if (this.#refusal.isFinal || !isClean) return;
-      if (this.#queues.hasLeftovers) throw new Error("something is left of topics that could not be deleted");
-      leaveCleanly({
+      if (this.#queues.hasLeftovers) throw new Error("files of deleted topics could not be removed");
+      recordCleanStop({
         files: this.#options.files,
         directory: this.directory,
         log: this.#log,
         queues: this.#queues,
-        queuesBeginRight: this.#expiry.queuesBeginRight,
+        queuesAreTrimmed: this.#expiry.queuesAreTrimmed,
         dispatcher: this.#dispatcher,
         checkpoint: this.#opened.checkpoint,
       });
@@ -587,7 +579,7 @@ export class MessageStore {
       if (this.#flusher.hasFailed) this.#failures.noteDoubt();
     } finally {
       await this.#index?.close().catch(() => {});
-      this.#opened.placeFile.close();
+      this.#opened.markFile.close();
       this.#opened.checkpoint.close();
       this.#opened.open.closeAll();
       this.directory.release();
@@ -596,6 +588,8 @@ export class MessageStore {
 
   #checkAppend(): void {
     this.#refusal.check();
-    if (this.#isCopy) throw new StoreRefusedError("IS_COPY", "this broker is a slave, its log a copy");
+    if (this.#isCopy) {
+      throw new StoreRefusedError("IS_COPY", "this broker is a slave and does not accept writes");
+    }
   }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Opens what a store has on the disk, and recovers it: log, queues and index then go on where they end. */
+/** Opens and recovers a store's log, queues and index. */
 import { Checkpoint } from "./checkpoint/checkpoint.ts";
-import { leftQueues, placesOfQueues, readCleanStop, statesAtStop } from "./checkpoint/clean_stop.ts";
+import { queuePaths, readCleanStop, savedQueues, statesAtStop } from "./checkpoint/clean_stop.ts";
 import { DurableMarkFile, readDurableMarks } from "./checkpoint/durable_mark.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DeletedFiles } from "./files/deleted_files.ts";
@@ -18,50 +18,48 @@ export interface Opening {
   options: StoreOptions;
   directory: StoreDirectory;
   isBatched: QueueTableOptions["isBatched"];
-  /** Gets the queues that have entries in memory, or files that are not durable; also those that are opened later. */
+  /** Collects queues with unwritten or unsynced entries, including queues opened later. */
   dirtyQueues: Set<AnyQueue>;
-  /** Resolves when all that is written of the log is durable. Not asked before the store is open. */
+  /** Flushes the log. Not called before the store is open. */
   flushLog: () => Promise<void>;
-  /** Resolves when no sync of the log is in the way of other writes. */
+  /** Resolves when no log sync is blocking other writes. */
   logSyncOver: () => Promise<void>;
 }
 
-/** To be closed when the store is. */
+/** Must be closed with the store. */
 export interface OpenedFiles {
   open: OpenFiles;
   segments: SegmentFiles;
   queues: QueueTable;
-  /** Of the queues of deleted topics. */
   deletedFiles: DeletedFiles;
   index: MessageIndex | undefined;
   checkpoint: Checkpoint;
-  placeFile: DurableMarkFile;
-  /** Of the queues that are being built again. */
+  markFile: DurableMarkFile;
   rebuildNote: RebuildNote;
   recovered: Recovered;
 }
 
-/** @throws StoreCorruptError, or an error with a sentence for the operator; nothing is left open then */
+/** @throws StoreCorruptError, or an error meant for the operator; nothing is left open then */
 export function openFiles(opening: Opening): OpenedFiles {
   const { options, directory, dirtyQueues } = opening;
   const rebuildNote = new RebuildNote(options.files, directory.path);
   const open = new OpenFiles(options.files, options.maxOpenFiles);
   const checkpoint = Checkpoint.open(options.files, directory.checkpoint, options.clock);
-  const placeFile = new DurableMarkFile(options.files, directory.settledPlace);
+  const markFile = new DurableMarkFile(options.files, directory.durableMark);
   const deletedFiles = new DeletedFiles(options.files, directory.deletedFiles);
   let index: MessageIndex | undefined;
   try {
     const segments = openLog(opening, open);
     const queues = openQueues(opening, open, deletedFiles);
     if (options.messageIndex) index = openIndex(opening, checkpoint);
-    const recovered = recoverAll(opening, { segments, queues, index, checkpoint, placeFile, rebuildNote });
+    const recovered = recoverAll(opening, { segments, queues, index, checkpoint, markFile, rebuildNote });
     directory.clearDoubt();
     index?.cutAt(recovered.endOffset);
     for (const queue of queues.opened()) if (queue.entries.isUnsynced) dirtyQueues.add(queue);
-    return { open, segments, queues, deletedFiles, index, checkpoint, placeFile, rebuildNote, recovered };
+    return { open, segments, queues, deletedFiles, index, checkpoint, markFile, rebuildNote, recovered };
   } catch (error) {
     index?.closeFiles();
-    placeFile.close();
+    markFile.close();
     checkpoint.close();
     open.closeAll();
     throw error;
@@ -118,7 +116,7 @@ function openIndex(
     durableTimestampMs: checkpoint.values.indexMsgTimestampMs,
     mayWrite: logSyncOver,
     onDurable: async (endTimestampMs) => {
-      // An index that knows more than the log would pass over what is stored in its place.
+      // An index that is ahead of the log after a crash would skip new messages at the same offsets.
       await flushLog();
       checkpoint.update({ indexMsgTimestampMs: endTimestampMs });
       await checkpoint.flush();
@@ -128,7 +126,7 @@ function openIndex(
 
 function recoverAll(
   { options, directory, dirtyQueues }: Opening,
-  { segments, queues, index, checkpoint, placeFile, rebuildNote }: Omit<
+  { segments, queues, index, checkpoint, markFile, rebuildNote }: Omit<
     OpenedFiles,
     "open" | "deletedFiles" | "recovered"
   >,
@@ -137,7 +135,7 @@ function recoverAll(
   const isClean = directory.wasStoppedCleanly;
   const lastStop = readCleanStop(files, directory.cleanStop);
   const cleanStop = isClean ? lastStop : undefined;
-  const places = placesOfQueues(files, directory);
+  const places = queuePaths(files, directory);
   return recover({
     log: segments,
     queues,
@@ -145,14 +143,14 @@ function recoverAll(
     isClean,
     checkpoint,
     cleanStop,
-    leftQueues: (queues, minOffset) => leftQueues(cleanStop?.queues, places, queues, minOffset),
+    savedQueues: (queues, minOffset) => savedQueues(cleanStop?.queues, places, queues, minOffset),
     statesAtStop: () => statesAtStop(lastStop?.queues, places),
     rebuildNote,
     onOpened: (queue) => {
       if (queue.entries.isUnsynced) dirtyQueues.add(queue);
     },
-    settledPlaces: isClean ? [] : readDurableMarks(files, directory.settledPlace),
-    forgetPlaces: () => placeFile.forget(),
+    durableMarks: isClean ? [] : readDurableMarks(files, directory.durableMark),
+    forgetMarks: () => markFile.forget(),
     monotonicMs: () => clock.monotonicMs(),
     nowMs: clock.nowMs(),
     onBehind: () => {

@@ -1,14 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Stored messages that are stored once more, elsewhere: delivered late, given back, committed. */
+/** Drafts for storing a message again: delayed delivery, retry, or transaction commit. */
 import { encodeProperties, Property } from "../protocol/message/properties.ts";
 import type { MessageRecord } from "../protocol/message/record.ts";
 import { TRANSACTION_MASK } from "../protocol/message/sys_flag.ts";
 import type { MessageDraft } from "./types.ts";
 
-/**
- * A message once more: what its sender said of it stays, and it is part of no transaction.
- * @param properties the text of `propertyMap`, where it is at hand
- */
+/** Copies a message without its transaction state. @param properties `propertyMap`, if already encoded */
 export function draftOfRecord(
   record: MessageRecord,
   place: { topic: string; queueId: number },
@@ -32,7 +29,7 @@ export function draftOfRecord(
   };
 }
 
-/** Where a message belongs that waits in another topic; undefined where its properties do not say. */
+/** The real topic and queue of a message parked in `waitsIn`; undefined if its properties are invalid. */
 export function realPlaceOf(
   properties: ReadonlyMap<string, string>,
   waitsIn: string,

@@ -15,21 +15,18 @@ export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, Re
   consumeQueueFileBytes: number;
   /** Size of the files of queues of inner batches. */
   batchConsumeQueueFileBytes: number;
-  /**
-   * Called once, when the directory is this process's: tells which topics keep inner batches, now and later, and
-   * undefined of topics that it does not know. Absent: nothing is known of topics.
-   */
+  /** Called once after locking. Returns a live lookup; see `QueueTableOptions.isBatched`. */
   queueKinds?: () => (topic: string) => boolean | undefined;
   /** Messages are put into the light queues that they name. */
   multiDispatch: boolean;
   maxLightQueueCount: number;
-  /** New entries of queues are extended by what filters need. */
+  /** Whether new queue entries get filter bitmaps. */
   consumeQueueExtension: boolean;
   consumeQueueExtensionFileBytes: number;
   /** Queue and log files open at the same time. */
   maxOpenFiles: number;
   checkCrcOnRecover: boolean;
-  /** Whether records get a checksum over all of them, and whether recovery takes those without one for damaged. */
+  /** Whether to write whole-record checksums, and whether recovery requires them. */
   appendRecordCrc: boolean;
   requireRecordCrc: boolean;
   messageIndex: boolean;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The nouns of the store's public face. */
+/** The store's public types. */
 import type { DescribedProperties } from "../protocol/message/properties.ts";
 import type { RecordFields } from "../protocol/message/record.ts";
 
-/** A message on its way into the log. */
+/** A message to be appended. */
 export interface MessageDraft {
   topic: string;
   queueId: number;
@@ -18,22 +18,19 @@ export interface MessageDraft {
   body: Uint8Array;
   /** Property string, `name \x01 value \x02 …`. */
   properties: string;
-  /** The same, parsed. */
+  /** `properties`, parsed. */
   propertyMap: ReadonlyMap<string, string>;
-  /** It was accepted before, and is stored once more: what senders may send now is no limit to it. */
+  /** Set when storing an accepted message again; the current size limit does not apply. */
   wasStored?: true;
 }
 
-/** A record tells the length of its properties in two bytes, signed. */
+/** The length field is a signed 16-bit integer. */
 export const MAX_PROPERTIES_BYTES = 32767;
 
-/**
- * A message whose texts are at hand as bytes: for plain ones, which come by the hundred thousand. The store takes
- * what it needs of it before it returns, so one object serves for all of them.
- */
+/** A fast-path message with pre-encoded strings. The store copies it, so the object can be reused. */
 export interface EncodedMessage extends RecordFields, DescribedProperties {
   knownTopic: KnownTopic;
-  /** Its name as UTF-8. */
+  /** The topic name in UTF-8. */
   topic: Uint8Array;
   bodyStart: number;
   bodyEnd: number;
@@ -42,12 +39,12 @@ export interface EncodedMessage extends RecordFields, DescribedProperties {
   propertiesEnd: number;
 }
 
-/** What makes the messages of a batch differ. */
+/** The fields that differ between the messages of a batch. */
 export interface EncodedParts {
   readonly count: number;
-  /** Fills in what is so of one message. */
+  /** Fills in the fields of one message. */
   describe(index: number, message: EncodedMessage): void;
-  /** Fills in what would be so of a message no part of which is shorter than in any of these. */
+  /** Fills in the maximum length of each field, for validation. */
   describeLongest(message: EncodedMessage): void;
 }
 
@@ -57,7 +54,7 @@ export interface StoredHost {
   readonly port: number;
 }
 
-/** Where a message went. It may be acknowledged when the watermark that the policy names has reached `endOffset`. */
+/** May be acknowledged once the watermark required by the durability policy reaches `endOffset`. */
 export interface Appended {
   physicalOffset: number;
   queueOffset: number;
@@ -66,7 +63,7 @@ export interface Appended {
   storeTimestampMs: number;
 }
 
-/** Statuses of a read; names as in the remark of a pull's answer. */
+/** Named as in the remark of a pull response. */
 export type GetStatus =
   | "FOUND"
   | "NO_MATCHED_MESSAGE"
@@ -83,53 +80,46 @@ export interface GetResult {
   nextBeginOffset: number;
   minOffset: number;
   maxOffset: number;
-  /** Whole records, as on disk; may be changed by the caller's socket only after being copied. */
+  /** Complete records as on disk. Copy them before modifying. */
   records: readonly Uint8Array[];
   messageCount: number;
   byteCount: number;
-  /**
-   * Says, once or never, that nobody needs the bytes of `records` any more: later reads write over them. Absent where
-   * they are of no further use.
-   */
+  /** Releases `records` for reuse by later reads. Call at most once. */
   giveBack?: () => void;
 }
 
 export interface GetLimits {
   maxCount: number;
-  /** Which messages are wanted; absent: every one. */
   filter?: MessageFilter | undefined;
 }
 
-/** Which messages of a queue a reader wants. Asked in two steps, the cheap one first; none may throw. */
+/** Selects messages in two steps, the cheap one first. Neither may throw. */
 export interface MessageFilter {
   /**
-   * By what the queue says of a message; false: surely not wanted.
-   * @param tagsCode 32-bit hash of the tags, sign-extended
-   * @param extension what an extended entry holds beside it
+   * False if the queue entry rules the message out. @param tagsCode 32-bit hash of the tags, sign-extended
    */
   matchesEntry(tagsCode: number, extension?: QueueExtension): boolean;
-  /** By what it says itself; absent where its entry decides. */
+  /** The second step; absent if the entry decides. */
   readonly properties?: PropertyFilter;
 }
 
-/** What an extended entry of a queue holds. */
 export interface QueueExtension {
   tagsCode: number;
   storeTimestampMs: number;
-  /** Which filters the message fulfils; absent where that was not worked out. */
+  /** The filters that the message matches, if computed. */
   bitMap: Uint8Array | undefined;
 }
 
 /** Decides by a message's properties. */
 export interface PropertyFilter {
   matches(properties: ReadonlyMap<string, string>): boolean;
-  /** The same for a property string as it is stored, UTF-8, between two places of `bytes`. */
+  /** Like `matches`, for encoded properties in `bytes[from..end)`. */
   matchesBytes(bytes: Uint8Array, from: number, end: number): boolean;
 }
 
-/** The part of the store that those use who read queues. */
+/** The store's interface for queue readers. */
 export interface ReadableQueues {
-  /** Messages from `offset` on; at once where their bytes are near the log's end, else by promise. */
+  /** Reads from `offset` on; synchronous near the end of the log. */
   getMessages(
     topic: string,
     queueId: number,
@@ -141,7 +131,7 @@ export interface ReadableQueues {
   maxOffset(topic: string, queueId: number): number;
 }
 
-/** Why the store takes nothing now. */
+/** Why the store rejects appends. */
 export type RefusalReason =
   | "SHUT_DOWN"
   | "IS_COPY"
@@ -150,7 +140,7 @@ export type RefusalReason =
   | "WRITE_FAILED"
   | "SYNC_FAILED";
 
-/** The store does not take messages now; nothing was stored. */
+/** The store currently rejects appends; nothing was stored. */
 export class StoreRefusedError extends Error {
   override name = "StoreRefusedError";
 
@@ -159,7 +149,7 @@ export class StoreRefusedError extends Error {
   }
 }
 
-/** The queue that a message belongs to can't be begun or opened now; others may take theirs. */
+/** The message's queue cannot be opened; other queues may still work. */
 export class QueueRefusedError extends StoreRefusedError {
   constructor(message: string, options: { cause: unknown }) {
     super("WRITE_FAILED", message, options);
@@ -171,7 +161,7 @@ export class MessageIllegalError extends Error {
   override name = "MessageIllegalError";
 }
 
-/** Bytes of another log can't stand where they should in this one; of these bytes nothing was taken from there on. */
+/** Replicated data is invalid at `physicalOffset`; nothing from that offset on was appended. */
 export class ReplicaError extends Error {
   override name = "ReplicaError";
 
@@ -180,7 +170,7 @@ export class ReplicaError extends Error {
   }
 }
 
-/** Files that are not what they should be. The store does not open; nothing was changed. */
+/** Invalid files keep the store from opening; nothing was changed. */
 export class StoreCorruptError extends Error {
   override name = "StoreCorruptError";
 
@@ -189,12 +179,9 @@ export class StoreCorruptError extends Error {
   }
 }
 
-/**
- * The name of a topic for which messages keep coming, one object for all of them. The store remembers the topic's queues
- * with it: with ten thousands of queues, looking for one by name takes longer than writing a message down.
- */
+/** An interned topic name that caches its queues: with many queues, a lookup costs more than an append. */
 export interface KnownTopic {
   readonly text: string;
-  /** What the table of queues remembers of it; nobody else reads it. */
+  /** Private to `QueueTable`. */
   found?: object;
 }

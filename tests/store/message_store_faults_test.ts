@@ -297,7 +297,7 @@ describe("a store on a failing disk", () => {
     files.removeDirectory(directory);
     await append("d", "e");
     await pass(31_000);
-    assert.throws(() => store.append(draft("T", "x")), /T\/0.*made again by a restart/);
+    assert.throws(() => store.append(draft("T", "x")), /T\/0.*restart the broker to rebuild/);
     await store.close();
     await open({ consumeQueueFileBytes: 40 });
     assert.deepEqual(await bodiesOf(store, "T"), ["a", "b", "c", "d", "e"]);

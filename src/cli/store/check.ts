@@ -10,7 +10,6 @@ import { describeState, type OpenedStore, openStore } from "./open.ts";
 import { Progress } from "./progress.ts";
 import { readLiveTables, readTables } from "./tables.ts";
 
-/** A store and what was found in it. */
 export interface Checked {
   readonly store: OpenedStore;
   readonly tables: StoredTables;
@@ -22,9 +21,9 @@ export interface Checked {
 export interface CheckOptions {
   readonly directory: string;
   readonly commitlog: string | undefined;
-  /** We have the store's lock. */
+  /** Whether this process holds the store's lock. */
   readonly isOurs: boolean;
-  /** What a repair replaced is kept until this check has ended. */
+  /** If true, the repair directory is expected to exist. */
   readonly isAfterRepair?: boolean;
 }
 
@@ -37,7 +36,11 @@ export async function checkStore(options: CheckOptions, surroundings: Surroundin
   const progress = new Progress("checking", surroundings);
   try {
     if (!options.isAfterRepair && isInterrupted(reader, directory)) {
-      findings.add("REPAIR_INTERRUPTED", { file: join(directory, REPAIR_DIRECTORY) }, "it is still there");
+      findings.add(
+        "REPAIR_INTERRUPTED",
+        { file: join(directory, REPAIR_DIRECTORY) },
+        "left by an interrupted repair",
+      );
     }
     const tables = state === "in use"
       ? await readLiveTables(reader, directory, findings)
@@ -51,12 +54,12 @@ export async function checkStore(options: CheckOptions, surroundings: Surroundin
   }
 }
 
-/** 0 if everything was seen and nothing is wrong. */
+/** 0 if the check finished without problems. */
 export function statusOf({ verified, findings }: Checked): number {
   return findings.wrongCount > 0 || verified.isStopped ? 1 : 0;
 }
 
-/** What was found, as JSON has it. */
+/** The `--json` report. */
 export function checkedFacts({ store, verified, findings, durationMs }: Checked) {
   const { layout } = store;
   return {
@@ -82,7 +85,7 @@ export function checkedFacts({ store, verified, findings, durationMs }: Checked)
   };
 }
 
-/** What was found, for people. */
+/** The text report. */
 export function describeChecked(checked: Checked): string {
   const { store, verified, findings, durationMs } = checked;
   const { layout } = store;
@@ -98,13 +101,13 @@ export function describeChecked(checked: Checked): string {
     `  ${describeState(store)}`,
     `  checked ${parts.join(", ")} in ${(durationMs / 1000).toFixed(1)} s`,
   ];
-  if (layout.unknownParts.length > 0) lines.push(`  not looked into: ${layout.unknownParts.join(", ")}`);
+  if (layout.unknownParts.length > 0) lines.push(`  not inspected: ${layout.unknownParts.join(", ")}`);
   return [lines.join("\n"), ...describeFindings(findings.list, layout.directory), verdict(checked)].join(
     "\n\n",
   ) + "\n";
 }
 
-/** Those of one kind together, as what they mean is the same. */
+/** Groups findings by kind: the explanation is printed once. */
 function describeFindings(findings: readonly Finding[], directory: string): string[] {
   const indent = " ".repeat(7);
   return findings.map((finding, index) => {
@@ -112,8 +115,8 @@ function describeFindings(findings: readonly Finding[], directory: string): stri
     const lines = describePlace(finding, directory, indent);
     if (findings[index + 1]?.kind !== kind) {
       lines.push(
-        wrap(`It means: ${means}`, indent),
-        wrap(`To do: ${todo.replaceAll("DIR", directory)}`, indent),
+        wrap(`Impact: ${means}`, indent),
+        wrap(`Action: ${todo.replaceAll("DIR", directory)}`, indent),
       );
     }
     return lines.join("\n");
@@ -132,7 +135,7 @@ function describePlace(finding: Finding, directory: string, indent: string): str
 function verdict({ verified, findings }: Checked): string {
   const unlisted = findings.unlistedCount === 0 ? "" : ` ${findings.unlistedCount} of them are not listed.`;
   if (verified.isStopped) {
-    return `Stopped before the end: what is not said above may be wrong all the same.${unlisted}`;
+    return `Stopped before the end: there may be more problems.${unlisted}`;
   }
   if (findings.wrongCount === 0) return `Nothing is wrong.${unlisted}`;
   return `${counted(findings.wrongCount, "thing is", "things are")} wrong.${unlisted}`;

@@ -4,21 +4,21 @@ import { complainOfUsage } from "../command/args.ts";
 import type { Command } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 
-/** What it does, each imported when it is needed: servers come by here, too. */
+/** Loaded on demand, because the servers import this file too. */
 const COMMANDS: readonly StoreCommand[] = [
   {
     name: "info",
-    summary: "Tell what a store holds",
+    summary: "Summarize the contents of a store",
     load: async () => (await import("./info.ts")).storeInfoCommand,
   },
   {
     name: "dump",
-    summary: "Print messages, one on a line",
+    summary: "Print messages, one per line",
     load: async () => (await import("./dump.ts")).storeDumpCommand,
   },
   {
     name: "verify",
-    summary: "Check everything; build queues and index again if asked to",
+    summary: "Check a store; optionally rebuild queues and index",
     load: async () => (await import("./verify.ts")).storeVerifyCommand,
   },
 ];
@@ -30,14 +30,14 @@ interface StoreCommand {
 }
 
 export const storeCommand: Command = {
-  summary: "Look into a store directory: what it holds, whether it is in order",
+  summary: "Inspect, verify or repair a store directory",
   words: COMMANDS.map(({ name, summary }) => ({ value: name, about: summary })),
-  help: `Looks into the directory of a store, of rmq or of Apache RocketMQ 4.9 and 5.x.
+  help: `Inspects a store directory written by rmq or Apache RocketMQ 4.9 and 5.x.
 
 ${COMMANDS.map(({ name, summary }) => `  rmq store ${`${name} DIR`.padEnd(12)}${summary}\n`).join("")}
-  rmq store COMMAND --help    tells the options of a command
+  rmq store COMMAND --help    lists the options of a command
 
-Sizes of files are taken from the files, so no configuration is needed. docs/store-tool.md shows examples.
+File sizes are detected, so no configuration is needed. docs/store-tool.md shows examples.
 `,
   async run(args, surroundings) {
     const [name, ...rest] = args;
@@ -53,7 +53,9 @@ Sizes of files are taken from the files, so no configuration is needed. docs/sto
     }
     const names = COMMANDS.map((one) => one.name).join(", ");
     throw new UsageError(
-      name === undefined ? `say what to do: ${names}.` : `${name} is nothing that it does; it does ${names}.`,
+      name === undefined
+        ? `missing command; expected one of: ${names}.`
+        : `unknown command "${name}"; expected one of: ${names}.`,
     );
   },
 };

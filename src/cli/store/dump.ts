@@ -16,32 +16,30 @@ const options = {
   queue: { short: "q", value: "QUEUE", help: "Messages of this queue only" },
   from: {
     value: "BOUND",
-    help: "The first message. A number is a place in the log, or with --topic and --queue a\n" +
-      "place in the queue; a time is 2026-11-21, 2026-11-21T04:30, 04:30:00.250 (the last one,\n" +
+    help: "The first message. A number is a log offset, or with --topic and --queue a\n" +
+      "queue offset; a time is 2026-11-21, 2026-11-21T04:30, 04:30:00.250 (most recent,\n" +
       "local time) or @1795264200516 (ms since 1970)",
   },
-  to: { value: "BOUND", help: "The last message, told in the same way" },
+  to: { value: "BOUND", help: "The last message; same format as --from" },
   key: { short: "k", value: "KEY", help: "Messages with this unique key or key only" },
-  group: { short: "g", value: "GROUP", help: "Messages that this group has still to consume only" },
-  limit: { short: "n", value: "COUNT", help: "At most so many messages" },
+  group: { short: "g", value: "GROUP", help: "Only messages that this group has not consumed" },
+  limit: { short: "n", value: "COUNT", help: "Maximum number of messages" },
   log: {
-    help:
-      "Walk the log even where the queues of --topic lead to its messages quicker: finds\nwhat queues have lost",
+    help: "Scan the log instead of the queues of --topic: finds messages missing from queues",
   },
-  body: { help: "The body, too: as text, or in Base64 where it is none" },
+  body: { help: "Include the body: as text, or in Base64 if binary" },
   ...storeOptions,
 } as const;
 
 export const storeDumpCommand: Omit<Command, "summary"> = {
-  help:
-    `Prints messages of a store in the order of the log, one on a line. It writes nothing, reads no more than it
+  help: `Prints messages of a store in log order, one per line. It writes nothing, reads no more than it
 prints (or searches), and may be used beside a running broker.
 
   rmq store dump DIR [options]
 
 ${describeOptions(options)}
-Fields with spaces or control characters are quoted as in JSON. With --json each line is a JSON object. What can't
-be read is told on the standard error output, and makes the exit status 1.
+Fields with spaces or control characters are quoted as in JSON. With --json each line is a JSON object. Read
+errors go to standard error and set the exit status to 1.
 `,
   async run(args, surroundings) {
     const { given, operands } = parseCommandLine(options, args, 1);
@@ -111,7 +109,7 @@ async function dump(
   return status;
 }
 
-/** Where a group stands in the topics that it consumes, or in one of them. @throws where it stands nowhere */
+/** A group's consumer offsets by topic and queue. @throws if it has none */
 function backlogOf(
   { reader, layout }: OpenedStore,
   group: string,
@@ -137,7 +135,7 @@ function wholeNumber(option: string, text: string): number {
   return value;
 }
 
-/** @throws UsageError for what is neither a place nor a time */
+/** @throws UsageError unless `text` is an offset or a time */
 function parseBound(
   option: string,
   text: string,

@@ -11,13 +11,12 @@ import { describeState, directoryOf, type OpenedStore, openStore, storeOptions }
 import { readTables } from "./tables.ts";
 
 const options = {
-  queues: { help: "Each queue and not only each topic; each queue of a group" },
+  queues: { help: "List each queue of topics and groups" },
   ...storeOptions,
 } as const;
 
 export const storeInfoCommand: Omit<Command, "summary"> = {
-  help:
-    `Tells what a store holds: files, messages, topics, groups and how far they are. It reads little and writes
+  help: `Summarizes a store: files, messages, topics, groups and their lag. It reads little and writes
 nothing, so it is quick on a large store, and safe beside a running broker.
 
   rmq store info DIR [options]
@@ -48,13 +47,13 @@ interface QueueFacts {
 interface GroupQueueFacts {
   queueId: number;
   offset: number;
-  /** Messages to come; null where the queue has no files. */
+  /** Null if the queue has no files. */
   lag: number | null;
 }
 
 type Facts = ReturnType<typeof gather>;
 
-/** What is told, as the JSON has it. */
+/** The `--json` report. */
 function gather(store: OpenedStore, overview: Overview, tables: StoredTables) {
   const { layout } = store;
   const { log } = layout;
@@ -139,7 +138,7 @@ function describe(facts: Facts, withQueues: boolean): string {
     `safe      ${describeCheckpoint(checkpoint)}`,
   ];
   if (facts.notLookedInto.length > 0) {
-    lines.push(`others    ${facts.notLookedInto.join(", ")} (not looked into)`);
+    lines.push(`others    ${facts.notLookedInto.join(", ")} (not inspected)`);
   }
   return `${lines.join("\n")}\n\n${topicTable(topics, withQueues)}${groupTable(groups, withQueues)}`;
 }
@@ -160,7 +159,6 @@ function describeIndex(files: Facts["index"]): string {
   }, ${entryCount === 0 ? "no messages" : `messages of ${times}`}`;
 }
 
-/** What the checkpoint says to be on the disk for sure. */
 function describeCheckpoint(checkpoint: Facts["checkpoint"]): string {
   if (checkpoint === null) return "no checkpoint: a start after a crash checks the whole log";
   const { physicMsgTimestampMs, logicsMsgTimestampMs, indexMsgTimestampMs } = checkpoint;
@@ -211,10 +209,10 @@ function groupTable(groups: Facts["groups"], withQueues: boolean): string {
   return `\n${formatTable(["group", "topic", { number: "queues" }, { number: "lag" }], rows)}`;
 }
 
-/** A column's heading, and whether it holds numbers, which stand to the right. */
+/** A heading; `{ number }` columns are right-aligned. */
 export type Column = string | { readonly number: string };
 
-/** An aligned table that reads well on a terminal and can be put into a ticket as it is (Markdown). */
+/** An aligned Markdown table, readable in a terminal and in a ticket. */
 export function formatTable(
   columns: readonly Column[],
   rows: readonly (readonly (string | number)[])[],

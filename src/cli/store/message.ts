@@ -6,7 +6,7 @@ import type { Found } from "../../store/inspect/select.ts";
 import { formatHost, readBody } from "../command/message_body.ts";
 import { asWord, formatTime, quote } from "../command/text.ts";
 
-/** What is known of a message, in the order in which it is printed. */
+/** A message's fields in output order. */
 function fieldsOf({ record, properties, defect }: Found) {
   return {
     physicalOffset: record.physicalOffset,
@@ -31,13 +31,13 @@ function fieldsOf({ record, properties, defect }: Found) {
   };
 }
 
-/** One JSON object; what a message does not have is left out. */
+/** Absent fields are omitted. */
 export function messageJson(found: Found, withBody: boolean): string {
   const properties = Object.fromEntries(found.properties);
   return JSON.stringify({ ...fieldsOf(found), properties, ...withBody && readBody(found.record) });
 }
 
-/** `name=value` pairs; what stands in a property of its own is not repeated among the others. */
+/** `name=value` pairs. Properties with their own field are not repeated. */
 export function messageLine(found: Found, withBody: boolean): string {
   const fields = fieldsOf(found);
   const parts = [

@@ -8,32 +8,30 @@ import type { StoreState } from "../../store/inspect/queue_check.ts";
 import { diskReader, type StoreReader } from "../../store/inspect/reader.ts";
 import type { Option } from "../command/args.ts";
 
-/** Options of all commands that look into a store. */
+/** Options shared by all store commands. */
 export const storeOptions = {
-  commitlog: { value: "DIR", help: "Where the log is, if not in DIR/commitlog (storePathCommitLog)" },
+  commitlog: { value: "DIR", help: "Log directory, if not DIR/commitlog (storePathCommitLog)" },
   json: { help: "JSON instead of text" },
   help: { short: "h", help: "Print this text" },
 } as const satisfies Record<string, Option>;
 
-/** A store that is looked at. */
 export interface OpenedStore {
   readonly reader: StoreReader;
   readonly layout: StoreLayout;
   readonly state: StoreState;
-  /** Who has it now; undefined for nobody. */
+  /** The process that holds the lock, if any. */
   readonly holder: LockHolder | undefined;
 }
 
-/** The directory that a command is about. @throws UsageError without one */
+/** @throws UsageError if the directory is missing from the command line */
 export function directoryOf(operands: readonly string[]): string {
   if (operands.length === 0) throw new UsageError("the directory of the store is missing.");
   return resolve(operands[0]);
 }
 
 /**
- * Sees which files there are and who has them. Nothing is changed.
- * @param options findings: gets what is wrong with the files' names and sizes. isOurs: we have the store's lock
- * @throws where there is no store
+ * Lists a store's files and finds its lock holder, without writing. @throws if there is no store
+ * @param options `findings` collects invalid names and sizes; `isOurs` if this process holds the lock
  */
 export async function openStore(
   directory: string,
@@ -48,7 +46,7 @@ export async function openStore(
   const hasLog = reader.stat(commitLogDirectory)?.kind === "directory";
   if (!hasLog && (commitlog !== undefined || layout.queues.length > 0)) {
     throw new Error(
-      `there is no log in ${commitLogDirectory}. If storePathCommitLog is set, tell it with --commitlog.`,
+      `there is no log in ${commitLogDirectory}. If storePathCommitLog is set, pass it with --commitlog.`,
     );
   }
   if (!hasLog && !reader.list(directory).includes("checkpoint")) {
@@ -58,7 +56,6 @@ export async function openStore(
   return { reader, layout, state, holder };
 }
 
-/** How the last process left the store, or who has it, as a sentence. */
 export function describeState({ state, holder, layout }: OpenedStore): string {
   switch (state) {
     case "in use":

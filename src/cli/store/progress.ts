@@ -5,7 +5,7 @@ import { formatBytes } from "../command/text.ts";
 /** How often the line on the terminal changes. */
 const INTERVAL_MS = 250;
 
-/** Something that takes its time: shown on a terminal, and ended when the process is asked to end. */
+/** Shows the progress of a long task on the terminal, and relays stop requests. */
 export class Progress {
   #what: string;
   #surroundings: Pick<Surroundings, "showProgress" | "stopRequested">;
@@ -23,7 +23,7 @@ export class Progress {
     return Date.now() - this.#startMs;
   }
 
-  /** @returns false when it is to end */
+  /** @returns false if the task should stop */
   report(doneBytes: number, totalBytes: number): boolean {
     const nowMs = Date.now();
     if (nowMs - this.#shownMs >= INTERVAL_MS && totalBytes > 0) {
@@ -36,7 +36,7 @@ export class Progress {
     return !this.#isStopped;
   }
 
-  /** Takes the line away. */
+  /** Clears the progress line. */
   end(): void {
     if (this.#shownMs > 0) this.#surroundings.showProgress?.("");
   }

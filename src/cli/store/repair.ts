@@ -28,35 +28,34 @@ export interface RepairOptions {
   readonly directory: string;
   readonly commitlog: string | undefined;
   readonly configFile: string | undefined;
-  /** All queues and the index, not only what is wrong. */
+  /** Rebuild everything, not only damaged parts. */
   readonly all: boolean;
-  /** Told as it goes on; absent: nothing is. */
+  /** Prints progress text. */
   readonly tell: (text: string) => void;
 }
 
-/** What was there, what was done, what is there now. */
 export interface Repaired {
   readonly before: Checked;
   readonly queues: readonly { topic: string; queueId: number }[];
-  /** Undefined where there was nothing to build, or where it was stopped before anything was changed. */
+  /** Undefined if nothing needed rebuilding or the repair was cancelled. */
   readonly rebuilt: Rebuilt | undefined;
   readonly after: Checked;
-  /** Whether what was replaced is kept, as something is still wrong with what took its place. */
+  /** Whether the replaced files are kept because the second check failed. */
   readonly isKept: boolean;
 }
 
-/** Checks, builds what is wrong, and checks again. The caller has the store's lock. @throws where it can't be done */
+/** Checks, rebuilds the damaged parts, and checks again. The caller holds the store's lock. */
 export async function repairStore(options: RepairOptions, surroundings: Surroundings): Promise<Repaired> {
   const { directory, commitlog, tell } = options;
   if (isInterrupted(diskReader(), directory)) {
     undoInterrupted(diskFiles, directory);
-    tell("A repair had not come to its end: what it had not replaced yet is in its place again.\n\n");
+    tell("A previous repair was interrupted; restored the files that it had not yet replaced.\n\n");
   }
   const before = await checkStore({ directory, commitlog, isOurs: true }, surroundings);
   tell(`${describeChecked(before)}\n`);
   const { verified, store } = before;
   const queues = verified.queues.filter((queue) => options.all ? queue.isExpected : queue.isWrong);
-  // Without a file nobody knows whether there is to be an index, and of which size.
+  // Without index files or a configuration, the index's size is unknown, and it may be disabled.
   const isIndexKnown = store.layout.index.length > 0 || options.configFile !== undefined;
   const isIndexWanted = verified.isIndexWrong || (options.all && isIndexKnown);
   if (verified.isStopped || (queues.length === 0 && !isIndexWanted)) {
@@ -109,24 +108,24 @@ export async function repairStore(options: RepairOptions, surroundings: Surround
   if (!isKept) forgetReplaced(diskFiles, directory);
   if (areWhole(after)) forgetNoted(diskFiles, directory);
   tell(describeChecked(after));
-  if (isKept) tell(`\nWhat was replaced is kept in ${rebuilt.keptIn}.\n`);
+  if (isKept) tell(`\nThe replaced files are kept in ${rebuilt.keptIn}.\n`);
   return { before, queues, rebuilt, after, isKept };
 }
 
-/** After an unclean stop a check passes over what the next start of a broker mends. */
+/** After an unclean shutdown the check ignores damage that recovery repairs. */
 function areWhole({ store, verified }: Checked): boolean {
   return store.state === "clean" && !verified.isStopped && !verified.queues.some((queue) => queue.isWrong);
 }
 
-/** Whoever keeps the log elsewhere may have an empty directory in its usual place: queues built from it hold nothing. */
+/** The real log is probably elsewhere; rebuilding from an empty one would erase the queues. */
 function emptyLog(directory: string): Error {
   return new Error(
-    `the log in ${directory} is empty, though the store was not. If storePathCommitLog is set, tell it with ` +
+    `the log in ${directory} is empty, though the store was not. If storePathCommitLog is set, pass it with ` +
       "--commitlog; if the log is lost, remove the queues and the index yourself. Nothing was changed.",
   );
 }
 
-/** What can't be told from the files, and must not be guessed: a broker would not start with it, or not find things. */
+/** For settings that must not be guessed: a wrong value would stop the broker or hide messages. */
 function unknown(what: string): Error {
   return new Error(
     `${what}: give the broker's configuration with --configFile (an empty file stands for the defaults). Nothing was ` +
@@ -134,7 +133,7 @@ function unknown(what: string): Error {
   );
 }
 
-/** Size of the files to be made: what the files say, if two of them agree; else what is configured. */
+/** The size of the existing files if two agree, or else the configured size. */
 function fileBytes(
   { store }: Checked,
   isBatched: boolean,
@@ -150,11 +149,11 @@ function fileBytes(
   const isTold = sizes.filter((size) => size === found).length > 1 && found % entryBytes === 0;
   if (isTold) return found;
   if (isConfigured || found === configured) return configured;
-  if (sizes.length === 0) throw unknown("there is no queue file to tell the size of others");
-  throw unknown(`a single queue file of ${found} bytes does not tell the size of others`);
+  if (sizes.length === 0) throw unknown("no queue file exists to infer the file size from");
+  throw unknown(`a single queue file of ${found} bytes is not enough to infer the file size`);
 }
 
-/** Numbers of slots and entries: what the files say; else what is configured. */
+/** The shape of the existing files, or else the configured shape. */
 function indexShape(
   { store, verified }: Checked,
   settings: BrokerSettings,
@@ -164,10 +163,10 @@ function indexShape(
   const configured = { slotCount: settings.indexHashSlotCount, entryCount: settings.indexEntryCount };
   const isLikely = store.layout.index.some(({ sizeBytes }) => sizeBytes === indexFileBytes(configured));
   if (isConfigured || isLikely) return configured;
-  throw unknown("no index file tells how many slots it has");
+  throw unknown("cannot infer the slot count from the index files");
 }
 
-/** Delays of the levels: as the entries that are there have them; else what is configured. */
+/** The delays inferred from existing entries, or else the configured delays. */
 function delayLevels(
   { verified }: Checked,
   built: readonly QueueCheck[],
@@ -182,7 +181,7 @@ function delayLevels(
   }
   const untold = built.find(({ topic, delayMs }) => topic === SCHEDULE_TOPIC && delayMs === undefined);
   if (untold === undefined || isConfigured) return levels;
-  throw unknown(`no entry tells how long messages of delay level ${untold.queueId + 1} wait`);
+  throw unknown(`cannot infer the delay of level ${untold.queueId + 1} from the queues`);
 }
 
 function describeRebuilt(queues: Repaired["queues"], rebuilt: Rebuilt): string {
@@ -198,6 +197,6 @@ function describeRebuilt(queues: Repaired["queues"], rebuilt: Rebuilt): string {
   }
   const leftOut = rebuilt.leftOutCount === 0
     ? ""
-    : ` ${counted(rebuilt.leftOutCount, "message")} with a place that can't be left out.`;
+    : ` ${counted(rebuilt.leftOutCount, "message")} with an invalid queue offset skipped.`;
   return `Built from the log: ${parts.join("; ")}.${leftOut}`;
 }

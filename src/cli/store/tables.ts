@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Reads the tables in a store's `config` as a broker would, without changing anything, and says what is wrong. */
+/** Reads and validates the tables in a store's `config` folder as a broker would, without writing. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { readJournal } from "../../broker/files/table_journal.ts";
@@ -21,10 +21,10 @@ import { Findings } from "../../store/inspect/findings.ts";
 import type { StoreReader } from "../../store/inspect/reader.ts";
 import type { StoredTables } from "../../store/inspect/verify.ts";
 
-/** Tables without the ending `.json`. */
+/** Tables without a `.json` extension. */
 const BARE_NAMES = ["timermetrics", "transactionMetrics"];
 
-/** @param findings gets what can't be read; nothing is said without it */
+/** @param findings collects unreadable tables */
 export function readTables(reader: StoreReader, directory: string, findings?: Findings): StoredTables {
   const config = join(directory, "config");
   const table = <T>(name: string, decode: (object: JsonObject) => T) => {
@@ -56,15 +56,11 @@ export function readTables(reader: StoreReader, directory: string, findings?: Fi
   };
 }
 
-/** A table is looked at so often, and so long apart, before it counts as broken. */
+/** Read attempts before a table counts as broken. */
 const LOOKS = 10;
 const LOOK_PAUSE_MS = 50;
 
-/**
- * The same for a store that a broker is at work in. Apache writes its tables in place: one that is empty or ends in the
- * middle may be whole a moment later.
- * @param pause waits so many milliseconds
- */
+/** `readTables` with retries, for a store in use: Apache rewrites tables in place, so they may be partial. */
 export async function readLiveTables(
   reader: StoreReader,
   directory: string,
@@ -80,14 +76,14 @@ export async function readLiveTables(
   return readTables(reader, directory, findings);
 }
 
-/** What of tables is there beside the known ones, with or without a backup. */
+/** The remaining tables, including those that exist only as a backup. */
 function otherTables(reader: StoreReader, config: string, known: readonly string[]): string[] {
   const names = reader.list(config).map((name) => name.replace(/\.bak$/, ""))
     .filter((name) => name.endsWith(".json") || BARE_NAMES.includes(name));
   return [...new Set(names)].filter((name) => !known.includes(name)).sort();
 }
 
-/** With what the file does not have yet; undefined where that can't be said. */
+/** Topics with the journal applied; undefined if either is unreadable. */
 function readTopics(
   reader: StoreReader,
   directory: string,
@@ -129,7 +125,7 @@ function valueOf<T>(outcome: Outcome<T>): T | undefined {
   return outcome.kind === "value" ? outcome.value : undefined;
 }
 
-/** What the file says, or its backup where brokers would take that. */
+/** Falls back to the backup as brokers do. */
 function readTable<T>(
   reader: StoreReader,
   path: string,

@@ -13,12 +13,12 @@ import { type Repaired, repairStore } from "./repair.ts";
 import process from "node:process";
 
 const options = {
-  repair: { help: "Build again from the log what is wrong of queues and index, then check again" },
-  all: { help: "With --repair: all queues and the index, wrong or not" },
+  repair: { help: "Rebuild damaged queues and index from the log, then check again" },
+  all: { help: "With --repair: rebuild all queues and the index" },
   configFile: {
     short: "c",
     value: "FILE",
-    help: "The broker's configuration, for --repair where the files do not tell their sizes",
+    help: "The broker's configuration, if --repair cannot infer the file sizes",
   },
   ...storeOptions,
 } as const;
@@ -32,8 +32,8 @@ wrong, 1 otherwise. Without --repair it writes nothing, and may be used beside a
   rmq store verify DIR [options]
 
 ${describeOptions(options)}
---repair never changes the log. It refuses while another process has the store, and keeps what it replaces in
-DIR/${REPAIR_DIRECTORY} until the second check has found the new files right.
+--repair never changes the log. It fails if the store is in use, and keeps the replaced files in
+DIR/${REPAIR_DIRECTORY} until the second check passes.
 `,
   async run(args, surroundings) {
     const { given, operands } = parseCommandLine(options, args, 1);
@@ -42,12 +42,12 @@ DIR/${REPAIR_DIRECTORY} until the second check has found the new files right.
     const directory = directoryOf(operands);
     const { commitlog, configFile, all } = given;
     if (!given.repair) {
-      if (all || configFile !== undefined) throw new UsageError("--all and --configFile go with --repair.");
+      if (all || configFile !== undefined) throw new UsageError("--all and --configFile require --repair.");
       const checked = await checkStore({ directory, commitlog, isOurs: false }, surroundings);
       print(given.json ? toJson(checkedFacts(checked)) : describeChecked(checked));
       return statusOf(checked);
     }
-    // Nothing is made in a directory that holds no store.
+    // Fail before creating any file if the directory holds no store.
     (await openStore(directory, commitlog)).reader.close();
     refuseRoot(directory);
     const lock = await takeLock(directory);
@@ -62,19 +62,16 @@ DIR/${REPAIR_DIRECTORY} until the second check has found the new files right.
   },
 };
 
-/**
- * What tells who ran the last broker: it makes the first of these anew each time. The checkpoint stays that of the first
- * one, also after the store has come to another user.
- */
+/** Files whose owner identifies the broker's user. `checkpoint` is last because it is never recreated. */
 const BROKERS_FILES = ["abort", "rmq/clean_stop.json", "checkpoint"];
 
-/** A broker of another user could not open queues and index that root has made. */
+/** A broker running as another user could not open files created by root. */
 function refuseRoot(directory: string): void {
   if (process.getuid?.() !== 0) return;
   const owner = BROKERS_FILES.map((name) => ownerOf(join(directory, name))).find((uid) => uid !== undefined);
   if (owner === undefined || owner === 0 || owner === ownerOfNew(directory)) return;
   throw new Error(
-    `${directory} belongs to the broker of user ${owner}, which could not open what root makes. Run this as that user: ` +
+    `${directory} belongs to the broker of user ${owner}, which could not open files created by root. Run this as that user: ` +
       `sudo -u '#${owner}' rmq store verify … --repair. Nothing was changed.`,
   );
 }
@@ -83,7 +80,7 @@ function ownerOf(path: string): number | undefined {
   return statSync(path, { throwIfNoEntry: false })?.uid;
 }
 
-/** Some file systems, as NFS with root_squash, give what root makes to another user: then the broker's is that one's, too. */
+/** On some file systems, such as NFS with root_squash, root's files belong to another user. */
 function ownerOfNew(directory: string): number | undefined {
   const made = mkdtempSync(join(directory, `${REPAIR_DIRECTORY}-`));
   try {

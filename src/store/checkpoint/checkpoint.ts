@@ -19,7 +19,7 @@ import type { Files, StoreFile } from "../files/files.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** Clocks may have been set back by so much. */
+/** How far the clock may have been set back. */
 const DAY_MS = 86_400_000;
 
 export class Checkpoint {
@@ -31,10 +31,7 @@ export class Checkpoint {
     this.#values = values;
   }
 
-  /**
-   * Opens or creates the file. Values that can't be, such as times to come, are taken as 0: recovery then looks
-   * at more of the log.
-   */
+  /** Opens or creates the file. Invalid values, such as future times, become 0, so recovery scans more. */
   static open(files: Files, path: string, clock: Clock): Checkpoint {
     const isThere = files.stat(path) !== undefined;
     const file = isThere ? files.open(path) : files.create(path, CHECKPOINT_FILE_BYTES);
@@ -47,11 +44,11 @@ export class Checkpoint {
         return values[name] < 0 || values[name] > max;
       });
       for (const name of invalid) {
-        logger.warn("{path}: {name} can't be {value}; taken as 0", { path, name, value: values[name] });
+        logger.warn("{path}: invalid {name} {value}; using 0", { path, name, value: values[name] });
         values[name] = 0;
       }
       const checkpoint = new Checkpoint(file, values);
-      // What is stored and built from now on has other times: who came after a death would take it for durable.
+      // Persist now: after a crash, a future time would make new data look durable.
       if (invalid.length > 0) checkpoint.#writeNow();
       return checkpoint;
     } catch (error) {
@@ -69,7 +66,7 @@ export class Checkpoint {
     this.#values = { ...this.#values, ...values };
   }
 
-  /** Says that queues may lack any message, so that who comes after a death makes them again. Durable on return. */
+  /** Marks all queues as suspect, so that crash recovery rebuilds them. Durable on return. */
   doubtQueues(): void {
     this.update({ logicsMsgTimestampMs: 0 });
     this.#writeNow();

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a clean stop leaves for the next start in `rmq/clean_stop.json`, so that it need not walk the last log
- * file to find the log's end. Apache knows nothing of this file: it may have had the directory since. So the
- * file is believed only if log, queues and checkpoint are as it says; in doubt the log is walked.
+ * `rmq/clean_stop.json` records a clean shutdown, so the next start need not scan for the end of the log.
+ * Apache ignores this file and may have used the store since, so the file is trusted only if log, queues and
+ * checkpoint match it.
  *
- * Queues are compared by the names of their topics' directories at once, and by their files when they are opened
- * (`QueueTable.takeAsLeft`). A broker that changes queues changes the log or the checkpoint as well.
+ * Topic directory names are compared at startup, and queue files when they are opened
+ * (`QueueTable.loadLazily`). A broker that changes queues also changes the log or the checkpoint.
  */
 import { Buffer } from "node:buffer";
 import { dirname } from "node:path";
@@ -30,9 +30,9 @@ import type { StoreDirectory } from "./store_directory.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** So much behind the log's end has to be zeros: whoever goes on there begins with its first byte. */
+/** Bytes after the end of the log that must be zero: any later append would have started there. */
 const ZERO_BYTES = 4096;
-/** After more, it is no longer told how queues were at that stop: what finds damage of theirs has mostly done so by then. */
+/** Past this many deletions the saved queue states are dropped; damage has usually been found by then. */
 const MAX_DELETED_TOPICS = 1000;
 
 export interface CleanStop extends QueueTotals {
@@ -42,20 +42,20 @@ export interface CleanStop extends QueueTotals {
   physicMsgTimestampMs: number;
   logicsMsgTimestampMs: number;
   indexMsgTimestampMs: number;
-  /** Absent where all queues have to be looked at. */
-  queues?: LeftQueues | undefined;
+  /** Absent if all queues must be checked. */
+  queues?: QueuesFingerprint | undefined;
 }
 
-/** What tells whether the queues are those of which `rmq/queues.json` tells. */
-export interface LeftQueues {
-  /** Of that file. */
+/** Fingerprint of the queues that `rmq/queues.json` describes. */
+export interface QueuesFingerprint {
+  /** Checksum of `rmq/queues.json`. */
   checksum: number;
   topicNamesChecksum: number;
   queueFileBytes: number;
   minPhysicalOffset: number;
-  /** When the checkpoint was written; every broker that ends writes it. Some copies keep no more than seconds. */
+  /** Modification time of the checkpoint, which every shutdown writes. Some copies keep only seconds. */
   checkpointSecond: number;
-  /** Topics that were deleted since: what that file tells of them counts no more. */
+  /** Topics deleted since; their saved states are ignored. */
   deletedTopics?: readonly string[];
 }
 
@@ -65,21 +65,20 @@ function writeCleanStop(files: Files, path: string, state: CleanStop): void {
   files.replace(path, new TextEncoder().encode(JSON.stringify(state)));
 }
 
-/** Of a store that is about to give its directory back. */
 export interface CleanEnd {
   files: Files;
   directory: StoreDirectory;
   log: Pick<CommitLog, "minOffset">;
   queues: QueueTable;
-  /** Off while queues may begin before the log does. */
-  queuesBeginRight: boolean;
+  /** False while queues may still point before the start of the log. */
+  queuesAreTrimmed: boolean;
   dispatcher: Pick<Dispatcher, "dispatchedOffset" | "lastRecordOffset">;
   checkpoint: Checkpoint;
 }
 
-/** Leaves a directory in which everything is durable to the next start. @throws where it can't be marked as clean */
-export function leaveCleanly(
-  { files, directory, log, queues, queuesBeginRight, dispatcher, checkpoint }: CleanEnd,
+/** Records a clean shutdown; all data must be durable. @throws if the directory cannot be marked clean */
+export function recordCleanStop(
+  { files, directory, log, queues, queuesAreTrimmed, dispatcher, checkpoint }: CleanEnd,
 ): void {
   const { dispatchedOffset: logEnd, lastRecordOffset } = dispatcher;
   const { physicMsgTimestampMs, logicsMsgTimestampMs, indexMsgTimestampMs } = checkpoint.values;
@@ -87,8 +86,8 @@ export function leaveCleanly(
   const { cleanStop } = directory;
   try {
     if (lastRecordOffset >= 0) {
-      const left = queuesBeginRight
-        ? leaveQueues(placesOfQueues(files, directory), queues, log.minOffset)
+      const left = queuesAreTrimmed
+        ? saveQueues(queuePaths(files, directory), queues, log.minOffset)
         : undefined;
       writeCleanStop(files, cleanStop, {
         logEnd,
@@ -107,27 +106,26 @@ export function leaveCleanly(
   directory.markClean();
 }
 
-/** Where what is left of queues is, and what may have changed them. */
-export interface LeftQueuesPlaces {
+export interface QueuePaths {
   files: Files;
   queueStates: string;
   consumeQueue: string;
   checkpoint: string;
 }
 
-export function placesOfQueues(
+export function queuePaths(
   files: Files,
   { queueStates, consumeQueue, checkpoint }: StoreDirectory,
-): LeftQueuesPlaces {
+): QueuePaths {
   return { files, queueStates, consumeQueue, checkpoint };
 }
 
-/** Writes down the queues, durably, for the clean stop that is written next. */
-function leaveQueues(
-  places: LeftQueuesPlaces,
+/** Saves the queue states durably, before the clean stop that refers to them. */
+function saveQueues(
+  places: QueuePaths,
   queues: QueueTable,
   minPhysicalOffset: number,
-): LeftQueues | undefined {
+): QueuesFingerprint | undefined {
   const { files, queueStates } = places;
   if (queues.hasExtensions || !queues.areAsOf(minPhysicalOffset)) return undefined;
   makeDurableDirectory(files, dirname(queueStates));
@@ -135,10 +133,10 @@ function leaveQueues(
   return { checksum, queueFileBytes: queues.fileBytes, minPhysicalOffset, ...marksOf(places) };
 }
 
-/** What was left of the queues; undefined where something may have changed them, or nobody knows. */
-export function leftQueues(
-  left: LeftQueues | undefined,
-  places: LeftQueuesPlaces,
+/** The saved queue states; undefined if there are none or the queues may have changed. */
+export function savedQueues(
+  left: QueuesFingerprint | undefined,
+  places: QueuePaths,
   queues: QueueTable,
   minPhysicalOffset: number,
 ): Map<string, QueueStates> | undefined {
@@ -149,10 +147,12 @@ export function leftQueues(
   return isSame ? statesAtStop(left, places) : undefined;
 }
 
-/** The same, whatever has happened since: queues have not become shorter by it, unless their topics were deleted. */
+/**
+ * The saved queue states, even if outdated. They are lower bounds: only deleting a topic shortens a queue.
+ */
 export function statesAtStop(
-  left: LeftQueues | undefined,
-  { files, queueStates }: LeftQueuesPlaces,
+  left: QueuesFingerprint | undefined,
+  { files, queueStates }: QueuePaths,
 ): Map<string, QueueStates> | undefined {
   const states = left && readQueueStates(files, queueStates, left.checksum);
   for (const topic of left?.deletedTopics ?? []) states?.delete(topic);
@@ -160,10 +160,10 @@ export function statesAtStop(
 }
 
 /**
- * To be called before a topic is deleted: if it were made again and the process died, it would seem to have lost these
- * queues, and get the messages of its former life. Durable on return, or told.
+ * Call before deleting a topic. Otherwise, if it is recreated and the broker crashes, recovery would take its
+ * queues for lost and restore the old messages. Durable on return; a failure is logged.
  */
-export function forgetLeftQueues(files: Files, { cleanStop }: StoreDirectory, topic: string): void {
+export function forgetSavedQueues(files: Files, { cleanStop }: StoreDirectory, topic: string): void {
   try {
     const last = readCleanStop(files, cleanStop);
     if (last?.queues === undefined) return;
@@ -173,28 +173,28 @@ export function forgetLeftQueues(files: Files, { cleanStop }: StoreDirectory, to
     const isKnown = deletedTopics.length < MAX_DELETED_TOPICS;
     writeCleanStop(files, cleanStop, { ...last, queues: isKnown ? queues : undefined });
   } catch (error) {
-    logger.warn("after a crash, {topic} may have the messages again that it has now: {error}", {
+    logger.warn("after a crash, the deleted messages of {topic} may reappear: {error}", {
       topic,
       error,
     });
   }
 }
 
-function marksOf({ files, consumeQueue, checkpoint }: LeftQueuesPlaces) {
+function marksOf({ files, consumeQueue, checkpoint }: QueuePaths) {
   return {
     topicNamesChecksum: namesChecksum(files.list(consumeQueue)),
     checkpointSecond: Math.floor((files.stat(checkpoint)?.modifiedMs ?? 0) / 1000),
   };
 }
 
-/** Undefined where there is none, or none that can be read. */
+/** Undefined if the file is missing or unreadable. */
 export function readCleanStop(files: Files, path: string): CleanStop | undefined {
   if (files.stat(path)?.kind !== "file") return undefined;
   try {
     const state = JSON.parse(new TextDecoder().decode(files.read(path)));
     const isWhole = NAMES.every((name) => Number.isSafeInteger(state?.[name]) && state[name] >= 0);
-    if (isWhole) return isLeftQueues(state.queues) ? state : { ...state, queues: undefined };
-    logger.warn("{path} is not as it was written; ignored", { path });
+    if (isWhole) return isFingerprint(state.queues) ? state : { ...state, queues: undefined };
+    logger.warn("{path} is corrupt; ignored", { path });
   } catch (error) {
     logger.warn("{path} can't be read; ignored: {error}", { path, error });
   }
@@ -211,13 +211,13 @@ const NAMES: readonly Exclude<keyof CleanStop, "queues">[] = [
   "indexMsgTimestampMs",
 ];
 
-function isLeftQueues(queues: LeftQueues | undefined): boolean {
+function isFingerprint(queues: QueuesFingerprint | undefined): boolean {
   return queues !== undefined && queues !== null &&
-    LEFT_NAMES.every((name) => Number.isSafeInteger(queues[name])) &&
+    FINGERPRINT_NAMES.every((name) => Number.isSafeInteger(queues[name])) &&
     (queues.deletedTopics === undefined || Array.isArray(queues.deletedTopics));
 }
 
-const LEFT_NAMES: readonly (keyof LeftQueues)[] = [
+const FINGERPRINT_NAMES: readonly (keyof QueuesFingerprint)[] = [
   "checksum",
   "topicNamesChecksum",
   "queueFileBytes",
@@ -225,11 +225,7 @@ const LEFT_NAMES: readonly (keyof LeftQueues)[] = [
   "checkpointSecond",
 ];
 
-/**
- * Whether the store is as it was left.
- * @param totals of the queues, as they are or as they are taken to be
- * @returns the store time of the last message; undefined where anything is different
- */
+/** Returns the store time of the last message, or undefined if the store changed since the shutdown. */
 export function confirmCleanStop(
   state: CleanStop,
   log: SegmentFiles,
@@ -240,7 +236,7 @@ export function confirmCleanStop(
   return isSame ? confirmLog(state, log, checkpoint) : undefined;
 }
 
-/** The same of log and checkpoint alone. Before that is known, no queue may be held against the log's end. */
+/** Like `confirmCleanStop`, for log and checkpoint only. Must pass before queues are cut to `logEnd`. */
 export function confirmLog(state: CleanStop, log: SegmentFiles, { values }: Checkpoint): number | undefined {
   const isSame = state.physicMsgTimestampMs === values.physicMsgTimestampMs &&
     state.logicsMsgTimestampMs === values.logicsMsgTimestampMs &&
@@ -254,7 +250,7 @@ export function confirmLog(state: CleanStop, log: SegmentFiles, { values }: Chec
   return lastEnd === logEnd || isFilled(log, lastEnd, logEnd) ? last.storeTimestampMs : undefined;
 }
 
-/** Whether nothing but what fills the end of a file is between two places, as a crash at that moment leaves it. */
+/** Whether the range holds only an end-of-file filler, as after a crash during a file roll. */
 function isFilled(log: SegmentFiles, from: number, to: number): boolean {
   const bytes = Buffer.alloc(BLANK_BYTES);
   return from + log.bytesToFileEnd(from) === to && log.read(bytes, from) === bytes.length &&

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Writes what is derived from the log (queues, index), makes it durable now and then, and says in the checkpoint
- * and beside it how far that is: recovery after a crash begins there, so under load it is done more often.
+ * Writes the data derived from the log (queues, index), syncs it periodically, and records the progress in
+ * the checkpoint and the durable mark. Crash recovery starts there, so syncs are more frequent under load.
  *
- * A queue that can't be written keeps its entries in memory, and is tried again. One that can't be synced may
- * have lost what the kernel held for written: from then on the checkpoint stays as it is until a restart, which
- * makes everything behind it again of the log.
+ * A failed write keeps the entries in memory and is retried. A failed sync may have lost written pages, so
+ * the checkpoint stops advancing until a restart rebuilds the rest from the log.
  */
 import { setImmediate } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
@@ -23,27 +22,27 @@ import type { DurableMark, DurableMarkFile } from "./durable_mark.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** A crash leaves little more than so much of the log to be walked. */
+/** Sync early after this much log, to bound crash recovery. */
 const UNSETTLED_BYTES = 256 << 20;
-/** Unless that took longer than this part of the time: syncing many thousands of queues does. */
+/** Maximum share of time for early syncs, which are slow with thousands of queues. */
 const MAX_BUSY_RATIO = 0.1;
-/** Whatever is unsettled, making it durable takes no more than this part of the time. */
+/** Maximum share of time for scheduled syncs. */
 const MAX_THOROUGH_RATIO = 0.5;
-/** Writing queues takes no more than this part of the time: with ten thousands of them, entries wait for more. */
+/** Maximum share of time for queue writes; with many queues, entries stay buffered longer. */
 const MAX_WRITING_RATIO = 0.15;
-/** While others are made durable they are looked at so often. */
+/** Interval of queue writes during a long sync. */
 const WRITE_INTERVAL_MS = 1000;
-/** Files of queues that are made at the same time: each may wait for the disk for milliseconds. */
+/** Queue files created concurrently: each may wait milliseconds for the disk. */
 const PARALLEL_FILES = 8;
-/** Between two of these: where the disk is fast they are not to take a whole processor. */
+/** Pause between file creations, so that a fast disk does not occupy a whole core. */
 const FILE_PAUSE_MS = 2;
-/** Syncs under way at once: the system makes several durable in one go, but others wait for the disk, too. */
+/** Concurrent syncs: the kernel batches them, but they compete with other I/O. */
 const PARALLEL_SYNCS = 4;
 const PARALLEL_SYNCS_AT_END = 16;
-/** When the store is closed, so many queues are made durable by one call; nobody is left whom it could hold up. */
+/** From this many queues, shutdown syncs the whole file system at once; no client is left to be delayed. */
 const MANY_QUEUES = 256;
 
-/** Queues may fail to be written in so many rounds before nothing is taken any more. [RMQ ConsumeQueue: 30 tries] */
+/** Failed write rounds before appends are rejected. [RMQ ConsumeQueue: 30 tries] */
 export const MAX_FAILED_ROUNDS = 30;
 
 export interface DerivedFlusherOptions {
@@ -53,10 +52,10 @@ export interface DerivedFlusherOptions {
   flusher: LogFlusher;
   index: Pick<MessageIndex, "flush" | "hurry" | "lastUpdatePhysicalOffset"> | undefined;
   checkpoint: Checkpoint;
-  placeFile: DurableMarkFile;
-  /** Makes durable all that was written of queues; false where the system has no such call. */
+  markFile: DurableMarkFile;
+  /** Syncs all queue files at once; false if the platform has no such call. */
   syncFileSystem: () => Promise<boolean>;
-  /** Of all queues; undefined where nobody knows what the disk has of them. */
+  /** Totals of all queues; undefined if their state on disk is unknown. */
   totals: () => QueueTotals | undefined;
   /** Queues that have entries in memory. */
   dirty: Set<AnyQueue>;
@@ -70,17 +69,20 @@ export class DerivedFlusher {
   #lastThoroughMs: number;
   /** How long the last thorough flush took. */
   #thoroughMs = 0;
-  /** When queues were written last, and how long the loop was kept from others by it. */
+  /** When queues were last written, and how long that blocked the event loop. */
   #lastWriteMs = -Infinity;
   #writingMs = 0;
   #isHurried = false;
-  /** What goes on after pauses of now. */
+  /** Callbacks that end the current pauses. */
   #pauses = new SmallSet<() => void>();
   #durableOffset: number;
   #failedRounds = 0;
   #isFull = false;
   #syncFailure: unknown;
-  /** Whether queues were deleted since the last place: without a new one a crash brings their last messages back. */
+  /**
+   * Whether queues were deleted since the last mark. Without a new mark, a crash restores their last
+   * messages.
+   */
   #isUnsettled = false;
 
   constructor(options: DerivedFlusherOptions) {
@@ -89,7 +91,9 @@ export class DerivedFlusher {
     this.#durableOffset = options.settledOffset;
   }
 
-  /** Before this offset of the log queues are durable. The checkpoint may say so later: it waits for the index, too. */
+  /**
+   * Log offset up to which queues are durable. The checkpoint may lag, because it also waits for the index.
+   */
   get durableOffset(): number {
     return this.#durableOffset;
   }
@@ -99,26 +103,26 @@ export class DerivedFlusher {
     return this.#failedRounds;
   }
 
-  /** Whether queues have not been written for long because the disk has no room. */
+  /** Whether queue writes keep failing because the disk is full. */
   get needsRoom(): boolean {
     return this.#isFull && this.#failedRounds >= MAX_FAILED_ROUNDS;
   }
 
-  /** Whether queues have not been made durable for long, or can't be any more. */
+  /** Whether queue writes keep failing, or a sync has failed. */
   get isStuck(): boolean {
     return this.#failedRounds >= MAX_FAILED_ROUNDS || this.#syncFailure !== undefined;
   }
 
-  /** The store is to be closed, and waits for a flush that is under way: it ends soon, maybe unfinished. */
+  /** Called on close: makes a running flush end soon, possibly unfinished. */
   hurry(): void {
     this.#isHurried = true;
     this.#options.index?.hurry();
     this.#endPauses();
   }
 
-  /** Forgets queues that are deleted, or are to be. */
+  /** Stops tracking queues that are being deleted. */
   forget(queues: Iterable<AnyQueue>): void {
-    this.#options.placeFile.forget();
+    this.#options.markFile.forget();
     this.#isUnsettled = true;
     for (const queue of queues) {
       this.#options.dirty.delete(queue);
@@ -126,9 +130,9 @@ export class DerivedFlusher {
     }
   }
 
-  /** Writes queues; now and then, or when asked, everything is made durable. @throws what the disk says */
+  /** Writes queues, and syncs everything if that is due or requested. @throws I/O errors */
   async flush(thoroughly = false): Promise<void> {
-    const { clock, dispatcher, thoroughIntervalMs, index, flusher, checkpoint, placeFile } = this.#options;
+    const { clock, dispatcher, thoroughIntervalMs, index, flusher, checkpoint, markFile } = this.#options;
     const nowMs = clock.monotonicMs();
     const { dispatchedOffset, dispatchedTimestampMs, lastRecordOffset } = dispatcher;
     const passedMs = nowMs - this.#lastThoroughMs;
@@ -137,11 +141,11 @@ export class DerivedFlusher {
     const isDue = (passedMs >= thoroughIntervalMs || this.#isUnsettled) &&
       this.#thoroughMs <= passedMs * MAX_THOROUGH_RATIO;
     const isThorough = thoroughly || isFarBehind || isDue;
-    placeFile.forgetStale();
+    markFile.forgetStale();
     if (!isThorough && this.#isTooSoon() && this.#failedRounds === 0) return;
     const indexEnd = index?.lastUpdatePhysicalOffset ?? 0;
     const totals = isThorough ? this.#options.totals() : undefined;
-    const { forgetCount } = placeFile;
+    const { forgetCount } = markFile;
     await this.#writeQueues();
     if (!isThorough) return;
     this.#lastThoroughMs = nowMs;
@@ -155,25 +159,25 @@ export class DerivedFlusher {
       physicMsgTimestampMs: dispatchedTimestampMs,
       logicsMsgTimestampMs: dispatchedTimestampMs,
     };
-    if (totals !== undefined && lastRecordOffset >= 0 && forgetCount === placeFile.forgetCount) {
-      await this.#writePlace({ ...totals, ...times, lastRecordOffset, indexEnd });
+    if (totals !== undefined && lastRecordOffset >= 0 && forgetCount === markFile.forgetCount) {
+      await this.#writeMark({ ...totals, ...times, lastRecordOffset, indexEnd });
     }
     checkpoint.update({ ...times, confirmPhysicalOffset: dispatchedOffset });
     await checkpoint.flush();
-    if (forgetCount === placeFile.forgetCount) this.#isUnsettled = false;
+    if (forgetCount === markFile.forgetCount) this.#isUnsettled = false;
     this.#thoroughMs = clock.monotonicMs() - nowMs;
   }
 
-  /** Without the place the next recovery walks more, no more than that. */
-  async #writePlace(place: DurableMark): Promise<void> {
+  /** A missing mark only makes the next recovery slower. */
+  async #writeMark(place: DurableMark): Promise<void> {
     try {
-      await this.#options.placeFile.write(place);
+      await this.#options.markFile.write(place);
     } catch (error) {
-      logger.warn("after a crash now, recovery takes longer: {error}", { error });
+      logger.warn("cannot write the durable mark; crash recovery will take longer: {error}", { error });
     }
   }
 
-  /** One queue's trouble must not keep others from the disk. */
+  /** One failing queue must not keep the rest from being written. */
   async #writeQueues(): Promise<void> {
     const { clock, dirty } = this.#options;
     const failures: unknown[] = [];
@@ -201,7 +205,7 @@ export class DerivedFlusher {
     }
   }
 
-  /** Making a file may have to wait for the disk, and nobody else is to wait with it. */
+  /** Creates files asynchronously, because creation may block on the disk. */
   async #makeFiles(lacking: AnyQueue[], failures: unknown[]): Promise<void> {
     for (let queue = lacking.pop(); queue !== undefined; queue = lacking.pop()) {
       try {
@@ -214,7 +218,7 @@ export class DerivedFlusher {
     }
   }
 
-  /** Leaves the loop to others, unless the store is to be closed. */
+  /** Yields to the event loop; the pause is cut short on close. */
   #pauseFor(ms: number): Promise<void> {
     if (this.#isHurried) return setImmediate();
     return new Promise((resolve) => {
@@ -232,7 +236,7 @@ export class DerivedFlusher {
     for (const goOn of this.#pauses) goOn();
   }
 
-  /** Queues go on being written while others are made durable: with ten thousands of them that takes minutes. */
+  /** Keeps writing queues during a sync, which takes minutes with tens of thousands of queues. */
   async #writeUntil(work: Promise<unknown>): Promise<void> {
     let isOver = false;
     const over = work.finally(() => {
@@ -241,7 +245,7 @@ export class DerivedFlusher {
     });
     while (!isOver && !this.#isHurried) {
       await Promise.race([over, this.#pauseFor(WRITE_INTERVAL_MS)]);
-      // What could not be written is tried again, and told, by the next flush.
+      // The next flush retries and reports failed writes.
       if (!isOver && !this.#isTooSoon()) await this.#writeQueues().catch(() => {});
     }
     await over;
@@ -252,7 +256,7 @@ export class DerivedFlusher {
     return this.#writingMs > passedMs * MAX_WRITING_RATIO;
   }
 
-  /** @returns false where it was not finished */
+  /** @returns false if it was not finished */
   async #syncQueues(isEnd: boolean): Promise<boolean> {
     if (this.#syncFailure !== undefined) throw this.#syncFailure;
     if (isEnd && this.#unsynced.size >= MANY_QUEUES && await this.#syncFileSystem()) return true;
@@ -277,7 +281,7 @@ export class DerivedFlusher {
     return queues.length === 0;
   }
 
-  /** @throws what the disk says; then it is not known what is durable */
+  /** @throws I/O errors, after which it is unknown what is durable */
   async #syncFileSystem(): Promise<boolean> {
     try {
       if (!await this.#options.syncFileSystem()) return false;

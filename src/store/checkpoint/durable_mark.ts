@@ -1,18 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Up to which message log, queues and index were durable when the checkpoint was written last, kept in
- * `rmq/settled`: recovery after a crash begins behind that message, however large the store is. The checkpoint
- * itself tells a time only, of which no one knows where it is in the log.
+ * `rmq/settled` marks the last message that was durable in log, queues and index when the checkpoint was
+ * written. Crash recovery starts after that message; the checkpoint itself holds only times, not offsets.
  *
- * Apache knows nothing of this file: it may have had the directory since. So a place is believed only if the
- * checkpoint is the one that was written with it, and log, queues and index have what they had; in doubt more of
- * the log is walked.
+ * Apache ignores this file and may have used the store since. A mark is therefore trusted only if it matches
+ * the checkpoint, log, queues and index; otherwise recovery scans more of the log.
  *
- * ```
- * two slots of 4096 bytes, written by turns: a line of JSON { place, crc } and zeros
- * ```
- * A slot lies within one sector, and the older one stays whole while the other is written: after a crash between
- * place and checkpoint, the older place fits the checkpoint.
+ * The file has two slots of 4096 bytes, written alternately: a JSON line `{ place, crc }`, padded with zeros.
+ * The line fits in one sector. After a crash between mark and checkpoint, the older mark still matches.
  */
 import { Buffer } from "node:buffer";
 import { dirname } from "node:path";
@@ -30,11 +25,11 @@ const logger = getLogger(["rmq", "store"]);
 const SLOT_BYTES = 4096;
 
 export interface DurableMark extends QueueTotals {
-  /** Where the last message begins that is durable everywhere. */
+  /** Offset of the last message that is durable everywhere. */
   lastRecordOffset: number;
-  /** Where the last message begins that the index knows; 0 without any. */
+  /** Offset of the last indexed message; 0 if none. */
   indexEnd: number;
-  /** What the checkpoint says that is written with it. */
+  /** The values of the checkpoint written with this mark. */
   physicMsgTimestampMs: number;
   logicsMsgTimestampMs: number;
 }
@@ -48,16 +43,16 @@ const NAMES: readonly (keyof DurableMark)[] = [
   "logicsMsgTimestampMs",
 ];
 
-/** Writes places; the file is made when the first one is. */
+/** The file is created by the first write. */
 export class DurableMarkFile {
   #files: Files;
   #path: string;
   #file: StoreFile | undefined;
   #slot = 0;
   #forgetCount = 0;
-  /** Whether there is no place since `forget`. */
+  /** Whether no mark was written since `forget`. */
   #isForgotten = false;
-  /** Whether there may be places that should have been forgotten. */
+  /** Whether `forget` failed, so that invalid marks may remain. */
   #isStale = false;
 
   constructor(files: Files, path: string) {
@@ -65,14 +60,14 @@ export class DurableMarkFile {
     this.#path = path;
   }
 
-  /** How often places were forgotten. What was counted of queues before that is no place any more. */
+  /** Number of `forget` calls. Queue totals taken before a call must not be written as a mark. */
   get forgetCount(): number {
     return this.#forgetCount;
   }
 
-  /** Durable when the promise resolves. @throws what the disk says; then one of the two places may be lost */
+  /** Durable when the promise resolves. @throws I/O errors; one of the two marks may then be lost */
   async write(place: DurableMark): Promise<void> {
-    // Beside a wrong one, recovery might take that.
+    // Recovery might pick the stale mark in the other slot.
     if (this.#isStale) return;
     this.#file ??= this.#open();
     this.#isForgotten = false;
@@ -84,8 +79,8 @@ export class DurableMarkFile {
   }
 
   /**
-   * To be called before queues become others than the last places say, by other ways than new messages: that would
-   * look like damage. Durable on return, or told. Until the next place is written, recovery walks more.
+   * Erases the marks. Call before queues change other than by appending, which would look like damage.
+   * Durable on return; a failure is logged. Recovery scans more until the next mark is written.
    */
   forget(): void {
     this.#forgetCount++;
@@ -96,7 +91,7 @@ export class DurableMarkFile {
       this.#isStale = false;
     } catch (error) {
       if (!this.#isStale) {
-        logger.warn("{path} can't be written; after a crash now, recovery may take much longer: {error}", {
+        logger.warn("{path} can't be written; crash recovery may take much longer: {error}", {
           path: this.#path,
           error,
         });
@@ -105,7 +100,7 @@ export class DurableMarkFile {
     }
   }
 
-  /** Tries once more to forget what could not be forgotten. */
+  /** Retries a failed `forget`. */
   forgetStale(): void {
     if (this.#isStale) this.forget();
   }
@@ -122,7 +117,7 @@ export class DurableMarkFile {
     this.#file = undefined;
   }
 
-  /** The slot that is written first is the one that the checkpoint on disk has the least use for. */
+  /** The older slot is overwritten first: the checkpoint on disk most likely matches the newer one. */
   #open(): StoreFile {
     const directory = dirname(this.#path);
     makeDurableDirectory(this.#files, directory);
@@ -144,17 +139,14 @@ export class DurableMarkFile {
   }
 }
 
-/** The places that can be read, in no order. */
+/** The readable marks, in no particular order. */
 export function readDurableMarks(files: Files, path: string): DurableMark[] {
   if (files.stat(path)?.kind !== "file") return [];
   return slotsOf(files.read(path)).filter((place) => place !== undefined);
 }
 
-/**
- * The message behind which recovery may begin, as far as log and checkpoint tell. What the place says of queues
- * and index is to be compared when these are recovered.
- */
-export function placeOf(
+/** The mark that matches log and checkpoint. The caller must still compare it with queues and index. */
+export function matchingMark(
   places: readonly DurableMark[],
   log: SegmentFiles,
   checkpoint: Checkpoint,
@@ -167,12 +159,12 @@ export function placeOf(
   return { place, endOffset, storeTimestampMs: last.storeTimestampMs };
 }
 
-/** Where the last message begins that had been durable when the checkpoint was written; -1 where nobody knows. */
-export function settledRecordOf(places: readonly DurableMark[], checkpoint: Checkpoint): number {
+/** Offset of the last message that was durable at the checkpoint; -1 if unknown. */
+export function durableRecordOf(places: readonly DurableMark[], checkpoint: Checkpoint): number {
   return fitting(places, checkpoint)?.lastRecordOffset ?? -1;
 }
 
-/** The further one where both do: after the clock was set back, messages of hours have one store time. */
+/** If both marks match, the later one: after the clock is set back, many messages share one store time. */
 function fitting(places: readonly DurableMark[], { values }: Checkpoint): DurableMark | undefined {
   const { physicMsgTimestampMs, logicsMsgTimestampMs } = values;
   return places.filter((place) =>

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a store of Apache may hold beyond what we serve. Where messages or metadata would be missed without a
- * word, the store is refused; where something only waits for Apache to come back, the operator is told.
+ * Detects Apache features in a store that rmq does not support. The store is rejected if messages or metadata
+ * would silently go missing; data that is merely unused causes a warning.
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
@@ -10,7 +10,7 @@ import { StoreCorruptError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** A name may end with `*`; a directory counts if there is something in it. */
+/** A name may end with `*`. Empty directories do not count. */
 type Content = readonly (readonly [path: string, what: string])[];
 
 const REFUSED: Content = [
@@ -36,11 +36,14 @@ const LEFT_ALONE: Content = [
     "config/lmqConsumerOffset.json",
     "consumer offsets are read from this file if enableLmq is set, and otherwise from consumerOffset.json",
   ],
-  ["epochFileCheckpoint", "the broker was under a controller, which is not asked any more who is the master"],
+  [
+    "epochFileCheckpoint",
+    "the broker ran in controller mode; rmq does not ask the controller for the master",
+  ],
 ];
 
-/** @throws StoreCorruptError for the first thing that can't be served; nothing was changed */
-export function refuseWhatIsNotBuilt(files: Files, directory: string): void {
+/** @throws StoreCorruptError for the first unsupported feature; changes nothing */
+export function rejectUnsupported(files: Files, directory: string): void {
   for (const [path, what] of REFUSED) {
     const found = find(files, directory, path);
     if (found === undefined) continue;
@@ -51,8 +54,7 @@ export function refuseWhatIsNotBuilt(files: Files, directory: string): void {
   }
 }
 
-/** Tells the operator what rests until an Apache broker has the store again. */
-export function warnOfWhatIsLeftAlone(files: Files, directory: string): void {
+export function warnOfUnusedData(files: Files, directory: string): void {
   for (const [path, what] of LEFT_ALONE) {
     const found = find(files, directory, path);
     if (found !== undefined) logger.warn("{path}: {what}", { path: found, what });

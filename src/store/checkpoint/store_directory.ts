@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The directory of one broker's store: where things are, whether it may be used, and how it was left.
+ * A store's directory: its paths, its lock, and how it was last shut down.
  *
- * `lock` is locked while a process has the store, `abort` exists while one runs and is left behind by one that
- * did not stop properly. (`abort.bak` means nothing: Apache always leaves it.) [RMQ StorePathConfigHelper]
- * `abort` holds the process id, and after a sync that failed, from where on the log may not be on the disk.
+ * `abort` exists while a broker runs and remains after a crash. (Apache always leaves `abort.bak`, which
+ * means nothing.) It holds the process id and, after a failed sync, the first log offset that may not be on
+ * disk.
  *
- * An Apache broker that is started on the directory by mistake takes `abort` away before it finds the lock. So
- * `rmq/in_use` says the same for us, and `abort` is put back. One that has had the lock since we were killed has written
- * into its file: then `abort` alone tells how the store was left.
+ * An Apache broker started here by mistake removes `abort` before it checks `lock`. So `rmq/in_use`
+ * duplicates the marker, and `abort` is restored. If `lock` is newer than `rmq/in_use`, another broker has
+ * run since, and only `abort` counts. [RMQ StorePathConfigHelper]
  */
 import { statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -18,7 +18,7 @@ import { type FileLock, FileLockedError, lockFile } from "../../base/runtime/fil
 import type { Files } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
 import { finishExchange } from "../index/index_exchange.ts";
-import { refuseWhatIsNotBuilt, warnOfWhatIsLeftAlone } from "./store_contents.ts";
+import { rejectUnsupported, warnOfUnusedData } from "./store_contents.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -30,29 +30,23 @@ export interface StoreDirectoryOptions {
 
 export class StoreDirectory {
   readonly path: string;
-  /** Whether the last process that had the store stopped properly. */
+  /** Whether the last broker, rmq or Apache, shut down cleanly. */
   readonly wasStoppedCleanly: boolean;
   /**
-   * Whether the last process of ours did, too, if another broker has had the store since: that knows nothing of what only we
-   * keep, nor of messages that a power cut has taken from the log's end.
+   * Whether the last rmq broker also shut down cleanly. An Apache broker that ran in between repairs neither
+   * rmq's own files nor their references to messages lost in a power failure.
    */
   readonly wasLeftCleanly: boolean;
-  /** Whether queues are being built that had been taken for whole, so that the store is not as it was left. */
+  /** Whether recovery has started to rebuild queues that were considered complete. */
   isBuildingQueues = false;
-  /**
-   * From here on the log may be in the page cache only, where it looks as if it were durable: a process could
-   * not sync it.
-   */
+  /** After a failed sync: the log offset from which data may be only in the page cache, yet look durable. */
   #doubtfulFrom: number | undefined;
   #files: Files;
   #lock: FileLock | undefined;
-  /** That of the store in whose directory the log is, if that is another one. */
+  /** Lock of another store whose directory contains this store's log. */
   #logLock: FileLock | undefined;
 
-  /**
-   * Takes the directory for this process, and marks it as in use.
-   * @throws an error with a sentence when another process has it, or when it holds what can't be served
-   */
+  /** Locks the directory and marks it as in use. @throws if it is locked or holds unsupported data */
   static async take(options: StoreDirectoryOptions): Promise<StoreDirectory> {
     const { files, storeDirectory } = options;
     const logLock = files.isOnDisk ? await lockLogOfOther(options) : undefined;
@@ -62,8 +56,8 @@ export class StoreDirectory {
       const lockPath = join(storeDirectory, "lock");
       const lastLockedMs = files.stat(lockPath)?.modifiedMs;
       lock = files.isOnDisk ? await lockFile(lockPath) : undefined;
-      refuseWhatIsNotBuilt(files, storeDirectory);
-      warnOfWhatIsLeftAlone(files, storeDirectory);
+      rejectUnsupported(files, storeDirectory);
+      warnOfUnusedData(files, storeDirectory);
       return new StoreDirectory(options, { lock, logLock }, lastLockedMs);
     } catch (error) {
       lock?.release();
@@ -100,7 +94,7 @@ export class StoreDirectory {
     return join(this.path, "consumequeue");
   }
 
-  /** There once a topic keeps inner batches. */
+  /** Exists once a topic keeps inner batches. */
   get batchConsumeQueue(): string {
     return join(this.path, "batchconsumequeue");
   }
@@ -117,28 +111,26 @@ export class StoreDirectory {
     return join(this.path, "checkpoint");
   }
 
-  /** Ours, outside of the directories where Apache minds files that it does not know. */
+  /** rmq's own files are in `rmq/`, because Apache rejects unknown files in its directories. */
   get cleanStop(): string {
     return join(this.path, "rmq", "clean_stop.json");
   }
 
-  /** Ours: where each queue began and ended then. */
+  /** The bounds of each queue at the last clean shutdown. */
   get queueStates(): string {
     return join(this.path, "rmq", "queues.json");
   }
 
-  /** Ours: exists as long as `abort` should. */
   get inUse(): string {
     return join(this.path, "rmq", "in_use");
   }
 
-  /** Ours: files of deleted topics, until they are removed. */
+  /** Files of deleted topics, awaiting removal. */
   get deletedFiles(): string {
     return join(this.path, "rmq", "deleted");
   }
 
-  /** Ours: up to where everything was durable. */
-  get settledPlace(): string {
+  get durableMark(): string {
     return join(this.path, "rmq", "settled");
   }
 
@@ -151,8 +143,8 @@ export class StoreDirectory {
   }
 
   /**
-   * Notes that the log from `offset` on could not be synced. The note need not be durable: it has to outlive
-   * the process, as the page cache does, not the machine. It takes no space that the file does not have.
+   * Records that the log could not be synced from `offset` on. Like the page cache, the note must outlive
+   * only the process, so it is not synced. It needs no new disk space.
    */
   markDoubtful(offset: number): void {
     if (this.#doubtfulFrom !== undefined && this.#doubtfulFrom <= offset) return;
@@ -173,20 +165,20 @@ export class StoreDirectory {
     try {
       this.#files.replace(this.abort, mark(undefined));
     } catch (error) {
-      logger.warn("{path} can't be written; the next start may do more than it must: {error}", {
+      logger.warn("{path} can't be written; the next start may take longer: {error}", {
         path: this.abort,
         error,
       });
     }
   }
 
-  /** Puts `abort` back if somebody has taken it away. @throws what the disk says */
+  /** Restores `abort` if another process removed it. @throws I/O errors */
   keepMarked(): void {
     if (this.#lock === undefined && this.#files.isOnDisk) return;
     if (this.#files.stat(this.abort) !== undefined) return;
     logger.warn(
-      "{path} was removed by something else, as another broker does that is started on this store; put back. " +
-        "See that none is: it would write over this one's messages",
+      "{path} was removed by another process and has been restored. " +
+        "Make sure that no other broker uses this store: it would overwrite messages",
       { path: this.abort },
     );
     this.#files.replace(this.abort, mark(this.#doubtfulFrom));
@@ -199,7 +191,7 @@ export class StoreDirectory {
     return match === null ? undefined : Number(match[1]);
   }
 
-  /** Makes durable all that was written of queues. @returns false where the system has no call for that */
+  /** Syncs all queue files at once. @returns false if the platform has no such call */
   async syncQueueFileSystems(): Promise<boolean> {
     for (const directory of [this.consumeQueue, this.batchConsumeQueue, this.consumeQueueExtension]) {
       if (this.#files.stat(directory) === undefined) continue;
@@ -216,7 +208,6 @@ export class StoreDirectory {
     this.#files.syncDirectory(this.path);
   }
 
-  /** Lets other processes have the directory. */
   release(): void {
     this.#lock?.release();
     this.#lock = undefined;
@@ -226,10 +217,8 @@ export class StoreDirectory {
 }
 
 /**
- * A copied configuration may still name the log of the broker that it was copied from. Two that write into one log
- * write over each other's messages, and the lock of the own directory does not tell. So the other store's is taken, too:
- * whichever of them is started first.
- * @returns undefined where the log is in no other store's directory
+ * Locks the store that contains the log, if that is another store. A copied configuration may still name the
+ * original broker's log, and two writers would overwrite each other's messages.
  */
 async function lockLogOfOther(
   { files, storeDirectory, commitLogDirectory }: StoreDirectoryOptions,
@@ -241,7 +230,7 @@ async function lockLogOfOther(
   try {
     return await lockFile(path);
   } catch (error) {
-    // Of another user, or on a file system without locks: nobody knows.
+    // Another user's file, or a file system without locks: there is no way to check.
     if (!(error instanceof FileLockedError)) return undefined;
     throw new Error(
       `${commitLogDirectory} (storePathCommitLog) is the log of another store: ${error.message}. Give this broker a log ` +
@@ -251,7 +240,7 @@ async function lockLogOfOther(
   }
 }
 
-/** Also where one is reached by a link or a second mount. */
+/** Sees through links and bind mounts. */
 function isSameDirectory(one: string, other: string): boolean {
   if (one === other) return true;
   const [first, second] = [one, other].map((path) => statSync(path, { throwIfNoEntry: false }));
@@ -259,7 +248,7 @@ function isSameDirectory(one: string, other: string): boolean {
 }
 
 function mark(doubtfulFrom: number | undefined): Uint8Array {
-  // The line's end: behind it may stand what is left of a longer number.
+  // The newline separates the number from the remains of a longer one.
   const doubt = doubtfulFrom === undefined ? "" : ` not synced from ${doubtfulFrom}\n`;
   return new TextEncoder().encode(pid + doubt);
 }

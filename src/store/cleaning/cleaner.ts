@@ -6,7 +6,7 @@ import type { CommitLog } from "../log/commit_log.ts";
 const logger = getLogger(["rmq", "store"]);
 
 const HOUR_MS = 3_600_000;
-/** After an operator's command, so many rounds delete at any hour. */
+/** Rounds that ignore the hour after an operator asks for cleaning. */
 const MANUAL_ROUNDS = 20;
 
 export interface CleanOptions {
@@ -18,15 +18,15 @@ export interface CleanOptions {
 
 /** How full the disk is, judged by the operator's limits. */
 export interface DiskState {
-  /** Expired files go at any hour. */
+  /** Delete expired files at any hour. */
   cleanNow: boolean;
-  /** Files go even if they have not expired. */
+  /** Delete files even if they have not expired. */
   cleanForcibly: boolean;
 }
 
 /**
- * Decides which old files of the log go. The last file never does, and a file goes only after all before it.
- * [RMQ DefaultMessageStore.CleanCommitLogService]
+ * Deletes old log files, oldest first, but never the last one. [RMQ
+ * DefaultMessageStore.CleanCommitLogService]
  */
 export class Cleaner {
   #log: CommitLog;
@@ -40,7 +40,7 @@ export class Cleaner {
     this.#options = options;
   }
 
-  /** From now on the next rounds delete what has expired, whatever the hour. */
+  /** Makes the next rounds delete expired files regardless of the hour. */
   deleteAtNextRounds(): void {
     this.#manualRounds = MANUAL_ROUNDS;
   }
@@ -53,13 +53,13 @@ export class Cleaner {
     }
     const hour = new Date(this.#clock.nowMs()).getHours();
     return disk.cleanNow || disk.cleanForcibly || this.#options.deleteAtHours.includes(hour) ||
-      // Until it counts no more, consumers who are that far behind get errors, and what is open of it keeps its room.
+      // A file deleted externally causes read errors, and holds disk space while it is open.
       this.#log.lacksOldestFile;
   }
 
   /**
-   * Deletes the oldest file if its time has come (or, forcibly, at once). @returns whether it did
-   * @param durableOffset files that end behind it stay: their messages are needed to make the queues again
+   * Deletes the oldest file if it has expired or space is short. @returns whether it was deleted
+   * @param durableOffset files that end after this offset stay, because queue recovery needs them
    */
   async deleteOne(disk: DiskState, durableOffset: number): Promise<boolean> {
     const oldest = this.#log.oldestFile();

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Files } from "../files/files.ts";
 
-/** When a disk counts as filling, in percent of its bytes. */
+/** Disk usage thresholds. */
 export interface DiskLimits {
   storeDirectory: string;
   commitLogDirectory: string;
-  /** Above: expired files go at any hour. */
+  /** Above this, expired files are deleted at any hour. */
   diskMaxUsedPercent: number;
-  /** Above: files go even if they have not expired. */
+  /** Above this, files are deleted before they expire. */
   diskCleanForciblyPercent: number;
-  /** Above: nothing is stored any more. */
+  /** Above this, appends are rejected. */
   diskWarningPercent: number;
 }
 
@@ -17,13 +17,13 @@ export interface DiskCheck {
   cleanNow: boolean;
   cleanForcibly: boolean;
   isFull: boolean;
-  /** Says how full, for an operator. */
+  /** For the operator. */
   message: string;
 }
 
 /**
- * How full the disks of log and queues are. The system may keep a part of a disk from us, so the used part is
- * taken of what is used or usable. [RMQ UtilAll.getDiskPartitionSpaceUsedPercent, CleanCommitLogService]
+ * Usage of the log and queue disks, excluding blocks that the system reserves. [RMQ
+ * UtilAll.getDiskPartitionSpaceUsedPercent, CleanCommitLogService]
  */
 export class DiskSpace {
   #files: Files;
@@ -53,11 +53,11 @@ export class DiskSpace {
       isFull: percent > diskWarningPercent,
       message:
         `the disk of ${directory} is ${percent} % full; above ${diskWarningPercent} % (diskSpaceWarningLevelRatio) ` +
-        "nothing is stored. Make room, or lower fileReservedTime; it is looked again by itself",
+        "nothing is stored. Free disk space or lower fileReservedTime; sends resume automatically",
     };
   }
 
-  /** Rounded up; 0 where the file system can't say. */
+  /** Rounded up; 0 if the file system reports no usage. */
   #percent(directory: string): number {
     try {
       const { totalBytes, usableBytes, freeBytes } = this.#files.space(directory);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Takes old files of the log away, and what queues and index have of their messages; refuses messages on a full disk. */
+/** Deletes old log files with their queue and index entries, and rejects appends while the disk is full. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { eachSliced } from "../../base/each_sliced.ts";
@@ -24,26 +24,26 @@ export interface LogExpiryOptions {
   disk: Pick<DiskSpace, "check">;
   refusal: Refusal;
   limits: CleanOptions;
-  /** After each file, which takes the disk some time. */
+  /** Pause after each file, since deletion loads the disk. */
   deletePauseMs: number;
 }
 
 export class LogExpiry {
   readonly #options: LogExpiryOptions;
   readonly cleaner: Cleaner;
-  #queuesBeginRight = true;
+  #queuesAreTrimmed = true;
 
   constructor(options: LogExpiryOptions) {
     this.#options = options;
     this.cleaner = new Cleaner(options.log, options.clock, options.limits);
   }
 
-  /** Off while queues may begin before the log does. */
-  get queuesBeginRight(): boolean {
-    return this.#queuesBeginRight;
+  /** False while queues may still point before the start of the log. */
+  get queuesAreTrimmed(): boolean {
+    return this.#queuesAreTrimmed;
   }
 
-  /** One round; to be done again and again. @throws what the disk says */
+  /** Called periodically. @throws I/O errors */
   round = async (): Promise<void> => {
     const { disk, clock, deletePauseMs, derived, refusal, limits } = this.#options;
     let state = disk.check();
@@ -59,11 +59,10 @@ export class LogExpiry {
       ) {
         deleted++;
         await new Promise<void>((resolve) => clock.after(deletePauseMs, resolve));
-        // what has not expired goes only while it has to
+        // Stop deleting unexpired files as soon as there is enough space.
         state = disk.check();
       }
     } finally {
-      // also where the next file can't be deleted
       if (deleted > 0) await this.#dropExpiredEntries();
     }
   };
@@ -76,9 +75,8 @@ export class LogExpiry {
   }
 
   /**
-   * Log files go only when the queues can do without them: a queue whose entries are lost would begin again at 0
-   * where the log can't tell how far it was. But on a disk so full that queues can't be written, they are what
-   * makes room. (On one that fails otherwise they would be gone for nothing.)
+   * Log files are deleted only once their queue entries are durable; otherwise a queue could restart at 0
+   * after a crash. The exception is a disk too full to write queues, where only deletion frees space.
    */
   #deletableOffset(disk: DiskCheck): number {
     const { log, dispatcher } = this.#options;
@@ -89,13 +87,13 @@ export class LogExpiry {
   }
 
   /**
-   * Queues and index follow the log's new start, which a power cut must not take back any more. One that the disk does
-   * not give keeps no other from it. @throws what the disk said first
+   * Makes the new start of the log durable, then trims queues and index to it.
+   * @throws the first I/O error, after trying every queue
    */
   async #dropExpiredEntries(): Promise<void> {
     const { clock, log, queues, index } = this.#options;
     const failures: unknown[] = [];
-    this.#queuesBeginRight = false;
+    this.#queuesAreTrimmed = false;
     await log.syncDeletions().catch((error) => failures.push(error));
     const { minOffset } = log;
     await eachSliced(clock, queues.all(), (queue) => {
@@ -108,6 +106,6 @@ export class LogExpiry {
     });
     await index?.deleteBefore(minOffset).catch((error) => failures.push(error));
     if (failures.length > 0) throw failures[0];
-    this.#queuesBeginRight = true;
+    this.#queuesAreTrimmed = true;
   }
 }

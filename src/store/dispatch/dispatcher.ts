@@ -3,7 +3,7 @@ import { getLogger } from "@logtape/logtape";
 import type { IndexKey, KeyIndex } from "../index/message_index.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
-import { beginsAnew, enqueue, type QueuedRecord } from "./enqueue.ts";
+import { enqueue, type QueuedRecord, restartsQueue } from "./enqueue.ts";
 import type { FurtherEntry } from "./light_queues.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -11,7 +11,7 @@ const logger = getLogger(["rmq", "store"]);
 /** A record on its way from the log into queue and index. */
 export interface DispatchEntry extends QueuedRecord {
   topic: string;
-  /** Undefined: no consumer is shown this record. */
+  /** Undefined if the record is not visible to consumers. */
   queue: AnyQueue | undefined;
   uniqueKey: IndexKey | undefined;
   /** One, or several in one string, separated by spaces. */
@@ -21,7 +21,7 @@ export interface DispatchEntry extends QueuedRecord {
   further?: readonly FurtherEntry[] | undefined;
 }
 
-/** Called when a message may be read; in the order of the log. */
+/** Called in log order when a message becomes readable. */
 export type ArrivalListener = (
   topic: string,
   queueId: number,
@@ -31,13 +31,10 @@ export type ArrivalListener = (
   properties: ReadonlyMap<string, string>,
 ) => void;
 
-/** Works out which filters a message fulfils; undefined where its topic has none. */
+/** Computes which filters a message matches; undefined if its topic has no filters. */
 export type BitMapOf = (topic: string, properties: ReadonlyMap<string, string>) => Uint8Array | undefined;
 
-/**
- * Builds ConsumeQueues and index from what was appended, never ahead of the watermark that says what
- * consumers may see, and tells who waits for messages.
- */
+/** Adds appended records to queues and index, up to the visibility watermark, and notifies listeners. */
 export class Dispatcher {
   #index: KeyIndex | undefined;
   #listeners: ArrivalListener[] = [];
@@ -58,10 +55,7 @@ export class Dispatcher {
     dispatchedOffset: number;
     dispatchedTimestampMs: number;
     lastRecordOffset: number;
-    /**
-     * Called before the log, or a queue that has entries, begins anew: on a slave, or when a store is filled again.
-     * @param queue absent: it is the log
-     */
+    /** Called before a non-empty queue restarts at 0 or, without `queue`, before the log gets a new start. */
     onRestart: (queue?: AnyQueue) => void;
   }) {
     this.#onRestart = options.onRestart;
@@ -77,7 +71,7 @@ export class Dispatcher {
     return this.#dispatchedOffset;
   }
 
-  /** Where the last record dispatched begins; -1 without any. */
+  /** Where the last record dispatched begins; -1 if none. */
   get lastRecordOffset(): number {
     return this.#lastRecordOffset;
   }
@@ -87,18 +81,18 @@ export class Dispatcher {
     return this.#dispatchedTimestampMs;
   }
 
-  /** The log, empty until now, begins at an offset. */
+  /** Sets the start offset of an empty log. */
   startAt(offset: number): void {
     this.#onRestart();
     this.#dispatchedOffset = offset;
   }
 
-  /** From now on extended entries tell which filters their message fulfils. */
+  /** Enables filter bitmaps in extended entries. */
   calculateBitMaps(bitMapOf: BitMapOf): void {
     this.#bitMapOf = bitMapOf;
   }
 
-  /** What waits for a queue goes to the one that is in its place now. */
+  /** Redirects pending entries to a replacement queue. */
   replaceQueue(from: AnyQueue, to: AnyQueue): void {
     for (const entry of this.#entries) {
       if (entry.queue !== from) continue;
@@ -138,7 +132,7 @@ export class Dispatcher {
     this.#head = head;
   }
 
-  /** Forgets records from `physicalOffset` on, which never reached the disk, and takes back their queue offsets. */
+  /** Discards records from `physicalOffset` on, which never reached the disk, and takes back their queue offsets. */
   drop(physicalOffset: number): void {
     for (let last = this.#entries.length - 1; last >= this.#head; last--) {
       const entry = this.#entries[last];
@@ -172,7 +166,7 @@ export class Dispatcher {
 
   #enqueue(queue: AnyQueue, record: QueuedRecord, bitMap?: Uint8Array): boolean {
     try {
-      if (beginsAnew(queue, record)) this.#onRestart(queue);
+      if (restartsQueue(queue, record)) this.#onRestart(queue);
       this.#dirty.add(queue);
       return enqueue(queue, record, undefined, bitMap);
     } catch (error) {
@@ -181,12 +175,12 @@ export class Dispatcher {
     }
   }
 
-  /** Undefined also where the message can't be read now: then each filter looks at it when it is pulled. */
+  /** Undefined if the message is unreadable; filters then evaluate it when it is pulled. */
   #bitMap({ topic, physicalOffset, properties }: DispatchEntry): Uint8Array | undefined {
     try {
       return this.#bitMapOf?.(topic, properties);
     } catch (error) {
-      logger.error("which filters the message at offset {offset} fulfils can't be said: {error}", {
+      logger.error("cannot evaluate filters for the message at offset {offset}: {error}", {
         offset: physicalOffset,
         error,
       });

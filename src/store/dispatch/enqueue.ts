@@ -1,29 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Where a record that came from elsewhere (a file, a master) belongs in its queue. */
+/** Adds a record to its queue at the offset that the record states. */
 import { getLogger } from "@logtape/logtape";
 import type { AnyQueue } from "../queues/any_queue.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** Beyond it, a queue offset was never given: that is years of a million messages a second. */
+/** Larger offsets are corrupt: this is years of a million messages per second. */
 export const MAX_QUEUE_OFFSET = 2 ** 48;
 
-/** What a queue is told of a record. */
 export interface QueuedRecord {
   queueOffset: number;
   physicalOffset: number;
   bytes: number;
   tagsCode: number;
   storeTimestampMs: number;
-  /** Messages in it; counted only by queues of inner batches. */
+  /** Used only by batch queues. */
   messageCount: number;
 }
 
-/**
- * Whether a queue that has entries is to begin again with this record: its topic was deleted and made again, where this
- * log was copied from.
- */
-export function beginsAnew(
+/** Whether this record restarts a non-empty queue, because the topic was recreated on the master. */
+export function restartsQueue(
   queue: AnyQueue,
   { queueOffset, physicalOffset }: Pick<QueuedRecord, "queueOffset" | "physicalOffset">,
 ): boolean {
@@ -31,11 +27,10 @@ export function beginsAnew(
 }
 
 /**
- * Puts an entry where its record says, or says why it can't stand there. Queue offsets are no ground to give up a
- * log: topics are deleted and made again.
- * @param incomplete gets the queue if entries before this one are missing; absent: they are nowhere
- * @param bitMap which filters the message fulfils, for a queue whose entries are extended
- * @returns whether it is there now
+ * Adds the entry, or logs why it does not fit. A bad queue offset never invalidates the log.
+ * @param incomplete collects the queue if earlier entries are missing; if absent, they count as lost
+ * @param bitMap the filters that the message matches, for extended entries
+ * @returns whether the entry was added
  */
 export function enqueue(
   queue: AnyQueue,
@@ -58,7 +53,7 @@ export function enqueue(
   return true;
 }
 
-/** Topics that are deleted and made again begin at 0. What is before the start of a young queue has expired. */
+/** Recreated topics restart at 0. In a blank queue, all earlier offsets count as expired. */
 function makeRoom(
   queue: AnyQueue,
   queueOffset: number,
@@ -66,18 +61,18 @@ function makeRoom(
   incomplete: Set<AnyQueue> | undefined,
 ): boolean {
   const gap = queueOffset - queue.maxOffset;
-  // Where entries may be missing, it may be any number of them.
-  const maxGap = queue.isYoung || incomplete !== undefined ? Infinity : queue.maxGap;
+  // If entries may be missing, any gap is possible.
+  const maxGap = queue.isBlank || incomplete !== undefined ? Infinity : queue.maxGap;
   if (queueOffset === 0) {
     if (queue.isBatched) queue.clear();
     else queue.restartAt(0);
   } else if (queueOffset > MAX_QUEUE_OFFSET || gap < 0 || gap > maxGap) {
     report(queue, queueOffset, physicalOffset, "is left out of its queue");
     return false;
-  } else if (!queue.isYoung && incomplete !== undefined) {
+  } else if (!queue.isBlank && incomplete !== undefined) {
     incomplete.add(queue);
     return false;
-  } else if (!queue.isYoung) {
+  } else if (!queue.isBlank) {
     report(queue, queueOffset, physicalOffset, "leaves a gap in its queue");
   }
   return true;

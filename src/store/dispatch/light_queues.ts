@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages in several queues: beside its own, a message is put into the light queues that its property
- * INNER_MULTI_DISPATCH names. A light queue (`%LMQ%name`, one queue, number 0, no topic of its own) holds entries
- * that point to the records of other topics, with numbers of its own, which the record keeps in
- * INNER_MULTI_QUEUE_OFFSET: recovery finds from it what belongs where. [RMQ LmqDispatch, MultiDispatchUtils]
+ * A message is also added to the light queues named in INNER_MULTI_DISPATCH. A light queue (`%LMQ%name`,
+ * queue id 0, no topic) points to records of other topics. Its offsets are stored in the record's
+ * INNER_MULTI_QUEUE_OFFSET, so recovery can rebuild it. [RMQ LmqDispatch, MultiDispatchUtils]
  */
 import { getLogger } from "@logtape/logtape";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
@@ -16,9 +15,9 @@ import { SCHEDULE_TOPIC } from "./queue_tags.ts";
 
 export const LIGHT_PREFIX = "%LMQ%";
 const SEPARATOR = ",";
-/** A number of a queue, and what separates it from the next. */
+/** A queue offset and its separator. */
 const MAX_OFFSET_LENGTH = 20;
-/** Leaves room for what brokers add to a message on its way. */
+/** Leaves room for properties that brokers add later. */
 const MAX_PROPERTIES_LENGTH = 30_000;
 
 const logger = getLogger(["rmq", "store"]);
@@ -30,7 +29,7 @@ export interface QueueTarget {
   readonly queueOffset: number;
 }
 
-/** The same, with the queue itself. */
+/** A message's entry in a light queue. */
 export interface FurtherEntry {
   readonly queue: AnyQueue;
   readonly queueOffset: number;
@@ -40,7 +39,7 @@ export function isLightQueue(topic: string): boolean {
   return topic.startsWith(LIGHT_PREFIX);
 }
 
-/** Queues beside its own that a record says it is in. */
+/** The additional queues that a record names. */
 export function furtherQueues(
   topic: string,
   properties: ReadonlyMap<string, string>,
@@ -60,18 +59,18 @@ export function furtherQueues(
   );
 }
 
-/** Of these topics a message comes to its own one later, or has been there. */
+/** Messages in these topics are dispatched to light queues when they are in their real topic. */
 function isNeverSpread(topic: string): boolean {
   return isRetryTopic(topic) || topic.startsWith("rmq_sys_") || topic === SCHEDULE_TOPIC;
 }
 
-/** Copies that are for administrators, and halves of transactions: in no light queue, unlike at Apache's. */
+/** Unlike Apache, rmq keeps dead letters and half messages out of light queues. */
 function isSpreadElsewhere(topic: string): boolean {
   return isDlqTopic(topic) || topic.startsWith("RMQ_SYS_TRANS_") ||
     topic === "TRANS_CHECK_MAX_TIME_TOPIC";
 }
 
-/** Gives messages their numbers in light queues. */
+/** Assigns offsets in light queues. */
 export class LightQueues {
   readonly #queues: QueueTable;
   readonly #maxCount: number;
@@ -80,36 +79,34 @@ export class LightQueues {
   constructor(queues: QueueTable, maxCount: number) {
     this.#queues = queues;
     this.#maxCount = maxCount;
-    this.#count = this.#countThem();
+    this.#count = this.#countQueues();
   }
 
   /**
-   * Why a message can't name these queues; undefined where it can. To be asked before a message is taken: later, when
-   * it comes from where it waited, it would be put into its own queue only.
-   * @param names value of INNER_MULTI_DISPATCH
-   * @param propertiesLength of all its properties
+   * Validates INNER_MULTI_DISPATCH; undefined if it is valid. Call before accepting a message: a delayed
+   * message that fails this check on delivery goes only to its own queue.
    */
   problemOf(names: string, propertiesLength: number): string | undefined {
     const list = names.split(SEPARATOR);
     if (new Set(list).size !== list.length) return `${Property.INNER_MULTI_DISPATCH} names a queue twice`;
     if (propertiesLength + list.length * MAX_OFFSET_LENGTH > MAX_PROPERTIES_LENGTH) {
-      return `with its places in ${list.length} light queues its properties are too long`;
+      return `with offsets for ${list.length} light queues its properties are too long`;
     }
     for (const name of list) {
       if (name.length > LIGHT_PREFIX.length && isLightQueue(name) && isStorableName(name)) continue;
       return `${Property.INNER_MULTI_DISPATCH} names ${
         JSON.stringify(name.slice(0, 128))
-      }, which is no light ` +
+      }, which is not a light ` +
         `queue (${LIGHT_PREFIX}…)`;
     }
     const newCount = list.filter((name) => this.#queues.get(name, 0) === undefined).length;
     if (newCount === 0) return undefined;
-    if (this.#count + newCount > this.#maxCount) this.#count = this.#countThem();
+    if (this.#count + newCount > this.#maxCount) this.#count = this.#countQueues();
     if (this.#count + newCount <= this.#maxCount) return undefined;
     return `there are ${this.#count} light queues; ${this.#maxCount} are allowed (maxLmqConsumeQueueNum)`;
   }
 
-  /** The message as it is stored, and its further entries, whose numbers are not taken by this. */
+  /** Returns the message to store and its light queue entries. Does not reserve their offsets. */
   spread(draft: MessageDraft): { draft: MessageDraft; further: readonly FurtherEntry[] } {
     if (isNeverSpread(draft.topic)) return { draft, further: [] };
     const propertyMap = new Map(draft.propertyMap);
@@ -124,7 +121,7 @@ export class LightQueues {
     return { draft: { ...draft, propertyMap, properties: encodeProperties(propertyMap) }, further };
   }
 
-  /** None where one of them can't be: the message itself must not be lost for that. */
+  /** Empty if any name is invalid: the message itself must still be stored. */
   #queuesOf(names: string, { topic, properties }: MessageDraft): AnyQueue[] {
     const problem = this.problemOf(names, properties.length);
     if (problem !== undefined) {
@@ -137,7 +134,7 @@ export class LightQueues {
     });
   }
 
-  #countThem(): number {
+  #countQueues(): number {
     return this.#queues.topics().filter(isLightQueue).length;
   }
 }

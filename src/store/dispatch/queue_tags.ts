@@ -6,8 +6,8 @@ import { Property } from "../../protocol/message/properties.ts";
 export const SCHEDULE_TOPIC = "SCHEDULE_TOPIC_XXXX";
 
 /**
- * What the queue entry of a message holds beside its place: the hash of its tags; for a delayed message that
- * waits, the time of its delivery. [RMQ CommitLog.checkMessageAndReturnSize]
+ * The tags code of a queue entry: the hash of the tags, or the delivery time of a delayed message. [RMQ
+ * CommitLog.checkMessageAndReturnSize]
  * @param delayLevelsMs delay of level n at n-1; a level beyond the last counts as the last
  */
 export function queueTagsCode(

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Which queues a record of the log belongs to, and what they are told of it. */
+/** Maps a log record to its queues and their entries. */
 import type { Buffer } from "node:buffer";
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
 import type { QueuedRecord } from "./enqueue.ts";
 import { furtherQueues, type QueueTarget } from "./light_queues.ts";
 
-/** Whether a record is in queues at all: the halves of transactions written by old brokers are not. */
+/** False for half messages and rollbacks written by old brokers. */
 export function isInQueues({ sysFlag }: RecordFrame): boolean {
   const transaction = sysFlag & TRANSACTION_MASK;
   return transaction !== SysFlag.TRANSACTION_PREPARED && transaction !== SysFlag.TRANSACTION_ROLLBACK;

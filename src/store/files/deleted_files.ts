@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Where files of deleted topics go: the system takes long to remove large ones, and nobody is to wait for that. They are
- * removed in the background, also those that a process has left that died meanwhile.
+ * Holds the files of deleted topics, across restarts, for background removal: unlinking large files is slow.
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
@@ -13,16 +12,16 @@ const logger = getLogger(["rmq", "store"]);
 export class DeletedFiles {
   readonly #files: Files;
   readonly #directory: string;
-  /** Name of what is taken next. */
+  /** Name for the next directory moved here. */
   #next: number | undefined;
 
-  /** @param directory for nothing else, on the file system of what is to be deleted */
+  /** @param directory a dedicated directory on the same file system as the files */
   constructor(files: Files, directory: string) {
     this.#files = files;
     this.#directory = directory;
   }
 
-  /** Takes a directory out of its place; durable when that place is synced. What can't be moved stays, and is told. */
+  /** Moves a directory here; durable once its old parent is synced. A failure is logged. */
   take(path: string): void {
     const files = this.#files;
     if (files.stat(path) === undefined) return;
@@ -36,19 +35,19 @@ export class DeletedFiles {
       files.rename(path, join(this.#directory, String(this.#next)));
       this.#next++;
     } catch (error) {
-      logger.warn("{path} can't be moved away, so it takes longer to remove it: {error}", { path, error });
+      logger.warn("{path} can't be moved aside, so deleting it takes longer: {error}", { path, error });
     }
   }
 
-  /** Removes what there is and can be, as long as `goesOn` says so. @throws what the disk said first */
-  async remove(goesOn: () => boolean, directory = this.#directory): Promise<void> {
+  /** Removes files while `shouldContinue` returns true. @throws the first I/O error */
+  async remove(shouldContinue: () => boolean, directory = this.#directory): Promise<void> {
     const failures: unknown[] = [];
     for (const name of this.#files.list(directory)) {
-      if (!goesOn()) return;
+      if (!shouldContinue()) return;
       const path = join(directory, name);
       try {
         if (this.#files.stat(path)?.kind === "file") await this.#files.removeAsync(path);
-        else await this.remove(goesOn, path);
+        else await this.remove(shouldContinue, path);
       } catch (error) {
         failures.push(error);
       }

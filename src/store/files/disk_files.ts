@@ -153,13 +153,13 @@ export const diskFiles: Files = {
 };
 
 /**
- * The system gives a closed descriptor to the next file that is opened, so a call that still used it would read
- * or overwrite another file: closed files refuse, and one with work under way is closed when that is over.
+ * Descriptors are reused after close, so a late call could hit another file. A closed file therefore rejects
+ * calls, and its descriptor is closed only after calls in flight have finished.
  */
 class DiskFile implements StoreFile {
   readonly path: string;
   #descriptor: number;
-  /** Syncs and reads under way. */
+  /** Syncs and reads in flight. */
   #busy = 0;
   #isClosed = false;
 
@@ -221,7 +221,7 @@ class DiskFile implements StoreFile {
     if (this.#busy === 0) closeSync(this.#descriptor);
   }
 
-  /** Runs a call that does not block; a file closed meanwhile keeps its descriptor until the call is over. */
+  /** Keeps the descriptor open during an asynchronous call. */
   async #held<T>(call: (settle: (error: Error | null, value?: T) => void) => void): Promise<T> {
     if (this.#isClosed) throw new Error(`${this.path} is closed`);
     this.#busy++;
@@ -240,12 +240,12 @@ function writeAll(fd: number, source: Uint8Array, position: number): void {
   let done = 0;
   while (done < source.length) {
     const bytes = writeSync(fd, source, done, source.length - done, position + done);
-    if (bytes === 0) throw new Error("the system wrote nothing and gave no reason");
+    if (bytes === 0) throw new Error("write returned 0 bytes without an error");
     done += bytes;
   }
 }
 
-/** Undefined where the call failed because there is nothing (or with another of these codes). */
+/** Undefined if the call fails with one of `codes`. */
 function ifPresent<T>(call: () => T, ...codes: string[]): T | undefined {
   try {
     return call();

@@ -7,10 +7,9 @@ interface Names {
 }
 
 /**
- * Makes a directory with its parents.
- * @param changed gets the directories that hold new names, outermost first, also where this throws half-way: they
- * have to be synced before anything below is durable, since syncing a file makes neither its name durable nor
- * those of the directories above it
+ * Creates a directory and its parents.
+ * @param changed collects the directories with new entries, outermost first, even on failure. They must be
+ * synced too: syncing a file does not make its path durable
  */
 export function makeDirectory(files: Files, path: string, changed: Names): void {
   const parent = dirname(path);
@@ -20,7 +19,7 @@ export function makeDirectory(files: Files, path: string, changed: Names): void 
   files.makeDirectory(path);
 }
 
-/** The same, without blocking the caller: `changed` also gets what was taken from it meanwhile. */
+/** Adds each parent to `changed` again afterwards, because a concurrent sync may have removed it. */
 export async function makeDirectoryAsync(files: Files, path: string, changed: Names): Promise<void> {
   const parent = dirname(path);
   if (files.stat(path) !== undefined || parent === path) return;
@@ -30,7 +29,7 @@ export async function makeDirectoryAsync(files: Files, path: string, changed: Na
   changed.add(parent);
 }
 
-/** Makes a directory with its parents; durable on return. */
+/** Creates a directory with its parents; durable on return. */
 export function makeDurableDirectory(files: Files, path: string): void {
   const changed = new Set<string>();
   try {

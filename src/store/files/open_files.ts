@@ -2,17 +2,14 @@
 import { ChurnMap } from "../../base/churn_map.ts";
 import type { Files, StoreFile } from "./files.ts";
 
-/**
- * Files that are open now, with a bound on their number: a broker may have tens of thousands of queue files,
- * a process far fewer descriptors. The one used longest ago is closed first; a pinned one is not.
- */
+/** LRU cache of open files: a broker may have more queue files than descriptors. Pinned files stay open. */
 export class OpenFiles {
   #files: Files;
   #limit: number;
   /** In order of last use. */
   #open = new ChurnMap<string, StoreFile>();
   #pins = new ChurnMap<string, number>();
-  /** Files that are being made without blocking; taken are those that somebody uses already. */
+  /** Files being created asynchronously. `isTaken` means that the file is already in use. */
   #ahead = new ChurnMap<string, { isTaken: boolean }>();
 
   constructor(files: Files, limit: number) {
@@ -24,7 +21,7 @@ export class OpenFiles {
     return this.#open.size;
   }
 
-  /** The file at `path`, opened if need be. Valid until the next call of `get` or `create`. @throws ENOENT */
+  /** The file at `path`, opened if necessary. Valid until the next call of `get` or `create`. @throws ENOENT */
   get(path: string): StoreFile {
     const open = this.#open.get(path);
     if (open === undefined) return this.#add(path, this.#files.open(path));
@@ -46,16 +43,16 @@ export class OpenFiles {
     return file;
   }
 
-  /** To be called for a file that was found: one that is being made stays then. */
+  /** Marks an existing file as in use, so that a concurrent `createAhead` does not remove it. */
   take(path: string): void {
     const ahead = this.#ahead.get(path);
     if (ahead !== undefined) ahead.isTaken = true;
   }
 
   /**
-   * Makes a file without blocking, and leaves it closed; `create` may come before it.
-   * @param isWanted asked when it is there; where nobody wants it any more, it is removed
-   * @returns whether it was made, and is there @throws what the disk says
+   * Creates a file asynchronously and leaves it closed. A concurrent `create` may win.
+   * @param isWanted checked after creation; if false, the file is removed
+   * @returns whether this call created and kept the file
    */
   async createAhead(path: string, sizeBytes: number, isWanted: () => boolean): Promise<boolean> {
     if (this.#ahead.has(path)) return false;
@@ -77,7 +74,7 @@ export class OpenFiles {
     }
   }
 
-  /** From now on the file, once open, stays so until `unpin` was called as often, or `close`. */
+  /** Keeps the file open until a matching `unpin`, or `close`. */
   pin(path: string): void {
     this.#pins.set(path, (this.#pins.get(path) ?? 0) + 1);
   }
@@ -102,7 +99,7 @@ export class OpenFiles {
     return await this.#pinned(path, (file) => file.readAtAsync(target, position));
   }
 
-  /** Closes the file if it is open, for one that will be removed. */
+  /** Call before removing a file. */
   close(path: string): void {
     this.#open.get(path)?.close();
     this.#open.delete(path);
@@ -131,7 +128,7 @@ export class OpenFiles {
     return file;
   }
 
-  /** As many as there are too many; but not the one used last, which its user may still hold. */
+  /** Evicts files over the limit, except the most recently used, which a caller may still hold. */
   #closeOldest(): void {
     let excess = this.#open.size - this.#limit;
     let others = this.#open.size - 1;

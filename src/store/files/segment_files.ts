@@ -22,7 +22,7 @@ export interface SegmentFilesOptions {
   unsyncedDirectories?: readonly string[] | undefined;
   /**
    * Keeps files open from a write to the sync after it. Once a file is closed, the system may forget that
-   * writing its pages back has failed, and a later sync would not tell.
+   * writing its pages back has failed, and a later sync would not report it.
    */
   keepsUnsyncedOpen?: boolean;
 }
@@ -40,11 +40,11 @@ export class SegmentFiles {
   /** Start of the first file; files follow at every `fileBytes`. */
   #startOffset = 0;
   #count = 0;
-  /** Absent while all names are durable: there may be many thousands of such sequences. */
+  /** Undefined while all names are durable, to save memory with many queues. */
   #names: UnsyncedNames | undefined;
   /** How often all files were removed. */
   #generation = 0;
-  /** Paths of the files that are kept open until they are synced, by their start; absent where none is. */
+  /** Files pinned until their next sync, by start offset. */
   readonly #kept: Map<number, string> | undefined;
 
   private constructor(options: SegmentFilesOptions) {
@@ -58,9 +58,8 @@ export class SegmentFiles {
   }
 
   /**
-   * Reads which files there are. A last file that is shorter than it should be (a crash while it was made or
-   * cut) is extended; empty ones at the end, of which only the names had become durable, are removed.
-   * @throws StoreCorruptError for a file that has no place in the sequence
+   * Loads the file list. After a crash, extends a short last file and removes empty trailing files.
+   * @throws StoreCorruptError if a file does not fit the sequence
    */
   static load(options: SegmentFilesOptions): SegmentFiles {
     const segments = new SegmentFiles(options);
@@ -104,8 +103,7 @@ export class SegmentFiles {
   }
 
   /**
-   * Creates the file that holds `offset`: the next one, or any one where there is none yet. Nothing of it is
-   * durable before `sync`.
+   * Creates the file for `offset`, which must be the next one unless there are none. Durable after `sync`.
    */
   add(offset: number): void {
     const start = this.startOf(offset);
@@ -117,10 +115,7 @@ export class SegmentFiles {
     this.#take(start);
   }
 
-  /**
-   * The same, without blocking the caller: where `add` comes first that counts, and where the files are removed
-   * meanwhile nothing is left of this one. @throws what the disk says
-   */
+  /** Asynchronous `add`. Yields to a concurrent `add`, and cleans up if the files are removed meanwhile. */
   async addAhead(offset: number): Promise<void> {
     const start = this.startOf(offset);
     if (!this.#isNext(start)) return;
@@ -138,18 +133,19 @@ export class SegmentFiles {
     }
   }
 
-  /** Takes back directories that were made for nothing. Who finds one that stays takes its name for durable. */
+  /**
+   * Removes an unneeded directory. Remaining parents are synced, since later users assume they are durable.
+   */
   async #removeDirectories(): Promise<void> {
     this.#files.removeDirectory(this.directory);
     await this.syncNamesAsync();
   }
 
-  /** Whether it is the next file, or may be the first. */
   #isNext(start: number): boolean {
     return this.#count === 0 || start === this.endOffset;
   }
 
-  /** Lets a file that was made count. */
+  /** Adds a created file to the sequence. */
   #take(start: number): void {
     this.#changed.add(this.directory);
     if (this.#count === 0) this.#startOffset = start;
@@ -161,7 +157,7 @@ export class SegmentFiles {
     this.#generation++;
     const hadFiles = this.#count > 0;
     while (this.#count > 0) this.#removeLast();
-    // A power cut must not bring them back beside the new one, with a hole between.
+    // Otherwise a power failure could restore the old files, leaving a gap before the new one.
     if (hadFiles) this.#files.syncDirectory(this.directory);
     this.add(offset);
   }
@@ -182,10 +178,7 @@ export class SegmentFiles {
     this.file(offset).writeAt(source, offset - start);
   }
 
-  /**
-   * Writes bytes that may go on through several files; those that are not there yet are made.
-   * @param unsynced gets the starts of the files that are written to
-   */
+  /** Writes across files, creating them as needed. Adds their start offsets to `unsynced`. */
   writeOn(source: Uint8Array, offset: number, unsynced: SmallSet<number>): void {
     for (let from = 0; from < source.length;) {
       const at = offset + from;
@@ -197,7 +190,7 @@ export class SegmentFiles {
     }
   }
 
-  /** Makes the files with these starts durable, and takes them out of the set; those that are gone are left out. */
+  /** Syncs the files with these start offsets and removes them from the set. Skips deleted files. */
   async syncAll(unsynced: SmallSet<number>): Promise<void> {
     for (const start of [...unsynced]) {
       unsynced.delete(start);
@@ -225,7 +218,7 @@ export class SegmentFiles {
   async sync(offset: number): Promise<void> {
     const start = this.startOf(offset);
     const path = this.path(start);
-    // What is written from now on needs another sync, and keeps the file open for it.
+    // Later writes need another sync, and pin the file again.
     const wasKept = this.#kept?.delete(start);
     try {
       await this.#open.sync(path);
@@ -235,10 +228,7 @@ export class SegmentFiles {
     await this.syncNamesAsync();
   }
 
-  /**
-   * Writes what can be read from `offset` to `endOffset` once more: after a failed sync the system takes pages
-   * for written that are not, and only another write makes it try again.
-   */
+  /** Rewrites a range. After a failed sync the kernel marks pages clean; only a new write makes it retry. */
   rewrite(offset: number, endOffset: number): void {
     const block = new Uint8Array(Math.min(REWRITE_BYTES, this.fileBytes));
     for (let at = offset; at < endOffset;) {
@@ -249,10 +239,7 @@ export class SegmentFiles {
     }
   }
 
-  /**
-   * Makes everything from `offset` on durable, blocking: file by file, so that none is on the disk whose
-   * predecessor is not.
-   */
+  /** Syncs from `offset` on, blocking and in order, so that no file is durable before its predecessor. */
   syncFrom(offset: number): void {
     for (let start = this.startOf(offset); this.has(start); start += this.fileBytes) {
       this.file(start).syncNow();
@@ -261,7 +248,7 @@ export class SegmentFiles {
     this.#forgetSynced();
   }
 
-  /** Makes durable which files there are. @throws what the disk says */
+  /** Makes file creations and deletions durable. @throws I/O errors */
   async syncNamesAsync(): Promise<void> {
     await this.#names?.sync();
     this.#forgetSynced();
@@ -271,23 +258,22 @@ export class SegmentFiles {
     if (this.#names?.isEmpty) this.#names = undefined;
   }
 
-  /** Gets directories in which names have come or gone, also when those before are synced meanwhile. */
+  /** Collects changed directories; stays valid if a concurrent sync resets `#names`. */
   get #changed(): { add(directory: string): void } {
     return { add: (directory) => (this.#names ??= new UnsyncedNames(this.#files)).add(directory) };
   }
 
   /**
-   * Ends the sequence at `offset`, which must not lie before it: removes later files and makes everything
-   * behind it in its own file read as zeros, so that nothing stale can come back once this is synced. The first
-   * file always stays, since its name tells where the sequence has got to.
+   * Truncates at `offset` (at least `minOffset`): removes later files and zeroes the rest of its file, so
+   * stale data cannot reappear after a sync. The first file always stays, since its name records the offset.
    */
   cut(offset: number): void {
     const count = this.#count;
     while (this.#count > 1 && this.endOffset - this.fileBytes >= offset) this.#removeLast();
     if (this.#count < count) {
-      // The next sync does it, too: this one may fail, and nothing is removed when the cut is tried again.
+      // Also leave it to the next sync: if this one fails, a retried cut removes nothing and skips it.
       this.#changed.add(this.directory);
-      // A power cut must not leave a file that is short for a moment, and others behind it.
+      // A power failure must not leave a short file with other files after it.
       this.#files.syncDirectory(this.directory);
     }
     if (!this.has(offset)) return;
@@ -296,7 +282,7 @@ export class SegmentFiles {
     file.truncate(this.fileBytes);
   }
 
-  /** Removes the first file. After a power cut it may be there again, unless its name is durably gone. */
+  /** Removes the first file; durable once the directory is synced. */
   removeFirst(): void {
     const path = this.path(this.#startOffset);
     this.#open.close(path);
@@ -305,10 +291,7 @@ export class SegmentFiles {
     this.#passFirst();
   }
 
-  /**
-   * The same, without blocking the caller. It counts no more from now on, unless this fails; no other may be removed until
-   * then. @throws what the disk says
-   */
+  /** Drops the first file at once and restores it if removal fails. One call at a time. @throws I/O errors */
   async removeFirstAsync(): Promise<void> {
     const path = this.path(this.#startOffset);
     this.#open.close(path);
@@ -329,18 +312,17 @@ export class SegmentFiles {
     this.#count--;
   }
 
-  /** Whether somebody has removed the first file. (Where the last one is gone, too, the disk may not be there.) */
+  /** Whether the first file was deleted externally. If the last is missing too, the disk may be unmounted. */
   get lacksFirst(): boolean {
     return this.#count > 1 && this.#files.stat(this.path(this.#startOffset)) === undefined &&
       this.#files.stat(this.path(this.endOffset - this.fileBytes)) !== undefined;
   }
 
-  /** Last change of the first file; 0 where somebody has removed it, undefined where the disk may not be there. */
+  /** 0 if the first file was deleted externally; undefined if the disk may be unmounted. */
   firstModifiedMs(): number | undefined {
     return this.#files.stat(this.path(this.#startOffset))?.modifiedMs ?? (this.lacksFirst ? 0 : undefined);
   }
 
-  /** Gives back what is open of them. */
   closeFiles(): void {
     for (let start = this.#startOffset; start < this.endOffset; start += this.fileBytes) {
       this.#open.close(this.path(start));
@@ -375,7 +357,7 @@ export class SegmentFiles {
     found.sort((one, other) => one.name < other.name ? -1 : 1);
     const { length } = found;
     while (found.at(-1)?.sizeBytes === 0) this.#files.remove(join(this.directory, found.pop()!.name));
-    // Nobody may come by here any more, and a power cut would bring them back.
+    // There may be no later sync, and a power failure would restore the files.
     if (found.length < length) this.#files.syncDirectory(this.directory);
     for (const [index, { name, sizeBytes }] of found.entries()) {
       this.#adopt(name, sizeBytes, index === found.length - 1);
@@ -386,7 +368,7 @@ export class SegmentFiles {
     const path = join(this.directory, name);
     const start = Number(name);
     if (!Number.isSafeInteger(start) || start % this.fileBytes !== 0) {
-      throw new StoreCorruptError(path, `its name is no multiple of the file size ${this.fileBytes}`);
+      throw new StoreCorruptError(path, `its name is not a multiple of the file size ${this.fileBytes}`);
     }
     if (this.#count > 0 && start !== this.endOffset) {
       throw new StoreCorruptError(path, `the file before it ends at ${this.endOffset}; one is missing`);
@@ -412,7 +394,6 @@ export function segmentPath(directory: string, startOffset: number): string {
   return join(directory, String(startOffset).padStart(20, "0"));
 }
 
-/** Removes whatever has the name of such a file. */
 export function removeSegmentFiles(files: Files, directory: string): void {
   for (const name of files.list(directory).filter((name) => SEGMENT_NAME.test(name))) {
     if (files.stat(join(directory, name))?.kind === "file") files.remove(join(directory, name));

@@ -2,11 +2,11 @@
 import { SmallSet } from "../../base/small_set.ts";
 import type { Files } from "./files.ts";
 
-/** Directories in which names have come or gone, which a power cut may take back until the directories are synced. */
+/** Directories whose changed entries are not yet durable. */
 export class UnsyncedNames {
   readonly #files: Files;
   readonly #directories: SmallSet<string>;
-  /** Those whose sync is under way, and may fail. */
+  /** Directories with a sync in flight, which may still fail. */
   readonly #inSync: string[] = [];
 
   constructor(files: Files, directories?: readonly string[]) {
@@ -23,17 +23,17 @@ export class UnsyncedNames {
     this.#directories.add(directory);
   }
 
-  /** Makes them durable. @throws what the disk says */
+  /** @throws I/O errors */
   async sync(): Promise<void> {
     while (this.#directories.size > 0) {
       const [directory] = this.#directories;
-      // Names that come from now on need another sync; who can't wait for this one makes it again.
+      // Later changes need another sync. A caller that cannot wait for this sync repeats it.
       this.#directories.delete(directory);
       this.#inSync.push(directory);
       try {
         await this.#files.syncDirectoryAsync(directory);
       } catch (error) {
-        // Gone where the queue was deleted meanwhile.
+        // The queue may have been deleted meanwhile.
         if (this.#files.stat(directory) === undefined) continue;
         this.#directories.add(directory);
         throw error;
@@ -41,15 +41,14 @@ export class UnsyncedNames {
         this.#inSync.splice(this.#inSync.indexOf(directory), 1);
       }
     }
-    // Another caller's: its success is not known yet.
+    // Another caller's sync is in flight and may still fail.
     if (this.#inSync.length > 0) this.syncNow();
   }
 
-  /** The same, blocking. */
   syncNow(): void {
     for (const directory of this.#inSync) this.#directories.add(directory);
     for (const directory of this.#directories) {
-      // Gone where the queue was deleted meanwhile.
+      // The queue may have been deleted meanwhile.
       if (this.#files.stat(directory) !== undefined) this.#files.syncDirectory(directory);
       this.#directories.delete(directory);
     }

@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Entries of an index file that are not in it yet, one behind the other as they will be there. What each leads on to is
- * known only when its slot is looked up; until then that is 0.
+ * Buffered index entries in their on-disk format. The link to the previous entry is 0 until they are linked.
  */
 import { Buffer } from "node:buffer";
 import { writeLong } from "../../protocol/message/record.ts";
 import { INDEX_ENTRY_BYTES } from "./index_format.ts";
 
-/** How far memory grows for entries as they come; more is given back when the file has taken them. */
+/** The buffer shrinks back to this size after a write. */
 const USUAL_ENTRIES = 131_072;
 const FIRST_ENTRIES = 4096;
 
@@ -16,17 +15,15 @@ export class WaitingEntries {
   #first: number;
   #end: number;
 
-  /** @param first number of the first entry to come */
+  /** @param first index of the next entry */
   constructor(first: number) {
     this.#first = this.#end = first;
   }
 
-  /** Number of the first one. */
   get first(): number {
     return this.#first;
   }
 
-  /** One past the last one. */
   get end(): number {
     return this.#end;
   }
@@ -57,7 +54,7 @@ export class WaitingEntries {
     this.#bytes.writeInt32BE(previous, (index - this.#first) * INDEX_ENTRY_BYTES + 16);
   }
 
-  /** The bytes of some, valid until the next change. */
+  /** Valid until the next change. */
   slice(from: number, to: number): Buffer {
     return this.#bytes.subarray(
       (from - this.#first) * INDEX_ENTRY_BYTES,
@@ -65,7 +62,6 @@ export class WaitingEntries {
     );
   }
 
-  /** Forgets those before `index`. */
   dropBefore(index: number): void {
     const rest = this.slice(index, this.#end);
     this.#bytes.set(rest);
@@ -75,7 +71,7 @@ export class WaitingEntries {
     }
   }
 
-  /** Forgets all, and gives their memory back. @param first number of the first entry to come */
+  /** Frees the buffer. @param first index of the next entry */
   clear(first: number): void {
     this.#first = this.#end = first;
     this.#bytes = Buffer.alloc(0);

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How `rmq store verify --repair` puts an index that it has built in the place of the old one, and how the next start
- * ends that where the process was killed between its two renames: an index that is missing would be begun anew, without
- * any message from before. (Queues in such a state are named in `RebuildNote`, and built again.)
+ * Swaps in the index built by `rmq store verify --repair`. If the process dies between the two renames, the
+ * next start finishes the swap; otherwise it would begin with an empty index. (For queues, see
+ * `RebuildNote`.)
  */
 import { Buffer } from "node:buffer";
 import { dirname, join } from "node:path";
@@ -12,17 +12,18 @@ import type { Files, StoreFile } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
 import { decodeHeader, HEADER_BYTES } from "./index_format.ts";
 
-/** Where a repair has what it builds (`new`) and what it replaces (`old`). Apache looks at no such name. */
+/** Holds a repair's rebuilt (`new`) and replaced (`old`) files. Apache ignores it. */
 export const REPAIR_DIRECTORY = "rmq-repair";
 
-/** Of one store. */
 export interface IndexPlaces {
   readonly files: Files;
   readonly storeDirectory: string;
   readonly commitLogDirectory: string;
 }
 
-/** Replaces the index by the one in `new`, which must be whole and durable. Durable on return. @throws what the disk says */
+/**
+ * Installs the index from `new`, which must be complete and durable. Durable on return. @throws I/O errors
+ */
 export function exchangeIndex(places: IndexPlaces): void {
   const { files, storeDirectory } = places;
   const index = join(storeDirectory, "index");
@@ -32,12 +33,12 @@ export function exchangeIndex(places: IndexPlaces): void {
   placeIndex(places);
 }
 
-/** Ends an exchange that broke off. Durable on return. @throws what the disk says */
+/** Finishes an interrupted exchange. Durable on return. @throws I/O errors */
 export function finishExchange(places: IndexPlaces): void {
   const { files, storeDirectory } = places;
   const isThere = (...path: string[]) => files.stat(join(storeDirectory, ...path)) !== undefined;
   if (isThere("index")) return;
-  // The new one is whole when the old one has made room, and may not be where there was none.
+  // The new index is known to be complete only if the old one was moved away.
   if (isThere(REPAIR_DIRECTORY, "old", "index") && isThere(REPAIR_DIRECTORY, "new", "index")) {
     placeIndex(places);
   }
@@ -45,11 +46,11 @@ export function finishExchange(places: IndexPlaces): void {
 
 function placeIndex({ files, storeDirectory, commitLogDirectory }: IndexPlaces): void {
   const built = join(storeDirectory, REPAIR_DIRECTORY, "new", "index");
-  // Of a log without keys.
+  // A log without keys produces no index.
   if (files.stat(built) === undefined) return;
   const last = files.list(built).sort().at(-1);
   if (last !== undefined) {
-    // A start after a crash removes an index that reaches beyond what the checkpoint says to be safe.
+    // Crash recovery removes index files that are newer than the checkpoint.
     for (const name of files.list(commitLogDirectory)) {
       const path = join(commitLogDirectory, name);
       if (files.stat(path)?.kind === "file") withFile(files, path, (file) => file.syncNow());

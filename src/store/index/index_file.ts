@@ -21,20 +21,20 @@ import {
   slotPosition,
 } from "./index_format.ts";
 
-/** Slots that are read, changed and written together: as much as a processor's cache holds. */
+/** Slots updated together; sized to fit the CPU cache. */
 const REGION_SLOTS = 16_384;
-/** When so many entries wait they are linked, which reads and writes the whole table: fewer would cost more for each. */
+/** Entries per linking pass. A pass rewrites the whole table, so smaller batches cost more per entry. */
 const MANY_ENTRIES = 114_688;
-/** While the disk is busy more may wait, but from here on `put` links, too: a step for so many entries. */
+/** From this backlog on, `put` itself runs one linking step per `ENTRIES_PER_STEP` entries. */
 const MAX_UNLINKED_ENTRIES = MANY_ENTRIES * 2;
 const ENTRIES_PER_STEP = 64;
-/** Where the disk takes none, either. */
+/** Backlog limit while writes fail. */
 const MAX_WAITING_ENTRIES = MANY_ENTRIES * 9;
-/** A chain is followed through blocks of the file: entries of a busy key lie close together. */
+/** Chains are read in blocks, since the entries of a busy key are close together. */
 const BLOCK_ENTRIES = 200;
-/** A query must not stall the broker: one that reads so many blocks of a file ends there with what it has. */
+/** A query returns a partial result after this many blocks of a file, so it cannot stall the broker. */
 const MAX_BLOCKS = 4000;
-/** Entries read at a time when slots are made again. */
+/** Entries read at a time when slots are rebuilt. */
 const SCAN_ENTRIES = 50_000;
 /** Entries written at a time. */
 const WRITE_ENTRIES = 3276;
@@ -44,7 +44,6 @@ export interface IndexShape {
   entryCount: number;
 }
 
-/** A file's bytes in full. */
 export function indexFileBytes(shape: IndexShape): number {
   return entryPosition(shape, shape.entryCount);
 }
@@ -66,13 +65,12 @@ export class IndexFile {
   beginPhysicalOffset = 0;
   endPhysicalOffset = 0;
   #usedSlots = 0;
-  /** Those that are not in the file. */
   #waiting = new WaitingEntries(1);
-  /** What the file has: its header, once that is durable. */
+  /** End of the written entries; goes into the header once they are durable. */
   #inFile: FileEnd = { count: 1, endTimestampMs: 0, endPhysicalOffset: 0 };
-  /** What the header on disk counts. */
+  /** The count in the header on disk. */
   #durableCount = 1;
-  /** Brings waiting entries into the file, whoever drives it on. */
+  /** The running linking pass, shared by `put` and `link`. */
   #linking: Generator<void> | undefined;
 
   private constructor(files: Files, path: string, shape: IndexShape) {
@@ -81,7 +79,7 @@ export class IndexFile {
     this.#shape = shape;
   }
 
-  /** A new file, which goes on where `previous` ends. The disk is asked for it when entries are written. */
+  /** Starts a file that continues `previous`. It is created on disk by the first write. */
   static create(files: Files, path: string, shape: IndexShape, previous: IndexFile | undefined): IndexFile {
     const index = new IndexFile(files, path, shape);
     if (previous !== undefined) {
@@ -91,7 +89,7 @@ export class IndexFile {
     return index;
   }
 
-  /** @returns undefined where the header can't be right */
+  /** @returns undefined if the header is invalid */
   static open(files: Files, path: string, shape: IndexShape): IndexFile | undefined {
     const index = new IndexFile(files, path, shape);
     index.#opened = files.open(path);
@@ -104,7 +102,7 @@ export class IndexFile {
     return isRight ? index : undefined;
   }
 
-  /** Whether nothing of it is durable, so that its name may not be either. */
+  /** Whether the file was never flushed, so its name may not be durable. */
   get isNew(): boolean {
     return this.#durableCount === 1;
   }
@@ -122,17 +120,17 @@ export class IndexFile {
     return this.#waiting.end > this.#durableCount;
   }
 
-  /** Store time of the last message of which the file has entries. */
+  /** Store time of the last written entry. */
   get linkedTimestampMs(): number {
     return this.#inFile.endTimestampMs;
   }
 
-  /** Whether another lot of entries is complete that had better be linked now. */
+  /** Whether a full batch of entries is ready for linking. */
   get isLinkDue(): boolean {
     return this.#waiting.count % MANY_ENTRIES === 0;
   }
 
-  /** After a crash: makes the slots again from the entries, as those on disk are of different times. */
+  /** Rebuilds the slots from the entries; after a crash they may be inconsistent. */
   repair(): void {
     // The header was read, but may be in the page cache only.
     this.#durableCount = 0;
@@ -143,7 +141,7 @@ export class IndexFile {
       const found = region.subarray(0, right.length);
       found.fill(0, this.#file.readAt(found, HEADER_BYTES + at));
       if (found.equals(right)) continue;
-      // Only what differs, and was written before: a full disk has no room for more.
+      // Write only the range that differs: a full disk cannot allocate new blocks.
       let from = 0;
       let end = right.length;
       while (found[from] === right[from]) from++;
@@ -152,7 +150,7 @@ export class IndexFile {
     }
   }
 
-  /** Forgets the entries of messages from `physicalOffset` on. */
+  /** Discards the entries of messages from `physicalOffset` on. */
   cutAt(physicalOffset: number): void {
     this.linkNow();
     let low = 1;
@@ -176,14 +174,14 @@ export class IndexFile {
     this.#waiting.clear(low);
     this.#inFile = this.#end();
     this.repair();
-    // Other entries take these places before they are counted, and a crash must not bring the old count back.
+    // New entries will overwrite the dropped ones, so a crash must not restore the old count.
     this.writeHeader(this.header());
     this.#file.syncNow();
   }
 
   /**
    * Adds an entry; the file must not be full. @param keyHash not negative
-   * @throws what the disk says, when more entries wait in memory than may; then nothing was added
+   * @throws I/O errors once the buffer is full; nothing is added then
    */
   put(keyHash: number, physicalOffset: number, storeTimestampMs: number): void {
     const waiting = this.#waiting;
@@ -200,17 +198,17 @@ export class IndexFile {
     this.endTimestampMs = storeTimestampMs;
   }
 
-  /** Adds the places of messages with this hash, newest first, to `found` until it has `maxCount`. */
+  /** Adds the log offsets for this hash to `found`, newest first, up to `maxCount`. */
   collect(keyHash: number, beginMs: number, endMs: number, maxCount: number, found: number[]): void {
     const waiting = this.#waiting;
-    /** @returns false where this entry and those before it are too old */
+    /** @returns false if this entry and those before it are too old */
     const take = (entry: Buffer, at: number): boolean => {
       const timestampMs = this.beginTimestampMs + entry.readInt32BE(at + 12) * 1000;
-      // Entries know their time to the second only.
+      // Entry times have a resolution of one second.
       if (timestampMs < beginMs - 1000) return false;
       if (entry.readInt32BE(at) === keyHash && timestampMs <= endMs) {
         const physicalOffset = readLong(entry, at + 4);
-        // Recovery indexes the last message again, as it can't know that all its keys were there.
+        // Skip duplicates: recovery indexes the last message again.
         if (found[found.length - 1] !== physicalOffset) found.push(physicalOffset);
       }
       return true;
@@ -236,8 +234,7 @@ export class IndexFile {
   }
 
   /**
-   * Hands to the kernel what waits now, in steps between which the caller may do something else.
-   * @throws what the disk says; entries that are not in the file go on waiting
+   * Writes the buffered entries, yielding between steps. @throws I/O errors; unwritten entries stay buffered
    */
   *link(): Generator<void> {
     const end = this.#waiting.end;
@@ -252,7 +249,7 @@ export class IndexFile {
     for (const _ of this.link());
   }
 
-  /** What is to be written when all that was linked is durable. */
+  /** The header to write once all linked entries are durable. */
   header(): Buffer {
     const { count, endTimestampMs, endPhysicalOffset } = this.#inFile;
     const header = Buffer.alloc(HEADER_BYTES);
@@ -265,7 +262,7 @@ export class IndexFile {
     return header;
   }
 
-  /** Ends a flush. Everything that it counts was durable when this is called; on return the header is only written. */
+  /** Writes without syncing. All entries that the header counts must already be durable. */
   writeHeader(header: Buffer): void {
     this.#file.writeAt(header, 0);
   }
@@ -283,7 +280,7 @@ export class IndexFile {
     this.#opened?.close();
   }
 
-  /** The file, made if need be. @throws what the disk says */
+  /** The file, made if necessary. @throws I/O errors */
   get #file(): StoreFile {
     if (this.#opened === undefined) {
       makeDurableDirectory(this.#files, dirname(this.path));
@@ -331,13 +328,13 @@ export class IndexFile {
     return first;
   }
 
-  /** Where a chain goes on before the waiting entry `index` and all that it leads to among them. 0: nowhere */
+  /** Follows a chain from `index` to its first entry below `first`; 0 if there is none. */
   #beforeWaiting(index: number, first = this.#waiting.first): number {
     while (index >= first) index = index < this.#waiting.end ? this.#waiting.previousOf(index) : 0;
     return index;
   }
 
-  /** The disk was busy for long: now it is waited for, a little by each message. What fails is not tried again at once. */
+  /** Backpressure: spreads linking over the `put` calls. A failed pass is retried at the next full batch. */
   #makeRoom(): void {
     const { count } = this.#waiting;
     const isDue = this.#linking === undefined ? this.isLinkDue : count % ENTRIES_PER_STEP === 0;
@@ -359,7 +356,7 @@ export class IndexFile {
     }
   }
 
-  /** Slots first, which tell what the entries lead on to. If this breaks off, it can be begun again. */
+  /** Updates the slots, which yields the entries' links, then writes the entries. Safe to restart. */
   *#linkWaiting(): Generator<void> {
     const waiting = this.#waiting;
     const end = this.#end();
@@ -379,7 +376,7 @@ export class IndexFile {
     if (this.isFull && waiting.count === 0) waiting.clear(end.count);
   }
 
-  /** Numbers of waiting entries, in their order, for each region of slots. */
+  /** Groups buffered entries by slot region, keeping their order. */
   #byRegion(from: number, to: number): Uint32Array[] {
     const regions = new Uint32Array(to - from);
     const ends = new Uint32Array(Math.ceil(this.#shape.slotCount / REGION_SLOTS) + 1);
@@ -402,7 +399,7 @@ export class IndexFile {
     const waiting = this.#waiting;
     let low = Infinity;
     let high = 0;
-    // Thousands of times a second: an iterator would take twice as long as all else here.
+    // Hot loop: an iterator would cost twice as much as the rest of this function.
     for (let at = 0; at < indexes.length; at++) {
       const slot = this.#slotOf(waiting.keyHashOf(indexes[at]));
       if (slot < low) low = slot;
@@ -415,7 +412,7 @@ export class IndexFile {
     for (let next = 0; next < indexes.length; next++) {
       const index = indexes[next];
       const at = (this.#slotOf(waiting.keyHashOf(index)) - low) * SLOT_BYTES;
-      // One that broke off may have written later entries there.
+      // An interrupted pass may have left later entries in the slot.
       const newest = slots.readInt32BE(at);
       if (newest === 0) newSlots++;
       waiting.setPrevious(index, Math.max(0, this.#beforeWaiting(newest, index)));

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Finds messages by unique key and by keys. Derived from the log: after a crash it holds what the last flush
- * made durable, and recovery adds what it walks through. [RMQ IndexService]
+ * Finds messages by key. After a crash, recovery adds the messages since the last flush.
  *
- * A disk that can't be written never touches the messages themselves. Entries wait in memory for it; if they
- * become too many, or if a sync fails, no more messages are indexed, and every flush fails, so that the store
- * is not marked as cleanly stopped and the next start indexes what is missing.
+ * Index failures never affect messages. If too many entries pile up or a sync fails, indexing stops and every
+ * flush fails. The shutdown is then unclean, so the next start indexes the missing messages. [RMQ
+ * IndexService]
  */
 import { basename, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
@@ -27,14 +26,11 @@ export interface MessageIndexOptions extends IndexShape {
   clock: Clock;
   /** Whether the last process stopped properly. */
   isClean: boolean;
-  /** After a crash: a file with later messages may hold anything. */
+  /** After a crash, files with later messages cannot be trusted. */
   durableTimestampMs: number;
-  /** Awaited before each slice of slots: writes keep the loop from others, so they had better not wait for the disk. */
+  /** Awaited before each slice of blocking writes, so that they do not wait for a busy disk. */
   mayWrite?: () => Promise<void>;
-  /**
-   * Everything indexed up to this time is durable, but for a file's header, which is written when the promise
-   * resolves. By then the messages in the log have to be durable too.
-   */
+  /** Called when entries up to this time are durable, before the header is written. Must flush the log. */
   onDurable: (endTimestampMs: number) => Promise<void>;
 }
 
@@ -42,12 +38,12 @@ export class MessageIndex implements KeyIndex {
   #options: MessageIndexOptions;
   /** Oldest first; the last one is written to. */
   #files: IndexFile[] = [];
-  /** Of the last message indexed. */
+  /** Offset of the last indexed message. */
   #endPhysicalOffset = 0;
   /** See `topicHashOf`. */
   #topicHashes = new Map<string, number>();
   #failure: Error | undefined;
-  /** The last flush that was asked for; one runs after the other. */
+  /** Serializes flushes. */
   #flushed: Promise<void> = Promise.resolve();
   #hurry = new AbortController();
 
@@ -66,7 +62,7 @@ export class MessageIndex implements KeyIndex {
     this.#options = options;
   }
 
-  /** Store time of the last message indexed; 0 without any. */
+  /** Store time of the last message indexed; 0 if none. */
   get lastUpdateTimestampMs(): number {
     return this.#files.at(-1)?.endTimestampMs ?? 0;
   }
@@ -75,7 +71,7 @@ export class MessageIndex implements KeyIndex {
     return this.#endPhysicalOffset;
   }
 
-  /** Indexes a message; one before the last indexed is there already. `keys` are separated by one space each. */
+  /** Ignores messages before the last indexed one. `keys` is separated by spaces. */
   put(
     topic: string,
     uniqueKey: IndexKey | undefined,
@@ -96,14 +92,14 @@ export class MessageIndex implements KeyIndex {
     }
   }
 
-  /** What stands for a key in `bytes[start..end)`, which is ASCII, when it is put. @param topicHash see `topicHashOf` */
+  /** Hashes the ASCII key in `bytes[start..end)` for `put`. @param topicHash see `topicHashOf` */
   hashOf(topicHash: number, bytes: Uint8Array, start: number, end: number): number {
     return positiveHash(javaHashOfAscii(bytes, start, end, topicHash));
   }
 
   /**
-   * Physical offsets of messages that may have this key, in log order, of at most `maxCount` newest ones. Other
-   * keys may have the same hash. Of a key with millions of messages, old ones may be left out.
+   * Offsets of the newest `maxCount` messages with this key's hash, in log order. Hashes may collide. For a
+   * key with millions of messages, old ones may be omitted.
    */
   query(topic: string, key: string, maxCount: number, beginMs: number, endMs: number): number[] {
     const keyHash = positiveHash(javaHashCode(`${topic}#${key}`));
@@ -118,19 +114,19 @@ export class MessageIndex implements KeyIndex {
     return found.sort((a, b) => a - b);
   }
 
-  /** Makes durable what is indexed now. @throws what the disk says; after a failed sync, always */
+  /** Makes the current entries durable. @throws I/O errors; always after a failed sync */
   flush(): Promise<void> {
     const flushed = this.#flushed.then(() => this.#flushAll());
     this.#flushed = flushed.catch(() => {});
     return flushed;
   }
 
-  /** The store is to be closed: flushes make no pauses any more. */
+  /** Called on close: flushes stop pausing. */
   hurry(): void {
     this.#hurry.abort();
   }
 
-  /** Forgets messages from `physicalOffset` on: the log ends there, and others will take their places. */
+  /** Drops the entries from `physicalOffset` on, after the log was truncated there. */
   cutAt(physicalOffset: number): void {
     if (this.#endPhysicalOffset < physicalOffset) return;
     while (this.#files.length > 0) {
@@ -142,7 +138,7 @@ export class MessageIndex implements KeyIndex {
     this.#endPhysicalOffset = this.#files.at(-1)?.endPhysicalOffset ?? 0;
   }
 
-  /** Deletes files that know no message from `minPhysicalOffset` on, but never the last one. */
+  /** Deletes files that end before `minPhysicalOffset`, except the last one. */
   async deleteBefore(minPhysicalOffset: number): Promise<void> {
     while (this.#files.length > 1) {
       const [file] = this.#files;
@@ -161,7 +157,7 @@ export class MessageIndex implements KeyIndex {
     }
   }
 
-  /** Closes without flushing, where the store does not open after all. */
+  /** Closes without flushing, when opening the store fails. */
   closeFiles(): void {
     for (const file of this.#files) file.close();
   }
@@ -177,11 +173,11 @@ export class MessageIndex implements KeyIndex {
 
   #addFile(full: IndexFile | undefined): IndexFile {
     const { files, directory, clock } = this.#options;
-    // What waits in memory for the disk must not become more and more files.
+    // Limits buffered entries to two files.
     this.#files.at(-2)?.linkNow();
     let name = fileName(clock.nowMs());
     const last = full && basename(full.path);
-    // The clock may have been set back, or summer time has ended: names tell the order.
+    // Names must sort in order even if the clock was set back or daylight saving time ended.
     if (last !== undefined && name <= last) name = String(BigInt(last) + 1n);
     const file = IndexFile.create(files, join(directory, name), this.#options, full);
     this.#files.push(file);
@@ -193,7 +189,7 @@ export class MessageIndex implements KeyIndex {
     return file;
   }
 
-  /** A file is durable before the next one says so of itself. */
+  /** Flushes in order: a durable file implies that all earlier files are durable. */
   async #flushAll(): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     for (const file of [...this.#files]) {
@@ -201,7 +197,7 @@ export class MessageIndex implements KeyIndex {
     }
   }
 
-  /** Entries and slots, then who asks is told that they are durable, then the header that counts them. */
+  /** Order matters: entries and slots, then `onDurable`, then the header. */
   async #flushFile(file: IndexFile): Promise<void> {
     await this.#link(file);
     const { linkedTimestampMs } = file;
@@ -213,25 +209,24 @@ export class MessageIndex implements KeyIndex {
     file.endFlush(header);
   }
 
-  /** Each step writes some. */
   async #link(file: IndexFile): Promise<void> {
     const { clock, mayWrite } = this.#options;
     await mayWrite?.();
     const { signal } = this.#hurry;
     const pause = async (sliceMs: number) => {
-      // Not by the clock, whose timers let a process end that has nothing left to do but this.
+      // Not the clock's timers, which do not keep the process alive.
       await setTimeout(pauseMsAfter(sliceMs), undefined, { signal }).catch(() => {});
       await mayWrite?.();
     };
     await eachSliced(clock, file.link(), () => {}, pause);
   }
 
-  /** So that fewer entries wait in memory. If that fails, a flush will tell. */
+  /** Drains the buffer in the background. The next flush reports any failure. */
   #linkSoon(file: IndexFile): void {
     this.#flushed = this.#flushed.then(() => this.#link(file)).catch(() => {});
   }
 
-  /** What a failed sync has lost, no later one brings back; one without a descriptor has lost nothing. */
+  /** A failed sync is fatal, unless it only lacked a descriptor. */
   async #sync(file: IndexFile): Promise<void> {
     const { files, directory } = this.#options;
     try {
@@ -246,7 +241,7 @@ export class MessageIndex implements KeyIndex {
   #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = error instanceof Error ? error : new Error(String(error));
-    logger.error("messages are not found by key any more until a restart, which adds them: {error}", {
+    logger.error("indexing has stopped; new messages can't be found by key until a restart: {error}", {
       error,
     });
   }
@@ -268,8 +263,8 @@ export class MessageIndex implements KeyIndex {
       const file = this.#loadFile(join(directory, name));
       if (file !== undefined) this.#files.push(file);
     }
-    // Of a new file in which nothing was durable yet, the one before may not have been complete. One that stands before
-    // a durable one is durable, also if its time is later: the clock may have been set back.
+    // Find the last durable file. All earlier files are durable too, even with later times: the clock may
+    // have been set back.
     const isWhole = ({ isEmpty, endTimestampMs }: IndexFile) =>
       !isEmpty && (isClean || endTimestampMs <= durableTimestampMs);
     const last = this.#files.findLast(isWhole);
@@ -302,7 +297,7 @@ export class MessageIndex implements KeyIndex {
       this.#putAside(path, `it has ${stat.sizeBytes} bytes, not ${configured}`);
       return undefined;
     }
-    let defect = "its header can't be right";
+    let defect = "its header is invalid";
     try {
       const file = IndexFile.open(files, path, this.#options);
       if (file !== undefined) return file;
@@ -314,9 +309,9 @@ export class MessageIndex implements KeyIndex {
     return undefined;
   }
 
-  /** Renames a file that is none of ours, or can't be read, so that nobody reads it; Apache passes over such a name, too. */
+  /** Renames an invalid or unreadable file to a name that rmq and Apache both ignore. */
   #putAside(path: string, why: string): void {
-    logger.warn("{path} put aside under the name {name}: {why}", { path, name: `${path}.damaged`, why });
+    logger.warn("{path} was renamed to {name}: {why}", { path, name: `${path}.damaged`, why });
     this.#options.files.rename(path, `${path}.damaged`);
   }
 
@@ -324,8 +319,8 @@ export class MessageIndex implements KeyIndex {
     this.#remove(file);
     if (file.isEmpty) return;
     logger.warn(
-      "{path} removed: the process that wrote it did not stop properly before all of it was durable. Its " +
-        "messages are found by key only as far as recovery meets them",
+      "{path} removed: it was not fully flushed before an unclean shutdown. Its " +
+        "messages are indexed again only if recovery replays them",
       { path: file.path },
     );
   }
@@ -344,7 +339,7 @@ function fileName(nowMs: number): string {
     `${two(time.getMinutes())}${two(time.getSeconds())}${String(time.getMilliseconds()).padStart(3, "0")}`;
 }
 
-/** A key of a message, or what the index has given for it. */
+/** A message key, or its hash from `MessageIndex.hashOf`. */
 export type IndexKey = string | number;
 
 /** Finds messages by key. */

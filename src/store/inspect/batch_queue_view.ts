@@ -14,10 +14,7 @@ export function openView(reader: StoreReader, place: QueuePlace, blockEntries: n
     : new QueueView(reader, place, blockEntries);
 }
 
-/**
- * One queue of inner batches, read unit by unit through a small buffer. Units are found by halving, which is right for
- * a queue in order; in another one something is missed, and what was to be there is told as missing.
- */
+/** Reads a batch queue by binary search. If units are out of order, some are reported as missing. */
 export class BatchQueueView implements EntryView {
   readonly isBatched = true;
   readonly isFiller = false;
@@ -60,7 +57,7 @@ export class BatchQueueView implements EntryView {
   }
 
   seek(queueOffset: number, fresh = false): boolean {
-    // Mostly the one behind the last is asked for.
+    // Most seeks are sequential.
     for (const index of [this.#index, this.#index + 1, undefined]) {
       const at = index ?? this.#search(queueOffset, fresh);
       const unit = at === undefined ? undefined : this.#unit(at, fresh);
@@ -114,7 +111,7 @@ export class BatchQueueView implements EntryView {
     return bisect(this.#startIndex, this.#endIndex, (index) => this.#unit(index, true) !== undefined);
   }
 
-  /** Index of the last unit that begins at or before a message; undefined where none does. */
+  /** Index of the last unit that begins at or before a message; undefined if none does. */
   #search(queueOffset: number, fresh: boolean): number | undefined {
     const isBefore = (index: number) => {
       const unit = this.#unit(index, fresh);
@@ -124,7 +121,7 @@ export class BatchQueueView implements EntryView {
     return low > this.#startIndex ? low - 1 : undefined;
   }
 
-  /** Undefined where there is none, or nothing that can be one. */
+  /** Undefined if the unit is missing or invalid. */
   #unit(index: number, fresh = false): BatchUnit | undefined {
     if (index < this.#startIndex || index >= this.#endIndex) return undefined;
     const at = this.#block.find(index, fresh);

@@ -5,7 +5,7 @@ import type { StoreReader } from "./reader.ts";
 
 export interface CheckpointView {
   readonly path: string;
-  /** As they stand there, possible or not; undefined without the file. Version 4 writes the first three only. */
+  /** Unvalidated; undefined if the file is missing. */
   readonly values: CheckpointValues | undefined;
 }
 

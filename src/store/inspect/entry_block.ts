@@ -13,30 +13,29 @@ export interface EntryBlockOptions {
   blockEntries: number;
 }
 
-/** What `find` says of an entry whose file was deleted since it was listed. */
+/** Result of `find` if the entry's file was deleted after it was listed. */
 export const DELETED = -2;
 
-/** A queue's entries, by index, as its files have them: those that follow each other come from memory. */
+/** Reads a queue's entries by index, caching one block. */
 export class EntryBlock {
   readonly #options: EntryBlockOptions;
   #block: Buffer = Buffer.alloc(0);
   #start = 0;
   #count = 0;
-  /** The files before this entry were deleted since: the oldest go first. */
+  /** Files before this entry have been deleted; brokers delete the oldest first. */
   #deletedEnd = 0;
 
   constructor(options: EntryBlockOptions) {
     this.#options = options;
   }
 
-  /** What is in memory now. */
   get bytes(): Buffer {
     return this.#block;
   }
 
   /**
-   * Brings an entry into memory. @param fresh: not from there, for a queue that is being written to
-   * @returns where it begins in `bytes`, until the next call; -1 where the files don't have it, or DELETED
+   * Loads an entry. @param fresh bypasses the cache, for a queue that is being written
+   * @returns its position in `bytes`, valid until the next call; -1 if it is missing, or DELETED
    */
   find(index: number, fresh: boolean): number {
     const isInBlock = index >= this.#start && index < this.#start + this.#count;
@@ -44,7 +43,7 @@ export class EntryBlock {
     return (index - this.#start) * this.#options.entryBytes;
   }
 
-  /** Where an entry stands, for whoever wants to look at it. */
+  /** File and byte position of an entry. */
   placeOf(index: number): FindingPlace {
     const { segments: { directory, files, fileBytes }, entryBytes } = this.#options;
     const offset = index * entryBytes;
@@ -74,7 +73,6 @@ export class EntryBlock {
   }
 }
 
-/** By halving: a queue may have hundreds of files. */
 function fileOf(files: readonly Segment[], fileBytes: number, offset: number): Segment | undefined {
   const low = bisect(0, files.length, (index) => files[index].start + fileBytes <= offset);
   return files[low] !== undefined && files[low].start <= offset ? files[low] : undefined;

@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * What can be wrong with a store, in words for whoever has to decide at night: what it is, what it means, what to
- * do. What is `wrong` needs somebody; a `note` is worth knowing and needs nobody.
- */
+/** The findings of `rmq store verify`. Severity `wrong` needs an operator's action; a `note` does not. */
 
 export type Severity = "wrong" | "note";
 
@@ -12,185 +9,156 @@ interface KindText {
   readonly todo: string;
 }
 
-const REPAIR =
-  "Stop the broker, then run `rmq store verify DIR --repair`: it builds this again from the log.";
+const REPAIR = "Stop the broker, then run `rmq store verify DIR --repair` to rebuild it from the log.";
 const SAVE_LOG =
-  "Copy the log before a broker starts on it. If a slave or a backup has these bytes, bring the file back " +
-  "from there.";
+  "Copy the log before starting a broker. If possible, restore the file from a slave or a backup.";
+const IN_RECOVERY =
+  "If recovery reaches this offset, rmq refuses to start or truncates the log; Apache truncates it.";
 
 const KINDS = {
   LOG_FILE_MISSING: {
     severity: "wrong",
-    means: "The messages of the missing file are gone from here. rmq does not start with a hole in the log.",
-    todo:
-      "Bring the file back from a slave or a backup. If there is none, move the files before the hole elsewhere: what " +
-      "is behind it can then be served.",
+    means: "The messages of the missing file are lost. rmq does not start with a gap in the log.",
+    todo: "Restore the file from a slave or a backup. Failing that, move away the files before the gap.",
   },
   LOG_FILE_SIZE: {
     severity: "wrong",
-    means:
-      "All files of a log have one size. Apache RocketMQ does not start with another one; rmq only makes the last file " +
-      "longer.",
-    todo:
-      "If it was cut off while it was copied, copy it again. If mappedFileSizeCommitLog was changed, change it back.",
+    means: "Apache does not start with log files of different sizes; rmq only extends a short last file.",
+    todo: "If a copy was truncated, copy it again. If mappedFileSizeCommitLog was changed, change it back.",
   },
   LOG_FILE_NAME: {
     severity: "wrong",
-    means:
-      "A log file is named by the offset of its first byte. No broker finds messages in a file named otherwise.",
-    todo: "Find out where it comes from; give it its name back, or move it elsewhere.",
+    means: "Brokers find messages only in a log file that is named after the offset of its first byte.",
+    todo: "Restore the file's original name, or move it out of the store.",
   },
   FOREIGN_FILE: {
     severity: "wrong",
-    means:
-      "Apache RocketMQ does not start while a file that is not its own is in this directory; rmq passes over it.",
+    means: "Apache does not start with an unknown file in this directory; rmq ignores it.",
     todo: "Move it out of the store.",
   },
   STRAY_FILE: {
     severity: "note",
-    means: "It is none of the store's files; brokers pass over it.",
-    todo: "Remove it if nobody needs it.",
+    means: "The file is not part of the store; brokers ignore it.",
+    todo: "Remove it if it is not needed.",
   },
   EMPTY_FILE: {
     severity: "note",
-    means: "A crash left it while it was being made; the next start of a broker removes it.",
-    todo: "Nothing.",
+    means: "A crash interrupted the file's creation; the next start removes it.",
+    todo: "None needed.",
   },
   RECORD_DAMAGED: {
     severity: "wrong",
-    means:
-      "These bytes are no message, and others follow. Nobody can read what was here. If the start of a broker comes " +
-      "by here, rmq refuses to start or ends the log here; Apache RocketMQ ends it here and removes what follows.",
+    means: `The messages that were stored here are unreadable. ${IN_RECOVERY}`,
     todo: SAVE_LOG,
   },
   RECORD_CRC: {
     severity: "wrong",
-    means:
-      "The body is not the one that was stored; clients refuse it. If the start of a broker comes by here, rmq " +
-      "refuses to start or ends the log here; Apache RocketMQ ends it here and removes what follows.",
+    means: `The body is corrupt; clients reject it. ${IN_RECOVERY}`,
     todo: SAVE_LOG,
   },
   RECORD_PROPERTIES_CRC: {
     severity: "wrong",
-    means: "The checksum over the whole message does not fit: something beside the body may have changed.",
+    means: "A field other than the body may be corrupt.",
     todo: SAVE_LOG,
   },
   RECORD_FIELDS: {
     severity: "wrong",
-    means: "The message is whole, but consumers may not be able to read it or get it.",
-    todo:
-      "Look at it with `rmq store dump DIR --from OFFSET --limit 1 --body`, and at the client that sent it.",
+    means: "The record is intact, but consumers may fail to receive or decode it.",
+    todo: "Inspect it with `rmq store dump DIR --from OFFSET --limit 1 --body`, and check its producer.",
   },
   STORE_TIME_BACK: {
     severity: "wrong",
-    means:
-      "The clock was set back. A search by time, and a reset of a group to a time, may miss messages near here.",
-    todo: "Nothing can be mended; keep the clock from being set back. It ends when the log file expires.",
+    means: "The clock was set back. Searches and offset resets by time may miss nearby messages.",
+    todo: "Keep the clock from going backwards. The problem ends when the log file expires.",
   },
   BLANK_SIZE: {
     severity: "wrong",
-    means:
-      "The filler at the end of the file tells a wrong length. Brokers go on in the next file all the same.",
-    todo: "Nothing now; look whether the disk reports errors.",
+    means: "The filler at the end of the file has the wrong length. Brokers continue in the next file.",
+    todo: "Check the disk for errors.",
   },
   BEHIND_END: {
     severity: "wrong",
-    means:
-      "Behind the last message there is something that is none, as a crash leaves it. rmq makes it zeros at its next " +
-      "start; Apache RocketMQ leaves it, and writes over it by and by.",
-    todo: "Start the broker. If the machine did not crash, look whether the disk reports errors.",
+    means: "Invalid data follows the last message. rmq zeroes it at startup; Apache overwrites it over time.",
+    todo: "Start the broker. If the machine did not crash, check the disk for errors.",
   },
   TORN_END: {
     severity: "note",
-    means:
-      "The last process did not stop properly: what it wrote last did not come to its end, and nobody was told that it " +
-      "was stored.",
-    todo: "Nothing: the next start of a broker cuts it off.",
+    means: "The last write before an unclean shutdown is incomplete, and was not acknowledged as durable.",
+    todo: "None: the next start truncates it.",
   },
   QUEUE_OFFSET_GAP: {
     severity: "wrong",
-    means: "The log has no messages with these queue offsets: they are lost. Consumers pass over them.",
-    todo: "Look for what else is said about the log near here. A slave or a backup may still have them.",
+    means: "The messages with these queue offsets are lost. Consumers skip them.",
+    todo: "See the other findings for this part of the log. A slave or a backup may have the messages.",
   },
   QUEUE_OFFSET_WRONG: {
     severity: "wrong",
-    means:
-      "The place in the queue that the message claims belongs to another one, or can't be: consumers do not get it.",
-    todo:
-      "Look at it with `rmq store dump DIR --from OFFSET --limit 1 --body`, and send it again if it is needed.",
+    means: "The message's queue offset is invalid or already taken, so consumers do not receive it.",
+    todo: "Inspect it with `rmq store dump DIR --from OFFSET --limit 1 --body`, and resend it if needed.",
   },
   QUEUE_RESTARTED: {
     severity: "note",
-    means: "The topic was deleted and made again; the messages of its earlier life go with their log files.",
-    todo: "Nothing.",
+    means: "The topic was deleted and recreated; its earlier messages expire with their log files.",
+    todo: "None needed.",
   },
   TOPIC_DELETED: {
     severity: "note",
-    means: "The topic was deleted; its messages go with their log files.",
-    todo: "Nothing.",
+    means: "The topic was deleted; its messages expire with their log files.",
+    todo: "None needed.",
   },
   QUEUE_FILES: {
     severity: "wrong",
-    means: "A broker does not start with this, or does not find what is in this queue.",
+    means: "A broker fails to start, or does not find this queue's messages.",
     todo: REPAIR,
   },
   QUEUE_KIND: {
     severity: "wrong",
-    means:
-      "Apache's broker does not start with this. Ours builds the topic's queues again from the log when it starts.",
+    means: "Apache does not start. rmq rebuilds the topic's queues from the log at startup.",
     todo: "Start rmq's broker once, or remove this directory.",
   },
   QUEUE_ENTRY_WRONG: {
     severity: "wrong",
-    means: "Consumers of this queue get nothing, or something else, at this place.",
+    means: "Consumers receive no message, or the wrong message, at this offset.",
     todo: REPAIR,
   },
   QUEUE_ENTRY_BEHIND_END: {
     severity: "wrong",
-    means:
-      "The queue holds places of messages that the log does not have (any more): the log has lost its end, or the queue " +
-      "belongs to another one.",
-    todo:
-      "If the log was copied or restored, see whether it is complete. If it is, --repair cuts the queue to it; the next " +
-      "start of a broker does the same.",
+    means: "The queue points past the end of the log: the log was truncated, or is from another store.",
+    todo: "If the log is a copy, check that it is complete. --repair or the next start truncates the queue.",
   },
   QUEUE_ENTRY_MISSING: {
     severity: "wrong",
-    means: "The log has messages that the queue lacks: consumers do not get them.",
+    means: "Messages in the log are missing from the queue, so consumers do not receive them.",
     todo: REPAIR,
   },
   QUEUE_BEHIND_LOG: {
     severity: "note",
     means: "The last messages are not in their queue yet.",
-    todo:
-      "Nothing: a running broker adds them within a second or so, the next start of one does it otherwise.",
+    todo: "None: a running broker adds them within about a second; otherwise the next start does.",
   },
   QUEUE_AHEAD_OF_LOG: {
     severity: "note",
-    means:
-      "The last process did not stop properly, and the log has lost its end, as a power cut may have it.",
-    todo: "Nothing: the next start of a broker cuts the queue.",
+    means: "The end of the log was lost in an unclean shutdown, such as a power failure.",
+    todo: "None: the next start truncates the queue.",
   },
   QUEUE_TORN: {
     severity: "note",
-    means: "The last process did not stop properly, and these entries were not on the disk yet.",
-    todo: "Nothing: the next start of a broker builds this part of the queue again.",
+    means: "These entries were not flushed before an unclean shutdown.",
+    todo: "None: the next start rebuilds this part of the queue.",
   },
   INDEX_UNFINISHED: {
     severity: "note",
-    means:
-      "The last process did not stop properly. The next start of a broker removes the file, and indexes again only " +
-      "the part of the log that it walks through.",
-    todo: "Nothing; to have all of it, run `rmq store verify DIR --repair --all` before the next start.",
+    means: "After an unclean shutdown, the next start removes the file and indexes only what it replays.",
+    todo: "For a complete index, run `rmq store verify DIR --repair --all` before the next start.",
   },
   INDEX_FILE: {
     severity: "wrong",
-    means: "Messages of this file are not found by key; a broker puts it aside or does not start.",
+    means: "Queries by key miss this file's messages; a broker renames the file or fails to start.",
     todo: REPAIR,
   },
   INDEX_ENTRY_WRONG: {
     severity: "wrong",
-    means: "A query by key comes to a place without a message that has this key.",
+    means: "A query by key leads to an offset that holds no message with this key.",
     todo: REPAIR,
   },
   INDEX_KEY_MISSING: {
@@ -205,69 +173,58 @@ const KINDS = {
   },
   INDEX_INCOMPLETE: {
     severity: "note",
-    means:
-      "These messages are not found by key. It is so where messageIndexEnable was off, and for a part of the messages " +
-      "after a crash.",
-    todo:
-      "Nothing; --repair --all builds the index of all messages (with --configFile where there is no file of it).",
+    means: "Queries by key miss these messages. This is normal after a crash or with messageIndexEnable off.",
+    todo: "None. --repair --all indexes all messages (add --configFile if no index file exists).",
   },
   CONSUMER_OFFSET_AHEAD: {
     severity: "wrong",
-    means:
-      "The group is ahead of the queue's end: it misses the next messages, up to its offset. rmq cuts such offsets at its " +
-      "start, Apache RocketMQ does not.",
+    means: "The group will miss messages up to its offset. rmq corrects this at startup; Apache does not.",
     todo: "Start rmq, or reset the group: `mqadmin resetOffsetByTime`.",
   },
   CONSUMER_OFFSET_BEHIND: {
     severity: "note",
-    means: "Messages expired before the group consumed them; it goes on at the queue's start.",
-    todo: "Nothing, if the group is not in use any more.",
+    means: "Messages expired before the group consumed them; it resumes at the start of the queue.",
+    todo: "None, if the group is no longer in use.",
   },
   CONSUMER_OFFSET_NO_QUEUE: {
     severity: "note",
-    means:
-      "The group has consumed from a queue that has no files: its topic was deleted, or it never held a message.",
-    todo: "If the topic is made again, reset the group, as it might begin behind the first messages.",
+    means: "The queue has no files: its topic was deleted, or it never held a message.",
+    todo: "If you recreate the topic, reset the group, or it may skip the first messages.",
   },
   DELAY_OFFSET_AHEAD: {
     severity: "wrong",
-    means:
-      "Delayed messages up to this offset would not be delivered. Brokers take it back to the queue's end at start.",
-    todo: "Start the broker, then see that delayed messages arrive.",
+    means: "Delayed messages up to this offset would be skipped. Brokers correct the offset at startup.",
+    todo: "Start the broker, then check that delayed messages arrive.",
   },
   DELAY_OFFSET_BEHIND: {
     severity: "note",
     means: "Delayed messages expired before they were delivered.",
-    todo: "Nothing can be brought back; look why delivery stood still.",
+    todo: "The messages cannot be recovered; find out why delivery stalled.",
   },
   CONFIG_UNREADABLE: {
     severity: "wrong",
-    means:
-      "Neither the file nor its .bak can be read. rmq does not start; Apache RocketMQ deletes it, and starts without " +
-      "what it held or not at all.",
-    todo: "Put one of the two right by hand, or bring it back from a backup, before a broker starts.",
+    means: "The .bak is unreadable too. rmq does not start; Apache deletes the file and may fail to start.",
+    todo: "Fix either file by hand, or restore it from a backup, before starting a broker.",
   },
   CONFIG_FROM_BACKUP: {
     severity: "wrong",
-    means: "The file can't be read: brokers take its .bak, which is older.",
-    todo:
-      "See what the .bak lacks. Copy the broken file if somebody shall look at it: the next change writes over it.",
+    means: "The file is unreadable, so brokers use its older .bak.",
+    todo: "Check what the .bak lacks. Copy the broken file if you need it: the next change overwrites it.",
   },
   CONFIG_ONLY_BACKUP: {
     severity: "note",
-    means: "A broker ended while it wrote the file; brokers take the .bak.",
-    todo: "Nothing.",
+    means: "A broker stopped while writing the file; brokers use the .bak.",
+    todo: "None needed.",
   },
   CONFIG_BACKUP_UNREADABLE: {
     severity: "note",
-    means: "The file itself is in order; its .bak would not help if it were lost.",
-    todo: "Nothing: the next change writes both.",
+    means: "The file is intact, but its .bak is unusable.",
+    todo: "None: the next change writes both.",
   },
   TOPICS_JOURNAL_UNREADABLE: {
     severity: "wrong",
-    means: "Topics that were made just before a crash are only there. rmq does not start.",
-    todo:
-      "Bring the files back from a backup; or move them away, and make the topics again that topics.json lacks.",
+    means: "Topics created just before a crash exist only in the journal. rmq does not start.",
+    todo: "Restore the files from a backup, or move them away and recreate the topics topics.json lacks.",
   },
   CHECKPOINT_VALUE: {
     severity: "wrong",
@@ -276,59 +233,56 @@ const KINDS = {
   },
   CHECKPOINT_AHEAD: {
     severity: "wrong",
-    means: "The log once held later messages, which were safe on the disk: it has lost its end.",
-    todo:
-      "If the log was copied or restored, see whether it is complete. A slave or a backup may have the rest.",
+    means: "The end of the log is lost, including messages that had been flushed.",
+    todo: "If the log is a copy, check that it is complete. A slave or a backup may have the rest.",
   },
   CHECKPOINT_MISSING: {
     severity: "note",
     means: "After a crash a broker checks the whole log.",
-    todo: "Nothing: a broker makes it.",
+    todo: "None: the broker creates it.",
   },
   REPAIR_INTERRUPTED: {
     severity: "wrong",
-    means: "A repair did not come to its end; some queues or the index may be missing.",
+    means: "A repair was interrupted; some queues or the index may be missing.",
     todo: "Run `rmq store verify DIR --repair` again before a broker starts.",
   },
   UNREADABLE: {
     severity: "wrong",
-    means: "The system does not let us read it, so nothing is known of it.",
-    todo: "See to its permissions, and whether the disk reports errors.",
+    means: "The data could not be read, so it was not checked.",
+    todo: "Check the file's permissions, and check the disk for errors.",
   },
 } as const satisfies Record<string, KindText>;
 
 export type Kind = keyof typeof KINDS;
 
-/** The same kind of thing in the same file or queue, however often. */
+/** All occurrences of one kind in one file or queue. */
 export interface Finding {
   readonly severity: Severity;
   readonly kind: Kind;
   /** A file or a directory. */
   readonly file: string;
-  /** Byte within the file; undefined where it is about the file as a whole. */
+  /** Byte position; undefined if the finding concerns the whole file. */
   readonly position: number | undefined;
-  /** What the first one is. */
+  /** Describes the first occurrence. */
   readonly what: string;
   readonly means: string;
   readonly todo: string;
-  /** How many there are; `what` tells the first. */
   readonly count: number;
-  /** What the last one is; undefined where there is only one. */
+  /** Describes the last occurrence; undefined if there is only one. */
   readonly last: string | undefined;
 }
 
-/** Beyond so many, findings are only counted: whoever has that many looks at the first ones. */
+/** Further findings are only counted. */
 const MAX_LISTED: Readonly<Record<Severity, number>> = { wrong: 1000, note: 200 };
 
-/** Where something is. */
 export interface FindingPlace {
   readonly file: string;
   readonly position?: number;
-  /** What it is a part of, for things of which one finding is enough; default the file. */
+  /** Key for grouping findings; defaults to the file. */
   readonly within?: string;
 }
 
-/** Gathers what is found, one entry for each kind and file. */
+/** Collects findings, one per kind and file. */
 export class Findings {
   #byPlace = new Map<string, { -readonly [K in keyof Finding]: Finding[K] }>();
   #listed: Record<Severity, number> = { wrong: 0, note: 0 };
@@ -359,7 +313,7 @@ export class Findings {
     });
   }
 
-  /** What is wrong first; of one kind together, the log before what is derived from it. */
+  /** Problems before notes, grouped by kind, the log before derived data. */
   get list(): Finding[] {
     const order = Object.keys(KINDS);
     const all = [...this.#byPlace.values()].sort((a, b) => order.indexOf(a.kind) - order.indexOf(b.kind));

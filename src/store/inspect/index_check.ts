@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Holds the index against the log. Entries lie in the order of the log, so both are walked together: each message
- * finds its entries here. The hash table is built again in memory, one file at a time, and compared.
+ * Checks the index against the log. Entries are in log order, so both are scanned together. The hash table is
+ * rebuilt in memory, one file at a time, and compared.
  *
- * An index may be incomplete without being wrong: before its first file, between two files (a crash costs Apache the
- * newest one), and behind its last one. Within what one file covers, each key must be there.
+ * Gaps are allowed before, between and after files (Apache loses the newest file in a crash). Within the
+ * range of one file, every key must be present.
  */
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import { indexFileBytes, type IndexShape } from "../index/index_file.ts";
@@ -15,7 +15,6 @@ import type { IndexPlace } from "./layout.ts";
 import type { StoreState } from "./queue_check.ts";
 import { isGone, type StoreReader } from "./reader.ts";
 
-/** What the index has to know of a message. */
 export interface IndexedMessage {
   readonly topic: string;
   readonly uniqueKey: string | undefined;
@@ -26,26 +25,26 @@ export interface IndexedMessage {
   readonly storeTimestampMs: number;
 }
 
-/** One file on its way past the log. */
+/** Scan state of one index file. */
 interface OpenFile {
   readonly view: IndexView;
   readonly shape: IndexShape;
   readonly entries: Iterator<IndexEntry>;
-  /** The newest entry of each slot, as the entries so far have it. */
+  /** The expected newest entry of each slot so far. */
   readonly slots: Int32Array;
   /** Number of the current entry. */
   index: number;
-  /** Where the first and the current entry lead. */
+  /** Log offsets of the first and the current entry. */
   firstPhysicalOffset: number;
   lastPhysicalOffset: number;
 }
 
 export class IndexCheck {
-  /** Whether the index has to be built again. */
+  /** Whether the index has to be rebuilt. */
   isWrong = false;
   /** Whether it has entries for tags, as Apache writes them since 5.4. */
   hasTags = false;
-  /** Messages that have keys of which the index knows nothing, without being wrong. */
+  /** Messages with keys that fall into an allowed gap. */
   incompleteCount = 0;
   #reader: StoreReader;
   #findings: Findings;
@@ -56,14 +55,14 @@ export class IndexCheck {
   #places: IndexPlace[];
   #shapes: IndexShape[] = [DEFAULT_INDEX_SHAPE];
   #file: OpenFile | undefined;
-  /** The current entry; undefined when all files were walked. */
+  /** The current entry; undefined when all files were scanned. */
   #entry: IndexEntry | undefined;
   #lastPhysicalOffset = 0;
   #firstIncomplete: number | undefined;
 
   /**
-   * @param options durableTimestampMs: after a crash, the next start removes files that go on behind this store time.
-   * isDamaged: whether a place of the log, before the last message given, can't be read
+   * `durableTimestampMs`: crash recovery removes files that end after this time.
+   * `isDamaged`: whether an already scanned log offset is unreadable.
    */
   constructor(options: {
     reader: StoreReader;
@@ -85,12 +84,12 @@ export class IndexCheck {
     this.#advance();
   }
 
-  /** The shape of the files; undefined where none tells. */
+  /** Undefined if the shape cannot be inferred from any file. */
   get shape(): IndexShape | undefined {
     return this.#shapes.length > 1 ? this.#shapes[0] : undefined;
   }
 
-  /** A message, in the order of the log. Those of which the body is damaged are to be found, too. */
+  /** Call in log order, including for messages with a damaged body. */
   onMessage(message: IndexedMessage): void {
     const { physicalOffset } = message;
     while (this.#entry !== undefined && this.#entry.physicalOffset < physicalOffset) {
@@ -101,14 +100,14 @@ export class IndexCheck {
       this.#advance();
     }
     const wanted = hashesOf(message);
-    // The first entry of a file may be of a message of which other keys are in the file before, which may be gone.
+    // A file's first message may have other keys in the previous file, which may be deleted.
     let isCovered = this.#file !== undefined && this.#file.index > 1;
     while (this.#entry?.physicalOffset === physicalOffset) {
       this.#checkEntry(this.#entry, message, wanted);
       this.#advance();
     }
     if (wanted.size === 0) return;
-    // The current entry belongs to a later message of the same file: this one should have been before it.
+    // If the current entry is for a later message in the same file, this message was skipped.
     isCovered &&= this.#entry !== undefined && this.#file!.index > 1;
     if (isCovered) this.#missing(message, wanted);
     else if (this.#entry !== undefined || this.#state !== "in use") {
@@ -117,7 +116,7 @@ export class IndexCheck {
     }
   }
 
-  /** Judges what is left when the whole log was walked. */
+  /** Checks the entries that remain after the scan. */
   finish(logEnd: number): void {
     while (this.#entry !== undefined) {
       if (this.#state === "clean" || this.#entry.physicalOffset < logEnd) {
@@ -140,7 +139,7 @@ export class IndexCheck {
       if (tags !== undefined && entry.keyHash === hashOf(`${topic}#${tagKey(tags)}`)) this.hasTags = true;
       else {
         this.#wrongEntry(
-          `has the hash ${entry.keyHash}, of which the message at ${physicalOffset} has no key`,
+          `has the hash ${entry.keyHash}, which matches no key of the message at ${physicalOffset}`,
         );
       }
       return;
@@ -152,7 +151,7 @@ export class IndexCheck {
       entry.seconds === Math.min(Math.max(seconds, 0), 0x7fffffff);
     if (!isRightTime) {
       this.#wrongEntry(
-        `tells ${entry.seconds} seconds; the message at ${physicalOffset} was stored after ${seconds}`,
+        `records ${entry.seconds} seconds; the message at ${physicalOffset} was stored after ${seconds}`,
       );
     }
   }
@@ -167,7 +166,7 @@ export class IndexCheck {
     }
   }
 
-  /** Goes to the next entry, if need be of the next file. Entries that go back in the log are judged here. */
+  /** Moves to the next entry across files, reporting entries that are out of order. */
   #advance(): void {
     for (;;) {
       if (this.#file === undefined && !this.#openNext()) {
@@ -196,7 +195,7 @@ export class IndexCheck {
     }
   }
 
-  /** Undefined behind the last one, when the file as a whole was judged, and where it was deleted meanwhile. */
+  /** At the end, checks header and slots and returns undefined. Also undefined if the file was deleted. */
   #nextOf(file: OpenFile): IndexEntry | undefined {
     try {
       const next = file.entries.next();
@@ -209,7 +208,7 @@ export class IndexCheck {
     return undefined;
   }
 
-  /** From the first file that tells; the others have it, too. */
+  /** All files share one shape; infers it from the first usable file. */
   #learnShape(): void {
     for (const place of this.#places) {
       if (this.#isDeleted(place)) continue;
@@ -222,7 +221,7 @@ export class IndexCheck {
     }
   }
 
-  /** By a running broker, since the files were listed. */
+  /** A running broker may have deleted the file since it was listed. */
   #isDeleted({ path }: IndexPlace): boolean {
     return this.#reader.stat(path) === undefined;
   }
@@ -236,11 +235,11 @@ export class IndexCheck {
       if (view === undefined) continue;
       const shape = view.shape(this.#shapes) ?? this.#likelyShape(view);
       if (this.#state === "unclean" && !this.#isDurable(view) && !this.#isFollowedByDurable()) {
-        this.#findings.add("INDEX_UNFINISHED", { file: place.path }, "it was not on the disk as a whole");
+        this.#findings.add("INDEX_UNFINISHED", { file: place.path }, "the file was not fully flushed");
         continue;
       }
       if (shape === undefined) {
-        if (!view.isEmpty) this.#wrongFile(place, "its slots do not fit its entries");
+        if (!view.isEmpty) this.#wrongFile(place, "its slots do not match its entries");
         continue;
       }
       const slots = new Int32Array(shape.slotCount);
@@ -261,7 +260,7 @@ export class IndexCheck {
     return header.endTimestampMs <= this.#durableTimestampMs;
   }
 
-  /** Then the current file is durable, too, and its time is that from before the clock was set back. */
+  /** If so, the current file is durable too, and its later time means that the clock was set back. */
   #isFollowedByDurable(): boolean {
     return this.#places.some((place) => {
       const view = IndexView.open(this.#reader, place);
@@ -269,18 +268,18 @@ export class IndexCheck {
     });
   }
 
-  /** Of a file whose first or last entry is damaged, so that it does not tell. */
+  /** Guesses by size, for a file whose first or last entry is damaged. */
   #likelyShape({ place, isEmpty }: IndexView): IndexShape | undefined {
     return isEmpty ? undefined : this.#shapes.find((shape) => indexFileBytes(shape) === place.sizeBytes);
   }
 
   #open(place: IndexPlace): IndexView | undefined {
     if (place.sizeBytes === 0) {
-      this.#findings.add("EMPTY_FILE", { file: place.path }, "it has no bytes");
+      this.#findings.add("EMPTY_FILE", { file: place.path }, "the file is empty");
       return undefined;
     }
     const view = IndexView.open(this.#reader, place);
-    const defect = view === undefined ? "it has no room for a header" : view.headerDefect();
+    const defect = view === undefined ? "the file is too short for a header" : view.headerDefect();
     if (defect === undefined) {
       const known = this.shape;
       if (known === undefined || indexFileBytes(known) === place.sizeBytes) return view;
@@ -307,10 +306,10 @@ export class IndexCheck {
 
   #checkHeader({ view, firstPhysicalOffset, lastPhysicalOffset }: OpenFile): void {
     const { beginPhysicalOffset: begin, endPhysicalOffset: end } = view.header;
-    // A running broker writes it in several pieces.
+    // A running broker does not write the header atomically.
     if (this.#state === "in use" || (begin === firstPhysicalOffset && end === lastPhysicalOffset)) return;
     const entries = `its entries from ${firstPhysicalOffset} to ${lastPhysicalOffset}`;
-    this.#wrongFile(view.place, `its header tells messages from ${begin} to ${end} of the log, ${entries}`);
+    this.#wrongFile(view.place, `its header covers messages from ${begin} to ${end} of the log, ${entries}`);
   }
 
   #checkSlots({ slots, shape, view }: OpenFile): void {
@@ -343,12 +342,12 @@ export class IndexCheck {
   }
 }
 
-/** Under which key Apache, since 5.4, indexes tags. [RMQ IndexService.buildKey, INDEX_TAG_TYPE] */
+/** The key under which Apache 5.4 and later index tags. [RMQ IndexService.buildKey, INDEX_TAG_TYPE] */
 export function tagKey(tags: string): string {
   return `T#${tags}`;
 }
 
-/** The hashes under which a message is found, with the keys. */
+/** The message's keys by hash. */
 function hashesOf({ topic, uniqueKey, keys }: IndexedMessage): Map<number, string> {
   const hashes = new Map<number, string>();
   if (uniqueKey !== undefined) hashes.set(hashOf(`${topic}#${uniqueKey}`), uniqueKey);

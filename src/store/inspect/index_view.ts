@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * An index file as it is on the disk. How many slots it has is written nowhere: only the sum of slots and entries
- * follows from its size. Its last entry tells: it lies where the header's end says so, and its slot points to it.
+ * Reads an index file. The slot count is not stored, so it is inferred from the position of the last entry:
+ * that entry matches the header's end offset, and its slot points to it.
  */
 import { Buffer } from "node:buffer";
 import { readLong } from "../../protocol/message/record.ts";
@@ -20,7 +20,7 @@ import type { StoreReader } from "./reader.ts";
 
 const BLOCK_BYTES = INDEX_ENTRY_BYTES * 50_000;
 
-/** As Apache makes them, and we, unless configured otherwise. */
+/** The default of both Apache and rmq. */
 export const DEFAULT_INDEX_SHAPE: IndexShape = { slotCount: 5_000_000, entryCount: 20_000_000 };
 
 export interface IndexEntry {
@@ -41,7 +41,7 @@ export class IndexView {
     this.header = header;
   }
 
-  /** @returns undefined for a file that has no room for a header */
+  /** @returns undefined if the file is shorter than a header */
   static open(reader: StoreReader, place: IndexPlace): IndexView | undefined {
     const bytes = Buffer.alloc(HEADER_BYTES);
     if (reader.readAt(place.path, bytes, 0) < HEADER_BYTES) return undefined;
@@ -52,13 +52,13 @@ export class IndexView {
     return this.header.count <= 1;
   }
 
-  /** What is wrong with the header by itself; undefined where nothing is. */
+  /** Undefined if the header is consistent. */
   headerDefect(): string | undefined {
     const { beginTimestampMs, endTimestampMs, beginPhysicalOffset, endPhysicalOffset, usedSlots, count } =
       this.header;
     const values = [beginTimestampMs, endTimestampMs, beginPhysicalOffset, endPhysicalOffset, usedSlots];
     if (!values.every((value) => Number.isSafeInteger(value) && value >= 0)) {
-      return "it has a value that can't be";
+      return "its header has an invalid value";
     }
     if (endTimestampMs < beginTimestampMs) {
       return `it ends (${endTimestampMs}) before it begins (${beginTimestampMs})`;
@@ -82,7 +82,7 @@ export class IndexView {
     return known ?? this.#search();
   }
 
-  /** Entries 1 to count-1 in order. The entry given is the same object each time. */
+  /** Yields entries 1 to count-1, reusing one object. */
   *entries(shape: IndexShape): Generator<IndexEntry> {
     const entry: IndexEntry = { keyHash: 0, physicalOffset: 0, seconds: 0, previous: 0 };
     const block = Buffer.allocUnsafe(BLOCK_BYTES);
@@ -101,7 +101,7 @@ export class IndexView {
     }
   }
 
-  /** Slots in order, in pieces: the first slot of each, and their values. */
+  /** Yields the slots in blocks. */
   *slots(shape: IndexShape): Generator<{ first: number; bytes: Buffer }> {
     const block = Buffer.allocUnsafe(1 << 20);
     for (let first = 0; first < shape.slotCount;) {
@@ -114,7 +114,7 @@ export class IndexView {
     }
   }
 
-  /** Whether the first and the last entry are where they would be, and the last one's slot leads to it. */
+  /** Whether the first and last entries, and the last entry's slot, match this shape. */
   #suits(shape: IndexShape): boolean {
     const { count, beginPhysicalOffset, endPhysicalOffset } = this.header;
     const last = count - 1;
@@ -137,7 +137,7 @@ export class IndexView {
     return bytes;
   }
 
-  /** Tries every place of the last entry from the end of the file on, as the rest of a young file is zeros. */
+  /** Searches backwards for the last entry; the unused end of the file is zeros. */
   #search(): IndexShape | undefined {
     const { sizeBytes, path } = this.place;
     const last = this.header.count - 1;

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Which files a store has, and which of them can't be right. Sizes are taken from the files themselves, so no
- * configuration is needed: files of one kind have one size, and a file that has another one stands out.
+ * Lists and validates a store's files. Sizes are inferred, since all files of one kind have the same size.
  */
 import { join } from "node:path";
 import { SEGMENT_NAME } from "../files/segment_files.ts";
@@ -21,7 +20,7 @@ export interface SegmentSequence {
   readonly directory: string;
   /** Size of each file; 0 without files. */
   readonly fileBytes: number;
-  /** By their start. Holes between them are possible here. */
+  /** Sorted by start; may have gaps. */
   readonly files: readonly Segment[];
 }
 
@@ -29,9 +28,8 @@ export interface QueuePlace {
   readonly topic: string;
   readonly queueId: number;
   readonly segments: SegmentSequence;
-  /** Whether it is one of inner batches. */
   readonly isBatched: boolean;
-  /** Whether names and sizes of its files can be right. */
+  /** Whether its file names and sizes are valid. */
   readonly isSound: boolean;
 }
 
@@ -43,16 +41,16 @@ export interface IndexPlace {
 export interface StoreLayout {
   readonly directory: string;
   readonly log: SegmentSequence;
-  /** Those of inner batches last. */
+  /** Batch queues come last. */
   readonly queues: readonly QueuePlace[];
   /** 0 without queue files. */
   readonly queueFileBytes: number;
-  /** The same of queues of inner batches. */
+  /** 0 without batch queue files. */
   readonly batchFileBytes: number;
   readonly index: readonly IndexPlace[];
-  /** Content of `abort`, which a running process keeps and a killed one leaves; undefined where there is none. */
+  /** Content of the `abort` file; undefined if it is missing. */
   readonly abort: string | undefined;
-  /** Parts that we do not look into, as names in the store's directory. */
+  /** Names in the store directory that are not inspected. */
   readonly unknownParts: readonly string[];
 }
 
@@ -67,7 +65,7 @@ const UNKNOWN_PARTS = [
   "kvStore",
 ];
 
-/** @param findings gets what is wrong with names and sizes; nothing is said without it */
+/** @param findings collects invalid names and sizes */
 export function readLayout(
   reader: StoreReader,
   directory: string,
@@ -91,7 +89,6 @@ export function readLayout(
   };
 }
 
-/** Where queues of a kind are, in the store's directory. */
 export function queueRoot(isBatched: boolean): string {
   return isBatched ? "batchconsumequeue" : "consumequeue";
 }
@@ -111,7 +108,7 @@ function readQueues(
   return { queues, fileBytes };
 }
 
-/** The file that holds an offset; undefined where there is none. */
+/** The file that holds an offset; undefined if there is none. */
 export function segmentAt({ files, fileBytes }: SegmentSequence, offset: number): Segment | undefined {
   return files.find(({ start }) => offset >= start && offset < start + fileBytes);
 }
@@ -129,7 +126,7 @@ function listSegments(reader: StoreReader, directory: string, findings?: Finding
       findings?.add(
         "FOREIGN_FILE",
         { file: path },
-        `a file of ${stat.sizeBytes} bytes that does not belong here`,
+        `unexpected file of ${stat.sizeBytes} bytes`,
       );
     }
   }
@@ -144,7 +141,7 @@ function logFileBytes(files: readonly Segment[]): number {
   return sizes.includes(gap) ? gap : mostCommon(sizes);
 }
 
-/** Of equally common ones the largest; 0 for none. */
+/** Ties go to the largest size; 0 if there are none. */
 function mostCommon(sizes: readonly number[]): number {
   const counts = new Map<number, number>();
   for (const size of sizes) if (size > 0) counts.set(size, (counts.get(size) ?? 0) + 1);
@@ -180,11 +177,11 @@ function checkSegments(
   let end: number | undefined;
   for (const [index, { path, start, sizeBytes }] of files.entries()) {
     if (sizeBytes === 0 && index === files.length - 1) {
-      add("EMPTY_FILE", path, "it has no bytes");
+      add("EMPTY_FILE", path, "the file is empty");
       continue;
     }
     if (start % fileBytes !== 0) {
-      add(kinds.name, path, `its name is no multiple of the size of the files, ${fileBytes}`);
+      add(kinds.name, path, `its name is not a multiple of the size of the files, ${fileBytes}`);
     } else if (end !== undefined && start > end) {
       const missing = Math.round((start - end) / fileBytes);
       const which = missing === 1 ? "a file is missing" : `${missing} files are missing`;
@@ -228,7 +225,7 @@ function listIndex(reader: StoreReader, directory: string, findings?: Findings):
     const stat = reader.stat(path);
     if (stat === undefined) continue;
     if (INDEX_NAME.test(name) && stat.kind === "file") places.push({ path, sizeBytes: stat.sizeBytes });
-    else findings?.add("STRAY_FILE", { file: path }, "a name that is no time");
+    else findings?.add("STRAY_FILE", { file: path }, "the name is not a timestamp");
   }
   return places;
 }
@@ -248,7 +245,7 @@ function isInUse(reader: StoreReader, path: string): boolean {
   return stat?.kind === "file" ? stat.sizeBytes > 0 : reader.list(path).length > 0;
 }
 
-/** Entries of a queue that its files have room for, as queue offsets. */
+/** The range of queue offsets that the files can hold. */
 export function queueRange({ files, fileBytes }: SegmentSequence): { first: number; end: number } {
   if (files.length === 0) return { first: 0, end: 0 };
   return {

@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { frameRecord, type RecordFrame } from "../../protocol/message/record.ts";
 import { CHECKPOINT_MARGIN_MS } from "../files/checkpoint_format.ts";
-import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
+import { HEAD_BYTES, plausibleLength } from "../log/record_head.ts";
 import type { CheckpointView } from "./checkpoint_view.ts";
 import { type Segment, segmentAt, type SegmentSequence } from "./layout.ts";
 import type { StoreReader } from "./reader.ts";
@@ -13,13 +13,13 @@ export interface FoundRecord {
   readonly bytes: Buffer;
 }
 
-/** The message that begins at an offset of the log; undefined where none does. */
+/** The message that begins at an offset of the log; undefined if none does. */
 export function recordAt(reader: StoreReader, log: SegmentSequence, offset: number): FoundRecord | undefined {
   const file = segmentAt(log, offset);
   if (file === undefined) return undefined;
   const head = Buffer.alloc(HEAD_BYTES);
   const got = reader.readAt(file.path, head, offset - file.start);
-  const size = believedLength(head.subarray(0, got), offset);
+  const size = plausibleLength(head.subarray(0, got), offset);
   if (size === undefined || offset + size > file.start + log.fileBytes) return undefined;
   const bytes = Buffer.allocUnsafe(size);
   if (reader.readAt(file.path, bytes, offset - file.start) < size) return undefined;
@@ -27,7 +27,7 @@ export function recordAt(reader: StoreReader, log: SegmentSequence, offset: numb
   return typeof frame === "string" || frame.physicalOffset !== offset ? undefined : { frame, bytes };
 }
 
-/** Store time of a file's first message; undefined where it does not begin with one. */
+/** Store time of a file's first message; undefined if it does not begin with one. */
 export function firstTimestampOf(
   reader: StoreReader,
   log: SegmentSequence,
@@ -36,7 +36,7 @@ export function firstTimestampOf(
   return recordAt(reader, log, file.start)?.frame.storeTimestampMs;
 }
 
-/** Where the next start of a broker begins to read after a crash: what is missing from there on, it adds. */
+/** The log offset from which crash recovery replays. */
 export function crashRecoveryStart(
   reader: StoreReader,
   log: SegmentSequence,

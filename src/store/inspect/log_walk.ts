@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Walks a whole log and goes on behind damage, where a broker's recovery (`log_scan`) stops: the next message is
- * recognised by its magic and by the physical offset that it says of itself.
+ * Scans a whole log. Unlike recovery (`log/log_scan.ts`), it continues after damage: it finds the next record
+ * by its magic number and its stored physical offset.
  *
- * A running broker may write while we read. What looks damaged is therefore read once more when something good has
- * been found behind it, and the log's end is where the walk came to it.
+ * A broker may be writing concurrently, so apparent damage is read again once a valid record follows it.
  */
 import { Buffer } from "node:buffer";
 import {
@@ -17,17 +16,16 @@ import {
   type RecordFrame,
 } from "../../protocol/message/record.ts";
 import { isZero, MAGIC_PREFIX } from "../log/log_scan.ts";
-import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
+import { HEAD_BYTES, plausibleLength } from "../log/record_head.ts";
 import type { Segment, SegmentSequence } from "./layout.ts";
 import type { StoreReader } from "./reader.ts";
 
 const BLOCK_BYTES = 4 << 20;
-/** What a disk that can't read fails by. */
+/** Granularity of read errors. */
 const SECTOR_BYTES = 4096;
 const BLANK_MAGIC = intBytes(MAGIC_BLANK);
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
-/** What is wrong with bytes, as a part of a sentence. */
 export type DamageReason =
   | "ZEROS"
   | "NO_MAGIC"
@@ -43,23 +41,20 @@ export interface Damage {
   readonly offset: number;
   readonly endOffset: number;
   readonly reason: DamageReason;
-  /** For MISPLACED: the physical offset that the message says of itself. */
+  /** For MISPLACED: the physical offset stored in the record. */
   readonly claimedOffset: number | undefined;
 }
 
 export interface LogVisitor {
-  /**
-   * A message; its bytes are valid during the call only. One whose body is not what was stored, or whose end never
-   * reached the disk, comes with its defect. @returns false to end the walk
-   */
+  /** `bytes` is valid only during the call. @returns false to stop the scan */
   record(frame: RecordFrame, bytes: Buffer, at: number, defect?: "BODY_CRC" | "TORN"): boolean;
-  /** Bytes without a message, or with a broken one, behind which the log goes on. */
+  /** A damaged range that valid records follow. */
   damage?(damage: Damage): void;
   /** A file that a running broker has deleted since it was listed: its messages have expired. */
   gone?(file: Segment): void;
   /** A filler whose length is not the rest of its file. */
   wrongBlank?(file: Segment, offset: number, size: number, restBytes: number): void;
-  /** A file's bytes from here on were walked. @returns false to end the walk; may take its time */
+  /** Called after each block. @returns false to stop the scan */
   pause?(offset: number): Promise<boolean>;
 }
 
@@ -71,12 +66,11 @@ export interface WalkOptions {
   readonly checkBodyCrc: boolean;
 }
 
-/** Where the log ends, if the walk came there. */
 export interface LogEnd {
   readonly offset: number;
-  /** What stands there instead of a message: nothing ("END", "ZEROS") or something. */
+  /** Why no message starts at `offset`. */
   readonly reason: DamageReason | "END";
-  /** First byte behind the end that is not zero; undefined where all are. */
+  /** First non-zero byte after the end, if any. */
   readonly garbageOffset: number | undefined;
   readonly isStopped: boolean;
 }
@@ -93,13 +87,13 @@ class LogWalk {
   #checkBodyCrc: boolean;
   #visitor: LogVisitor;
   #block = Buffer.allocUnsafeSlow(BLOCK_BYTES + BLANK_BYTES);
-  /** Behind the last good message. Damage once something good follows; else the end of the log. */
+  /** Ranges after the last valid record: damage if a valid record follows, otherwise the end of the log. */
   #bad: Damage[] = [];
   #garbageOffset: number | undefined;
   #endOffset: number;
   /** Where damage was read a second time. */
   #readAgainAt = -1;
-  /** Where a file that seemed to have ended went on. */
+  /** Where to resume in a file that has grown since it was scanned. */
   #goBackTo: Damage | undefined;
   #isStopped = false;
 
@@ -145,7 +139,7 @@ class LogWalk {
     }
   }
 
-  /** @returns where to go on */
+  /** @returns where to continue */
   #walkBlock(file: Segment, offset: number, end: number): number {
     const wanted = Math.min(this.#block.length, end - offset);
     const got = this.#read(file, this.#block.subarray(0, wanted), offset);
@@ -184,10 +178,7 @@ class LogWalk {
     return end;
   }
 
-  /**
-   * A broker writes one file after the other. So when a file has a message, and the one before had come to an end
-   * in the middle, it may have gone on since; then the walk goes back to there.
-   */
+  /** A record in a later file means that the previous file may have grown; if so, the scan goes back. */
   #isWrittenMeanwhile(file: Segment): boolean {
     const [bad] = this.#bad;
     if (bad === undefined || bad.file === file || bad.reason === "BODY_CRC" || bad.reason === "TORN") {
@@ -219,7 +210,7 @@ class LogWalk {
       const crc = bodyCrc(bytes, bodyAt, bodyAt + bodyBytes);
       if (crc !== bytes.readInt32BE(at + 8)) return "BODY_CRC";
     }
-    // Properties have no checksum, but nobody ends them with a zero.
+    // Properties have no checksum, but never end with a zero byte.
     return propertiesBytes > 0 && bytes[propertiesAt + propertiesBytes - 1] === 0 ? "TORN" : undefined;
   }
 
@@ -236,7 +227,7 @@ class LogWalk {
     this.#endOffset = endOffset;
   }
 
-  /** @returns where the next message begins, the file's end without one, or the place itself, to be read again */
+  /** @returns the offset of the next record, the end of the file, or the same offset for a second read */
   #onBad(bad: Damage): number {
     const { file, offset, endOffset: end } = bad;
     if (bad.reason !== "ZEROS") this.#garbageOffset ??= offset;
@@ -249,7 +240,7 @@ class LogWalk {
     return next;
   }
 
-  /** The next message or filler behind `offset`; the end of the file without one. Notes bytes that are not zero. */
+  /** The next message or filler after `offset`; the end of the file without one. Notes bytes that are not zero. */
   #findNext(file: Segment, offset: number, end: number): number {
     const block = Buffer.allocUnsafe(Math.min(BLOCK_BYTES, end - offset));
     for (let from = offset; from < end;) {
@@ -282,13 +273,13 @@ class LogWalk {
     if (got >= BLANK_BYTES && head.readInt32BE(4) === MAGIC_BLANK) {
       return head.readInt32BE(0) === end - offset;
     }
-    const size = believedLength(head.subarray(0, got), offset);
+    const size = plausibleLength(head.subarray(0, got), offset);
     if (size === undefined || size > end - offset) return false;
     const bytes = Buffer.allocUnsafe(size);
     return this.#read(file, bytes, offset) === size && typeof frameRecord(bytes, 0, false) === "object";
   }
 
-  /** @returns how many bytes there were; undefined where the disk can't read them */
+  /** @returns the number of bytes read; undefined on EIO */
   #read(file: Segment, target: Buffer, offset: number): number | undefined {
     try {
       return this.#reader.readAt(file.path, target, offset - file.start);
@@ -299,7 +290,7 @@ class LogWalk {
   }
 }
 
-/** Where a magic number may stand. */
+/** Positions of candidate magic numbers. */
 function* magics(bytes: Buffer): Generator<number> {
   for (let at = bytes.indexOf(MAGIC_PREFIX); at !== -1; at = bytes.indexOf(MAGIC_PREFIX, at + 1)) {
     if (at + 4 > bytes.length) break;

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import { FIXED_BYTES } from "../../protocol/message/record.ts";
 
-/** Without loss, a queue's numbers follow one by one; so many more are taken for loss without a trace in the log. */
+/** Gap in queue offsets that is tolerated even if the log has no room for the missing messages. */
 const UNEXPLAINED_GAP = 1000;
 
 /**
- * Whether a queue can go on at `queueOffset`: what is missing must have had room in the log since its last message.
+ * Whether `queueOffset` is plausible: the skipped messages must fit into the log in between.
  * @param logBytes from the queue's last message to this one
  */
 export function canFollow(expected: number, queueOffset: number, logBytes: number): boolean {
@@ -13,7 +13,7 @@ export function canFollow(expected: number, queueOffset: number, logBytes: numbe
   return gap >= 0 && gap <= UNEXPLAINED_GAP + logBytes / FIXED_BYTES;
 }
 
-/** Why a property string is not `name \x01 value \x02 …`; undefined where it is. @param bytes the same, as stored */
+/** Validates the format `name \x01 value \x02 …`; undefined if valid. @param bytes `text` as stored */
 export function propertiesDefect(text: string, bytes: Uint8Array): string | undefined {
   if (text.includes("\ufffd") && !isUtf8(bytes)) return "they are not UTF-8";
   for (let from = 0; from < text.length;) {

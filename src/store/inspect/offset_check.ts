@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Holds what is kept of groups' and delay levels' progress against the queues, and the checkpoint against the log. */
+/** Checks consumer and delay offsets against the queues, and the checkpoint against the log. */
 import { formatTime } from "../../base/local_time.ts";
 import { SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
 import type { CheckpointView } from "./checkpoint_view.ts";
 import type { Findings } from "./findings.ts";
 import type { StoreState } from "./queue_check.ts";
 
-/** How far a group has come in a queue. */
 export interface ConsumerOffset {
   readonly group: string;
   readonly topic: string;
@@ -14,7 +13,7 @@ export interface ConsumerOffset {
   readonly offset: number;
 }
 
-/** A queue as far as offsets are concerned; a message on its way into the queue counts as in it. */
+/** Includes messages that are not yet dispatched. */
 export interface QueueBounds {
   readonly minOffset: number;
   readonly maxOffset: number;
@@ -85,10 +84,10 @@ export function checkCheckpoint(
   const { physicMsgTimestampMs, confirmPhysicalOffset } = values;
   const last = `the last message of the log was stored at ${formatTime(log.lastStoreTimestampMs)}`;
   if (physicMsgTimestampMs > log.lastStoreTimestampMs && Number.isSafeInteger(physicMsgTimestampMs)) {
-    const what = `messages up to ${formatTime(physicMsgTimestampMs)} were safe; ${last}`;
+    const what = `messages up to ${formatTime(physicMsgTimestampMs)} were durable; ${last}`;
     findings.add("CHECKPOINT_AHEAD", { file: path }, what);
   } else if (confirmPhysicalOffset > log.endOffset && Number.isSafeInteger(confirmPhysicalOffset)) {
-    const what = `the log was once seen to reach ${confirmPhysicalOffset}; it ends at ${log.endOffset}`;
+    const what = `the log once reached ${confirmPhysicalOffset}; it ends at ${log.endOffset}`;
     findings.add("CHECKPOINT_AHEAD", { file: path }, what);
   }
 }

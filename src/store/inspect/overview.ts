@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a store holds, found in seconds: from names, sizes and a few reads in each queue, not by reading the log. */
+/** Summarizes a store from file names, sizes and a few reads per queue, without scanning the log. */
 import { setImmediate } from "node:timers/promises";
 import { topicOf } from "../dispatch/record_targets.ts";
 import type { CheckpointValues } from "../files/checkpoint_format.ts";
@@ -12,7 +12,6 @@ import { recordAt } from "./log_facts.ts";
 import { walkLog } from "./log_walk.ts";
 import type { StoreReader } from "./reader.ts";
 
-/** A message, as far as an overview goes. */
 export interface MessageMark {
   readonly physicalOffset: number;
   readonly storeTimestampMs: number;
@@ -45,7 +44,7 @@ export interface Overview {
 
 const BLOCK_ENTRIES = 1;
 
-/** @throws what the system says about files that can't be read */
+/** @throws I/O errors */
 export async function readOverview(reader: StoreReader, layout: StoreLayout): Promise<Overview> {
   const { log } = layout;
   const logStart = log.files[0]?.start ?? 0;
@@ -74,7 +73,7 @@ export async function readOverview(reader: StoreReader, layout: StoreLayout): Pr
   };
 }
 
-/** From the last message that a queue knows, or from the start of the last file that begins with a message. */
+/** Scans from the last queued message, or else from the last file that starts with a valid record. */
 async function findEnd(
   reader: StoreReader,
   { log }: StoreLayout,

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Holds one queue against the log. The log is walked once for all queues: each message finds its queue here, in the
- * order of the queue, so that a few entries at a time are enough.
+ * Checks one queue during the single scan of the log, keeping only a few entries in memory.
  *
- * Not everything that differs is wrong. A topic that was deleted leaves its messages in the log; one that was made
- * again counts from 0 again, while the earlier messages are still there. A queue may lack its last entries while a
- * broker runs or after it was killed; entries of expired messages stay until their file is deleted.
+ * Some differences are normal. A deleted topic leaves its messages in the log, and a recreated one restarts
+ * at offset 0. A queue may lag while a broker runs or after a crash. Entries of expired messages stay until
+ * their file is deleted.
  */
 import type { BatchUnit } from "../queues/batch_unit.ts";
 import { extensionOffset } from "../queues/consume_queue_extension.ts";
@@ -14,10 +13,9 @@ import { queueRoot } from "./layout.ts";
 import { canFollow } from "./message_keys.ts";
 import type { EntryView } from "./queue_view.ts";
 
-/** How the last process left the store, or that one has it now. */
 export type StoreState = "clean" | "unclean" | "in use";
 
-/** Longer delays than ten years are taken for damage. */
+/** Delays over ten years count as damage. */
 const MAX_DELAY_MS = 10 * 366 * 86_400_000;
 
 interface Place {
@@ -31,17 +29,17 @@ export interface ExpiredEntry {
   readonly physicalOffset: number;
   readonly size: number;
   readonly tagsCode: number;
-  /** Of an entry of inner batches. */
+  /** Batch queues only. */
   readonly batch?: BatchUnit | undefined;
 }
 
-/** What a message is to its entry in a queue of inner batches. */
+/** The fields of a record that its batch queue entry must match. */
 export interface BatchFacts {
   readonly messageCount: number;
   readonly storeTimestampMs: number;
 }
 
-/** A number of messages: how many, the first and the last. */
+/** Count and bounds of a set of messages. */
 class Messages {
   count = 0;
   first: Place | undefined;
@@ -70,11 +68,10 @@ class Messages {
 export class QueueCheck {
   readonly topic: string;
   readonly queueId: number;
-  /** Whether its files have to be built again. */
+  /** Whether its files have to be rebuilt. */
   isWrong = false;
-  /** Whether it is one of inner batches. */
   readonly isBatched: boolean;
-  /** Whether it is to have files: it has, or its topic exists. Known after `finish`. */
+  /** Whether the queue has files or its topic exists. Valid after `finish`. */
   isExpected = true;
   /** Where its files are, or would be. */
   readonly directory: string;
@@ -85,27 +82,28 @@ export class QueueCheck {
   #recoveryStart: number;
   #isDamaged: (physicalOffset: number) => boolean;
   readonly #isTopicKnown: boolean | undefined;
-  /** The next entry to be looked at: those before are matched, or judged. */
+  /** The next entry to check. */
   #next: number;
-  /** First entry that a message of the log belongs to. */
+  /** First entry that matches a message in the log. */
   #firstMatched: number | undefined;
-  /** First message of the log; of the last life of a topic that was made again. */
+  /** First queue offset in the log since the topic was last created. */
   #logFirst: number | undefined;
   /** One past the last message of the log. */
   #logNext: number | undefined;
   #lastPhysicalOffset = 0;
   #missing = new Messages();
-  /** Messages whose place another one has that comes later in the log. */
+  /** Messages whose queue offset was reused by a later message. */
   #superseded = new Messages();
   #restarts = 0;
   #lastExpired: ExpiredEntry | undefined;
-  /** Delivery time minus store time, where messages wait. */
+  /** Delivery time minus store time, for delayed messages. */
   #delayMs: number | undefined;
 
   /**
-   * @param options view undefined: the queue has no files. recoveryStart: after a crash, where in the log the next
-   * start begins to build queues again. isDamaged: whether a place of the log, before the last message given, can't
-   * be read. isTopicKnown: whether the topic exists; undefined where nobody knows
+   * `view`: undefined if the queue has no files.
+   * `recoveryStart`: the log offset from which crash recovery rebuilds queues.
+   * `isDamaged`: whether an already scanned log offset is unreadable.
+   * `isTopicKnown`: whether the topic exists; undefined if unknown.
    */
   constructor(options: {
     topic: string;
@@ -139,31 +137,29 @@ export class QueueCheck {
     return this.#view !== undefined && this.#view.hasFiles;
   }
 
-  /** The last entry whose message has expired. Known after `finish`. */
+  /** The last entry whose message has expired. Valid after `finish`. */
   get lastExpired(): ExpiredEntry | undefined {
     return this.#lastExpired;
   }
 
-  /** How long the queue's messages wait, as its entries have it; undefined where they do not. */
+  /** The delay inferred from the entries; undefined if they show none. */
   get delayMs(): number | undefined {
     return this.#delayMs;
   }
 
-  /** First message that the log has; equals `maxOffset` without any. Known after `finish`. */
+  /** First message that the log has; equals `maxOffset` if none. Valid after `finish`. */
   get minOffset(): number {
     return this.#logFirst ?? this.maxOffset;
   }
 
-  /** One past the last message, in the queue or still on its way there. Known after `finish`. */
+  /** One past the last message, dispatched or not. Valid after `finish`. */
   get maxOffset(): number {
     return Math.max(this.#next, this.#logNext ?? 0);
   }
 
   /**
-   * A message of this queue, in the order of the log.
-   * @param delayedFromMs for a message that waits: its store time, which the entry's delivery time must not precede
-   * @param isDamaged whether its queue need not have it
-   * @param batch in a queue of inner batches
+   * Checks the queue's next message in log order. A damaged message may be missing from the queue.
+   * @param delayedFromMs store time of a delayed message, which its delivery time must not precede
    */
   onMessage(
     queueOffset: number,
@@ -187,7 +183,7 @@ export class QueueCheck {
     }
     if (view.physicalOffset < physicalOffset) {
       if (queueOffset < this.#next) {
-        // judged already; a queue that does not follow a topic that was made again
+        // Already checked: the queue was not reset when its topic was recreated.
         if (!isDamaged) this.#missing.add(queueOffset, physicalOffset);
         return;
       }
@@ -201,11 +197,14 @@ export class QueueCheck {
     const { size: entrySize, tagsCode: entryTags } = view;
     this.#judgeUpTo(queueOffset);
     if (entrySize !== size) {
-      this.#wrongEntry(queueOffset, `tells ${entrySize} bytes; its message at ${physicalOffset} has ${size}`);
+      this.#wrongEntry(
+        queueOffset,
+        `records ${entrySize} bytes; its message at ${physicalOffset} has ${size}`,
+      );
     } else if (unit !== undefined && !isRightUnit(unit, queueOffset, batch!)) {
       this.#wrongEntry(
         queueOffset,
-        `tells ${unit.messageCount} messages from ${unit.baseOffset} on, stored at ${unit.storeTimestampMs}; the record ` +
+        `records ${unit.messageCount} messages from ${unit.baseOffset} on, stored at ${unit.storeTimestampMs}; the record ` +
           `at ${physicalOffset} holds ${messageCount} from ${queueOffset} on, stored at ${
             batch!.storeTimestampMs
           }`,
@@ -221,12 +220,12 @@ export class QueueCheck {
     this.#next = Math.max(this.#next, queueOffset + messageCount);
   }
 
-  /** A part of the log has expired while it was walked. */
+  /** A part of the log has expired while it was scanned. */
   onLogGone(): void {
     this.#logNext = undefined;
   }
 
-  /** Judges what is left when the whole log was walked. */
+  /** Checks the entries that remain after the scan. */
   finish(logEnd: number): void {
     this.#judgeRest(logEnd);
     this.isExpected = this.hasFiles || this.#isTopicKnown !== false;
@@ -236,12 +235,12 @@ export class QueueCheck {
     }
     const missing = this.#missing;
     if (missing.count === 0) return;
-    // Recovery after a crash may have brought back the end of the queue, as what it walks through says so.
+    // Crash recovery may have restored the tail of a deleted topic's queue.
     if (this.#isTopicKnown === false) {
       this.#note("TOPIC_DELETED", `${missing.describe()} of a topic that does not exist`);
       return;
     }
-    if (this.#isAdded(missing) || this.#isBuiltAgain(missing.first!.physicalOffset)) {
+    if (this.#isAdded(missing) || this.#isReplayed(missing.first!.physicalOffset)) {
       this.#noteOfAll("QUEUE_BEHIND_LOG", `no entry yet for ${missing.describe()}`);
       return;
     }
@@ -255,7 +254,7 @@ export class QueueCheck {
     const expected = this.#logNext;
     const distance = physicalOffset - this.#lastPhysicalOffset;
     const place = { file: `${this.topic} queue ${this.queueId}` };
-    // Delayed messages still come to it, and a crash may bring back a part of its queue: numbers are any then.
+    // A deleted topic can have any offsets: delayed messages still arrive, and recovery may restore entries.
     const isDeleted = this.#isTopicKnown === false;
     if (
       !isDeleted && expected !== undefined && queueOffset !== 0 && !canFollow(expected, queueOffset, distance)
@@ -270,7 +269,7 @@ export class QueueCheck {
     if (this.#logFirst === undefined || queueOffset === 0) this.#logFirst = queueOffset;
     if (isDeleted || expected === undefined || queueOffset === expected) return true;
     if (queueOffset === 0) {
-      // What was missing belongs to the earlier life of the topic.
+      // Anything missing so far predates the topic's recreation.
       this.#restarts++;
       this.#missing = new Messages();
       return true;
@@ -281,7 +280,7 @@ export class QueueCheck {
     return true;
   }
 
-  /** Whether a running broker has added, or will add, what was missing when the log was walked. */
+  /** Whether a running broker has added, or will add, what was missing when the log was scanned. */
   #isAdded({ last }: Messages): boolean {
     if (this.#state !== "in use") return false;
     return last!.queueOffset >= this.#next || this.#view?.seek(last!.queueOffset, true) === true;
@@ -291,7 +290,7 @@ export class QueueCheck {
     return view.seek(queueOffset) || (this.#state === "in use" && view.seek(queueOffset, true));
   }
 
-  /** Entries that no message of the log belongs to, up to one that does. */
+  /** Checks the unmatched entries before `queueOffset`. */
   #judgeUpTo(queueOffset: number): void {
     const view = this.#view!;
     for (let at = this.#next; at < queueOffset; at += view.span) {
@@ -310,7 +309,7 @@ export class QueueCheck {
       if (used === undefined) return;
       const isEmpty = !view.isBatched && used > this.#next && !view.seek(this.#next);
       if (isEmpty && this.#next > view.first && !this.#missing.has(this.#next)) {
-        this.#wrongEntry(this.#next, `is empty, as ${used - this.#next} in a row are; then more follow`);
+        this.#wrongEntry(this.#next, `is empty (${used - this.#next} in a row), but more entries follow`);
       }
       this.#next = used;
       // Read again: while a broker writes, the buffer may be older than the search.
@@ -321,16 +320,16 @@ export class QueueCheck {
           this.#behindEnd(`points to ${physicalOffset} (${size} bytes); the log ends at ${logEnd}`);
         }
       }
-      // A file that became shorter meanwhile must not keep us here.
+      // Guarantees progress if the file was truncated meanwhile.
       this.#next = Math.max(this.#next, used + 1);
     }
   }
 
-  /** An entry that no message of the log belongs to. */
+  /** Checks an entry that matches no message in the log. */
   #judge(view: EntryView, queueOffset: number): void {
     const { physicalOffset, size, tagsCode, batch } = view;
     if (view.isFiller || this.#isDamaged(physicalOffset)) return;
-    // A running broker has added it since its message went by.
+    // A running broker added the entry after its message was scanned.
     if (this.#state === "in use" && this.#missing.has(queueOffset)) return;
     if (physicalOffset < this.#logStart && this.#firstMatched === undefined && size > 0) {
       const before = this.#lastExpired?.physicalOffset ?? -1;
@@ -355,7 +354,7 @@ export class QueueCheck {
   }
 
   #wrongEntry(queueOffset: number, what: string): void {
-    if (this.#isBuiltAgain(this.#lastPhysicalOffset)) {
+    if (this.#isReplayed(this.#lastPhysicalOffset)) {
       this.#noteOfAll("QUEUE_TORN", `entry ${queueOffset} ${what}`);
       return;
     }
@@ -363,8 +362,8 @@ export class QueueCheck {
     this.#findings.add("QUEUE_ENTRY_WRONG", this.#placeOf(queueOffset), `entry ${queueOffset} ${what}`);
   }
 
-  /** Whether the next start cuts the queue before the entry of a message, and builds it again from there. */
-  #isBuiltAgain(physicalOffset: number): boolean {
+  /** Whether crash recovery will rebuild the entry for this log offset. */
+  #isReplayed(physicalOffset: number): boolean {
     return this.#state === "unclean" && physicalOffset >= this.#recoveryStart;
   }
 
@@ -376,7 +375,7 @@ export class QueueCheck {
     this.#findings.add(kind, { file: `${this.topic} queue ${this.queueId}` }, what);
   }
 
-  /** One for all queues: after a crash there may be thousands of them. */
+  /** One note covers all queues, since a crash may affect thousands. */
   #noteOfAll(kind: "QUEUE_BEHIND_LOG" | "QUEUE_AHEAD_OF_LOG" | "QUEUE_TORN", what: string): void {
     this.#findings.add(
       kind,

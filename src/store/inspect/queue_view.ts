@@ -10,7 +10,7 @@ import type { FindingPlace } from "./findings.ts";
 import { type QueuePlace, queueRange } from "./layout.ts";
 import { isGone, type StoreReader } from "./reader.ts";
 
-/** What is searched for used entries at a time. */
+/** Block size when searching for used entries. */
 const SEARCH_BYTES = 1 << 20;
 const ZEROS = Buffer.alloc(SEARCH_BYTES);
 
@@ -18,7 +18,7 @@ const ZEROS = Buffer.alloc(SEARCH_BYTES);
 export interface EntryView {
   readonly place: QueuePlace;
   readonly hasFiles: boolean;
-  /** Whether an entry may stand for several messages, and what is not there takes no room. */
+  /** If true, an entry may cover several messages, and gaps take no space. */
   readonly isBatched: boolean;
   /** Queue offset of the first entry that the files have room for. */
   readonly first: number;
@@ -26,15 +26,14 @@ export interface EntryView {
   readonly physicalOffset: number;
   readonly size: number;
   readonly tagsCode: number;
-  /** How many queue offsets it stands for, from the one that was sought on. */
+  /** Queue offsets that the entry covers, counted from the offset sought. */
   readonly span: number;
-  /** Whether the entry found stands for messages that never were in this queue, or are not any more. */
+  /** Whether the entry is a placeholder for missing or expired messages. */
   readonly isFiller: boolean;
-  /** Of an entry of inner batches. */
+  /** Batch queues only. */
   readonly batch: BatchUnit | undefined;
   /**
-   * Goes to the entry of a message. @param fresh: not from memory, for a queue that is being written to
-   * @returns false where there is none (outside the files, or nothing but zeros)
+   * Moves to a message's entry. @param fresh bypasses the cache @returns false if it is missing or all zeros
    */
   seek(queueOffset: number, fresh?: boolean): boolean;
   /** The first message from `queueOffset` on that has an entry; undefined without one. */
@@ -43,7 +42,7 @@ export interface EntryView {
   end(): number;
   /** The first message that the log still has; `end` if there is none. */
   firstFrom(minPhysicalOffset: number, end: number): number;
-  /** Where an entry stands, for whoever wants to look at it. */
+  /** File and byte position of an entry. */
   placeOf(queueOffset: number): FindingPlace;
 }
 
@@ -53,7 +52,7 @@ export class QueueView implements EntryView {
   readonly span = 1;
   readonly batch = undefined;
   readonly place: QueuePlace;
-  /** Room of the files, as queue offsets. */
+  /** The range of queue offsets that the files can hold. */
   readonly first: number;
   readonly capacityEnd: number;
   /** The entry found by `seek`. */
@@ -117,7 +116,7 @@ export class QueueView implements EntryView {
     return undefined;
   }
 
-  /** Undefined where the file was deleted since it was listed. */
+  /** Undefined if the file was deleted since it was listed. */
   #read(path: string, target: Buffer, position: number): number | undefined {
     try {
       return this.#reader.readAt(path, target, position);
@@ -127,10 +126,7 @@ export class QueueView implements EntryView {
     }
   }
 
-  /**
-   * One past the last entry, found by halving: right for a queue that a broker left in order, where nothing but
-   * zeros follows the last entry.
-   */
+  /** Uses binary search, so it assumes that only zeros follow the last entry. */
   end(): number {
     return bisect(this.first, this.capacityEnd, (index) => this.seek(index, true) && this.size > 0);
   }

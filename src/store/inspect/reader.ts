@@ -3,19 +3,15 @@ import { closeSync, openSync, readSync } from "node:fs";
 import { diskFiles } from "../files/disk_files.ts";
 import type { Files } from "../files/files.ts";
 
-/** What looking at a store needs of the disk. Nothing here writes, so it may be done beside a running broker. */
+/** Read-only disk access, safe while a broker runs. */
 export interface StoreReader extends Pick<Files, "list" | "stat" | "read"> {
-  /**
-   * Reads into `target` from `position`.
-   * @returns how many bytes there were before the end of the file, or before a place that the disk can't read
-   * @throws ENOENT, …; EIO where the disk can't read even the first byte
-   */
+  /** Returns the bytes read before the end of the file or a bad sector. @throws EIO only if there are none */
   readAt(path: string, target: Uint8Array, position: number): number;
-  /** Closes what is open; it may be used again. */
+  /** Closes open files; the reader remains usable. */
   close(): void;
 }
 
-/** Whether reading failed because a file is not there: a running broker deletes what has expired, and deleted topics. */
+/** Whether a file is missing: a running broker deletes expired files and deleted topics. */
 export function isGone(error: unknown): boolean {
   return (error as { code?: unknown }).code === "ENOENT";
 }

@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Builds queues and index again from the log, which is only read. The caller has the store's lock.
+ * Rebuilds queues and index from the log, which is never modified. The caller holds the store's lock.
  *
- * New files are made in `rmq-repair/new` in the store's directory and are durable before anything is touched. Then
- * each queue, and the index, changes place with the new one by two renames; what was there before goes to
- * `rmq-repair/old`. A crash leaves that directory behind: `undoInterrupted` puts back what has no successor yet. A broker
- * that starts before that finds the queues named (`RebuildNote`), and builds them again itself; with the index it goes
- * on where the repair broke off (`finishExchange`).
+ * New files are built and synced in `rmq-repair/new`. Two renames then swap in each queue and the index,
+ * moving the originals to `rmq-repair/old`. After a crash, `undoInterrupted` restores originals that have no
+ * replacement. If a broker starts first, it rebuilds the queues in `RebuildNote` and calls `finishExchange`.
  */
 import type { Buffer } from "node:buffer";
 import { dirname, join } from "node:path";
@@ -31,13 +29,11 @@ import type { ExpiredEntry } from "./queue_check.ts";
 import { BatchQueueWriter, QueueWriter } from "./queue_writer.ts";
 import type { StoreReader } from "./reader.ts";
 
-/** A queue to be built again. */
 export interface QueueToBuild {
   readonly topic: string;
   readonly queueId: number;
-  /** Whether it is one of inner batches. */
   readonly isBatched?: boolean;
-  /** Its last entry whose message has expired; a queue of which the log has no message keeps its numbers by it. */
+  /** Preserves the queue's offsets if all its messages have expired. */
   readonly lastExpired?: ExpiredEntry | undefined;
 }
 
@@ -47,37 +43,37 @@ export interface RebuildOptions {
   readonly clock: Clock;
   readonly layout: StoreLayout;
   readonly queues: readonly QueueToBuild[];
-  /** Size of the files of queues of a kind, asked for where such are built. @throws where nobody knows */
+  /** File size for a queue kind; called only for kinds being rebuilt. @throws if unknown */
   readonly queueFileBytes: (isBatched: boolean) => number;
   /** Undefined: the index stays. */
   readonly index: IndexShape | undefined;
-  /** Where the log ended when topics were deleted: what is before is in none of their queues. Absent: nobody knows. */
+  /** End of the log when each topic was deleted; earlier messages are left out of its queues. */
   readonly deletedUpTo?: ReadonlyMap<string, number> | undefined;
   /** Whether tags are indexed, too. */
   readonly indexTags: boolean;
   /** Delay of level n at n-1. */
   readonly delayLevelsMs: readonly number[];
-  /** Called now and then. @returns false to end it, before anything was changed */
+  /** Called periodically. @returns false to cancel without changes */
   readonly onProgress: (doneBytes: number, totalBytes: number) => Promise<boolean>;
 }
 
 export interface Rebuilt {
   readonly queueCount: number;
   readonly entryCount: number;
-  /** Messages whose number does not follow: they are in no queue. */
+  /** Messages skipped because their queue offset is out of sequence. */
   readonly leftOutCount: number;
   readonly indexedCount: number | undefined;
-  /** Where what was replaced is kept. */
+  /** Directory of the replaced files. */
   readonly keptIn: string;
   readonly isStopped: boolean;
 }
 
-/** Entries in memory are written at the latest after so many messages. */
+/** Maximum number of messages between buffer writes. */
 const WRITE_EVERY = 1_000_000;
-/** Entries of all queues together that may wait in memory: there may be a hundred thousand queues. */
+/** Buffer budget shared by all queues; there may be a hundred thousand. */
 const WAITING_BYTES = 256 << 20;
 
-/** @throws what the system says; until the new files are durable nothing was changed */
+/** @throws I/O errors. The store is unchanged until the new files are durable. */
 export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
   const { files, layout } = options;
   let isBuilt = false;
@@ -91,14 +87,14 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
   return builder.result(!isBuilt);
 }
 
-/** Whether a repair did not come to its end, or left behind what it replaced. */
+/** Whether a repair was interrupted or kept its replaced files. */
 export function isInterrupted(reader: StoreReader, directory: string): boolean {
   return reader.stat(join(directory, REPAIR_DIRECTORY)) !== undefined;
 }
 
 /**
- * After a repair that did not come to its end: what has no successor is in its place again. Durable on return. Queues
- * that are not noted any more were built again since, and may have gone with their topic.
+ * Restores files that an interrupted repair moved away but did not replace. Durable on return. Queues that
+ * are no longer noted are skipped: they were rebuilt since, and may have been deleted.
  */
 export function undoInterrupted(files: Files, directory: string): void {
   const { queues } = new RebuildNote(files, directory);
@@ -110,19 +106,19 @@ export function undoInterrupted(files: Files, directory: string): void {
   forgetReplaced(files, directory);
 }
 
-/** All queues were found whole: a broker that starts need not build any again. Durable on return. */
+/** Clears the rebuild note once all queues are verified. Durable on return. */
 export function forgetNoted(files: Files, directory: string): void {
   const note = new RebuildNote(files, directory);
   if (!note.isEmpty) note.end(note.queues);
 }
 
-/** Removes what a repair replaced, and what it left. Durable on return. */
+/** Removes the repair directory. Durable on return. */
 export function forgetReplaced(files: Files, directory: string): void {
   removeTree(files, join(directory, REPAIR_DIRECTORY));
   files.syncDirectory(directory);
 }
 
-/** Where a queue is in the store's directory. */
+/** A queue's path relative to the store. */
 function partOf({ topic, queueId, isBatched }: NotedQueue): string {
   return join(queueRoot(isBatched), topic, String(queueId));
 }
@@ -133,7 +129,7 @@ function removeTree(files: Files, path: string): void {
   files.removeDirectory(path);
 }
 
-/** The next start looks at all queues. Durable on return. */
+/** Forces the next start to check all queues. Durable on return. */
 function forgetQueueStates(files: Files, directory: string): void {
   const states = join(directory, "rmq", "queues.json");
   if (files.stat(states) === undefined) return;
@@ -143,7 +139,7 @@ function forgetQueueStates(files: Files, directory: string): void {
 
 type Writer = QueueWriter | BatchQueueWriter;
 
-/** @returns false where it does not follow */
+/** @returns false if the unit is out of sequence */
 function putInto(queue: Writer, unit: BatchUnit): boolean {
   if (queue instanceof BatchQueueWriter) return queue.put(unit);
   return queue.put(unit.baseOffset, unit.physicalOffset, unit.size, unit.tagsCode);
@@ -191,7 +187,7 @@ class Builder {
     });
   }
 
-  /** Makes the new files, durable. @returns false if it was stopped */
+  /** Builds and syncs the new files. @returns false if cancelled */
   async build(): Promise<boolean> {
     const { reader, layout, onProgress } = this.#options;
     const { log } = layout;
@@ -208,13 +204,13 @@ class Builder {
       },
     });
     if (end.isStopped) return false;
-    this.#keepNumbers();
+    this.#keepOffsets();
     for (const queue of this.#allQueues()) await queue.finish();
     await this.#index?.close();
     return true;
   }
 
-  /** Puts the new files in the place of the old ones. Durable on return. */
+  /** Swaps in the new files. Durable on return. */
   replace(): void {
     const { files, layout, queues } = this.#options;
     const note = new RebuildNote(files, layout.directory);
@@ -267,7 +263,7 @@ class Builder {
   #keysOf(properties: ReadonlyMap<string, string>): string | undefined {
     const keys = properties.get(Property.KEYS);
     const tags = this.#options.indexTags ? properties.get(Property.TAGS) : undefined;
-    // Keys are separated by spaces: tags with one would fall apart.
+    // Keys are separated by spaces, so tags that contain a space cannot be indexed.
     if (tags === undefined || tags.includes(" ")) return keys;
     return keys === undefined ? tagKey(tags) : `${keys} ${tagKey(tags)}`;
   }
@@ -279,8 +275,8 @@ class Builder {
     else this.#leftOutCount++;
   }
 
-  /** Queues of which the log has no message would begin at 0 again, and their groups would wait for ever. */
-  #keepNumbers(): void {
+  /** A fully expired queue would otherwise restart at 0 and stall its consumer groups. */
+  #keepOffsets(): void {
     for (const { topic, queueId, lastExpired: last } of this.#options.queues) {
       const queue = this.#queues.get(topic)!.get(queueId)!;
       if (!queue.isEmpty || last === undefined) continue;

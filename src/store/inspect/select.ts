@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Finds messages in a store, one after the other in the order of the log, never more than a block of it in memory.
- *
- * With a topic, its queues lead to the messages, so the rest of the log is not read; without one, or where queues
- * can't be trusted, the log itself is walked.
+ * Streams matching messages in log order: through the queues if a topic is given, else by scanning the log.
  */
 import type { Buffer } from "node:buffer";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
@@ -25,7 +22,6 @@ import { type Damage, walkLog } from "./log_walk.ts";
 import type { EntryView } from "./queue_view.ts";
 import type { StoreReader } from "./reader.ts";
 
-/** A place in the log, a place in one queue, or a time. */
 export type Bound = { readonly physicalOffset: number } | { readonly queueOffset: number } | {
   readonly timeMs: number;
 };
@@ -35,13 +31,13 @@ export interface Selection {
   readonly queueId?: number | undefined;
   /** The first message wanted. */
   readonly from?: Bound | undefined;
-  /** The last one: a message at this very place or time is wanted, too. */
+  /** The last message wanted, inclusive. */
   readonly to?: Bound | undefined;
   /** Unique key, or one of the keys. */
   readonly key?: string | undefined;
-  /** Where a group stands: topic to queue to offset. Only messages from there on are wanted. */
+  /** Consumer offsets by topic and queue; earlier messages are skipped. */
   readonly backlog?: ReadonlyMap<string, ReadonlyMap<number, number>> | undefined;
-  /** Walks the log even where queues would be quicker: finds what queues have lost. */
+  /** Forces a log scan, which finds messages missing from queues. */
   readonly throughLog?: boolean;
 }
 
@@ -55,9 +51,9 @@ export interface Found {
 export interface SelectionListener {
   /** A message; its body is valid during the call only. @returns false when no more is wanted */
   found(found: Found): boolean;
-  /** What can't be read, as a sentence. */
+  /** Reports unreadable data. */
   unreadable(what: string): void;
-  /** Called now and then. @returns false to end it; may take its time */
+  /** Called periodically. @returns false to stop */
   pause(): Promise<boolean>;
 }
 
@@ -65,7 +61,7 @@ export interface SelectionListener {
 const PAUSE_MESSAGES = 256;
 const BLOCK_ENTRIES = 512;
 
-/** @throws what the system says about files that can't be read */
+/** @throws I/O errors */
 export async function select(
   reader: StoreReader,
   layout: StoreLayout,
@@ -105,7 +101,7 @@ async function throughLog(
   });
 }
 
-/** A place where a message begins, at or before the first one wanted; undefined in an empty log. */
+/** A record boundary at or before the first wanted message; undefined if the log is empty. */
 function startInLog(
   reader: StoreReader,
   { log }: StoreLayout,
@@ -125,7 +121,6 @@ function startInLog(
   return file?.start ?? logStart;
 }
 
-/** One queue on its way, at the entry that comes next. */
 interface Cursor {
   readonly view: EntryView;
   queueOffset: number;
@@ -159,7 +154,7 @@ async function throughQueues(
   await listener.pause();
 }
 
-/** Looks at the message of a cursor's entry. PAST: its queue has no more that are wanted. END: nobody wants more. */
+/** Visits the cursor's message. PAST: this queue is finished. END: the listener wants no more. */
 function take(
   reader: StoreReader,
   layout: StoreLayout,
@@ -174,7 +169,7 @@ function take(
   if (!isOurs) {
     const queue = `${view.place.topic} queue ${view.place.queueId}`;
     listener.unreadable(
-      `${queue}: entry ${queueOffset} points to ${physicalOffset}, where its message is not`,
+      `${queue}: entry ${queueOffset} points to ${physicalOffset}, which does not hold its message`,
     );
     return "ON";
   }
@@ -247,7 +242,7 @@ function isInBounds(frame: RecordFrame, bytes: Buffer, { from, to }: Selection):
     (to === undefined || valueFor(to, frame) <= limitOf(to));
 }
 
-/** Whether nothing behind this message can be wanted: places in the log and times only grow. */
+/** Whether no later message can match; log offsets and times only grow. */
 function isPast(frame: RecordFrame, { to }: Selection): boolean {
   return to !== undefined && !("queueOffset" in to) && valueFor(to, frame) > limitOf(to);
 }
@@ -257,7 +252,7 @@ function valueFor(bound: Bound, frame: RecordFrame): number {
   return "queueOffset" in bound ? frame.queueOffset : frame.physicalOffset;
 }
 
-/** The same for the last of several messages in a record. */
+/** Like `valueFor`, for the last message of a batch record. */
 function lastValueFor(bound: Bound, frame: RecordFrame, bytes: Buffer): number {
   return "queueOffset" in bound ? lastOffsetOf(frame, bytes) : valueFor(bound, frame);
 }
@@ -279,6 +274,6 @@ function isWantedKey(properties: ReadonlyMap<string, string>, { key }: Selection
 
 function describeDamage({ file, offset, endOffset, reason }: Damage): string {
   return reason === "BODY_CRC"
-    ? `${file.path}: at ${offset} of the log the body of the message does not fit its checksum`
-    : `${file.path}: at ${offset} of the log ${endOffset - offset} bytes hold no message (${reason})`;
+    ? `${file.path}: at log offset ${offset}: the message body does not match its checksum`
+    : `${file.path}: at log offset ${offset}: ${endOffset - offset} bytes hold no message (${reason})`;
 }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Looks at everything that a store holds and says what is wrong. The log is walked once; queues and index are walked
- * beside it, so memory does not depend on the number of messages, only on that of queues. Nothing is written.
+ * Verifies a store in one read-only scan of the log. Memory grows with the number of queues, not messages.
  */
 import type { Buffer } from "node:buffer";
 import { dirname, join } from "node:path";
@@ -37,13 +36,13 @@ import { QueueCheck, type StoreState } from "./queue_check.ts";
 import type { EntryView } from "./queue_view.ts";
 import type { StoreReader } from "./reader.ts";
 
-/** What the tables in `config` say, as far as it can be held against the store. */
+/** The parts of the `config` tables that are checked against the store. */
 export interface StoredTables {
-  /** Names of all topics; undefined where they can't be read. */
+  /** Names of all topics; undefined if they can't be read. */
   readonly topics: ReadonlySet<string> | undefined;
-  /** Those of them that keep inner batches; absent: none. */
+  /** Topics that keep inner batches. */
   readonly batchTopics?: ReadonlySet<string> | undefined;
-  /** Where the log ended when topics were deleted, as far as our brokers did it: queues need not have what is before. */
+  /** End of the log when rmq deleted each topic; queues need not contain earlier messages. */
   readonly deletedUpTo?: ReadonlyMap<string, number> | undefined;
   readonly consumerOffsetFile: string;
   readonly consumerOffsets: readonly ConsumerOffset[];
@@ -58,7 +57,7 @@ export interface VerifyOptions {
   readonly state: StoreState;
   readonly tables: StoredTables;
   readonly findings: Findings;
-  /** Called now and then with the part of the log that was walked. @returns false to end it */
+  /** Called periodically. @returns false to cancel */
   readonly onProgress?: (doneBytes: number, totalBytes: number) => boolean;
 }
 
@@ -69,19 +68,19 @@ export interface Verified {
   /** All queues that have files or messages. */
   readonly queues: readonly QueueCheck[];
   readonly isIndexWrong: boolean;
-  /** Undefined where no file tells it. */
+  /** Undefined if it cannot be inferred. */
   readonly indexShape: IndexShape | undefined;
   /** Whether messages are found by their tags, too. */
   readonly hasIndexedTags: boolean;
-  /** Ended before it had seen everything. */
+  /** Whether the check was cancelled. */
   readonly isStopped: boolean;
 }
 
-/** Entries of all queues together that are kept in memory. */
+/** Buffer budget shared by all queues. */
 const QUEUE_MEMORY_BYTES = 64 << 20;
 const MAX_DAMAGES = 10_000;
 
-/** @throws what the system says about files that can't be read */
+/** @throws I/O errors */
 export function verifyStore(options: VerifyOptions): Promise<Verified> {
   return new Verification(options).run();
 }
@@ -91,18 +90,18 @@ class Verification implements LogVisitor {
   #findings: Findings;
   #logStart: number;
   #checkpoint: CheckpointView;
-  /** Where the next start begins to read if the last process did not stop properly. */
+  /** The log offset from which crash recovery replays. */
   #recoveryStart: number;
   #queues = new Map<string, Map<number, QueueCheck>>();
   #views = new Map<string, EntryView>();
-  /** Whether a topic's queues are such of inner batches, as was decided with its first one. */
+  /** Queue kind of each unknown topic, taken from its first queue. */
   #isBatched = new Map<string, boolean>();
   #index: IndexCheck;
   /** Parts of the log that can't be read. */
   #damages: { readonly offset: number; readonly endOffset: number }[] = [];
   #messageCount = 0;
   #lastTimestampMs: number | undefined;
-  /** Later than the last one where the clock was set back. */
+  /** Exceeds `#lastTimestampMs` if the clock was set back. */
   #latestTimestampMs: number | undefined;
 
   constructor(options: VerifyOptions) {
@@ -177,7 +176,7 @@ class Verification implements LogVisitor {
     if (defect !== "TORN") this.#checkFields(frame, bytes, at, topic, text);
     if (this.#lastTimestampMs !== undefined && storeTimestampMs < this.#lastTimestampMs) {
       const back = this.#lastTimestampMs - storeTimestampMs;
-      this.#addAt("STORE_TIME_BACK", physicalOffset, `stored ${back} ms before the message in front of it`);
+      this.#addAt("STORE_TIME_BACK", physicalOffset, `stored ${back} ms before the previous message`);
     }
     this.#lastTimestampMs = storeTimestampMs;
     this.#latestTimestampMs = Math.max(storeTimestampMs, this.#latestTimestampMs ?? 0);
@@ -217,7 +216,7 @@ class Verification implements LogVisitor {
   }
 
   wrongBlank(file: Segment, offset: number, size: number, restBytes: number): void {
-    const what = `at ${offset} of the log: the filler tells ${size} bytes, the file has ${restBytes} more`;
+    const what = `at log offset ${offset}: the filler claims ${size} bytes, the file has ${restBytes} more`;
     this.#findings.add("BLANK_SIZE", { file: file.path, position: offset - file.start }, what);
   }
 
@@ -239,7 +238,7 @@ class Verification implements LogVisitor {
     const defect = propertiesDefect(properties, raw);
     if (defect !== undefined) add(`its properties can't be read: ${defect}`);
     if (isRecordCrcRight(bytes, at, frame.totalBytes) === false) {
-      const what = "the checksum over the whole message, its property __CRC32#, does not fit it";
+      const what = "the record does not match its checksum (property __CRC32#)";
       this.#addAt("RECORD_PROPERTIES_CRC", physicalOffset, what);
     }
   }
@@ -257,7 +256,7 @@ class Verification implements LogVisitor {
     const isBatch = (frame.sysFlag & SysFlag.INNER_BATCH) !== 0;
     if (!this.#isForgotten({ topic, queueId, queueOffset: frame.queueOffset }, physicalOffset)) {
       const queue = this.#queueOf(topic, queueId, isBatch);
-      // of a topic that is gone nobody knows the kind, but how many messages there were
+      // A deleted topic's queue kind is unknown, but the record still has its message count.
       const batch = isBatch || queue?.isBatched === true
         ? { messageCount: innerMessageCount(properties), storeTimestampMs }
         : undefined;
@@ -271,17 +270,14 @@ class Verification implements LogVisitor {
     }
   }
 
-  /**
-   * Whether a message went with its topic: one of that name that was made since does not have it. (A slave that has not
-   * come to it yet does.)
-   */
+  /** Whether a message was deleted with its topic. A lagging slave may still have its entry. */
   #isForgotten({ topic, queueId, queueOffset }: QueueTarget, physicalOffset: number): boolean {
     if (physicalOffset >= (this.#options.tables.deletedUpTo?.get(topic) ?? 0)) return false;
     const view = this.#views.get(`${topic}/${queueId}`);
     return view === undefined || !view.seek(queueOffset) || view.physicalOffset !== physicalOffset;
   }
 
-  /** Undefined for a queue that is kept in another way than we know. */
+  /** Undefined for a queue in an unsupported format. */
   #queueOf(topic: string, queueId: number, holdsBatch = false): QueueCheck | undefined {
     let queues = this.#queues.get(topic);
     if (queues === undefined) this.#queues.set(topic, queues = new Map());
@@ -302,14 +298,14 @@ class Verification implements LogVisitor {
       state,
       recoveryStart: this.#recoveryStart,
       isDamaged: (offset) => this.#isDamaged(offset),
-      // Light queues have no topic: one is there if it has files.
+      // Light queues have no topic; one exists if it has files.
       isTopicKnown: isLightQueue(topic) && view !== undefined || this.#options.tables.topics?.has(topic),
     });
     queues.set(queueId, queue);
     return queue;
   }
 
-  /** As a broker decides: by the topic's attribute, or by what is there of it. */
+  /** Decides as a broker does: by the topic's attribute, or else by its data. */
   #kindOf(topic: string, holdsBatch: boolean): boolean {
     const { topics, batchTopics } = this.#options.tables;
     if (topics?.has(topic)) return batchTopics?.has(topic) ?? false;
@@ -333,13 +329,13 @@ class Verification implements LogVisitor {
     if (garbageOffset === undefined || state === "in use") return;
     const file = segmentAt(layout.log, garbageOffset)!;
     const place = { file: file.path, position: garbageOffset - file.start };
-    const what = `the log ends at ${offset}; what stands at ${garbageOffset} is no message`;
+    const what = `the log ends at ${offset}; the bytes at ${garbageOffset} are not a message`;
     if (state === "unclean") this.#findings.add("TORN_END", place, what);
     else if (reason === "BODY_CRC") {
       this.#findings.add(
         "RECORD_CRC",
         place,
-        `at ${offset} of the log: the body of the last message does not fit its checksum`,
+        `at log offset ${offset}: the body of the last message does not match its checksum`,
       );
     } else this.#findings.add("BEHIND_END", place, what);
   }
@@ -365,9 +361,9 @@ class Verification implements LogVisitor {
 }
 
 const DAMAGE_TEXTS = {
-  ZEROS: "are zeros, and the log goes on behind them",
-  NO_MAGIC: "are no message",
-  LENGTHS: "are no message: its lengths do not fit each other",
+  ZEROS: "are zeros, and the log continues after them",
+  NO_MAGIC: "are not a message",
+  LENGTHS: "are not a message: the length fields are inconsistent",
   TRUNCATED: "are the beginning of a message that does not end in this file",
   TORN: "are a message that ends in zeros",
 } as const;

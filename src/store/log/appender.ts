@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * Gives messages their place in the log and in their queue, and writes them down, in memory. Whether they may come at
- * all, and what becomes of them, is the store's business.
- */
+/** Assigns log and queue offsets to messages and encodes them into memory. */
 import type { Clock } from "../../base/clock.ts";
 import { TurnValue } from "../../base/turn_value.ts";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
@@ -39,27 +36,26 @@ export interface AppenderOptions {
   queues: QueueTable;
   dispatcher: Dispatcher;
   index: MessageIndex | undefined;
-  /** Where messages may be in several queues. */
+  /** Undefined if light queues are disabled. */
   lightQueues: LightQueues | undefined;
   /** May change while the store is open. */
   limits: { readonly maxMessageBytes: number };
-  /** Records get a checksum over all of them. */
+  /** Whether to add a checksum over the whole record. */
   appendRecordCrc: boolean;
   delayLevelsMs: readonly number[];
-  /** Of the last message in the log. */
   lastStoreTimestampMs: number;
-  /** Something waits in memory to be written. */
+  /** Called when there is data to write. */
   onAppended: () => void;
-  /** The log could not take a message. @returns what its sender is told */
+  /** Called when the log rejects a message. @returns the error for the sender */
   onWriteFailed: (error: unknown) => StoreRefusedError;
 }
 
 export class Appender {
   readonly #options: AppenderOptions;
   readonly #log: CommitLog;
-  /** For plain messages, of which nothing is due at a time of its own. */
+  /** The clock, read once per turn; precise enough for messages without a delay. */
   readonly #turnMs: TurnValue<number>;
-  /** Store time of the last message; the next one's is not below. */
+  /** Store times never decrease. */
   lastStoreTimestampMs: number;
 
   constructor(options: AppenderOptions) {
@@ -91,7 +87,7 @@ export class Appender {
   }
 
   /**
-   * Appends a message that asks for nothing but to be stored, and whose texts are at hand as bytes.
+   * Fast path: appends a plain message whose strings are already encoded.
    * @throws StoreRefusedError, MessageIllegalError
    */
   appendEncoded(message: EncodedMessage): Appended {
@@ -103,7 +99,7 @@ export class Appender {
   }
 
   /**
-   * Appends such messages as one batch: all, or none where this throws. They are as `message` but for what `parts` says.
+   * Appends all messages of a batch or none. `parts` supplies the fields that differ from `message`.
    * @throws StoreRefusedError, MessageIllegalError
    */
   appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): Appended[] {
@@ -151,17 +147,14 @@ export class Appender {
     return this.#appendMeasured(draft, this.#measure(draft, draft.topic), undefined, messageCount);
   }
 
-  /** Appends messages of one queue with consecutive offsets: all, or none where this throws. */
+  /** Appends messages of one queue with consecutive offsets: all, or none if this throws. */
   appendBatch(given: readonly MessageDraft[]): Appended[] {
     const drafts = this.#options.appendRecordCrc ? given.map(withoutCrc) : given;
     const lengths = drafts.map((draft) => this.#measure(draft, draft.topic));
     return drafts.map((draft, index) => this.#appendMeasured(draft, lengths[index]));
   }
 
-  /**
-   * Why a message can't be in the light queues that it names; undefined where it can.
-   * @param propertiesLength characters of all its properties
-   */
+  /** See `LightQueues.problemOf`. */
   lightQueueProblem(names: string, propertiesLength: number): string | undefined {
     if (this.#options.lightQueues === undefined) return "the broker puts no message into several queues";
     return this.#options.lightQueues.problemOf(names, propertiesLength);
@@ -208,7 +201,7 @@ export class Appender {
       bytes: lengths.totalBytes,
       messageCount,
       storeTimestampMs,
-      // not the store time, which stands still after the clock was set back: a delay counts from now
+      // A delay counts from now, not from the store time, which stalls after the clock is set back.
       tagsCode: queueTagsCode(topic, properties, nowMs, this.#options.delayLevelsMs),
       uniqueKey: properties.get(Property.UNIQ_KEY),
       keys: properties.get(Property.KEYS),
@@ -219,7 +212,7 @@ export class Appender {
     return appended;
   }
 
-  /** Gives a message its place in log and queue, and writes it there, in memory. */
+  /** Assigns the offsets and encodes the record into memory. */
   #place(
     fields: RecordFields,
     lengths: RecordLengths,
@@ -233,9 +226,9 @@ export class Appender {
     try {
       physicalOffset = this.#log.append(fields, lengths, queueOffset, storeTimestampMs);
     } catch (error) {
-      // A number that has no room in the record is the message's fault, not the disk's.
+      // An out-of-range field is the message's fault, not the disk's.
       if (error instanceof RangeError) {
-        throw new MessageIllegalError(`it can't be written down: ${error.message}`, { cause: error });
+        throw new MessageIllegalError(`the message can't be encoded: ${error.message}`, { cause: error });
       }
       throw this.#options.onWriteFailed(error);
     }
@@ -244,7 +237,7 @@ export class Appender {
     return { physicalOffset, queueOffset, endOffset: physicalOffset + lengths.totalBytes, storeTimestampMs };
   }
 
-  /** @throws MessageIllegalError; QueueRefusedError where the disk does not let a queue begin */
+  /** @throws MessageIllegalError, or QueueRefusedError if the queue cannot be opened */
   #queueFor(topic: string | KnownTopic, queueId: number): AnyQueue {
     const { queues } = this.#options;
     try {
@@ -252,7 +245,7 @@ export class Appender {
     } catch (error) {
       if (error instanceof MessageIllegalError) throw error;
       const name = typeof topic === "string" ? topic : topic.text;
-      const message = `the ConsumeQueue of ${name}, queue ${queueId}, can't begin: ${
+      const message = `the ConsumeQueue of ${name}, queue ${queueId}, can't be created: ${
         (error as Error).message
       }`;
       throw new QueueRefusedError(message, { cause: error });
@@ -260,14 +253,14 @@ export class Appender {
   }
 }
 
-/** Only topics of messages that are tried again may have so long a name. */
+/** Only retry topics may exceed `MAX_TOPIC_BYTES`. */
 function requireRetryTopic(topic: string, topicBytes: number): void {
   const maxTopicBytes = isRetryTopic(topic) ? MAX_RETRY_TOPIC_BYTES : MAX_TOPIC_BYTES;
   if (topicBytes <= maxTopicBytes) return;
   throw new MessageIllegalError(`the topic has ${topicBytes} bytes, at most ${maxTopicBytes} are allowed`);
 }
 
-/** A message that comes with a checksum brings that of another record. */
+/** An incoming checksum belongs to another record. */
 function withoutCrc(draft: MessageDraft): MessageDraft {
   if (!draft.propertyMap.has(Property.CRC32)) return draft;
   const propertyMap = new Map(draft.propertyMap);

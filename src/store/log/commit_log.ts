@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The log of all messages: the only truth of a broker. Records are encoded into memory (`appendedOffset`),
- * handed to the kernel once per turn of the event loop (`writtenOffset`), and made durable by `sync`
- * (`flushedOffset`). The three only grow, with one exception: a write that failed takes `appendedOffset` back
- * to `writtenOffset`, before anybody was told of those records.
+ * The log of all messages, and the broker's source of truth. Records are encoded into memory
+ * (`appendedOffset`), written once per event loop turn (`writtenOffset`), and synced (`flushedOffset`). These
+ * watermarks only grow, except that a failed write resets `appendedOffset` to `writtenOffset` before any of
+ * those records is acknowledged.
  *
- * A record never crosses the end of a file: the rest is filled by a blank of at least eight bytes.
- * What was appended last is kept in memory and read from there. [RMQ CommitLog]
+ * A record never crosses a file boundary; a blank of at least eight bytes fills the rest. The tail of the log
+ * is read from memory. [RMQ CommitLog]
  */
 import { Buffer } from "node:buffer";
 import {
@@ -19,7 +19,7 @@ import {
 } from "../../protocol/message/record.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
 
-/** A stretch of the log in memory. Lies within one file. */
+/** A range of the log in memory, within one file. */
 export interface LogMemory {
   readonly buffer: Buffer;
   readonly startOffset: number;
@@ -28,7 +28,7 @@ export interface LogMemory {
 
 interface Chunk extends LogMemory {
   endOffset: number;
-  /** Where the log goes on: `endOffset`, or the next file's start where the chunk ends with a blank. */
+  /** Where the log continues: `endOffset`, or the next file's start where the chunk ends with a blank. */
   nextOffset: number;
 }
 
@@ -43,9 +43,9 @@ export class CommitLog {
   #spare: Buffer[] = [];
   #appendedOffset: number;
   #writtenOffset: number;
-  /** Whether what a failed write may have left behind it is still to be cut off. */
+  /** Whether the remains of a failed write still have to be truncated. */
   #isToBeCut = false;
-  /** Whether something was cut off behind it; that may not be durable. */
+  /** Whether a truncation may not be durable yet. */
   #isCut = false;
   #flushedOffset: number;
   #place: RecordPlace = { queueOffset: 0, physicalOffset: 0, storeTimestampMs: 0 };
@@ -84,7 +84,7 @@ export class CommitLog {
     return this.#segments.fileBytes - BLANK_BYTES;
   }
 
-  /** Whether nothing is in it, so that it may begin anywhere. */
+  /** An empty log may start at any file boundary. */
   get isEmpty(): boolean {
     return this.#appendedOffset === this.#segments.minOffset;
   }
@@ -104,9 +104,8 @@ export class CommitLog {
   }
 
   /**
-   * Encodes a record at the end. It is in memory only; `write` hands it on.
-   * @returns its physical offset
-   * @throws what creating the next file throws, or cutting the last one; then nothing was appended
+   * Encodes a record into memory. @returns its physical offset
+   * @throws I/O errors from creating or truncating a file; nothing is appended then
    */
   append(
     fields: RecordFields,
@@ -130,9 +129,9 @@ export class CommitLog {
     return physicalOffset;
   }
 
-  /** Lets an empty log begin at the start of any file: a copy may begin behind what its master has deleted. */
+  /** Starts an empty log at a file boundary, for a slave whose master has deleted earlier files. */
   startAt(offset: number): void {
-    if (!this.isEmpty) throw new Error("the log has begun already");
+    if (!this.isEmpty) throw new Error("the log is not empty");
     if (offset !== this.#segments.startOf(offset)) throw new Error(`no file of the log starts at ${offset}`);
     this.#segments.restartAt(offset);
     this.#chunks.length = this.#chunkBytes = 0;
@@ -140,9 +139,7 @@ export class CommitLog {
   }
 
   /**
-   * Appends whole records as they are. They lie within one file; with `isFiller` they are what fills its end, and
-   * the log goes on in the next one.
-   * @throws what creating the next file throws, or cutting the last one; then nothing was appended
+   * Appends encoded records within one file or, with `isFiller`, the filler at its end. @throws as `append`
    */
   appendRaw(source: Buffer, from: number, to: number, isFiller = false): void {
     if (this.#isToBeCut) this.#cut();
@@ -156,10 +153,7 @@ export class CommitLog {
     this.#appendedOffset = chunk.nextOffset = nextOffset;
   }
 
-  /**
-   * Hands everything appended to the kernel.
-   * @throws what the disk says; `writtenOffset` then tells how far it came
-   */
+  /** Writes everything appended. @throws I/O errors; `writtenOffset` then shows the progress */
   write(): void {
     if (this.#writtenOffset === this.#appendedOffset) return;
     for (const chunk of this.#chunks) {
@@ -174,9 +168,8 @@ export class CommitLog {
   }
 
   /**
-   * After a failed write: forgets what was appended and not written. What part of it the file may hold is cut
-   * off; that is durable with the next sync, before anything that takes its place.
-   * @throws what the disk says; then it is tried again before anything else is appended
+   * Discards unwritten records after a failed write and truncates any partial data. The next sync makes the
+   * truncation durable. @throws I/O errors; the truncation is then retried before the next append
    */
   dropUnwritten(): void {
     for (const chunk of this.#chunks) {
@@ -197,7 +190,7 @@ export class CommitLog {
     this.#isCut = true;
   }
 
-  /** Makes durable what `dropUnwritten` has cut off, where nothing has taken its place. @throws what the disk says */
+  /** Syncs the truncation by `dropUnwritten`, in case no later write has done so. @throws I/O errors */
   async syncCut(): Promise<void> {
     if (this.#isToBeCut) this.#cut();
     if (this.#isCut && this.#segments.has(this.#writtenOffset)) {
@@ -206,14 +199,13 @@ export class CommitLog {
     this.#isCut = false;
   }
 
-  /** Makes durable what is written before `endOffset`. On rejection nothing is known of it any more. */
+  /** Syncs up to `endOffset`. After a failure the state of that data is unknown. */
   async sync(endOffset: number): Promise<void> {
     for (let offset = this.#flushedOffset; offset < endOffset; offset = this.nextFileOffset(offset)) {
       if (this.#segments.has(offset)) await this.#segments.sync(offset);
     }
   }
 
-  /** Says that everything before `endOffset` is durable. */
   markFlushed(endOffset: number): void {
     if (endOffset > this.#flushedOffset) this.#flushedOffset = endOffset;
   }
@@ -225,8 +217,8 @@ export class CommitLog {
 
   /**
    * Copies bytes of one record into `target`, from memory or the page cache.
-   * @returns false where the log does not have them
-   * @throws what the disk says
+   * @returns false if the log does not have them
+   * @throws I/O errors
    */
   copy(target: Buffer, at: number, offset: number, bytes: number): boolean {
     if (offset + bytes > this.#appendedOffset || offset < this.#segments.minOffset) return false;
@@ -238,15 +230,14 @@ export class CommitLog {
     return true;
   }
 
-  /** Reads bytes of one file that are written, without blocking. @returns false where the log does not have them */
+  /** Reads bytes of one file that are written, without blocking. @returns false if the log does not have them */
   async copyAsync(target: Buffer, at: number, offset: number, bytes: number): Promise<boolean> {
     if (offset + bytes > this.#writtenOffset || offset < this.#segments.minOffset) return false;
     return await this.#segments.readAsync(target.subarray(at, at + bytes), offset) === bytes;
   }
 
   /**
-   * Copies up to `bytes` written bytes of one file into `target`, as far as they lie together in memory or in the
-   * file. @returns how many; 0 where the log does not have them @throws what the disk says
+   * Copies up to `bytes` contiguous written bytes. @returns the count; 0 if unavailable @throws I/O errors
    */
   readRaw(target: Buffer, at: number, offset: number, bytes: number): number {
     const count = this.#writtenBytes(offset, bytes);
@@ -257,7 +248,7 @@ export class CommitLog {
     return chunk.buffer.copy(target, at, offset - chunk.startOffset, end - chunk.startOffset);
   }
 
-  /** The same from the file, without blocking. */
+  /** Like `readRaw`, but always from the file. */
   async readRawAsync(target: Buffer, at: number, offset: number, bytes: number): Promise<number> {
     const count = this.#writtenBytes(offset, bytes);
     return count <= 0 ? 0 : await this.#segments.readAsync(target.subarray(at, at + count), offset);
@@ -275,8 +266,8 @@ export class CommitLog {
   }
 
   /**
-   * Age of the oldest file, by its last change; undefined while nothing behind it is durable: the last file tells
-   * how far the log has got. Nor is there one where the log's disk is gone: it may come back.
+   * The oldest file, if it may be deleted. Undefined until a later file has durable data, which preserves the
+   * log's offset, and while the disk is unavailable.
    */
   oldestFile(): { modifiedMs: number; startOffset: number; endOffset: number } | undefined {
     const startOffset = this.#segments.minOffset;
@@ -286,23 +277,23 @@ export class CommitLog {
     return modifiedMs === undefined ? undefined : { modifiedMs, startOffset, endOffset };
   }
 
-  /** Whether somebody else has removed the oldest file. */
+  /** Whether the oldest file was deleted externally. */
   get lacksOldestFile(): boolean {
     return this.#segments.lacksFirst;
   }
 
-  /** Makes durable that deleted files are gone. @throws what the disk says */
+  /** @throws I/O errors */
   syncDeletions(): Promise<void> {
     return this.#segments.syncNamesAsync();
   }
 
-  /** Deletes the oldest file, without blocking the caller; one at a time. @throws what the disk says */
+  /** Deletes the oldest file asynchronously; one at a time. @throws I/O errors */
   async deleteOldestFile(): Promise<void> {
     if (this.#segments.fileCount < 2) throw new Error("the last file of the log is never deleted");
     await this.#segments.removeFirstAsync();
   }
 
-  /** Fills the rest of the file and goes on in the next one. Other writers may leave no room for a blank. */
+  /** Fills the rest of the file and continues in the next one. Other writers may leave no room for a blank. */
   #rollFile(rest: number): void {
     const next = this.#segments.endOffset;
     this.#segments.add(next);
@@ -337,7 +328,7 @@ export class CommitLog {
     return chunk;
   }
 
-  /** Chunks beyond the tail leave memory, but never before they are written. */
+  /** Evicts written chunks that exceed the tail size. */
   #dropOldChunks(): void {
     let count = 0;
     while (
@@ -361,7 +352,7 @@ export class CommitLog {
   }
 }
 
-/** Where the last byte stands that is not zero; -1 without any. */
+/** -1 if all bytes are zero. */
 function lastNonZero(bytes: Buffer, from: number, to: number): number {
   let at = to - 1;
   while (at >= from && bytes[at] === 0) at--;

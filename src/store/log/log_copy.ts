@@ -17,7 +17,7 @@ export interface LogCopyOptions {
   appender: Pick<Appender, "lastStoreTimestampMs">;
 }
 
-/** The log as a copy of a master's: takes its bytes, and hands them to the kernel. */
+/** A slave's write path: appends and writes the bytes of its master's log. */
 export class LogCopy {
   readonly #options: LogCopyOptions;
 
@@ -26,10 +26,8 @@ export class LogCopy {
   }
 
   /**
-   * Takes bytes of a master's log that lie within one file: exactly these, in place of own messages. Whole records
-   * are checked and appended in memory; what is left of an unfinished one waits for its rest, which must come next.
-   * An empty log begins where the first bytes say. `write` hands them on.
-   * @throws ReplicaError where they can't stand there, StoreRefusedError; what waited is forgotten then
+   * Appends bytes from one of the master's log files, in memory; see `ReplicaAppender`.
+   * @throws ReplicaError, StoreRefusedError; a failed append discards any partial record
    */
   append(physicalOffset: number, bytes: Buffer): void {
     const { refusal, replica, failures, appender } = this.#options;
@@ -44,10 +42,7 @@ export class LogCopy {
     }
   }
 
-  /**
-   * Hands to the kernel what was appended, at once and not at the end of the turn.
-   * @throws StoreRefusedError where it can't; the log then ends where it was written up to
-   */
+  /** Writes now instead of at the end of the turn. @throws StoreRefusedError; unwritten data is discarded */
   write(): void {
     const { log, turn, refusal } = this.#options;
     const endOffset = log.appendedOffset;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What becomes of the store when the log can't be written or flushed: what is taken back, refused, and told to whom. */
+/** Handles failed log writes and syncs: rolls back, rejects further appends, and notifies listeners. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
@@ -12,11 +12,11 @@ import type { ReplicaAppender } from "./replica_appender.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** Whose refusals are ended here: how full the disk is, and whether queues can be written, others know. */
+/** This module's key in `Refusal`; the disk check and the queue flusher have their own. */
 const LOG_WRITES = "writes of the log";
-/** After a write that failed for lack of something, when to try again. */
+/** Back-off after a write failed for lack of space or descriptors. */
 const RETRY_WRITE_MS = 1000;
-/** A write that failed counts for so long where no other one was tried: there may be few senders. */
+/** How long a failure is reported if no other write is attempted. */
 const FAILURE_COUNTS_MS = 60_000;
 
 export interface LogFailuresOptions {
@@ -29,7 +29,7 @@ export interface LogFailuresOptions {
   refusal: Refusal;
 }
 
-/** Told from which physical offset on records are not stored, and why. */
+/** Called when the records from `fromOffset` on were not stored. */
 export type LossListener = (fromOffset: number, error: StoreRefusedError) => void;
 
 export class LogFailures {
@@ -45,7 +45,7 @@ export class LogFailures {
     this.#listeners.push(listener);
   }
 
-  /** Why the log could not be written lately; undefined when that has gone well since. */
+  /** The most recent write failure; undefined once a write has succeeded. */
   get lastFailure(): string | undefined {
     if (this.#last === undefined) return undefined;
     const { log, clock } = this.#options;
@@ -54,31 +54,28 @@ export class LogFailures {
     return isOver ? undefined : message;
   }
 
-  /**
-   * What this turn appended is not stored: takes it back, tells who waits, and refuses until there is hope.
-   * @returns what senders are told
-   */
+  /** Rolls back this turn's appends and rejects new ones for now. @returns the error for senders */
   onWriteFailed(error: unknown): StoreRefusedError {
     const { log, clock, dispatcher, replica, refusal, flusher } = this.#options;
     const why = (error as Error).message;
     const isFull = isSpaceError(error);
-    const isPassing = isFull || lacksDescriptors(error);
+    const isTransient = isFull || lacksDescriptors(error);
     const reason = isFull ? "DISK_FULL" : "WRITE_FAILED";
     const message = isFull
-      ? `the disk of the CommitLog is full (${why}): make room, and sends go on`
+      ? `the disk of the CommitLog is full (${why}): sends resume when space is freed`
       : `the CommitLog can't be written: ${why}`;
     if (refusal.now === undefined && this.lastFailure !== message) logger.error("{message}", { message });
     this.#last = { message, atMs: clock.monotonicMs(), writtenOffset: log.writtenOffset };
     const refused = new StoreRefusedError(reason, message, { cause: error });
     replica.drop(log.writtenOffset);
     dispatcher.drop(log.writtenOffset);
-    refusal.refuse(reason, message, !isPassing, LOG_WRITES);
-    if (isPassing) clock.after(RETRY_WRITE_MS, () => refusal.accept(LOG_WRITES));
+    refusal.refuse(reason, message, !isTransient, LOG_WRITES);
+    if (isTransient) clock.after(RETRY_WRITE_MS, () => refusal.accept(LOG_WRITES));
     try {
       log.dropUnwritten();
     } catch (error) {
-      // Where its file can't be opened now, the log tries again before it takes anything.
-      if (!isPassing || !lacksDescriptors(error)) {
+      // If the file cannot be opened now, the log retries before the next append.
+      if (!isTransient || !lacksDescriptors(error)) {
         flusher.giveUp();
         this.onSyncFailed(error, "the CommitLog could not be cut after a failed write");
       }
@@ -101,12 +98,12 @@ export class LogFailures {
     );
   }
 
-  /** The next process must not take for durable what it finds. */
+  /** Keeps the next process from treating unsynced data as durable. */
   noteDoubt(): void {
     try {
       this.#options.directory.markDoubtful(this.#options.log.flushedOffset);
     } catch (error) {
-      logger.error("{error}: the machine should be started again before the broker is", { error });
+      logger.error("{error}: reboot the machine before restarting the broker", { error });
     }
   }
 
@@ -115,7 +112,7 @@ export class LogFailures {
       try {
         listener(fromOffset, error);
       } catch (error) {
-        logger.error("who waits for messages that are lost has failed: {error}", { error });
+        logger.error("a listener for lost messages failed: {error}", { error });
       }
     }
   }

@@ -7,11 +7,11 @@ import type { CommitLog } from "./commit_log.ts";
 const logger = getLogger(["rmq", "store"]);
 
 const PAGE_BYTES = 4096;
-/** After a sync that had no descriptor, when to try again. */
+/** Back-off after a sync failed for lack of descriptors. */
 const RETRY_MS = 1000;
 
 export interface FlushOptions {
-  /** SYNC: as soon as somebody waits; ASYNC: by time and amount. */
+  /** SYNC flushes on demand; ASYNC by time and volume. */
   flushMode: "SYNC" | "ASYNC";
   commitLogFlushIntervalMs: number;
   /** ASYNC: fewer dirty pages wait for the thorough interval. */
@@ -20,9 +20,8 @@ export interface FlushOptions {
 }
 
 /**
- * Moves the log's *flushed* watermark. One `fdatasync` runs at a time; what is written meanwhile makes the
- * next group. A sync that failed is never tried again, since the kernel may have dropped the pages: `onFailure`
- * is told, once, and nothing is flushed any more.
+ * Advances the flushed watermark by group commit, one `fdatasync` at a time. A failed sync is never retried,
+ * since the kernel may have dropped the pages: `onFailure` is called once and flushing stops.
  */
 export class LogFlusher {
   #log: CommitLog;
@@ -54,16 +53,13 @@ export class LogFlusher {
     this.#timer = clock.every(options.commitLogFlushIntervalMs, () => this.#onTimer());
   }
 
-  /** Sees to it that what is written now will be flushed as soon as the device allows. */
+  /** Flushes the written data as soon as possible. */
   request(): void {
     this.#isWanted = true;
     if (this.#running === undefined && !this.#hasFailed) this.#running = this.#run();
   }
 
-  /**
-   * Resolves when the sync that is under way, if any, is over, however it went. Until then the file system may keep
-   * whoever else writes to it waiting, for tens of milliseconds.
-   */
+  /** Resolves when the current sync ends, even by failing. A sync can block other writes for tens of ms. */
   get syncOver(): Promise<void> {
     return this.#syncOver;
   }
@@ -72,7 +68,7 @@ export class LogFlusher {
     return this.#hasFailed;
   }
 
-  /** Nothing is flushed any more: what the disk holds is not known. */
+  /** Stops flushing because the state of the disk is unknown. */
   giveUp(): void {
     this.#hasFailed = true;
   }
@@ -87,12 +83,12 @@ export class LogFlusher {
     if (this.#hasFailed) throw new Error("a flush of the CommitLog had failed");
   }
 
-  /** The store is to be closed: a sync for which there is no descriptor has failed, and nobody waits for it. */
+  /** Called on close: a sync that lacks a descriptor fails instead of being retried. */
   hurry(): void {
     this.#isHurried = true;
   }
 
-  /** Stops the timer and waits until everything written is flushed, and the log's end. @throws what the sync said */
+  /** Stops the timer and flushes all written data and any truncation. @throws I/O errors */
   async stop(): Promise<void> {
     this.#timer.cancel();
     this.hurry();
@@ -107,7 +103,7 @@ export class LogFlusher {
         this.#isWanted = false;
         const { writtenOffset } = this.#log;
         await this.#sync(writtenOffset);
-        // Given up meanwhile: the sync that went well does not tell of what another one has lost.
+        // After `giveUp`, a successful sync proves nothing.
         if (this.#hasFailed) return;
         this.#log.markFlushed(writtenOffset);
         this.#onFlushed();
@@ -120,19 +116,19 @@ export class LogFlusher {
     }
   }
 
-  /** Tries again where a file or directory could not be opened for it: that has lost nothing. @throws what the disk says */
+  /** Retries on a lack of descriptors, which loses no data. @throws other I/O errors */
   async #sync(endOffset: number): Promise<void> {
     for (let isFirst = true; !this.#hasFailed; isFirst = false) {
       const sync = this.#log.sync(endOffset);
       this.#syncOver = sync.catch(() => {});
-      // Who waits for its end, too, has its turn before the next one begins.
+      // Lets `syncOver` waiters run before the next sync starts.
       await this.#syncOver;
       try {
         return await sync;
       } catch (error) {
         if (!lacksDescriptors(error) || this.#isHurried) throw error;
         if (isFirst) {
-          logger.error("the CommitLog can't be flushed now; it is tried again: {error}", { error });
+          logger.error("the CommitLog can't be flushed now; retrying: {error}", { error });
         }
         await new Promise<void>((resolve) => this.#clock.after(RETRY_MS, resolve));
       }

@@ -1,51 +1,48 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The walk through the log that finds its end.
+ * Scans the log to find its end.
  *
- * A record is whole if its lengths agree with each other, its body with its checksum, its physical offset with
- * its place, and if no sector of it is missing. What stays undetected, as the format has no checksum for it:
- * changed bits in header fields, topic and properties that leave the lengths as they are; a sector within the
- * properties that holds older bytes which are not zeros; and everything of a body that is not checked because
- * the operator wants it so (checkCRCOnRecover=false).
+ * A record is valid if its lengths are consistent, its body matches its checksum, its stored offset matches
+ * its position, and no sector is missing. The format cannot reveal flipped bits in header, topic or
+ * properties, a stale non-zero sector in the properties, or body damage with checkCRCOnRecover=false.
  */
 import { Buffer } from "node:buffer";
 import { BLANK_BYTES, frameRecord, type RecordFrame } from "../../protocol/message/record.ts";
 import { isRecordCrcRight } from "../../protocol/message/record_crc.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
-import { believedLength, HEAD_BYTES } from "./record_head.ts";
+import { HEAD_BYTES, plausibleLength } from "./record_head.ts";
 
 const BLOCK_BYTES = 4 << 20;
-/** A record's magic number, as far as it is the same in both versions, and its place. */
+/** The bytes shared by the magic numbers of both record versions. */
 export const MAGIC_PREFIX = Buffer.of(0xda, 0xa3, 0x20);
 const MAGIC_AT = 4;
-/** What a disk writes at least in one go. */
+/** The unit of atomic disk writes. */
 const SECTOR_BYTES = 512;
 
 export interface ScanOptions {
   /** Where the first record must begin. */
   startOffset: number;
-  /** Where the walk ends, or soon after it in the same file. Absent: it goes on to the end. */
+  /** The scan stops at or shortly after this offset, within the same file. */
   endOffset?: number;
   checkBodyCrc: boolean;
-  /** Whether each record must have a checksum over all of it. Absent: none needs to. */
+  /** Whether each record must have a whole-record checksum. */
   requireRecordCrc?: boolean;
-  /** The record before the first one, where it is known: what the walk says of the last good record begins with it. */
+  /** The record before `startOffset`, reported as the last one if the scan finds none. */
   before?: { physicalOffset: number; storeTimestampMs: number } | undefined;
-  /** Called now and then with the offset that the walk has come to. */
   onProgress?: (offset: number) => void;
-  /** Records stored after this time may lack sectors: their machine may have lost power. Absent: none does. */
+  /** Records stored after this time are checked for sectors lost in a power failure. */
   mayBeTornAfterMs?: number | undefined;
 }
 
-/** Why a walk through the log ended. */
+/** Why a scan through the log ended. */
 export interface ScanEnd {
   /** One past the last good record (or blank). */
   endOffset: number;
-  /** Of the last good record; 0 without any. */
+  /** Store time of the last valid record; 0 if none. */
   storeTimestampMs: number;
-  /** Where the last good record begins; -1 without any. */
+  /** Where the last good record begins; -1 if none. */
   lastRecordOffset: number;
-  /** What stands at `endOffset`; "END" where the files end, "ZEROS" where nothing was written. */
+  /** Why the scan stopped: "END" at the end of the files, "ZEROS" at unwritten space. */
   reason:
     | "END"
     | "ZEROS"
@@ -59,10 +56,8 @@ export interface ScanEnd {
 }
 
 /**
- * Walks the records from `startOffset` to the first bytes that are none. A record whose stored physical offset
- * is not its place is none: it is left over from something else.
- * @param onRecord gets each record: its frame, and the bytes that the frame's positions refer to (valid only
- * during the call)
+ * Scans from `startOffset` to the first invalid record. A record with the wrong stored offset is stale.
+ * @param onRecord its `bytes` are valid only during the call
  */
 export function scanLog(
   segments: SegmentFiles,
@@ -93,9 +88,9 @@ export function scanLog(
         break;
       }
       if (frame === "TRUNCATED" && !isWholeRest) {
-        // The record goes on behind this block: read again from its start, with a larger block if that is it.
+        // The record extends past this block: read again from its start, with a larger block if necessary.
         if (at === 0) {
-          const length = believedLength(bytes, physicalOffset);
+          const length = plausibleLength(bytes, physicalOffset);
           if (length === undefined || length > fileEnd - physicalOffset) {
             return ended(physicalOffset, "LENGTHS");
           }
@@ -123,10 +118,7 @@ export function scanLog(
   return ended(offset, "END");
 }
 
-/**
- * The same up to `endOffset`, past what is damaged in it.
- * @param onDamage told from where to where it goes
- */
+/** Like `scanLog`, but skips damaged ranges and reports them to `onDamage`. */
 export function scanPastDamage(
   segments: SegmentFiles,
   options: ScanOptions & { endOffset: number },
@@ -135,17 +127,17 @@ export function scanPastDamage(
 ): void {
   for (let { startOffset } = options; startOffset < options.endOffset;) {
     const end = scanLog(segments, { ...options, startOffset }, onRecord);
-    const next = end.endOffset < options.endOffset ? wholeRecordBehind(segments, end.endOffset) : undefined;
+    const next = end.endOffset < options.endOffset ? nextValidRecord(segments, end.endOffset) : undefined;
     if (next === undefined) return;
     onDamage?.(end.endOffset, next.physicalOffset);
     startOffset = next.physicalOffset;
   }
 }
 
-/** The record at an offset, checked; undefined where there is none. */
+/** The record at an offset, checked; undefined if there is none. */
 export function recordAt(segments: SegmentFiles, offset: number): RecordFrame | undefined {
   const head = Buffer.alloc(HEAD_BYTES);
-  const length = believedLength(head.subarray(0, segments.read(head, offset)), offset);
+  const length = plausibleLength(head.subarray(0, segments.read(head, offset)), offset);
   if (length === undefined || length > segments.fileBytes) return undefined;
   const bytes = Buffer.allocUnsafe(length);
   if (segments.read(bytes, offset) < length) return undefined;
@@ -153,8 +145,8 @@ export function recordAt(segments: SegmentFiles, offset: number): RecordFrame | 
   return typeof frame === "string" ? undefined : frame;
 }
 
-/** The first whole record that begins behind `offset`; undefined where there is none. */
-export function wholeRecordBehind(segments: SegmentFiles, offset: number): RecordFrame | undefined {
+/** The first whole record that begins after `offset`; undefined if there is none. */
+export function nextValidRecord(segments: SegmentFiles, offset: number): RecordFrame | undefined {
   const block = Buffer.allocUnsafeSlow(Math.min(BLOCK_BYTES, segments.fileBytes));
   let from = offset + 1;
   while (segments.has(from)) {
@@ -164,7 +156,7 @@ export function wholeRecordBehind(segments: SegmentFiles, offset: number): Recor
       const frame = at < MAGIC_AT ? undefined : recordAt(segments, from + at - MAGIC_AT);
       if (frame !== undefined) return frame;
     }
-    // The next block begins where a magic number may have been cut, with the size before it.
+    // Blocks overlap, in case the boundary splits a record's size and magic number.
     const next = from + bytes.length - MAGIC_AT - MAGIC_PREFIX.length;
     from = from + bytes.length >= fileEnd || next <= from ? fileEnd : next;
   }
@@ -178,10 +170,9 @@ export function isZero(bytes: Buffer, at: number): boolean {
 }
 
 /**
- * Whether a part of topic and properties never reached the disk (lengths and the body's checksum tell of the
- * rest). It reads as zeros. No topic has any; a property might, but properties end with a separator, and zeros
- * that begin and end with a sector are a lost sector's.
- * @param blockPosition of `bytes` in its file
+ * Whether part of the topic or properties never reached the disk and reads as zeros. Topics contain no zeros.
+ * Properties may, but not at their end; a sector-aligned run of zeros counts as a lost sector.
+ * @param blockPosition position of `bytes` in its file
  */
 function isTorn(frame: RecordFrame, bytes: Buffer, blockPosition: number): boolean {
   const { topicAt, topicBytes, propertiesAt, propertiesBytes } = frame;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The end of a turn of the event loop: all that was appended in it is handed to the kernel in one go, and who waits
- * for that is told. Consumers, queues and index are then shown the log up to *flushed* under SYNC flush and up to
- * *written* otherwise, so that nobody goes past a message which a power cut can still remove.
+ * At the end of an event loop turn, writes everything appended in one call and notifies listeners. Records
+ * are then dispatched up to the written watermark or, with SYNC flush, up to the flushed one, so that no
+ * consumer passes a message that a power failure could still remove.
  */
 import { getLogger } from "@logtape/logtape";
 import { atEndOfTurn } from "../../base/turn.ts";
@@ -12,7 +12,7 @@ import type { LogFlusher } from "./log_flusher.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** So much is worth a write of its own. */
+/** Minimum size for an early write. */
 const EARLY_BYTES = 64 << 10;
 
 export interface LogTurnOptions {
@@ -20,9 +20,8 @@ export interface LogTurnOptions {
   dispatcher: Pick<Dispatcher, "dispatchUpTo">;
   flusher: Pick<LogFlusher, "request">;
   flushMode: "SYNC" | "ASYNC";
-  /** Called once those who copy the log know what is written, before it is dispatched. */
+  /** Called after replication is notified and before dispatch. */
   describe: () => void;
-  /** What this turn appended could not be written. */
   onWriteFailed: (error: unknown) => void;
 }
 
@@ -40,38 +39,34 @@ export class LogTurn {
     this.#isSync = options.flushMode === "SYNC";
   }
 
-  /** Calls `listener` as soon as more is written, before consumers are shown it. */
+  /** Calls `listener` after each write, before dispatch. */
   onWritten(listener: () => void): void {
     this.#writtenListeners.push(listener);
   }
 
-  /** Calls `listener` after each growth of *written* or *flushed*, when consumers can see what is new. */
+  /** Calls `listener` after the written or flushed watermark advances, following dispatch. */
   onWatermark(listener: () => void): void {
     this.#watermarkListeners.push(listener);
   }
 
-  /** Something waits in memory to be written. */
+  /** Requests a write at the end of the turn. */
   schedule = (): void => {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     atEndOfTurn("write", this.end);
   };
 
-  /** Ends the turn now if something waits for that. */
   endIfScheduled(): void {
     if (this.#isScheduled) this.end();
   }
 
-  /**
-   * To be called where others copy the log and somebody waits for them: if much was appended, they get it now, and work
-   * on it while this turn goes on.
-   */
+  /** For synchronous replication: writes a large backlog mid-turn, so that slaves can start on it. */
   writeEarly(): void {
     if (this.#log.appendedOffset - this.#log.writtenOffset < EARLY_BYTES) return;
     try {
       this.#log.write();
     } catch {
-      return; // the end of the turn tries again, and tells who has lost what
+      return; // The end of the turn retries and reports the failure.
     }
     for (const listener of this.#writtenListeners) tell(listener);
   }
@@ -90,28 +85,26 @@ export class LogTurn {
     this.#advance();
   };
 
-  /** *flushed* has grown. */
   onFlushed(): void {
     if (this.#isSync) this.#advance();
-    else this.#tellWatermarks();
+    else this.#notifyWatermarks();
   }
 
-  /** Shows consumers what they may see now, then lets who waits for a watermark look at it. */
   #advance(): void {
     this.#options.dispatcher.dispatchUpTo(this.#isSync ? this.#log.flushedOffset : this.#log.writtenOffset);
-    this.#tellWatermarks();
+    this.#notifyWatermarks();
   }
 
-  #tellWatermarks(): void {
+  #notifyWatermarks(): void {
     for (const listener of this.#watermarkListeners) tell(listener);
   }
 }
 
-/** A listener that fails must not keep others from what they wait for. */
+/** A failing listener must not affect the other listeners. */
 function tell(listener: () => void): void {
   try {
     listener();
   } catch (error) {
-    logger.error("who waits for the log's watermarks has failed: {error}", { error });
+    logger.error("a watermark listener failed: {error}", { error });
   }
 }

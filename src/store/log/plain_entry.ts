@@ -10,16 +10,15 @@ import type { AnyQueue } from "../queues/any_queue.ts";
 import type { Appended } from "../types.ts";
 import type { CommitLog } from "./commit_log.ts";
 
-/** Stands between keys. */
+/** Separates keys. */
 const SPACE = 0x20;
 
-/** What the entry of a record asks. */
 export interface PlainEntrySources {
   readonly log: Pick<CommitLog, "copy">;
   readonly index: Pick<MessageIndex, "hashOf"> | undefined;
 }
 
-/** What the index has for a message's unique key; undefined without one. @param topicHash see `topicHashOf` */
+/** The index hash of a message's unique key, if it has one. @param topicHash see `topicHashOf` */
 export function uniqueKeyOf(
   index: PlainEntrySources["index"],
   topicHash: number,
@@ -32,7 +31,7 @@ function asciiText({ buffer, byteOffset }: Uint8Array, start: number, end: numbe
   return Buffer.from(buffer, byteOffset + start, end - start).toString("latin1");
 }
 
-/** The same for its keys. */
+/** The index hash of a single key, or the text of several keys. */
 export function keysOf(
   index: PlainEntrySources["index"],
   topicHash: number,
@@ -45,10 +44,7 @@ export function keysOf(
   return index?.hashOf(topicHash, properties, keysStart, keysEnd);
 }
 
-/**
- * The entry of a record that goes into its own queue and nowhere else, and whose properties were only looked through:
- * no string is made of them unless it has several keys.
- */
+/** Dispatch entry for the fast path. Allocates no string unless the message has several keys. */
 export function plainEntry(
   { log, index }: PlainEntrySources,
   queue: AnyQueue,
@@ -73,8 +69,8 @@ export function plainEntry(
 }
 
 /**
- * The properties of a record that is in the log, read when somebody asks: most often nobody does. The record is a plain
- * one: it holds no batch, for which those who wait ask of every message without tags.
+ * Properties read lazily from the log, since they are rarely needed. The record is never a batch, so the
+ * INNER_NUM lookup that listeners make for each untagged message needs no read.
  */
 export class LoggedProperties extends PropertyText {
   readonly #log: Pick<CommitLog, "copy">;
@@ -92,7 +88,7 @@ export class LoggedProperties extends PropertyText {
     return name === Property.INNER_NUM ? undefined : super.get(name);
   }
 
-  /** @throws what the disk says, or that there is no record: that is not one without properties */
+  /** @throws if the record is unreadable, which must not pass for empty properties */
   protected override read(): string {
     const record = Buffer.allocUnsafe(this.#bytes);
     const isThere = this.#log.copy(record, 0, this.#physicalOffset, this.#bytes);

@@ -5,16 +5,14 @@ import { SysFlag } from "../../protocol/message/sys_flag.ts";
 
 /** The part of a record up to its body's length, with the longest hosts. */
 export const HEAD_BYTES = 112;
-/** The longest that topic, properties and their lengths can be. */
+/** Maximum size of topic and properties with their length fields. */
 const MAX_TAIL_BYTES = 2 + 0x7fff + 2 + 0x7fff;
 
 /**
- * The length of a record of which `head` holds the beginning (HEAD_BYTES, or all there is). It is believed only
- * if the record says that it belongs here and if its body has a length that fits, so that nobody makes room for
- * a number that was never a length.
- * @returns undefined where no record begins
+ * The length of the record that starts with `head` (HEAD_BYTES, or all that is available). Undefined unless
+ * its stored offset and body length are plausible, so garbage never causes a huge allocation.
  */
-export function believedLength(head: Buffer, physicalOffset: number): number | undefined {
+export function plausibleLength(head: Buffer, physicalOffset: number): number | undefined {
   if (head.length < FIXED_BYTES) return undefined;
   const totalBytes = head.readInt32BE(0);
   const magic = head.readInt32BE(4);

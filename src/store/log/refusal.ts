@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type RefusalReason, StoreRefusedError } from "../types.ts";
 
-/** Where there are several reasons, the one that is hardest to mend counts. */
+/** Of several reasons, the most severe is reported. */
 const WEIGHT: Record<RefusalReason, number> = {
   IS_COPY: 0,
   DISK_FULL: 1,
@@ -16,21 +16,21 @@ export interface RefusalNow {
   message: string;
 }
 
-/** Whether the store takes messages, and if not, why. */
+/** Whether the store rejects appends, and why. */
 export class Refusal {
-  /** By who has found it: where one has no objection any more, others may. */
+  /** Keyed by source, since each source clears only its own reason. */
   readonly #reasons = new Map<string, RefusalNow>();
   #now: RefusalNow | undefined;
   #isFinal = false;
 
-  /** Undefined when messages are welcome. */
+  /** Undefined while appends are accepted. */
   get now(): RefusalNow | undefined {
     return this.#now;
   }
 
   /**
    * @param isFinal only a restart helps
-   * @param by who has found it, where several find the same
+   * @param by the source, if several can report the same reason
    */
   refuse(reason: RefusalReason, message: string, isFinal: boolean, by: string = reason): void {
     const known = this.#reasons.get(by);
@@ -41,7 +41,7 @@ export class Refusal {
     this.#choose();
   }
 
-  /** What was found by this one has gone; it may come back. */
+  /** Clears the reason reported by this source. */
   accept(by: string): void {
     if (!this.#isFinal && this.#reasons.delete(by)) this.#choose();
   }
@@ -58,7 +58,7 @@ export class Refusal {
     return this.#isFinal;
   }
 
-  /** @throws StoreRefusedError unless messages are welcome */
+  /** @throws StoreRefusedError while appends are rejected */
   check(): void {
     if (this.#now !== undefined) throw new StoreRefusedError(this.#now.reason, this.#now.message);
   }

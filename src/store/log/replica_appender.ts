@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Makes the log a copy of another one, byte for byte. Bytes come in order but cut anywhere; whole records are
- * checked as after a crash and appended, what is left of an unfinished one is kept until its rest comes. The log
- * itself never holds a part of a record, so whatever ends the process, it ends where a record does.
+ * Copies a master's log byte for byte. Data arrives in order but split anywhere. Complete records are
+ * validated and appended; a partial record is buffered, so the log always ends at a record boundary.
  */
 import { Buffer } from "node:buffer";
 import { isText } from "../../base/ascii.ts";
@@ -22,15 +21,15 @@ import type { QueueTable } from "../queues/queue_table.ts";
 import { ReplicaError } from "../types.ts";
 import type { CommitLog, LogMemory } from "./commit_log.ts";
 import { keysOf, LoggedProperties, uniqueKeyOf } from "./plain_entry.ts";
-import { believedLength, HEAD_BYTES } from "./record_head.ts";
+import { HEAD_BYTES, plausibleLength } from "./record_head.ts";
 
-/** A record, or the filler of a file's end, is never believed to be longer. */
+/** A longer record or filler is treated as corrupt. */
 const MAX_UNFINISHED_BYTES = 64 << 20;
 const FIRST_UNFINISHED_BYTES = 64 << 10;
-/** Records are copied together up to so many bytes. */
+/** Batch size for copying records. */
 const RUN_BYTES = 256 << 10;
 
-/** What puts a message elsewhere than into the queue that its record names. */
+/** Properties that rule out the fast path. */
 const SPECIAL = [Property.INNER_MULTI_DISPATCH, Property.INNER_MULTI_QUEUE_OFFSET, Property.INNER_NUM];
 
 export interface ReplicaAppenderOptions {
@@ -38,7 +37,7 @@ export interface ReplicaAppenderOptions {
   queues: QueueTable;
   dispatcher: Dispatcher;
   delayLevelsMs: readonly number[];
-  /** Whether messages are in the light queues that they name. */
+  /** Whether light queues are enabled. */
   multiDispatch: boolean;
   index: Pick<MessageIndex, "hashOf"> | undefined;
 }
@@ -53,11 +52,11 @@ interface Entered {
 export class ReplicaAppender {
   #options: ReplicaAppenderOptions;
   #log: CommitLog;
-  /** The beginning of a record of which the rest has not come. */
+  /** A partial record. */
   #unfinished = Buffer.alloc(0);
   #unfinishedBytes = 0;
   #storeTimestampMs = 0;
-  /** Of the last record: most follow one of the same topic. */
+  /** Cached, since consecutive records usually share a topic. */
   #topic = "";
   #topicBytes = Buffer.alloc(0);
   readonly #properties = new PropertyScan(0, SPECIAL);
@@ -69,19 +68,19 @@ export class ReplicaAppender {
     this.#log = options.log;
   }
 
-  /** Where the next byte must come from. */
+  /** Offset of the next expected byte. */
   get nextOffset(): number {
     return this.#log.appendedOffset + this.#unfinishedBytes;
   }
 
-  /** Of the last record taken; 0 without any. */
+  /** Store time of the last record; 0 if none. */
   get storeTimestampMs(): number {
     return this.#storeTimestampMs;
   }
 
   /**
-   * Takes bytes of one file. They may be used again afterwards.
-   * @throws ReplicaError; what creating a file throws. Whole records before the fault are appended
+   * Appends bytes from one file; the caller may reuse the buffer. An empty log starts at `physicalOffset`.
+   * @throws ReplicaError or I/O errors; complete records before the error stay appended
    */
   append(physicalOffset: number, bytes: Buffer): void {
     if (this.#log.isEmpty && this.#unfinishedBytes === 0) this.#begin(physicalOffset);
@@ -96,13 +95,12 @@ export class ReplicaAppender {
     if (at < bytes.length) this.#take(bytes, at);
   }
 
-  /** Forgets the beginning of a record of which the rest has not come. */
   dropUnfinished(): void {
     this.#unfinishedBytes = 0;
     if (this.#unfinished.length > FIRST_UNFINISHED_BYTES) this.#unfinished = Buffer.alloc(0);
   }
 
-  /** Forgets records from `physicalOffset` on, which never reached the disk, and what waits behind them. */
+  /** Discards the unwritten records from `physicalOffset` on, and any partial record. */
   drop(physicalOffset: number): void {
     this.dropUnfinished();
     const kept = this.#entered.findIndex(({ entry }) => entry.physicalOffset >= physicalOffset);
@@ -114,8 +112,8 @@ export class ReplicaAppender {
     if (!goesOn && offset % this.#log.fileBytes !== 0) {
       throw new ReplicaError(offset, `the log is empty and can't begin at offset ${offset}, within a file`);
     }
-    // A power cut may have left files of queues whose messages it took: here they begin with any number.
-    for (const queue of this.#options.queues.all()) if (!queue.isYoung) queue.clear();
+    // A power failure may have left queues without their messages. Clear them to accept any start offset.
+    for (const queue of this.#options.queues.all()) if (!queue.isBlank) queue.clear();
     if (goesOn) return;
     this.#log.startAt(offset);
     this.#options.dispatcher.startAt(offset);
@@ -155,14 +153,14 @@ export class ReplicaAppender {
     this.#appendRun(bytes, runAt, at);
     if (at === bytes.length) return;
     this.#keep(bytes, at, bytes.length);
-    this.#wantedBytes(); // what can't become a record is refused at once
+    this.#wantedBytes(); // Rejects an invalid header at once.
   }
 
   #appendRun(bytes: Buffer, from: number, to: number): void {
     if (to > from) this.#log.appendRaw(bytes, from, to);
   }
 
-  /** Adds to the unfinished record what it lacks, and appends it when it is whole. @returns bytes used */
+  /** Continues the partial record and appends it once complete. @returns bytes consumed */
   #goOn(bytes: Buffer, at: number): number {
     const wanted = this.#wantedBytes() - this.#unfinishedBytes;
     const count = Math.min(wanted, bytes.length - at);
@@ -175,7 +173,7 @@ export class ReplicaAppender {
     return count;
   }
 
-  /** Bytes with which the unfinished record is whole, or at least tells more of its length. */
+  /** Bytes needed to complete the partial record, or to learn more about its length. */
   #wantedBytes(): number {
     const offset = this.#log.appendedOffset;
     const fileRest = this.#log.nextFileOffset(offset) - offset;
@@ -184,18 +182,22 @@ export class ReplicaAppender {
     if (known.length < BLANK_BYTES) return BLANK_BYTES;
     const totalBytes = known.readInt32BE(0);
     const isRecord = known.readInt32BE(4) !== MAGIC_BLANK;
-    const isBelieved = !isRecord || known.length < HEAD_BYTES || believedLength(known, offset) === totalBytes;
-    if (totalBytes < BLANK_BYTES || !isBelieved) {
-      throw new ReplicaError(offset, `what came for offset ${offset} is no message (LENGTHS)`);
+    const isPlausible = !isRecord || known.length < HEAD_BYTES ||
+      plausibleLength(known, offset) === totalBytes;
+    if (totalBytes < BLANK_BYTES || !isPlausible) {
+      throw new ReplicaError(offset, `the data received for offset ${offset} is not a message (LENGTHS)`);
     }
     if (isRecord && known.length < HEAD_BYTES && totalBytes > HEAD_BYTES) return HEAD_BYTES;
-    if (isRecord ? totalBytes > fileRest : totalBytes !== fileRest) throw otherFiles(offset);
+    if (isRecord ? totalBytes > fileRest : totalBytes !== fileRest) throw fileSizeMismatch(offset);
     return this.#believed(totalBytes, offset);
   }
 
   #believed(bytes: number, offset: number): number {
     if (bytes <= MAX_UNFINISHED_BYTES) return bytes;
-    throw new ReplicaError(offset, `what came for offset ${offset} says that it has ${bytes} bytes`);
+    throw new ReplicaError(
+      offset,
+      `the data received for offset ${offset} claims a length of ${bytes} bytes`,
+    );
   }
 
   #keep(source: Buffer, from: number, to: number): void {
@@ -211,7 +213,7 @@ export class ReplicaAppender {
     this.#unfinishedBytes = bytes;
   }
 
-  /** Puts a record in line for queue and index. What its properties say is found out by `describe`. */
+  /** Queues a record for dispatch; `describe` parses its properties later. */
   #enter(frame: RecordFrame, bytes: Buffer): void {
     const { physicalOffset, storeTimestampMs, sysFlag, propertiesBytes } = frame;
     const { queues, multiDispatch, dispatcher } = this.#options;
@@ -236,10 +238,7 @@ export class ReplicaAppender {
     this.#entered.push({ entry, sysFlag, propertiesBytes });
   }
 
-  /**
-   * Finds out what the properties of new records say. To be called once they are written, and the master knows it: it
-   * need not wait for this; and before queues and index are given them.
-   */
+  /** Parses the properties of new records. Runs after the master is acknowledged, and before dispatch. */
   describe(): void {
     if (this.#entered.length === 0) return;
     let memory: LogMemory | undefined;
@@ -302,16 +301,16 @@ export class ReplicaAppender {
   }
 }
 
-/** Where one log's file ends the other's goes on: it can't be copied. */
-function otherFiles(offset: number): ReplicaError {
+/** The two logs have different file sizes. */
+function fileSizeMismatch(offset: number): ReplicaError {
   return new ReplicaError(
     offset,
-    `what came for offset ${offset} does not end where a file of this log does: mappedFileSizeCommitLog must be the ` +
+    `the data received for offset ${offset} does not end where a file of this log does: mappedFileSizeCommitLog must be the ` +
       "same here and at the master",
   );
 }
 
-/** Why what begins at an offset, with so much room in its file, can't stand there; undefined where it can. */
+/** Validates a record or filler at `offset`, with `fileRest` bytes left in the file. */
 function errorOf(
   frame: RecordFrame | string,
   bytes: Buffer,
@@ -320,12 +319,15 @@ function errorOf(
   fileRest: number,
 ): ReplicaError | undefined {
   if (frame === "FILLER") return undefined;
-  if (frame === "BLANK") return bytes.readInt32BE(at) === fileRest ? undefined : otherFiles(offset);
+  if (frame === "BLANK") return bytes.readInt32BE(at) === fileRest ? undefined : fileSizeMismatch(offset);
   const defect = typeof frame === "string" ? frame : defectOf(frame, offset);
   if (defect !== undefined) {
-    return new ReplicaError(offset, `what came for offset ${offset} is no whole message (${defect})`);
+    return new ReplicaError(
+      offset,
+      `the data received for offset ${offset} is not a valid message (${defect})`,
+    );
   }
-  return (frame as RecordFrame).totalBytes > fileRest ? otherFiles(offset) : undefined;
+  return (frame as RecordFrame).totalBytes > fileRest ? fileSizeMismatch(offset) : undefined;
 }
 
 function defectOf(frame: RecordFrame, offset: number): string | undefined {

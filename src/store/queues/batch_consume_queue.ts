@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A queue of inner batches (topics with `queue.type=BatchCQ`): for each record where it lies in the log, and the
- * queue offsets of the messages in it. Derived from the log as a ConsumeQueue is, and written as late.
+ * The queue of a topic with `queue.type=BatchCQ`: each unit holds a record's log offset and its range of
+ * queue offsets. Like a ConsumeQueue, it is derived from the log and written lazily.
  *
- * Units follow each other without room for what is missing, so a message is found by halving, and a queue whose
- * first messages have expired simply begins with another offset. Files are named by the byte that they begin with,
- * which says nothing of queue offsets. [RMQ BatchConsumeQueue]
+ * Units are contiguous, without fillers, so lookups use binary search. File names are byte offsets and
+ * unrelated to queue offsets. [RMQ BatchConsumeQueue]
  */
 import type { Buffer } from "node:buffer";
 import { topicHashOf } from "../../protocol/message/java_string.ts";
@@ -23,11 +22,9 @@ export class BatchConsumeQueue {
   /** See `topicHashOf`. */
   readonly topicHash: number;
   readonly queueId: number;
-  /** Units have none. */
   readonly extension = undefined;
-  /** One for each unit. */
   readonly entries: QueueEntries;
-  /** Next offset to be given to a message; runs ahead of `maxOffset` by what is not yet visible. */
+  /** The next offset to assign; ahead of `maxOffset` by the undispatched messages. */
   nextOffset = 0;
   #minOffset = 0;
   #maxOffset = 0;
@@ -53,30 +50,29 @@ export class BatchConsumeQueue {
     return this.#maxOffset;
   }
 
-  /** The physical end of the last unit's record; 0 where there is none. */
+  /** The physical end of the last unit's record; 0 if there is none. */
   get lastPhysicalEnd(): number {
     return this.#lastPhysicalEnd;
   }
 
-  /** The last unit as it is, which tells where the queue ends; undefined without any. */
+  /** The last unit, unvalidated; undefined if there is none. */
   get lastUnit(): BatchUnit | undefined {
     const { end } = this.entries;
     return end > this.#minUnit ? this.#unitAt(end - 1) : undefined;
   }
 
-  /** Whether nothing is known of the queue, so that its first unit may have any offset. Files without units tell nothing. */
-  get isYoung(): boolean {
+  /** Whether the queue has never had a unit, so that it may start at any offset. */
+  get isBlank(): boolean {
     return this.#maxOffset === 0;
   }
 
-  /** The longest gap between two units that is believed. */
+  /** The largest plausible gap between units. */
   get maxGap(): number {
     return this.entries.perFile;
   }
 
   /**
-   * Adds the unit of a record whose first message has `queueOffset`, which must not be before the queue's end. A
-   * destroyed queue takes nothing: messages may still be on their way to it when its topic is deleted.
+   * `queueOffset` must be at least `maxOffset`. A destroyed queue ignores records that were still in flight.
    */
   put(
     queueOffset: number,
@@ -87,7 +83,7 @@ export class BatchConsumeQueue {
     messageCount: number,
   ): void {
     if (this.#isDestroyed) return;
-    if (this.isYoung) this.#minOffset = queueOffset;
+    if (this.isBlank) this.#minOffset = queueOffset;
     const at = this.entries.makeRoom();
     writeUnitTail(this.entries.memory, at, storeTimestampMs, queueOffset, messageCount);
     this.entries.add(physicalOffset, size, tagsCode);
@@ -96,14 +92,11 @@ export class BatchConsumeQueue {
     if (this.nextOffset < this.#maxOffset) this.nextOffset = this.#maxOffset;
   }
 
-  /**
-   * The units of up to `count` records from the one that holds message `queueOffset` on: within one file, and those
-   * in memory that follow. What is damaged is left out.
-   */
+  /** Up to `count` valid units from the one holding `queueOffset`, from one file and the buffer after it. */
   read(queueOffset: number, count: number): BatchUnit[] {
     if (queueOffset < this.#minOffset || queueOffset >= this.#maxOffset) return [];
     const from = this.#find(queueOffset);
-    // one more, which tells where the last one ends; it may be in the next file
+    // One extra unit, possibly from the next file, shows where the last one ends.
     const all = unitsIn(this.entries.read(from, count + 1));
     if (all.length <= count) all.push(this.#unitIfReadable(from + all.length));
     return all.slice(0, -1).flatMap((unit, index) => {
@@ -114,8 +107,8 @@ export class BatchConsumeQueue {
     });
   }
 
-  /** The first message of the units behind those that one `read` from `queueOffset` on looks at. */
-  offsetBehind(queueOffset: number, count: number): number {
+  /** The first queue offset after the units that the same `read` covers. */
+  offsetAfter(queueOffset: number, count: number): number {
     const from = this.#find(queueOffset);
     const behind = from + Math.max(1, this.entries.read(from, count).length / UNIT_BYTES);
     return Math.max(this.#goodUnitFrom(behind)?.baseOffset ?? this.#maxOffset, queueOffset + 1);
@@ -150,9 +143,8 @@ export class BatchConsumeQueue {
   }
 
   /**
-   * Finds the end of the queue on disk: the last unit that points below `physicalEnd`. What stands behind it is cut
-   * off; that is durable after the next `sync`. See `queueEnd` for what may stand there.
-   * @param isClean true: behind the end there is nothing, or what Apache has left there
+   * Truncates after the last unit below `physicalEnd` (see `queueEnd`); durable after the next sync.
+   * @param isClean whether the last shutdown was clean
    */
   recover(physicalEnd: number, isClean: boolean, isInLog: EntryCheck): void {
     const entries = this.entries;
@@ -165,7 +157,7 @@ export class BatchConsumeQueue {
     entries.cutFiles(isClean);
   }
 
-  /** Forgets all units: the first one put may have any offset. */
+  /** Discards all units: the first one put may have any offset. */
   clear(): void {
     this.entries.clear();
     this.#minUnit = 0;
@@ -173,10 +165,7 @@ export class BatchConsumeQueue {
     this.#lastPhysicalEnd = 0;
   }
 
-  /**
-   * Moves the start to the first record that is in the log, which now begins at `minPhysicalOffset`. A queue of which
-   * nothing is left keeps its numbering: its start becomes its end.
-   */
+  /** Advances `minOffset` to the new start of the log. A fully expired queue keeps its end offset. */
   correctMinOffset(minPhysicalOffset: number): void {
     this.#minUnit = Math.max(this.#minUnit, this.entries.filesStart);
     const { after } = this.#search((unit) => unit.physicalOffset < minPhysicalOffset);
@@ -185,10 +174,7 @@ export class BatchConsumeQueue {
     this.#minOffset = first?.baseOffset ?? this.#maxOffset;
   }
 
-  /**
-   * Deletes leading files of which no unit is left, but never the last durable one: it tells how far the queue has
-   * got.
-   */
+  /** Keeps the last durable file, which preserves the queue's offset. */
   deleteExpiredFiles(): void {
     this.entries.deleteFilesBefore(this.#minUnit);
   }
@@ -200,8 +186,8 @@ export class BatchConsumeQueue {
   }
 
   /**
-   * Index of the unit that holds a message of the queue, or of the first one behind it. A unit with a wrong offset may
-   * lead the search to itself, from either side: then what is wanted lies beyond it.
+   * Index of the unit that holds `queueOffset`, or of the next unit. A unit with a corrupt offset can attract
+   * the search from either side; the search then continues past it.
    */
   #find(queueOffset: number): number {
     let low = this.#minUnit;
@@ -220,7 +206,7 @@ export class BatchConsumeQueue {
     }
   }
 
-  /** Whether a unit's place among its neighbours is not the one that its offset tells. */
+  /** Whether a unit's offset is inconsistent with its neighbours. */
   #misleads({ index }: IndexedUnit): boolean {
     const isFirst = index % this.entries.perFile === 0 || index === this.#minUnit;
     const [before, unit, after] = isFirst
@@ -229,7 +215,7 @@ export class BatchConsumeQueue {
     return unit !== undefined && this.#isMisnumbered(before, unit, after);
   }
 
-  /** One that overlaps one neighbour and does not follow, or precede, the other at once. */
+  /** True if the unit overlaps one neighbour and is not adjacent to the other. */
   #isMisnumbered(before: BatchUnit | undefined, unit: BatchUnit, after: BatchUnit | undefined): boolean {
     if (unit.baseOffset >= this.#maxOffset) return true;
     if (before === undefined || after === undefined) return false;
@@ -237,7 +223,7 @@ export class BatchConsumeQueue {
     return gapBefore !== 0 && gapAfter !== 0 && (gapBefore < 0 || gapAfter < 0);
   }
 
-  /** Halves between the units for which `isBefore` holds, and those after them. */
+  /** Binary search for the boundary where `isBefore` becomes false. */
   #search(
     isBefore: (unit: BatchUnit) => boolean,
     low = this.#minUnit,
@@ -259,7 +245,7 @@ export class BatchConsumeQueue {
     return { before, after };
   }
 
-  /** The first unit from an index on; undefined also where the disk does not give it. */
+  /** Like `#realUnitFrom`, but undefined on a bad sector. */
   #unitIfReadable(index: number): IndexedUnit | undefined {
     try {
       return this.#realUnitFrom(index, this.entries.end);
@@ -269,7 +255,7 @@ export class BatchConsumeQueue {
     }
   }
 
-  /** The first unit from an index on whose offset can be believed. */
+  /** The first unit from `index` on with a plausible offset. */
   #goodUnitFrom(index: number): IndexedUnit | undefined {
     let unit = this.#realUnitFrom(index, this.entries.end);
     while (unit !== undefined && this.#misleads(unit)) {
@@ -301,7 +287,7 @@ interface IndexedUnit extends BatchUnit {
   readonly index: number;
 }
 
-/** Undefined in the place of what can't be a unit. */
+/** Invalid units are undefined. */
 function unitsIn(bytes: Buffer): (BatchUnit | undefined)[] {
   return Array.from({ length: bytes.length / UNIT_BYTES }, (_, index) => {
     const unit = readUnit(bytes, index * UNIT_BYTES);

@@ -25,7 +25,7 @@ export function writeUnit(target: Buffer, at: number, unit: BatchUnit): void {
   writeUnitTail(target, at, unit.storeTimestampMs, unit.baseOffset, unit.messageCount);
 }
 
-/** Writes what a unit that begins at `at` has beyond other entries. */
+/** Writes the fields that follow the common entry head. `at` is the start of the unit. */
 export function writeUnitTail(
   target: Buffer,
   at: number,
@@ -49,14 +49,12 @@ export function readUnit(bytes: Buffer, at: number): BatchUnit {
   };
 }
 
-/** Whether bytes can be a unit at all. */
 export function isUnit({ physicalOffset, size, baseOffset, messageCount }: BatchUnit): boolean {
   return physicalOffset >= 0 && size > 0 && baseOffset >= 0 && messageCount > 0;
 }
 
 /**
- * How many messages a record of such a queue holds, as its properties tell: one, unless a broker has stored a batch.
- * [RMQ CommitLog.setBatchSizeIfNeeded]
+ * The number of messages in a record: 1, unless it is an inner batch. [RMQ CommitLog.setBatchSizeIfNeeded]
  */
 export function innerMessageCount(properties: Pick<ReadonlyMap<string, string>, "get">): number {
   const text = properties.get(Property.INNER_NUM);

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * One queue of a topic: for each message where it lies in the log. Derived from the log, so entries are
- * gathered in memory and written late; recovery builds again what was lost.
+ * One queue of a topic: maps queue offsets to log offsets. Entries are buffered and written lazily, since
+ * recovery can rebuild them from the log.
  *
- * Entry, 20 bytes: physicalOffset 8 · size 4 · tagsCode 8 (for a delayed message its delivery time). Entry n
- * stands at byte n × 20. A queue whose first entries never were here (their log had expired when the queue
- * was built again) begins with fillers: physicalOffset 0, size 0x7fffffff. [RMQ ConsumeQueue]
+ * Entry n is at byte n × 20: physicalOffset 8 · size 4 · tagsCode 8 (the delivery time for a delayed
+ * message). A queue rebuilt after its first messages expired starts with fillers: physicalOffset 0, size
+ * 0x7fffffff. [RMQ ConsumeQueue]
  */
 import { Buffer } from "node:buffer";
 import { topicHashOf } from "../../protocol/message/java_string.ts";
@@ -37,10 +37,9 @@ export class ConsumeQueue {
   /** See `topicHashOf`. */
   readonly topicHash: number;
   readonly queueId: number;
-  /** Absent where entries have none. */
   readonly extension: ConsumeQueueExtension | undefined;
   readonly entries: QueueEntries;
-  /** Next offset to be given to a message; runs ahead of `maxOffset` by what is not yet visible. */
+  /** The next offset to assign; ahead of `maxOffset` by the undispatched messages. */
   nextOffset = 0;
   #minOffset = 0;
   #lastPhysicalEnd = 0;
@@ -54,17 +53,14 @@ export class ConsumeQueue {
     this.entries = new QueueEntries({ segments, entryBytes: ENTRY_BYTES, extension });
   }
 
-  /**
-   * The code for the entry that is put next: the one given, or the address of a new extension that holds it.
-   * @param bitMap which filters the message fulfils, if that is known
-   */
+  /** The code for the next entry: `tagsCode`, or the address of a new extension that holds it. */
   extend(tagsCode: number, storeTimestampMs: number, bitMap?: Uint8Array): number {
-    // Its files are those of the queue that has its name now.
+    // A destroyed queue's directory may belong to a recreated topic by now.
     if (this.#isDestroyed || !this.extension?.isWritten) return tagsCode;
     return this.extension.put(tagsCode, storeTimestampMs, bitMap);
   }
 
-  /** What an entry's code stands for, where it is an address; undefined where it is none, or can't be read. */
+  /** Resolves an extension address; undefined for a plain code or an unreadable extension. */
   extensionAt(tagsCode: number): QueueExtension | undefined {
     const offset = extensionOffset(tagsCode);
     return offset === undefined ? undefined : this.extension?.read(offset);
@@ -80,15 +76,12 @@ export class ConsumeQueue {
     return this.entries.end;
   }
 
-  /** The physical end of the last entry's message; 0 where there is none. */
+  /** The physical end of the last entry's message; 0 if there is none. */
   get lastPhysicalEnd(): number {
     return this.#lastPhysicalEnd;
   }
 
-  /**
-   * Adds the entry of `queueOffset`, which must not be there yet; a gap before it is filled with fillers. A
-   * destroyed queue takes nothing: messages may still be on their way to it when its topic is deleted.
-   */
+  /** Adds a new entry, padding any gap with fillers. A destroyed queue ignores records still in flight. */
   put(queueOffset: number, physicalOffset: number, size: number, tagsCode: number): void {
     if (this.#isDestroyed) return;
     if (queueOffset !== this.entries.end) this.#fillUpTo(queueOffset);
@@ -97,10 +90,7 @@ export class ConsumeQueue {
     if (this.nextOffset <= queueOffset) this.nextOffset = queueOffset + 1;
   }
 
-  /**
-   * Reads up to `count` entries from `queueOffset` on: within one file, and those in memory that follow.
-   * @returns the entries' bytes, a multiple of 20; empty where there are none
-   */
+  /** See `QueueEntries.read`. */
   read(queueOffset: number, count: number): Buffer {
     return this.entries.read(queueOffset, count);
   }
@@ -121,11 +111,8 @@ export class ConsumeQueue {
   }
 
   /**
-   * Finds the end of the queue on disk: the last entry that points below `physicalEnd`. What stands behind it
-   * is cut off; that is durable after the next `sync`. Entries that point below `physicalEnd` must have been
-   * made durable, or written by a process that ended cleanly; others may be torn, or left over from a log
-   * that was cut.
-   * @param isClean true: behind the end there is nothing, or what Apache has left there
+   * Truncates after the last entry below `physicalEnd` (see `queueEnd`); durable after the next sync.
+   * @param isClean whether the last shutdown was clean
    */
   recover(physicalEnd: number, isClean: boolean, isInLog: EntryCheck): void {
     this.entries.recover({ physicalEnd, isInLog });
@@ -137,7 +124,7 @@ export class ConsumeQueue {
     this.entries.cutFiles(isClean);
   }
 
-  /** Place of the last extension that one of the last entries names. */
+  /** Offset of the last extension that the final entries refer to. */
   #lastExtension(first: number, end: number): number | undefined {
     for (let queueOffset = end - 1; queueOffset >= Math.max(first, end - NEAR_ENTRIES); queueOffset--) {
       const offset = extensionOffset(readEntry(this.entries.inFiles(queueOffset), 0).tagsCode);
@@ -147,23 +134,22 @@ export class ConsumeQueue {
   }
 
   /**
-   * Takes the queue up where a clean stop has left it, in place of `recover`.
-   * @returns false where its files are not as they were left, as far as their end tells; nothing is changed then
+   * Replaces `recover` after a clean shutdown. @returns false, changing nothing, if the files end elsewhere
    */
   resume({ minOffset, maxOffset, lastPhysicalEnd }: QueueState): boolean {
     const { filesStart: first, filesEnd: end, hasFiles } = this.entries;
     if (!hasFiles || maxOffset < first || maxOffset > end) return false;
     const lastEnd = maxOffset > first ? this.#physicalEndInFiles(maxOffset - 1) : 0;
     if (lastEnd !== lastPhysicalEnd || (maxOffset < end && !this.entries.isUnused(maxOffset))) return false;
-    this.entries.goOnAt(maxOffset);
+    this.entries.resumeAt(maxOffset);
     this.nextOffset = maxOffset;
-    // Files that have gone since had expired.
+    // Files deleted since then had expired.
     this.#minOffset = Math.min(maxOffset, Math.max(first, minOffset));
     this.#lastPhysicalEnd = lastPhysicalEnd;
     return true;
   }
 
-  /** Cuts a recovered queue so that `queueOffset` is given next: its topic was deleted and made again. */
+  /** Truncates to `queueOffset` because the topic was recreated. */
   restartAt(queueOffset: number): void {
     if (queueOffset >= this.entries.end) return;
     if (!this.entries.truncate(queueOffset)) {
@@ -176,18 +162,15 @@ export class ConsumeQueue {
     this.#lastPhysicalEnd = last.length === 0 ? 0 : readLong(last, 0) + last.readInt32BE(8);
   }
 
-  /** Forgets all entries: the first one put may have any offset. */
+  /** Discards all entries: the first one put may have any offset. */
   clear(): void {
     this.entries.clear();
     this.#minOffset = this.nextOffset = this.#lastPhysicalEnd = 0;
   }
 
-  /**
-   * Moves the start to the first entry that points into the log, which now begins at `minPhysicalOffset`. A
-   * queue of which nothing is left keeps its numbering: its start becomes its end.
-   */
+  /** Advances `minOffset` to the new start of the log. A fully expired queue keeps its end offset. */
   correctMinOffset(minPhysicalOffset: number): void {
-    // Not found by halving: there may be hundreds of thousands of fillers to be passed over.
+    // Avoids the search, which might have to skip hundreds of thousands of fillers.
     if (this.#lastPhysicalEnd > 0 && this.#lastPhysicalEnd <= minPhysicalOffset) {
       this.#minOffset = this.maxOffset;
       return;
@@ -222,10 +205,7 @@ export class ConsumeQueue {
     return undefined;
   }
 
-  /**
-   * Deletes leading files of which no entry is left, but never the last durable one: it tells how far the queue
-   * has got.
-   */
+  /** Keeps the last durable file, which preserves the queue's offset. */
   deleteExpiredFiles(): void {
     const first = this.extension && this.entry(this.#minOffset);
     const offset = first && extensionOffset(first.tagsCode);
@@ -239,8 +219,8 @@ export class ConsumeQueue {
     this.clear();
   }
 
-  /** Whether nothing is known of the queue, so that its first entry may have any offset. */
-  get isYoung(): boolean {
+  /** Whether the queue has neither files nor entries, so that it may start at any offset. */
+  get isBlank(): boolean {
     return !this.entries.hasFiles && this.entries.end === 0;
   }
 
@@ -256,13 +236,13 @@ export class ConsumeQueue {
   }
 
   #fillUpTo(queueOffset: number): void {
-    const { isYoung, maxGap: entriesPerFile } = this;
+    const { isBlank, maxGap: entriesPerFile } = this;
     const gap = queueOffset - this.maxOffset;
-    if (isYoung) this.entries.goOnAt(queueOffset - queueOffset % entriesPerFile);
+    if (isBlank) this.entries.resumeAt(queueOffset - queueOffset % entriesPerFile);
     else if (gap < 0 || gap > entriesPerFile) {
-      throw new Error(`${this.entries.directory}: after ${this.maxOffset} entries comes ${queueOffset}`);
+      throw new Error(`${this.entries.directory}: expected offset ${this.maxOffset}, got ${queueOffset}`);
     }
     this.entries.fill(FILLER, queueOffset);
-    if (isYoung) this.#minOffset = queueOffset;
+    if (isBlank) this.#minOffset = queueOffset;
   }
 }

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a queue says of its messages beyond 20 bytes: which filters a message fulfils. Where it is written, an entry
- * holds the place of its extension instead of a tags code. Derived from the log like the queue, and needed less: of
- * an entry whose extension can't be read, nothing is known but that its message is there. [RMQ ConsumeQueueExt]
+ * Extra data for queue entries: which filters a message matches. An extended entry holds the address of its
+ * unit instead of a tags code. A message whose extension is unreadable is still delivered.
  *
- * Unit: size 2 · tagsCode 8 · storeTimestamp 8 · bitMapBytes 2 · bitMap. A unit never crosses a file's end; what is
- * left there begins with -1 as a size. Units begin anywhere: only the queue knows where.
+ * Unit: size 2 · tagsCode 8 · storeTimestamp 8 · bitMapBytes 2 · bitMap. Units never cross files; size -1
+ * marks the unused end of a file. Only the queue knows where units start. [RMQ ConsumeQueueExt]
  */
 import { Buffer } from "node:buffer";
 import { SmallSet } from "../../base/small_set.ts";
@@ -15,32 +14,32 @@ import type { SegmentFiles } from "../files/segment_files.ts";
 import type { QueueExtension } from "../types.ts";
 
 const HEAD_BYTES = 20;
-/** Longer than units are with the bit maps that anybody configures. */
+/** Upper bound for units with realistic bitmap sizes. */
 const LIKELY_UNIT_BYTES = 64;
 const MAX_UNIT_BYTES = 32767;
-/** Kept free at a file's end, for the mark that nothing follows. */
+/** Reserved for the end-of-file marker. */
 const FILE_END_BYTES = 4;
 const FILE_END = -1;
 const FIRST_PENDING_BYTES = 1024;
-/** So many bytes in memory are written at once, without waiting for the timer. */
+/** A buffer this large is written without waiting for the timer. */
 const MAX_PENDING_BYTES = 64 << 10;
-/** Read at a time: readers go from unit to unit. */
+/** Read-ahead size; access is sequential. */
 const BLOCK_BYTES = 16 << 10;
 
-/** Below all hash codes, which have 32 bits, begin the places of extensions. */
+/** Codes below the 32-bit hash range are extension addresses. */
 const LEAST_TAGS_CODE = -0x80000000;
 
-/** What stands in an entry for the unit at `offset`. On the disk it is another number: see `writeTagsCode`. */
+/** The in-memory address of the unit at `offset`. The on-disk form differs; see `writeTagsCode`. */
 export function extensionAddress(offset: number): number {
   return LEAST_TAGS_CODE - 1 - offset;
 }
 
-/** The place of an extension; undefined where an entry's code is one itself. */
+/** The inverse of `extensionAddress`; undefined for a plain tags code. */
 export function extensionOffset(tagsCode: number): number | undefined {
   return tagsCode < LEAST_TAGS_CODE ? LEAST_TAGS_CODE - 1 - tagsCode : undefined;
 }
 
-/** Writes the code of an entry. On the disk the place of an extension counts from the least long on. */
+/** On disk, extension addresses count up from Java's `Long.MIN_VALUE`. */
 export function writeTagsCode(target: Buffer, tagsCode: number, at: number): void {
   if (tagsCode >= LEAST_TAGS_CODE) {
     writeLong(target, tagsCode, at);
@@ -51,7 +50,6 @@ export function writeTagsCode(target: Buffer, tagsCode: number, at: number): voi
   target.writeInt32BE(offset | 0, at + 4);
 }
 
-/** Reads the code of an entry. */
 export function readTagsCode(source: Buffer, at: number): number {
   const high = source.readInt32BE(at);
   if (high >= -1) return readLong(source, at);
@@ -59,7 +57,7 @@ export function readTagsCode(source: Buffer, at: number): number {
 }
 
 export class ConsumeQueueExtension {
-  /** Whether new entries get one; otherwise it is only read. */
+  /** Whether new entries are extended; otherwise the files are only read. */
   readonly isWritten: boolean;
   #segments: SegmentFiles;
   #pending: Buffer | undefined;
@@ -83,7 +81,7 @@ export class ConsumeQueueExtension {
     return this.#writtenOffset + this.#pendingBytes;
   }
 
-  /** Adds a unit, in memory. @returns what its entry holds: its address, or the tags code where it can't be */
+  /** Buffers a unit. @returns its address, or `tagsCode` if the unit is too large */
   put(tagsCode: number, storeTimestampMs: number, bitMap: Uint8Array | undefined): number {
     const bitMapBytes = bitMap?.length ?? 0;
     const bytes = HEAD_BYTES + bitMapBytes;
@@ -102,7 +100,7 @@ export class ConsumeQueueExtension {
     return extensionAddress(offset);
   }
 
-  /** The unit at a place that an entry names; undefined where there is none, or none that can be read now. */
+  /** Undefined if the unit is missing or unreadable. */
   read(offset: number): QueueExtension | undefined {
     const head = this.#bytes(offset, HEAD_BYTES);
     if (head === undefined) return undefined;
@@ -118,7 +116,7 @@ export class ConsumeQueueExtension {
     };
   }
 
-  /** Hands what is in memory to the kernel. @throws what the disk says; it stays in memory */
+  /** Writes what is in memory. @throws I/O errors; it stays in memory */
   write(): void {
     if (this.#pendingBytes === 0) {
       this.#pending = undefined;
@@ -133,16 +131,16 @@ export class ConsumeQueueExtension {
     this.#pendingBytes = 0;
   }
 
-  /** Makes durable what is written. */
+  /** Syncs the written data. */
   async sync(): Promise<void> {
     await this.#segments.syncAll(this.#unsynced);
   }
 
   /**
-   * Goes on behind the last unit that the queue names; what follows is cut off. No place that an entry may name is
-   * given again, even if files are gone: its message would be taken for another one.
-   * @param lastOffset place of that unit; undefined: none of the queue's last entries names one
-   * @param queueEnd entries of the queue
+   * Truncates after the last unit that the queue refers to. An address that an entry may hold is never
+   * reused, even if its file is gone, because the entry would get another message's data.
+   * @param lastOffset offset of that unit; undefined if the final entries refer to none
+   * @param queueEnd number of entries in the queue
    */
   recover(lastOffset: number | undefined, queueEnd: number): void {
     this.#forget();
@@ -157,7 +155,7 @@ export class ConsumeQueueExtension {
     }
     this.#writtenOffset = segments.endOffset;
     const unit = this.read(lastOffset);
-    // One that can't be read may be of any length: new ones go to a new file.
+    // An unreadable unit may have any length, so continue in a new file.
     if (unit === undefined && lastOffset >= segments.minOffset) return this.#syncAll();
     const end = unit === undefined
       ? segments.minOffset
@@ -169,7 +167,7 @@ export class ConsumeQueueExtension {
     this.#unsynced.add(segments.startOf(Math.min(end, segments.endOffset - 1)));
   }
 
-  /** Deletes files of which no unit is named any more: those that end at or before `offset`, but never the last one. */
+  /** Deletes files that end at or before `offset`, except the last one. */
   deleteBefore(offset: number): void {
     while (this.#segments.fileCount > 1 && this.#segments.minOffset + this.#segments.fileBytes <= offset) {
       this.#unsynced.delete(this.#segments.minOffset);
@@ -177,7 +175,7 @@ export class ConsumeQueueExtension {
     }
   }
 
-  /** Forgets everything, on the disk as well. */
+  /** Discards everything, on the disk as well. */
   clear(): void {
     this.#forget();
     this.#unsynced.clear();
@@ -185,7 +183,7 @@ export class ConsumeQueueExtension {
     this.#writtenOffset = 0;
   }
 
-  /** Files that no durable entry names may not be durable, and must be before there is one behind them. */
+  /** Marks all files as unsynced: unreferenced files must be durable before a later file is. */
   #syncAll(): void {
     this.#unsynced.clear();
     const { minOffset, endOffset, fileBytes } = this.#segments;
@@ -223,13 +221,13 @@ export class ConsumeQueueExtension {
 
   #load(offset: number): void {
     const wanted = Math.min(BLOCK_BYTES + MAX_UNIT_BYTES, this.#writtenOffset - offset);
-    // A new one each time: parts of the one before may still be looked at.
+    // Allocate each time: callers may still hold slices of the previous block.
     const block = Buffer.allocUnsafe(Math.min(wanted, this.#segments.bytesToFileEnd(offset)));
     try {
       this.#block = block.subarray(0, this.#segments.read(block, offset));
     } catch (error) {
       if (!isMediumError(error)) throw error;
-      // No units are here, then. Not asked for again with each of them: a bad sector may take the disk seconds.
+      // Cache the block as empty: each read of a bad sector may take seconds.
       this.#block = block.fill(0);
     }
     this.#blockOffset = offset;
@@ -242,13 +240,13 @@ export class ConsumeQueueExtension {
     this.#pendingBytes += bytes;
   }
 
-  /** The pending buffer with room for so many bytes more. */
+  /** The pending buffer, with room for `bytes` more. */
   #room(bytes: number): Buffer {
     if (this.#pendingBytes >= MAX_PENDING_BYTES) {
       try {
         this.write();
       } catch {
-        // stays in memory; the next timed `write` tells
+        // The data stays buffered; the next periodic `write` reports the error.
       }
     }
     const needed = this.#pendingBytes + bytes;

@@ -1,30 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * Finds where a queue's entries end on the disk. Entries of all kinds of queues have one size, and begin alike:
- * physicalOffset 8 · size 4 · tagsCode 8.
- */
+/** Finds the end of a queue of either kind on disk. */
 import { Buffer } from "node:buffer";
 import type { SegmentFiles } from "../files/segment_files.ts";
 import { bisect } from "./bisect.ts";
 import { type EntryCheck, FILLER_SIZE, isFiller, type QueueEntry, readEntry } from "./queue_entry.ts";
 
-/** What a lost page of the file holds of entries, and a few more. */
+/** Slightly more entries than one lost page holds. */
 export const NEAR_ENTRIES = 256;
 
 export interface QueueEndOptions {
   segments: SegmentFiles;
   entryBytes: number;
-  /** The end of the log, or of what is known of it. */
+  /** The end of the log, or of its trusted part. */
   physicalEnd: number;
   isInLog: EntryCheck;
-  /** Whether an entry has what its kind needs beside its place; absent: any has. */
+  /** Extra validation for this kind of entry. */
   isWhole?: (bytes: Buffer) => boolean;
 }
 
 /**
- * One past the last entry that points below `physicalEnd`, counted in entries from the start of the sequence. Entries
- * that point there must have been made durable, or written by a process that ended cleanly; others may be torn, or
- * left over from a log that was cut.
+ * Index after the last entry that points below `physicalEnd`. Such entries must be durable or come from a
+ * clean shutdown; later ones may be torn, or left over from a truncated log.
  */
 export function queueEnd(options: QueueEndOptions): number {
   return new EndSearch(options).end();
@@ -50,24 +46,23 @@ class EndSearch {
     const end = this.#segments.endOffset / this.#entryBytes;
     let low = this.#searchEnd(first, end);
     // A damaged stretch in the middle looks like the end.
-    for (let further = this.#entryBehind(low, end); further > low;) {
+    for (let further = this.#entryAfter(low, end); further > low;) {
       low = this.#searchEnd(further, end);
-      further = this.#entryBehind(low, end);
+      further = this.#entryAfter(low, end);
     }
     while (low > first && !(this.#isWhole(this.#bytesAt(low - 1)) && this.#isCredible(low - 1, first))) low--;
     return low;
   }
 
-  /** One past the last of the entries from `low` on that point below the end, if they come first. */
+  /** Assumes that all entries below the end come first. */
   #searchEnd(low: number, high: number): number {
     return bisect(low, high, (index) => isBelow(this.#probe(index), this.#physicalEnd));
   }
 
   /**
-   * An entry behind `low` that the log confirms: near by any, further away only by chance.
-   * @returns -1 without any
+   * An entry after `low` that the log confirms, or -1. Checks all nearby entries and samples distant ones.
    */
-  #entryBehind(low: number, end: number): number {
+  #entryAfter(low: number, end: number): number {
     const entryBytes = this.#entryBytes;
     const isEntry = (entry: QueueEntry) =>
       isBelow(entry, this.#physicalEnd) && !isFiller(entry) && this.#isInLog(entry) === true;
@@ -87,7 +82,7 @@ class EndSearch {
     return -1;
   }
 
-  /** Where the log can't tell any more, entries must at least point further and further. */
+  /** If the message has expired, log offsets must at least increase. */
   #isCredible(index: number, first: number): boolean {
     const entry = this.#probe(index);
     const answer = isFiller(entry) ? true : this.#isInLog(entry);

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The entries of one queue, of either kind, by their index: the first ones in files, those put last in memory until
- * `write`. All are of one size, and begin alike: physicalOffset 8 · size 4 · tagsCode 8. What follows that, and which
- * messages an entry stands for, is the queue's business.
+ * The fixed-size entries of a queue of either kind: in files, with the newest buffered until `write`. Each
+ * starts with physicalOffset 8 · size 4 · tagsCode 8; the queue defines the rest.
  */
 import { Buffer } from "node:buffer";
 import { SmallSet } from "../../base/small_set.ts";
@@ -13,15 +12,15 @@ import { queueEnd, type QueueEndOptions } from "./queue_end.ts";
 
 const NO_MEMORY = Buffer.alloc(0);
 const FIRST_ENTRIES_IN_MEMORY = 8;
-/** Memory for entries is given back when they are written, unless it was filled more than this. */
+/** Buffers up to this size are freed after each write. */
 const FEW_ENTRIES_IN_MEMORY = 32;
-/** So many entries in memory are written at once, without waiting for the timer. */
+/** A buffer this large is written without waiting for the timer. */
 const MAX_ENTRIES_IN_MEMORY = 1024;
 
 export interface QueueEntriesOptions {
   segments: SegmentFiles;
   entryBytes: number;
-  /** What entries point into, if they do: written and made durable before them. */
+  /** Written and synced before the entries that point into it. */
   extension?: ConsumeQueueExtension | undefined;
 }
 
@@ -37,11 +36,11 @@ export class QueueEntries {
   #memory = NO_MEMORY;
   /** Files that were changed since the last sync, by the byte offset of their start. */
   readonly #unsynced = new SmallSet<number>();
-  /** Syncs that are under way. */
+  /** Syncs that are in flight. */
   #syncCount = 0;
   #cutCount = 0;
 
-  /** Files that are there already count when `goOnAt` or `recover` has told how far. */
+  /** Existing files are used only after `resumeAt` or `recover`. */
   constructor({ segments, entryBytes, extension }: QueueEntriesOptions) {
     this.#segments = segments;
     this.#entryBytes = entryBytes;
@@ -73,7 +72,7 @@ export class QueueEntries {
     return this.#segments.fileBytes / this.#entryBytes;
   }
 
-  /** How often entries may have been taken away. Those that were read before may be others now. */
+  /** Incremented on each possible truncation, to invalidate cached entries. */
   get cutCount(): number {
     return this.#cutCount;
   }
@@ -90,22 +89,21 @@ export class QueueEntries {
     return this.#unsynced.size > 0 || this.#end > this.#writtenEnd || this.#extension?.isUnsynced === true;
   }
 
-  /** Entries that are not written yet; the one that is put next begins where `makeRoom` says. */
+  /** The unwritten entries; `makeRoom` returns the position of the next one. */
   get memory(): Buffer {
     return this.#memory;
   }
 
   /**
-   * Sees to it that one more entry fits into `memory`. When it is full it is written; where the disk refuses that, it
-   * grows, and the next timed `write` tells of the error.
-   * @returns where the next entry begins in it
+   * Makes room for one entry in `memory` and returns its position. A full buffer is written; if that fails it
+   * grows, and the next periodic `write` reports the error.
    */
   makeRoom(): number {
     const at = (this.#end - this.#writtenEnd) * this.#entryBytes;
     return at < this.#memory.length ? at : this.#grow(at);
   }
 
-  /** Adds an entry behind the last one. What it has beside this must stand in its place already. */
+  /** Appends an entry. Any further fields must already be in `memory`. */
   add(physicalOffset: number, size: number, tagsCode: number): void {
     const at = this.makeRoom();
     const memory = this.#memory;
@@ -115,7 +113,7 @@ export class QueueEntries {
     this.#end++;
   }
 
-  /** Adds entries, all like this one, up to `end`. */
+  /** Appends copies of `entry` up to `end`. */
   fill(entry: Buffer, end: number): void {
     while (this.#end < end) {
       const at = this.makeRoom();
@@ -125,10 +123,7 @@ export class QueueEntries {
     }
   }
 
-  /**
-   * Reads up to `count` entries from `index` on: within one file, and those in memory that follow.
-   * @returns their bytes, as many as there are of whole entries; empty where there are none
-   */
+  /** Reads up to `count` complete entries from one file and the buffer after it. */
   read(index: number, count: number): Buffer {
     const end = Math.min(index + count, this.#end);
     if (index < 0 || index >= end) return Buffer.alloc(0);
@@ -149,14 +144,13 @@ export class QueueEntries {
     return bytes;
   }
 
-  /** What the files have in the place of an entry, whether it counts or not; zeros where they have nothing. */
+  /** An entry's raw bytes on disk, even past the end; zeros if there is no file. */
   inFiles(index: number): Buffer {
     const bytes = Buffer.alloc(this.#entryBytes);
     this.#segments.read(bytes, index * this.#entryBytes);
     return bytes;
   }
 
-  /** Whether nothing was ever written in the place of an entry. */
   isUnused(index: number): boolean {
     return this.inFiles(index).every((byte) => byte === 0);
   }
@@ -166,12 +160,12 @@ export class QueueEntries {
     return this.#end > this.#writtenEnd && !this.#segments.has(this.#writtenEnd * this.#entryBytes);
   }
 
-  /** Makes it, without blocking the caller. @throws what the disk says */
+  /** Creates the missing file. @throws I/O errors */
   makeFile(): Promise<void> {
     return this.#segments.addAhead(this.#writtenEnd * this.#entryBytes);
   }
 
-  /** Hands the entries in memory to the kernel. @throws what the disk says; the entries stay in memory */
+  /** Writes the entries in memory. @throws I/O errors; the entries stay in memory */
   write(): void {
     this.#extension?.write();
     const count = this.#end - this.#writtenEnd;
@@ -180,19 +174,19 @@ export class QueueEntries {
       this.#segments.writeOn(entries, this.#writtenEnd * this.#entryBytes, this.#unsynced);
       this.#writtenEnd = this.#end;
     }
-    // A queue that gets few entries would keep it for long.
+    // A quiet queue would otherwise hold its buffer for a long time.
     const isSmall = this.#memory.length <= FEW_ENTRIES_IN_MEMORY * this.#entryBytes;
     if (count === 0 || isSmall) this.#memory = NO_MEMORY;
   }
 
-  /** Writes and makes durable all entries, blocking. @throws what the disk says */
+  /** Writes and makes durable all entries, blocking. @throws I/O errors */
   syncNow(): void {
     this.write();
     this.#segments.syncFrom(this.#segments.minOffset);
     this.#unsynced.clear();
   }
 
-  /** Makes durable what is written. */
+  /** Syncs the written data. */
   async sync(): Promise<void> {
     this.#syncCount++;
     try {
@@ -203,23 +197,20 @@ export class QueueEntries {
     }
   }
 
-  /** Takes the entries before `index` for written; the next one is put there. */
-  goOnAt(index: number): void {
+  /** Treats the entries before `index` as written. */
+  resumeAt(index: number): void {
     this.#cutCount++;
     this.#end = this.#writtenEnd = index;
   }
 
-  /**
-   * Finds the end in the files, and goes on there: see `queueEnd` for what may stand behind it.
-   * `cutFiles` takes that away.
-   */
+  /** Finds the end in the files (see `queueEnd`). `cutFiles` removes anything after it. */
   recover(options: Omit<QueueEndOptions, "segments" | "entryBytes">): void {
-    this.goOnAt(queueEnd({ ...options, segments: this.#segments, entryBytes: this.#entryBytes }));
+    this.resumeAt(queueEnd({ ...options, segments: this.#segments, entryBytes: this.#entryBytes }));
   }
 
   /**
-   * Makes the files end where the entries do, when these have been found; durable after the next `sync`.
-   * @param isClean true: behind the end there is nothing, or what Apache has left there
+   * Truncates the files after `recover`; durable after the next `sync`.
+   * @param isClean if true, an unused entry at the end means that nothing follows
    */
   cutFiles(isClean: boolean): void {
     const { filesEnd } = this;
@@ -228,15 +219,12 @@ export class QueueEntries {
     this.#unsynced.add(this.#segments.startOf(Math.min(this.#end, filesEnd - 1) * this.#entryBytes));
   }
 
-  /**
-   * Takes away the entries from `index` on, which must be there.
-   * @returns false where the files begin behind it, or will, so that no entry would be left; nothing is changed then
-   */
+  /** Removes the entries from `index` on. @returns false, changing nothing, if `index` precedes the files */
   truncate(index: number): boolean {
     this.#cutCount++;
     if (index < this.#writtenEnd) {
       const offset = index * this.#entryBytes;
-      // Without any, one may just be made for the entries that are in memory.
+      // With no files, one may be in the middle of being created for the buffered entries.
       if (this.#segments.isEmpty || offset < this.#segments.minOffset) return false;
       this.#segments.cut(offset);
       this.#unsynced.add(this.#segments.startOf(offset));
@@ -246,19 +234,19 @@ export class QueueEntries {
     return true;
   }
 
-  /** Forgets all entries, on the disk as well. */
+  /** Discards all entries, on the disk as well. */
   clear(): void {
     this.#memory = NO_MEMORY;
     this.#unsynced.clear();
     this.#segments.removeAll();
     this.#extension?.clear();
-    this.goOnAt(0);
+    this.resumeAt(0);
   }
 
   /** Deletes leading files that hold no entry from `index` on, but never the last durable one. */
   deleteFilesBefore(index: number): void {
     const segments = this.#segments;
-    // What is being synced is no longer among the unsynced.
+    // A file being synced is already missing from `#unsynced`.
     if (this.#syncCount > 0) return;
     const keptFrom = Math.min(index, this.#writtenEnd - 1) * this.#entryBytes;
     while (segments.fileCount > 1) {
@@ -269,7 +257,6 @@ export class QueueEntries {
     }
   }
 
-  /** For entries that will not be asked for again. */
   closeFiles(): void {
     this.#segments.closeFiles();
   }
@@ -280,7 +267,7 @@ export class QueueEntries {
         this.write();
         return 0;
       } catch {
-        // goes on below
+        // Grow the buffer instead.
       }
     }
     const larger = Buffer.alloc(

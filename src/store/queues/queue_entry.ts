@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What an entry of a queue says of its message, and how its beginning is read. */
+/** The fields that entries of both queue kinds share. */
 import type { Buffer } from "node:buffer";
 import { readLong, writeLong } from "../../protocol/message/record.ts";
 import { readTagsCode } from "./consume_queue_extension.ts";
@@ -7,7 +7,6 @@ import { readTagsCode } from "./consume_queue_extension.ts";
 /** Size of an entry that stands for no message. */
 export const FILLER_SIZE = 0x7fffffff;
 
-/** An entry read back. */
 export interface QueueEntry {
   physicalOffset: number;
   size: number;
@@ -15,7 +14,7 @@ export interface QueueEntry {
   tagsCode: number;
 }
 
-/** Whether the log has a message of this queue where the entry says; undefined where the log can't tell. */
+/** Whether the entry matches a message of its queue in the log; undefined if that part has expired. */
 export type EntryCheck = (entry: QueueEntry) => boolean | undefined;
 
 /** An entry for `readEntry` to fill. */
@@ -23,7 +22,7 @@ export function emptyEntry(): QueueEntry {
   return { physicalOffset: 0, size: 0, tagsCode: 0 };
 }
 
-/** @param entry is filled and returned: who reads many may give the same one each time */
+/** @param entry filled and returned; pass one to avoid allocation */
 export function readEntry(bytes: Buffer, at: number, entry = emptyEntry()): QueueEntry {
   entry.physicalOffset = readLong(bytes, at);
   entry.size = bytes.readInt32BE(at + 8);
@@ -38,12 +37,11 @@ export function writeEntry(target: Buffer, at: number, entry: QueueEntry): void 
   writeLong(target, entry.tagsCode, at + 12);
 }
 
-/** Whether an entry stands for a message that never was in this queue's files. */
 export function isFiller(entry: QueueEntry): boolean {
   return entry.size === FILLER_SIZE;
 }
 
-/** Whether an entry can be one of a message. */
+/** Whether an entry is plausible and not a filler. */
 export function isOfMessage({ physicalOffset, size }: QueueEntry): boolean {
   return physicalOffset >= 0 && size > 0 && size !== FILLER_SIZE;
 }

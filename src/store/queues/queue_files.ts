@@ -24,9 +24,9 @@ export interface QueueFilesOptions {
   fileBytes: number;
   files: Files;
   open: OpenFiles;
-  /** Whether the last process that had the store ended it properly. */
+  /** Whether the last shutdown was clean. */
   isClean: boolean;
-  /** Extensions of entries; those that are there are read in any case. */
+  /** Existing extensions are read even if `areWritten` is false. */
   extensions?: { directory: string; fileBytes: number; areWritten: boolean };
   /** Queues of inner batches. */
   batches: { directory: string; fileBytes: number };
@@ -47,7 +47,7 @@ export class QueueFiles {
       (extensions.areWritten || files.stat(extensions.directory) !== undefined);
   }
 
-  /** Topics that have directories of queues, with the ids of these. */
+  /** The queue ids on disk, by topic. */
   list(isBatched: boolean): Map<string, number[]> {
     const { files } = this.#options;
     const root = this.#root(isBatched).directory;
@@ -55,7 +55,7 @@ export class QueueFiles {
     for (const topic of files.list(root)) {
       const path = join(root, topic);
       if (files.stat(path)?.kind !== "directory") {
-        logger.warn("{path} is no queue directory; ignored", { path });
+        logger.warn("{path} is not a queue directory; ignored", { path });
         continue;
       }
       const queueIds = files.list(path).filter(isQueueId).map(Number);
@@ -64,15 +64,11 @@ export class QueueFiles {
     return topics;
   }
 
-  /** Where the files of a queue are. */
   directoryOf(isBatched: boolean, topic: string, queueId: number): string {
     return join(this.#root(isBatched).directory, topic, String(queueId));
   }
 
-  /**
-   * A queue with the files that it has.
-   * @param isNew those that there are were left over where the topic could not be deleted properly, and go
-   */
+  /** @param isNew if true, existing files are left over from a failed deletion, and are removed */
   open(isBatched: boolean, topic: string, queueId: number, isNew: boolean): AnyQueue {
     if (isBatched) makeDurableDirectory(this.#options.files, this.#options.batches.directory);
     const segments = this.load(isBatched, topic, queueId);
@@ -81,13 +77,13 @@ export class QueueFiles {
     return new ConsumeQueue(topic, queueId, segments, this.#extensionOf(topic, queueId, isNew));
   }
 
-  /** @throws StoreCorruptError for files that can't be a queue's */
+  /** @throws StoreCorruptError for invalid files */
   load(isBatched: boolean, topic: string, queueId: number): SegmentFiles {
     const { directory, fileBytes } = this.#root(isBatched);
     return this.#load(directory, fileBytes, topic, queueId);
   }
 
-  /** The same; files that can't be a queue's go, for the log has what they should hold. */
+  /** Like `load`, but removes invalid files, which can be rebuilt from the log. */
   loadAnyway(isBatched: boolean, topic: string, queueId: number): SegmentFiles {
     try {
       return this.load(isBatched, topic, queueId);
@@ -99,7 +95,7 @@ export class QueueFiles {
     }
   }
 
-  /** Removes all files of a topic's queues of one kind, durably. No queue may have them. */
+  /** Durably removes a topic's queue files of one kind. They must not be in use. */
   removeAll(isBatched: boolean, topic: string): void {
     const root = this.#root(isBatched).directory;
     for (const queueId of this.#options.files.list(join(root, topic)).filter(isQueueId)) {
@@ -108,19 +104,19 @@ export class QueueFiles {
     this.#removeDirectory(root, topic);
   }
 
-  /** Takes the files of a topic away at once; what can't be is left to `removeTopic`. */
+  /** Moves a topic's files aside for background removal; `removeTopic` handles any that remain. */
   takeAway(topic: string): void {
     for (const path of this.#directoriesOf(topic)) this.#options.deleted.take(path);
   }
 
-  /** The same of one queue, which is to forget all that it had. */
+  /** Like `takeAway`, for one queue. */
   takeQueueAway({ isBatched, topic, queueId }: AnyQueue): void {
     const { extensions, deleted } = this.#options;
     deleted.take(this.directoryOf(isBatched, topic, queueId));
     if (extensions !== undefined) deleted.take(join(extensions.directory, topic, String(queueId)));
   }
 
-  /** Makes it durable which queues of a topic have files. */
+  /** Syncs a topic's directories. */
   syncNames(topic: string): void {
     const { files } = this.#options;
     for (const path of this.#directoriesOf(topic)) {
@@ -128,13 +124,12 @@ export class QueueFiles {
     }
   }
 
-  /** Removes what there is of a topic that has no queues any more, durably. */
+  /** Durably removes the remaining files of a deleted topic. */
   removeTopic(topic: string): void {
     for (const isBatched of [false, true]) this.removeAll(isBatched, topic);
     if (this.hasExtensions) this.#removeDirectory(this.#options.extensions!.directory, topic);
   }
 
-  /** Where files of a topic's queues may be. */
   #directoriesOf(topic: string): string[] {
     const { directory, batches, extensions } = this.#options;
     return [directory, batches.directory, extensions?.directory]

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a clean stop leaves of queues in `rmq/queues.json`, so that the next start need not look at the files of
- * each. It goes with one `rmq/clean_stop.json`, which has its checksum.
+ * `rmq/queues.json` holds the queue bounds at a clean shutdown, so the next start need not open every queue.
+ * `rmq/clean_stop.json` has its checksum.
  *
  * ```
  * [["TOPIC",[queueId,minOffset,maxOffset,lastPhysicalEnd, …]], …]
  * ```
- * Four numbers a queue, for there may be tens of thousands.
+ * The format is flat because there may be tens of thousands of queues.
  */
 import { crc32 } from "node:zlib";
 import type { Files } from "../files/files.ts";
@@ -16,13 +16,13 @@ export interface QueueState {
   readonly queueId: number;
   readonly minOffset: number;
   readonly maxOffset: number;
-  /** The physical end of the last entry's message; 0 without any. */
+  /** The physical end of the last entry's message; 0 if none. */
   readonly lastPhysicalEnd: number;
 }
 
 const NUMBERS = 4;
 
-/** The queues of one topic, in little memory. */
+/** Compact states of one topic's queues. */
 export class QueueStates {
   /** As in the file. */
   readonly flat: number[];
@@ -60,7 +60,7 @@ export class QueueStates {
   }
 }
 
-/** Queues that have entries, and the sum of their ends. */
+/** The number of non-empty queues, and the sum of their end offsets. */
 export interface QueueTotals {
   queueCount: number;
   queueEnds: number;
@@ -90,7 +90,7 @@ export function writeQueueStates(
   return crc32(bytes);
 }
 
-/** Undefined where there is no file, or another one than was written with that checksum. */
+/** Undefined if the file is missing or does not match the checksum. */
 export function readQueueStates(
   files: Files,
   path: string,
@@ -103,7 +103,7 @@ export function readQueueStates(
   return new Map(entries.map(([topic, flat]) => [topic, new QueueStates(flat)]));
 }
 
-/** Tells one set of topics' directories from another. */
+/** Fingerprint of a set of directory names. */
 export function namesChecksum(names: readonly string[]): number {
   return crc32([...names].sort().join("\0"));
 }

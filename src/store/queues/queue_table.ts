@@ -11,38 +11,37 @@ import type { NotedQueue } from "./rebuild_note.ts";
 const logger = getLogger(["rmq", "store"]);
 
 interface FoundQueues {
-  /** As long as this is what the queues' table has, none of them was taken away. */
+  /** The cache is valid while this equals the table's `#era`. */
   readonly era: object;
-  /** By their ids. */
+  /** Indexed by queue id. */
   readonly queues: AnyQueue[];
 }
 
 export interface QueueTableOptions extends QueueFilesOptions {
-  /** Whether a topic keeps inner batches; undefined of a topic that nobody has made. */
+  /** Whether a topic keeps inner batches; undefined for an unknown topic. */
   isBatched: (topic: string) => boolean | undefined;
 }
 
-/** What the files of queues have to be like that nobody has looked at since a clean stop. */
-export interface QueuesAsLeft {
-  /** By topic; each array is kept. */
+/** The expected state of queues not opened since a clean shutdown. */
+export interface SavedQueues {
+  /** By topic; the table takes ownership. */
   readonly states: Map<string, QueueStates>;
-  /** Where the log began then. */
+  /** Start of the log at that shutdown. */
   readonly minPhysicalOffset: number;
   /** Called with each queue that was opened. */
   readonly onOpened: (queue: ConsumeQueue) => void;
-  /** Called with queues whose files are different from what was left, before any of these is changed. */
+  /** Called with queues that differ from their saved state, before they are modified. */
   readonly onDifferent: (queues: readonly NotedQueue[]) => void;
-  /** Makes such queues agree with the log. */
+  /** Rebuilds those queues from the log. */
   readonly repair: (queues: readonly { queue: ConsumeQueue; left: QueueState }[]) => void;
 }
 
 /**
- * All queues. Files of a queue appear with its first entry. Which kind a topic's queues are is decided when the first
- * of them is opened: by its configuration, or else by what is there.
+ * All queues. A queue's files are created with its first entry. A topic's queue kind comes from its
+ * configuration, or else from its files.
  *
- * After a clean stop queues are opened when they are first asked for (`takeAsLeft`): looking at the files of
- * 80,000 takes seconds. If one is not as it was left, all others are looked at, too. Queues of inner batches are
- * few, and always opened at once.
+ * After a clean shutdown queues are opened lazily (`loadLazily`), because opening 80,000 takes seconds. If
+ * one differs from its saved state, all are checked. Batch queues are few and always opened at startup.
  */
 export class QueueTable {
   readonly fileBytes: number;
@@ -50,15 +49,15 @@ export class QueueTable {
   readonly #isBatched: QueueTableOptions["isBatched"];
   #isLoaded = false;
   #topics = new Map<string, Map<number, AnyQueue>>();
-  /** Another one whenever queues are taken away: who remembers some has to ask again. */
+  /** Replaced whenever queues are removed, to invalidate cached references. */
   #era = {};
-  /** Topics that have files of the other kind than their queues are. */
+  /** Topics with files of the wrong queue kind. */
   #misplaced = new Set<string>();
-  /** Topics that could not be deleted: something of them is on the disk, and comes back at the next start. */
+  /** Topics whose deletion failed; their files would reappear at the next start. */
   #undeleted = new Set<string>();
   /** Queues that are on the disk and not opened yet; they are not in `#topics`. */
-  #left: QueuesAsLeft | undefined;
-  #leftTotals: QueueTotals = { queueCount: 0, queueEnds: 0 };
+  #left: SavedQueues | undefined;
+  #savedTotals: QueueTotals = { queueCount: 0, queueEnds: 0 };
 
   constructor(options: QueueTableOptions) {
     this.#isBatched = options.isBatched;
@@ -79,9 +78,8 @@ export class QueueTable {
   }
 
   /**
-   * Before `takeAsLeft`: reads which queues of inner batches the disk has. They still have to be recovered.
-   * @param simpleTopics those whose queues are left
-   * @returns false where files of a topic are of another kind than they should be: then it takes `load`
+   * Loads the batch queues before `loadLazily`; they still need recovery.
+   * @returns false if a topic has files of the wrong kind; use `load` then
    */
   loadBatches(simpleTopics: ReadonlyMap<string, unknown>): boolean {
     const batched = this.#files.list(true);
@@ -95,10 +93,7 @@ export class QueueTable {
     return true;
   }
 
-  /**
-   * Topics of which there are files of the other kind than their queues are: they were made before it was known, or
-   * another broker did not know it. Their queues have to be built from the log.
-   */
+  /** Topics with files of the wrong kind, written before the kind was known. Their queues need a rebuild. */
   get misplacedTopics(): ReadonlySet<string> {
     return this.#misplaced;
   }
@@ -107,7 +102,7 @@ export class QueueTable {
   removeMisplaced(): void {
     for (const topic of this.#misplaced) {
       const isBatched = this.openedOf(topic)[0]?.isBatched ?? false;
-      logger.warn("{topic} had queues of another kind than its attribute queue.type says; they are gone", {
+      logger.warn("{topic} had queues that did not match its queue.type; removed them", {
         topic,
       });
       this.#files.removeAll(!isBatched, topic);
@@ -116,14 +111,14 @@ export class QueueTable {
   }
 
   /** Whether there is a topic of this name. */
-  isOfTopic(topic: string): boolean {
+  hasTopic(topic: string): boolean {
     return this.#isBatched(topic) !== undefined;
   }
 
-  /** In place of `load`: the disk has these queues. They are opened, and found out, when they are asked for. */
-  takeAsLeft(left: QueuesAsLeft): void {
-    if (this.hasExtensions) throw new Error("queues with extensions are always looked at");
-    this.#leftTotals = totalsOf(left.states);
+  /** Replaces `load`: trusts the saved states, and opens and checks each queue on first use. */
+  loadLazily(left: SavedQueues): void {
+    if (this.hasExtensions) throw new Error("queues with extensions can't be opened lazily");
+    this.#savedTotals = totalsOf(left.states);
     this.#left = left.states.size === 0 ? undefined : left;
     this.#isLoaded = true;
   }
@@ -133,16 +128,13 @@ export class QueueTable {
     return this.#files.hasExtensions;
   }
 
-  /** @throws StoreCorruptError, and what the disk says, for a queue that is opened now */
+  /** @throws StoreCorruptError, and I/O errors, for a queue that is opened now */
   get(topic: string, queueId: number): AnyQueue | undefined {
     const queue = this.#topics.get(topic)?.get(queueId);
-    return queue !== undefined || this.#left === undefined ? queue : this.#openLeft(topic, queueId);
+    return queue !== undefined || this.#left === undefined ? queue : this.#openSaved(topic, queueId);
   }
 
-  /**
-   * The first entry whose message is still in the log, which begins at `minPhysicalOffset`; 0 without the queue,
-   * which is opened for it only where the log has lost its start since.
-   */
+  /** 0 for an unknown queue. Opens the queue only if the start of the log has moved since the shutdown. */
   minOffset(topic: string, queueId: number, minPhysicalOffset: number): number {
     const queue = this.#topics.get(topic)?.get(queueId);
     if (queue === undefined && this.areAsOf(minPhysicalOffset)) {
@@ -151,20 +143,19 @@ export class QueueTable {
     return (queue ?? this.get(topic, queueId))?.minOffset ?? 0;
   }
 
-  /** One past the last entry; 0 without the queue, which is not opened for it. */
+  /** 0 for an unknown queue. Does not open the queue. */
   maxOffset(topic: string, queueId: number): number {
     const queue = this.#topics.get(topic)?.get(queueId);
     return queue?.maxOffset ?? this.#left?.states.get(topic)?.get(queueId)?.maxOffset ?? 0;
   }
 
   /**
-   * @param holdsBatch whether it is for a record that only a queue of inner batches can hold; counts where nothing else
-   * tells the kind of a new topic's queues
-   * @throws MessageIllegalError for a name that can't be a directory, or an id that is no Java int
+   * @param holdsBatch whether the record is an inner batch; decides the kind of an unknown topic
+   * @throws MessageIllegalError for an invalid topic name or queue id
    */
   getOrCreate(topic: string, queueId: number, holdsBatch = false): AnyQueue {
     let queue = this.#topics.get(topic)?.get(queueId);
-    if (queue === undefined && this.#left !== undefined) queue = this.#openLeft(topic, queueId);
+    if (queue === undefined && this.#left !== undefined) queue = this.#openSaved(topic, queueId);
     if (queue === undefined) {
       if (!isStorableName(topic) || !(queueId >= 0 && queueId <= MAX_QUEUE_ID)) {
         throw new MessageIllegalError(
@@ -176,14 +167,14 @@ export class QueueTable {
     return queue;
   }
 
-  /** The same for a topic that may remember the queue. */
+  /** Like `getOrCreate`, caching the queue on `topic`. */
   ofKnown(topic: KnownTopic, queueId: number): AnyQueue {
     let found = topic.found as FoundQueues | undefined;
     if (found === undefined || found.era !== this.#era) topic.found = found = { era: this.#era, queues: [] };
     return found.queues[queueId] ??= this.getOrCreate(topic.text, queueId);
   }
 
-  /** Whether the queues of a topic are, or have to be, such that keep inner batches. */
+  /** Whether a topic uses batch queues. */
   #kindOf(topic: string, holdsBatch: boolean): boolean {
     if (this.#left?.states.has(topic)) return false;
     for (const queue of this.#topics.get(topic)?.values() ?? []) return queue.isBatched;
@@ -191,10 +182,8 @@ export class QueueTable {
   }
 
   /**
-   * Opens the queues of a topic again as the kind that its configuration says, empty, if they are of the other kind.
-   * @returns each queue that was, with the one in its place; the caller fills it and has what was removed by
-   * `removeMisplaced`, or calls `putBack`
-   * @throws what the disk says; nothing is changed then
+   * Replaces queues of the wrong kind with empty ones. The caller fills them and calls `removeMisplaced`, or
+   * undoes the change with `putBack`. @throws I/O errors; nothing is changed then
    */
   reopen(topic: string): { from: AnyQueue; to: AnyQueue }[] {
     const isBatched = this.#isBatched(topic);
@@ -211,7 +200,7 @@ export class QueueTable {
     return reopened;
   }
 
-  /** Takes back a `reopen` whose queues can't be filled: the ones before go on, until the next start. */
+  /** Undoes `reopen`; the old queues stay in use until the next start. */
   putBack(topic: string, reopened: readonly { from: AnyQueue; to: AnyQueue }[]): void {
     this.#misplaced.delete(topic);
     this.#remove(topic);
@@ -231,7 +220,7 @@ export class QueueTable {
     return queue;
   }
 
-  /** The queue with the files that were left; undefined where they are others. @throws what the disk says */
+  /** Undefined if the files differ from the saved state. @throws I/O errors */
   #resumed(topic: string, state: QueueState): ConsumeQueue | undefined {
     try {
       const queue = new ConsumeQueue(topic, state.queueId, this.#files.load(false, topic, state.queueId));
@@ -242,18 +231,18 @@ export class QueueTable {
     }
   }
 
-  /** A queue that was left; undefined where there is none such. @throws what the disk says */
-  #openLeft(topic: string, queueId: number): AnyQueue | undefined {
+  /** Opens a queue from its saved state; undefined if it has none. @throws I/O errors */
+  #openSaved(topic: string, queueId: number): AnyQueue | undefined {
     const states = this.#left?.states.get(topic);
     const state = states?.get(queueId);
     if (state === undefined) return undefined;
     const queue = this.#resumed(topic, state);
     if (queue === undefined) {
       const directory = this.#files.directoryOf(false, topic, queueId);
-      this.#lookAtAll(directory);
+      this.#checkAll(directory);
       const repaired = this.#topics.get(topic)?.get(queueId);
-      // Not undefined: it would be begun anew.
-      if (repaired === undefined) throw new Error(`${directory} can't be read, and not be made again now`);
+      // Returning undefined would make the caller restart the queue at 0.
+      if (repaired === undefined) throw new Error(`${directory} can't be read or rebuilt now`);
       return repaired;
     }
     const { onOpened } = this.#left!;
@@ -262,26 +251,26 @@ export class QueueTable {
     return queue;
   }
 
-  /** From now on the queue is one of those that are open. */
+  /** Moves a queue from the saved states to the open queues. */
   #take(queue: ConsumeQueue, { queueId, maxOffset }: QueueState): void {
     const { states } = this.#left!;
     const ofTopic = states.get(queue.topic)!;
     ofTopic.delete(queueId);
     if (ofTopic.count === 0) states.delete(queue.topic);
-    if (maxOffset > 0) this.#leftTotals.queueCount--;
-    this.#leftTotals.queueEnds -= maxOffset;
+    if (maxOffset > 0) this.#savedTotals.queueCount--;
+    this.#savedTotals.queueEnds -= maxOffset;
     if (states.size === 0) this.#left = undefined;
     this.#add(queue);
   }
 
-  /** What one of them is like, all may be: one walk over the log is enough. */
-  #lookAtAll(foundIn: string): void {
-    logger.error("{foundIn} is not as it was left; now every queue is looked at", { foundIn });
+  /** If one queue changed, any may have. Checks them all, so that one log scan repairs them. */
+  #checkAll(foundIn: string): void {
+    logger.error("{foundIn} changed since the clean shutdown; checking every queue", { foundIn });
     const { states, onOpened, onDifferent, repair } = this.#left!;
     const found: { topic: string; left: QueueState }[] = [];
     for (const [topic, ofTopic] of [...states]) {
       for (const left of ofTopic.all()) {
-        this.#sayWhereFailed(topic, left.queueId, () => {
+        this.#guarded(topic, left.queueId, () => {
           const queue = this.#resumed(topic, left);
           if (queue === undefined) {
             found.push({ topic, left });
@@ -295,7 +284,7 @@ export class QueueTable {
     onDifferent(found.map(({ topic, left }) => ({ topic, queueId: left.queueId, isBatched: false })));
     const different: { queue: ConsumeQueue; left: QueueState }[] = [];
     for (const { topic, left } of found) {
-      this.#sayWhereFailed(topic, left.queueId, () => {
+      this.#guarded(topic, left.queueId, () => {
         const segments = this.#files.loadAnyway(false, topic, left.queueId);
         different.push({ queue: new ConsumeQueue(topic, left.queueId, segments), left });
       });
@@ -307,8 +296,8 @@ export class QueueTable {
     }
   }
 
-  /** One queue that the disk does not give must not keep others from being looked at. */
-  #sayWhereFailed(topic: string, queueId: number, work: () => void): void {
+  /** One unreadable queue must not keep the rest from being checked. */
+  #guarded(topic: string, queueId: number, work: () => void): void {
     try {
       work();
     } catch (error) {
@@ -316,25 +305,22 @@ export class QueueTable {
     }
   }
 
-  /**
-   * Looks at the queues that are not opened yet, one at each step, and opens those that are different from
-   * what was left.
-   */
+  /** Checks one unopened queue per step, and repairs any that changed. */
   *look(): Generator<void> {
     for (const [topic, ofTopic] of this.#left?.states ?? []) {
       for (const state of ofTopic.all()) {
         if (ofTopic.get(state.queueId) === undefined) continue;
-        this.#sayWhereFailed(topic, state.queueId, () => {
+        this.#guarded(topic, state.queueId, () => {
           const queue = this.#resumed(topic, state);
           queue?.entries.closeFiles();
-          if (queue === undefined) this.#lookAtAll(this.#files.directoryOf(false, topic, state.queueId));
+          if (queue === undefined) this.#checkAll(this.#files.directoryOf(false, topic, state.queueId));
         });
         yield;
       }
     }
   }
 
-  /** The queue of a record that is in the log already; undefined, and said, where there can't be one of its name. */
+  /** The queue of a stored record. Logs and returns undefined if its name or id is invalid. */
   ofRecord(
     topic: string,
     { queueId, physicalOffset, sysFlag }: { queueId: number; physicalOffset: number; sysFlag: number },
@@ -355,13 +341,13 @@ export class QueueTable {
     for (const queues of this.#topics.values()) yield* queues.values();
   }
 
-  /** Opens those that are not open yet, but for what the disk does not give. What is added meanwhile may be left out. */
+  /** Opens and yields all readable queues. Queues added meanwhile may be skipped. */
   *all(): Generator<AnyQueue> {
     yield* this.opened();
     for (const [topic, ofTopic] of this.#left?.states ?? []) {
       for (const { queueId } of ofTopic.all()) {
         let queue: AnyQueue | undefined;
-        this.#sayWhereFailed(topic, queueId, () => queue = this.get(topic, queueId));
+        this.#guarded(topic, queueId, () => queue = this.get(topic, queueId));
         if (queue !== undefined) yield queue;
       }
     }
@@ -372,7 +358,6 @@ export class QueueTable {
     return [...new Set([...this.#topics.keys(), ...left])];
   }
 
-  /** Of a topic's queues those that are open. */
   openedOf(topic: string): AnyQueue[] {
     return [...this.#topics.get(topic)?.values() ?? []];
   }
@@ -382,9 +367,9 @@ export class QueueTable {
     return [...this.#topics.get(topic)?.keys() ?? [], ...left.map(({ queueId }) => queueId)];
   }
 
-  /** What tells one state of the queues from another. */
+  /** A fingerprint of the state of all queues. */
   totals(): QueueTotals {
-    let { queueCount, queueEnds } = this.#leftTotals;
+    let { queueCount, queueEnds } = this.#savedTotals;
     for (const queues of this.#topics.values()) {
       for (const { maxOffset } of queues.values()) {
         if (maxOffset === 0) continue;
@@ -395,12 +380,12 @@ export class QueueTable {
     return { queueCount, queueEnds };
   }
 
-  /** Whether `states` are of a log that begins there: queues that are not open are not moved. */
+  /** Whether the saved states of unopened queues are valid for this start of the log. */
   areAsOf(minPhysicalOffset: number): boolean {
     return this.#left === undefined || this.#left.minPhysicalOffset === minPhysicalOffset;
   }
 
-  /** All queues that may be left as they are, and have files, for the next start; those that are not open are as they were. */
+  /** The states to save at shutdown: all simple queues with files, opened or not. */
   states(): Map<string, QueueStates> {
     const states = new Map(this.#left?.states);
     for (const [topic, queues] of this.#topics) {
@@ -414,12 +399,12 @@ export class QueueTable {
     return states;
   }
 
-  /** Whether the disk has more than the queues that are here, so that nobody knows what the next start finds. */
+  /** Whether a failed deletion left files behind, so the state on disk is unknown. */
   get hasLeftovers(): boolean {
     return this.#undeleted.size > 0;
   }
 
-  /** Has queues of a topic forget all that they had, durably; who is about to put something into them may do so. */
+  /** Durably empties queues, which remain usable for records in flight. */
   clear(topic: string, queues: readonly AnyQueue[]): void {
     for (const queue of queues) {
       this.#files.takeQueueAway(queue);
@@ -428,7 +413,7 @@ export class QueueTable {
     this.#files.syncNames(topic);
   }
 
-  /** Removes all queues of a topic from table and disk, durably, and what an earlier try has left. */
+  /** Durably deletes a topic's queues, including leftovers of an earlier attempt. */
   delete(topic: string): void {
     const left = this.#left?.states.get(topic);
     if (left === undefined && !this.#topics.has(topic) && !this.#undeleted.has(topic)) return;

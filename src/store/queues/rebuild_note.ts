@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Says in `rmq/rebuilding.json` which queues are being built again, from before the first change to their files until
- * they are whole and durable. One that is half built looks like one with fewer messages, and where recovery walks no
- * record of it nothing else would tell: so the next start builds again what is named here.
+ * `rmq/rebuilding.json` lists the queues being rebuilt, from before their first change until they are
+ * durable. A half-built queue merely looks shorter, so the next start rebuilds every queue listed here.
  *
  * ```
  * [{"topic":"TOPIC","queueId":0,"isBatched":false}, …]
@@ -18,12 +17,11 @@ const logger = getLogger(["rmq", "store"]);
 export interface NotedQueue {
   readonly topic: string;
   readonly queueId: number;
-  /** Whether it is one of inner batches. */
   readonly isBatched: boolean;
 }
 
 export class RebuildNote {
-  /** Whether there is a note that can't be read: any queue may be half built. */
+  /** Whether the file is unreadable, so that any queue may be half built. */
   readonly isDamaged: boolean;
   readonly #files: Files;
   readonly #path: string;
@@ -37,7 +35,6 @@ export class RebuildNote {
     for (const queue of queues ?? []) this.#queues.set(keyOf(queue), queue);
   }
 
-  /** Those that are to be built again. */
   get queues(): readonly NotedQueue[] {
     return [...this.#queues.values()];
   }
@@ -46,7 +43,7 @@ export class RebuildNote {
     return this.#queues.size === 0 && !this.isDamaged;
   }
 
-  /** To be called before the first change to queues. Durable on return. @throws what the disk says */
+  /** Call before the first change to queues. Durable on return. @throws I/O errors */
   begin(queues: Iterable<NotedQueue>): void {
     for (const { topic, queueId, isBatched } of queues) {
       const queue = { topic, queueId, isBatched };
@@ -56,13 +53,13 @@ export class RebuildNote {
     this.#write();
   }
 
-  /** To be called when queues are whole, and durably so. Durable on return. @throws what the disk says */
+  /** Call once the queues are complete and synced. Durable on return. @throws I/O errors */
   end(queues: Iterable<NotedQueue>): void {
     for (const queue of queues) this.#queues.delete(keyOf(queue));
     this.#write();
   }
 
-  /** The same of all queues of a topic that is deleted. */
+  /** Calls `end` for the queues of a deleted topic. */
   forgetTopic(topic: string): void {
     const gone = this.queues.filter((queue) => queue.topic === topic);
     if (gone.length > 0) this.end(gone);
@@ -81,7 +78,7 @@ export class RebuildNote {
     try {
       const queues = JSON.parse(new TextDecoder().decode(this.#files.read(this.#path)));
       if (Array.isArray(queues) && queues.every(isNotedQueue)) return queues;
-      logger.error("{path} is not as it was written", { path: this.#path });
+      logger.error("{path} is corrupt", { path: this.#path });
     } catch (error) {
       logger.error("{path} can't be read: {error}", { path: this.#path, error });
     }

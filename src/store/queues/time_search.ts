@@ -4,10 +4,9 @@ import type { AnyQueue } from "./any_queue.ts";
 import type { QueueEntry, TimeBoundary } from "./queue_entry.ts";
 
 /**
- * Binary search in a queue by store time, which never falls along a queue. Before the first message the
- * queue's start; LOWER past the last one its end. Where messages can't be read, or never were here, the answer may lie
- * before the right one, but never behind it: who goes on there misses nothing.
- * [RMQ ConsumeQueue.getOffsetInQueueByTime]
+ * Binary search by store time, clamped to the queue's bounds. With unreadable or missing messages the result
+ * may be too early, but never too late, so a consumer that starts there misses nothing. [RMQ
+ * ConsumeQueue.getOffsetInQueueByTime]
  */
 export function offsetByTime(
   queue: AnyQueue,
@@ -25,9 +24,9 @@ export function offsetByTime(
       return -1;
     }
   };
-  /** A message whose time is known: the first one, or where that can't be read, one further on. */
+  /** A message at or after `queueOffset` whose time is readable. */
   const knownFrom = (queueOffset: number, end: number) => {
-    // In longer and longer steps, for there may be hundreds of thousands that can't.
+    // Steps double, because hundreds of thousands of entries may be unreadable.
     for (let step = 0; queueOffset + step < end; step = step * 2 || 1) {
       const timeMs = timeAt(queueOffset + step);
       if (timeMs >= 0) return { queueOffset: queueOffset + step, timeMs };

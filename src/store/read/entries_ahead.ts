@@ -1,13 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * Entries of the queues that are being read, some further than was asked for: who reads a backlog wants a few at a
- * time, and one read of a file costs as much as copying some thousand of them.
- */
+/** Read-ahead cache for queue entries: one file read costs as much as copying thousands of entries. */
 import type { Buffer } from "node:buffer";
 import { ChurnMap } from "../../base/churn_map.ts";
 import { type ConsumeQueue, ENTRY_BYTES } from "../queues/consume_queue.ts";
 
-/** Read together. */
 export const AHEAD_ENTRIES = 256;
 /** Queues whose entries are kept: 320 KB at most. */
 const MAX_QUEUES = 64;
@@ -15,15 +11,15 @@ const MAX_QUEUES = 64;
 interface Stretch {
   queueOffset: number;
   bytes: Buffer;
-  /** Of the queue, when they were read. */
+  /** The queue's `cutCount` at the time of the read. */
   cutCount: number;
 }
 
 export class EntriesAhead {
-  /** The one read longest ago first. */
+  /** Oldest first. */
   readonly #kept = new ChurnMap<ConsumeQueue, Stretch>();
 
-  /** Reads up to `count` entries as `ConsumeQueue.read` does. They must not be changed. */
+  /** Like `ConsumeQueue.read`. The result must not be modified. */
   read(queue: ConsumeQueue, queueOffset: number, count: number): Buffer {
     const kept = this.#kept.get(queue);
     // An entry never changes, unless its queue was cut before it.
@@ -38,7 +34,7 @@ export class EntriesAhead {
     try {
       bytes = queue.read(queueOffset, AHEAD_ENTRIES);
     } catch {
-      // What can't be read may lie behind what was asked for.
+      // The unreadable part may lie beyond the requested entries.
       return queue.read(queueOffset, count);
     }
     this.#kept.delete(queue);

@@ -10,31 +10,28 @@ export interface FilteredReadingOptions {
   queue: AnyQueue;
   /** In the order of the queue; at least one. */
   candidates: readonly Picked[];
-  /** Where the next read begins when all candidates were looked at. */
+  /** Where the next read begins when all candidates were examined. */
   nextBeginOffset: number;
   filter: PropertyFilter;
-  /** Whether so many messages are enough, before one more is taken. */
+  /** Whether adding the next message would exceed the limits. */
   isFull: (count: number, bytes: number, size: number, physicalOffset: number) => boolean;
   clock: Pick<Clock, "monotonicMs">;
 }
 
-/** Read at once, then looked at. */
+/** Messages read per step. */
 const CHUNK_COUNT = 64;
 const CHUNK_BYTES = 256 << 10;
-/** A read that has taken so long ends with what it has; consumers ask again from there. */
+/** After this time a read returns a partial result; the consumer continues from there. */
 const MAX_MS = 10;
 
-/**
- * Reads messages whose properties a filter wants to see, and keeps those that it takes. Most may be read in vain, so
- * that a read is limited by time as well.
- */
+/** Reads messages and filters them by their properties. Limited by time, since few may match. */
 export class FilteredReading {
   readonly #options: FilteredReadingOptions;
   readonly #records: Uint8Array[] = [];
   #nextBeginOffset: number;
   #count = 0;
   #bytes = 0;
-  /** Candidates looked at. */
+  /** Candidates examined. */
   #done = 0;
   #sawRecord = false;
 
@@ -43,7 +40,7 @@ export class FilteredReading {
     this.#nextBeginOffset = options.nextBeginOffset;
   }
 
-  /** @throws what the disk says, where it can't read the first message */
+  /** @throws I/O errors, only for the first message */
   run(): GetResult {
     const startMs = this.#options.clock.monotonicMs();
     for (let goesOn = true; goesOn;) {
@@ -57,7 +54,6 @@ export class FilteredReading {
     return this.#result();
   }
 
-  /** The same, without blocking. */
   async runAsync(): Promise<GetResult> {
     const startMs = this.#options.clock.monotonicMs();
     for (let goesOn = true; goesOn;) {
@@ -83,16 +79,16 @@ export class FilteredReading {
 
   #reading(chunk: readonly Picked[]): Reading {
     const { parts, queue } = this.#options;
-    return new Reading(parts, queue, chunk, this.#offsetBehind(chunk));
+    return new Reading(parts, queue, chunk, this.#offsetAfter(chunk));
   }
 
-  #offsetBehind(chunk: readonly Picked[]): number {
+  #offsetAfter(chunk: readonly Picked[]): number {
     const next = this.#done + chunk.length;
     const { candidates, nextBeginOffset } = this.#options;
     return next < candidates.length ? candidates[next].queueOffset : nextBeginOffset;
   }
 
-  /** @returns whether there is more to look at, and time for it */
+  /** @returns whether candidates and time remain */
   #keep(chunk: readonly Picked[], read: GetResult, startMs: number): boolean {
     const { filter, isFull, clock, candidates } = this.#options;
     let index = 0;
@@ -116,13 +112,13 @@ export class FilteredReading {
         at += totalBytes;
       }
     }
-    const isCut = read.nextBeginOffset !== this.#offsetBehind(chunk);
+    const isCut = read.nextBeginOffset !== this.#offsetAfter(chunk);
     this.#done += chunk.length;
     this.#nextBeginOffset = read.nextBeginOffset;
     return !isCut && this.#done < candidates.length && clock.monotonicMs() - startMs < MAX_MS;
   }
 
-  /** What was found before is an answer, and the next read begins here. */
+  /** Keeps the messages found so far; the next read starts at this chunk. */
   #stoppedBy(error: unknown, chunk: readonly Picked[]): false {
     if (this.#done === 0) throw error;
     this.#nextBeginOffset = chunk[0].queueOffset;

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Blocks of the log's files, read as a whole and kept for a while: messages of several queues lie mixed in the log, so
- * that consumers of a backlog come by the same bytes one after the other. Written bytes never change, so a block is
- * right for as long as it is kept; one that was read when the log ended in it is read again when more of it is asked for.
+ * Block cache for the log. Queues are interleaved in the log, so consumers of a backlog read the same blocks
+ * in turn. Written bytes never change; a block that ended at the end of the log is reloaded when needed.
  */
 import { Buffer } from "node:buffer";
 import { ChurnMap } from "../../base/churn_map.ts";
@@ -11,7 +10,7 @@ import type { CommitLog } from "../log/commit_log.ts";
 export const BLOCK_BYTES = 128 << 10;
 /** 4 MiB. */
 const MAX_BLOCKS = 32;
-/** Blocks that are read at the same time, beside those. */
+/** Maximum concurrent reads, in addition to the cached blocks. */
 const MAX_LOADING = 16;
 
 interface Block {
@@ -23,7 +22,7 @@ interface Block {
 
 export class LogBlocks {
   #log: CommitLog;
-  /** By start; the one used longest ago first. */
+  /** By start offset, least recently used first. */
   #blocks = new ChurnMap<number, Block>();
   #latest: Block | undefined;
   /** Blocks that are being read, by start. */
@@ -35,7 +34,7 @@ export class LogBlocks {
 
   /**
    * Copies written bytes of one file into `target`.
-   * @returns false where the log does not have them @throws what the disk says
+   * @returns false if the log does not have them @throws I/O errors
    */
   copy(target: Buffer, at: number, offset: number, bytes: number): boolean {
     for (const end = offset + bytes; offset < end;) {
@@ -48,7 +47,7 @@ export class LogBlocks {
     return true;
   }
 
-  /** The same, without blocking: at once where the bytes are in a block that is kept. */
+  /** Non-blocking `copy`; returns synchronously on a cache hit. */
   copyAsync(target: Buffer, at: number, offset: number, bytes: number): boolean | Promise<boolean> {
     const end = offset + bytes;
     const block = this.#find(offset, end);
@@ -63,7 +62,7 @@ export class LogBlocks {
       if (block === undefined) {
         await this.#loadAsync(offset);
         block = this.#blocks.get(this.#startOf(offset));
-        // Others may have needed its room before it was our turn.
+        // The block may already have been evicted.
         if (block === undefined) continue;
       }
       const count = copyFrom(block, target, at, offset, end);
@@ -74,7 +73,7 @@ export class LogBlocks {
     return true;
   }
 
-  /** A block that has `offset`, and goes on to `end` or to its own end. */
+  /** A cached block that holds `offset` and either reaches `end` or is complete. */
   #find(offset: number, end: number): Block | undefined {
     let block = this.#latest;
     if (block === undefined || offset < block.startOffset || offset >= block.endOffset) {
@@ -95,7 +94,7 @@ export class LogBlocks {
     return block;
   }
 
-  /** One read for all who ask while it is under way; when many are, the next one waits. */
+  /** Concurrent callers share one read. Waits while `MAX_LOADING` reads are in flight. */
   async #loadAsync(offset: number): Promise<void> {
     const startOffset = this.#startOf(offset);
     for (;;) {
@@ -126,7 +125,7 @@ export class LogBlocks {
     this.#latest = block;
   }
 
-  /** A buffer for a block: of one that is forgotten for it, if there are many. */
+  /** A buffer for a block, evicting one if the cache is full. */
   #room(startOffset: number): Buffer {
     let unused = this.#blocks.get(startOffset);
     if (unused === undefined && this.#blocks.size >= MAX_BLOCKS) unused = this.#blocks.values().next().value;

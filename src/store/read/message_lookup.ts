@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Finds single messages: by their place in the log, by their queue offset, by time and by key. */
+/** Finds messages by log offset, queue offset, time and key. */
 import type { Clock } from "../../base/clock.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
@@ -23,7 +23,7 @@ export interface MessageLookupOptions {
   dispatcher: Pick<Dispatcher, "dispatchedOffset">;
   /** SYNC: messages may be seen when they are flushed. */
   flushMode: "SYNC" | "ASYNC";
-  /** So much of the log's end is taken to be in memory. */
+  /** Size of the log's tail that is assumed to be in the page cache. */
   inMemoryBytes: number;
   delayLevelsMs: readonly number[];
   clock: Pick<Clock, "monotonicMs">;
@@ -51,15 +51,15 @@ export class MessageLookup {
     this.#isSync = options.flushMode === "SYNC";
   }
 
-  // By place in the log
+  // By log offset
 
-  /** The whole record at a physical offset; undefined where no message begins that may be seen. */
+  /** Undefined if no visible record starts at this offset. */
   readRecord(physicalOffset: number): Uint8Array | undefined {
     const endOffset = this.#isSync ? this.#options.dispatcher.dispatchedOffset : this.#log.appendedOffset;
     return this.#recordBefore(endOffset, physicalOffset);
   }
 
-  /** The same, also where consumers are not shown it yet: for those who compare logs. */
+  /** Like `readRecord`, including records not yet visible; used to compare logs. */
   readWrittenRecord(physicalOffset: number): Uint8Array | undefined {
     return this.#recordBefore(this.#log.writtenOffset, physicalOffset);
   }
@@ -80,10 +80,7 @@ export class MessageLookup {
     return typeof record === "string" ? undefined : record;
   }
 
-  /**
-   * The message of a known length at a physical offset: at once where it lies near the log's end, else by promise.
-   * @throws what the disk says
-   */
+  /** Reads a message of known length; synchronous near the end of the log. @throws I/O errors */
   fetchMessage(
     physicalOffset: number,
     bytes: number,
@@ -104,7 +101,7 @@ export class MessageLookup {
 
   // By queue offset
 
-  /** Where message `queueOffset` lies, and its tags code, not the address of an extension. */
+  /** A message's queue entry, with any extension address resolved to the tags code. */
   queueEntry(topic: string, queueId: number, queueOffset: number): QueueEntry | undefined {
     const queue = this.#queues.get(topic, queueId);
     const entry = queue?.entry(queueOffset);
@@ -115,7 +112,7 @@ export class MessageLookup {
     return { physicalOffset, size, tagsCode };
   }
 
-  /** What the entry of a message would hold if it were made now; 0 where there is no message. */
+  /** Recomputes the tags code from the record; 0 if there is none. */
   #tagsCodeAt(physicalOffset: number): number {
     const record = this.readMessage(physicalOffset);
     if (record === undefined) return 0;
@@ -123,14 +120,14 @@ export class MessageLookup {
     return queueTagsCode(topic, parseProperties(properties), storeTimestampMs, this.#options.delayLevelsMs);
   }
 
-  /** Whether a message is there and so near the log's end that it is taken to be in memory. */
+  /** Whether a message exists and is probably in the page cache. */
   isHot(topic: string, queueId: number, queueOffset: number): boolean {
     const entry = this.queueEntry(topic, queueId, queueOffset);
     return entry !== undefined && entry.physicalOffset >= this.#log.minOffset &&
       this.#log.writtenOffset - entry.physicalOffset <= this.#options.inMemoryBytes;
   }
 
-  /** Store time of a message; -1 where it can't be read. */
+  /** Store time of a message; -1 if it can't be read. */
   storeTimestampOf(topic: string, queueId: number, queueOffset: number): number {
     const entry = this.queueEntry(topic, queueId, queueOffset);
     return entry === undefined ? -1 : this.#reader.storeTimestampAt(entry.physicalOffset);
@@ -150,7 +147,7 @@ export class MessageLookup {
     );
   }
 
-  /** Messages by key (unique key included), oldest first. Keys may collide: the asker compares them. */
+  /** Messages by key or unique key, oldest first. Hashes may collide, so the client compares the keys. */
   queryByKey(topic: string, key: string, maxCount: number, beginMs: number, endMs: number): KeyQueryResult {
     return this.#found(this.#options.index?.query(topic, key, maxCount, beginMs, endMs) ?? []);
   }

@@ -2,9 +2,8 @@
 /**
  * Reads messages of a queue. [RMQ DefaultMessageStore.getMessage]
  *
- * Bytes that come from a file are checked. A message that is damaged is passed over, and so is a damaged entry:
- * consumers go on behind it, the operator is told once. Where the disk can't be read at this moment, the read
- * ends before the message, or fails if it is the first: consumers ask again, and miss nothing.
+ * Data from files is validated. Damaged records and entries are skipped and logged once. An I/O error ends
+ * the read early, or fails it at the first message; consumers retry and miss nothing.
  */
 import { Buffer } from "node:buffer";
 import type { Clock } from "../../base/clock.ts";
@@ -12,7 +11,7 @@ import { asBuffer, FIXED_BYTES, MAGIC_V1, MAGIC_V2, readLong } from "../../proto
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { isMediumError } from "../files/files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
-import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
+import { HEAD_BYTES, plausibleLength } from "../log/record_head.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import type { BatchConsumeQueue } from "../queues/batch_consume_queue.ts";
 import type { BatchUnit } from "../queues/batch_unit.ts";
@@ -27,27 +26,27 @@ import { LogBlocks } from "./log_blocks.ts";
 import { ReadBuffers } from "./read_buffers.ts";
 import { nothing, type Picked, Reading, type ReadingParts, SharedRecords } from "./reading.ts";
 
-/** Limits of one read beside the reader's own. [RMQ MessageStoreConfig.maxTransfer…] */
+/** Broker-side limits of one read. [RMQ MessageStoreConfig.maxTransfer…] */
 export interface ReadOptions {
   pullMaxBytesInMemory: number;
   pullMaxCountInMemory: number;
   pullMaxBytesOnDisk: number;
   pullMaxCountOnDisk: number;
-  /** So much of the log's end is taken to be in memory. */
+  /** Size of the log's tail that is assumed to be in the page cache. */
   inMemoryBytes: number;
   maxMessageBytes: number;
   clock: Pick<Clock, "monotonicMs">;
 }
 
-/** Entries looked at in one read, when a filter passes few of them. [RMQ maxFilterMessageSize / 20] */
+/** Entries scanned per filtered read. [RMQ maxFilterMessageSize / 20] */
 const SCAN_ENTRIES = 800;
-/** What lies further from the end than this may be on the device only: it is read without blocking. */
+/** Data further than this from the end may not be cached, and is read asynchronously. */
 const WARM_BYTES = 256 << 20;
-/** Topic and properties at most, and what else a record has beside its body. */
+/** Upper bound for a record's size without its body. */
 const MAX_OVERHEAD_BYTES = 128 << 10;
-/** Entries up to this size are believed until the record has been read. */
+/** Entry sizes up to this are trusted without checking the record's header first. */
 const SURELY_POSSIBLE_BYTES = 1 << 20;
-/** Under another configuration messages may have been longer than now; no more is believed than this. */
+/** Sanity limit; an earlier configuration may have allowed larger messages than the current one. */
 const MAX_RECORD_BYTES = 64 << 20;
 
 export class QueueReader {
@@ -68,10 +67,7 @@ export class QueueReader {
     this.#maxRecordBytes = Math.min(log.fileBytes, longest);
   }
 
-  /**
-   * Messages from `offset` on; at once where their bytes are near the log's end, else by promise.
-   * @throws what the disk says
-   */
+  /** Reads from `offset` on; synchronous near the end of the log. @throws I/O errors */
   get(queue: AnyQueue, offset: number, limits: GetLimits): GetResult | Promise<GetResult> {
     const { minOffset, maxOffset } = queue;
     if (maxOffset === 0) return nothing("NO_MESSAGE_IN_QUEUE", 0, queue);
@@ -88,7 +84,7 @@ export class QueueReader {
     return this.#collect(queue, offset, entries, limits);
   }
 
-  /** Where entries further on can't be read, the first one only. @throws what the disk says of that one */
+  /** Falls back to a single entry if later ones are unreadable. @throws I/O errors for that entry */
   #entries(queue: ConsumeQueue, offset: number, wanted: number): Buffer {
     try {
       return this.#ahead.read(queue, offset, wanted);
@@ -98,7 +94,7 @@ export class QueueReader {
     }
   }
 
-  /** Store time of the message at a physical offset; -1 where there is none. */
+  /** Store time of the message at a physical offset; -1 if there is none. */
   storeTimestampAt(physicalOffset: number): number {
     const head = Buffer.allocUnsafe(68);
     if (!this.#log.copy(head, 0, physicalOffset, head.length)) return -1;
@@ -110,7 +106,7 @@ export class QueueReader {
     return this.#log.copy(tail, 0, physicalOffset + 68, 8) ? readLong(tail, 0) : -1;
   }
 
-  /** The record that begins at a physical offset, by its lengths only; undefined where there is none. */
+  /** The record at an offset, with only its header validated; undefined if there is none. */
   record(physicalOffset: number): Buffer | undefined {
     const bytes = this.#lengthAt(physicalOffset);
     if (bytes === undefined || bytes > this.#maxRecordBytes) return undefined;
@@ -118,12 +114,12 @@ export class QueueReader {
     return this.#log.copy(record, 0, physicalOffset, bytes) ? record : undefined;
   }
 
-  /** Whether what lies at a physical offset may be on the device only. */
+  /** Whether the data at an offset may be missing from the page cache. */
   isCold(physicalOffset: number): boolean {
     return this.#log.writtenOffset - physicalOffset > WARM_BYTES;
   }
 
-  /** The bytes of a record whose length is known, read without blocking; undefined where the log does not have them. */
+  /** The bytes of a record whose length is known, read without blocking; undefined if the log does not have them. */
   async recordAsync(physicalOffset: number, bytes: number): Promise<Buffer | undefined> {
     if (bytes < FIXED_BYTES || bytes > this.#maxRecordBytes) return undefined;
     const record = Buffer.allocUnsafe(bytes);
@@ -138,7 +134,7 @@ export class QueueReader {
       head = Buffer.allocUnsafe(HEAD_BYTES);
       if (!this.#log.copy(head, 0, physicalOffset, head.length)) return undefined;
     }
-    return believedLength(head, physicalOffset);
+    return plausibleLength(head, physicalOffset);
   }
 
   #collect(
@@ -189,9 +185,8 @@ export class QueueReader {
   }
 
   /**
-   * The same of a queue whose records hold several messages each: the first one is that which holds `offset`, whole.
-   * Counts are of messages, so that an answer has no more of them than were asked for, or one record. A batch says
-   * nothing of the tags in it, so it passes every filter by tags: clients take it apart, and filter again.
+   * `#collect` for batch queues, starting with the whole record that holds `offset`. Limits count messages,
+   * but one record is always returned. Batches pass every tag filter; clients unpack and filter them.
    */
   #collectBatches(
     queue: BatchConsumeQueue,
@@ -204,7 +199,7 @@ export class QueueReader {
     const picked = new Map<number, BatchUnit & Picked>();
     const logEnd = this.#log.writtenOffset;
     const units = queue.read(offset, wanted);
-    if (units.length === 0) return nothing("OFFSET_FOUND_NULL", queue.offsetBehind(offset, wanted), queue);
+    if (units.length === 0) return nothing("OFFSET_FOUND_NULL", queue.offsetAfter(offset, wanted), queue);
     let nextBeginOffset = offset;
     let messageCount = 0;
     let byteCount = 0;
@@ -215,7 +210,7 @@ export class QueueReader {
       const behind = baseOffset + unit.messageCount;
       if (!this.#isPossible(physicalOffset, size, logEnd)) this.#damage.ofEntry(queue, baseOffset);
       else if (filter !== undefined && unit.tagsCode !== 0 && !filter.matchesEntry(unit.tagsCode)) {
-        // passed over: unlike a batch, of which only clients know the tags
+        // Filtered out. Batches have tags code 0 and never get here.
       } else if (physicalOffset < this.#log.minOffset) sawRemoved = true;
       else {
         const isFull = !looksInside &&
@@ -259,7 +254,7 @@ export class QueueReader {
     });
   }
 
-  /** Whether an entry can be true. A long record has to say so itself, before room is made for it. */
+  /** Whether an entry is plausible. A large size is checked against the record before allocating. */
   #isPossible(physicalOffset: number, size: number, logEnd: number): boolean {
     if (size < FIXED_BYTES || physicalOffset < 0 || physicalOffset + size > logEnd) return false;
     return size <= SURELY_POSSIBLE_BYTES || physicalOffset < this.#log.minOffset ||
@@ -285,7 +280,7 @@ export class QueueReader {
   }
 }
 
-/** With the number of messages that the records found hold. */
+/** Sets `messageCount` to the number of messages inside the records. */
 function counted(result: GetResult, units: ReadonlyMap<number, BatchUnit>): GetResult {
   let messageCount = 0;
   for (const bytes of result.records) {
@@ -297,7 +292,7 @@ function counted(result: GetResult, units: ReadonlyMap<number, BatchUnit>): GetR
   return { ...result, messageCount };
 }
 
-/** Of an entry whose extension can't be read nothing speaks against its message. */
+/** An entry with an unreadable extension matches. */
 function matches(filter: MessageFilter, queue: ConsumeQueue, tagsCode: number): boolean {
   if (extensionOffset(tagsCode) === undefined) return filter.matchesEntry(tagsCode);
   const extension = queue.extensionAt(tagsCode);

@@ -1,29 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Buffers that messages are read into, used again by later reads. Those who read a backlog ask for some kilobytes
- * thousands of times a second: were each a new buffer, garbage would be collected many times a second, and every
- * sender waits meanwhile.
+ * Pool of read buffers. Backlog consumers read a few kilobytes thousands of times a second; allocating each
+ * time would cause frequent garbage collection, which stalls producers.
  */
 import { Buffer } from "node:buffer";
 
 /** Longer responses are sent without a copy, so their buffers cannot be reused soon. */
 export const MAX_POOLED_BYTES = 32 << 10;
 const MIN_BYTES = 1 << 10;
-/** Of each size that wait. */
+/** Free buffers kept per size. */
 const MAX_WAITING = 32;
 
 export class ReadBuffers {
-  /** By the size's power of two. */
+  /** By size, a power of two. */
   readonly #waiting = new Map<number, Buffer[]>();
 
-  /** A buffer of at least so many bytes, which may hold anything. */
+  /** An uninitialized buffer of at least `bytes`. */
   take(bytes: number): Buffer {
     if (bytes > MAX_POOLED_BYTES) return Buffer.allocUnsafeSlow(bytes);
     const size = Math.max(MIN_BYTES, 1 << (32 - Math.clz32(bytes - 1)));
     return this.#waiting.get(size)?.pop() ?? Buffer.allocUnsafeSlow(size);
   }
 
-  /** Takes a buffer back that came from here. Nobody may look into it any more. */
+  /** Returns a buffer from `take`, which must not be used afterwards. */
   giveBack(buffer: Buffer): void {
     const size = buffer.length;
     if (size > MAX_POOLED_BYTES) return;

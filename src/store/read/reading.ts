@@ -9,7 +9,7 @@ import type { DamageReport } from "./damage_report.ts";
 import { BLOCK_BYTES, type LogBlocks } from "./log_blocks.ts";
 import { MAX_POOLED_BYTES, type ReadBuffers } from "./read_buffers.ts";
 
-/** It costs as much to read a block as to read so many messages of it. */
+/** Reading a block costs as much as this many single reads. */
 const MIN_PER_BLOCK = 4;
 const NO_BYTES = Buffer.alloc(0);
 
@@ -29,7 +29,7 @@ export interface ReadingParts {
   damage: DamageReport;
 }
 
-/** Brings picked messages of a queue together in one buffer: from memory, or from files with as few reads as may be. */
+/** Gathers the picked messages into one buffer with as few reads as possible. */
 export class Reading {
   #parts: ReadingParts;
   #log: CommitLog;
@@ -41,7 +41,7 @@ export class Reading {
   #target: Buffer = NO_BYTES;
   #filled = 0;
   #count = 0;
-  /** Of the messages that are read together: how many, and their bytes. */
+  /** Count and size of the messages in the current read. */
   #runCount = 0;
   #runBytes = 0;
 
@@ -59,7 +59,7 @@ export class Reading {
     this.#nextBeginOffset = nextBeginOffset;
   }
 
-  /** @throws what the disk says, where it can't read the first message */
+  /** @throws I/O errors, only for the first message */
   run(): GetResult {
     const { shared } = this.#parts;
     const records = shared.find(this.#picked);
@@ -83,7 +83,7 @@ export class Reading {
         const source = this.#isDense && !isInTail ? this.#parts.blocks : this.#log;
         isThere = source.copy(this.#target, this.#filled, physicalOffset, this.#runBytes);
       } catch (error) {
-        if (!this.#mayBeBeside(error)) return this.#stoppedAt(index, error);
+        if (!this.#mayReadAlone(error)) return this.#stoppedAt(index, error);
         this.#beginRun(index, true);
         try {
           isThere = this.#log.copy(this.#target, this.#filled, physicalOffset, this.#runBytes);
@@ -97,7 +97,6 @@ export class Reading {
     return this.#result();
   }
 
-  /** The same, without blocking. */
   async runAsync(): Promise<GetResult> {
     this.#makeRoom();
     for (let index = 0; index < this.#picked.length;) {
@@ -110,10 +109,10 @@ export class Reading {
         const copied = isInTail
           ? this.#log.copy(this.#target, this.#filled, physicalOffset, this.#runBytes)
           : source.copyAsync(this.#target, this.#filled, physicalOffset, this.#runBytes);
-        // To wait for what is there costs more than to copy it.
+        // An unnecessary await costs more than the copy.
         isThere = typeof copied === "boolean" ? copied : await copied;
       } catch (error) {
-        if (!this.#mayBeBeside(error)) return this.#stoppedAt(index, error);
+        if (!this.#mayReadAlone(error)) return this.#stoppedAt(index, error);
         this.#beginRun(index, true);
         try {
           isThere = await this.#log.copyAsync(this.#target, this.#filled, physicalOffset, this.#runBytes);
@@ -148,12 +147,12 @@ export class Reading {
     this.#runCount = count;
   }
 
-  /** Whether what can't be read may lie beside the first message of a run: it is to keep nobody from that one. */
-  #mayBeBeside(error: unknown): boolean {
+  /** Whether the bad sector may lie outside the run's first message, which is then read alone. */
+  #mayReadAlone(error: unknown): boolean {
     return (this.#isDense || this.#runCount > 1) && isMediumError(error);
   }
 
-  /** Keeps the records of a run that are whole. What is in memory is as we made it. */
+  /** Keeps the valid records of a run. Records from memory need no checksum test. */
   #take(index: number, isThere: boolean, isInTail: boolean): void {
     let end = this.#filled + this.#runBytes;
     for (let count = 0; count < this.#runCount; count++) {
@@ -175,7 +174,7 @@ export class Reading {
     }
   }
 
-  /** The disk did not read: what was found before is an answer, and the next read begins here. */
+  /** After an I/O error, returns the messages found so far; the next read starts at `index`. */
   #stoppedAt(index: number, error: unknown): GetResult {
     if (this.#count === 0) throw error;
     this.#nextBeginOffset = this.#picked[index].queueOffset;
@@ -216,21 +215,19 @@ function isDense(picked: readonly Picked[]): boolean {
 
 const lastFrame = emptyFrame();
 
-/** Bytes behind the record may be anything. */
 function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: Picked): boolean {
   return bytes.readInt32BE(at) === size && typeof frameRecord(bytes, at, true, lastFrame) !== "string" &&
     lastFrame.physicalOffset === physicalOffset;
 }
 
 /**
- * The long messages that were read last, for as long as somebody needs their bytes: a message that a thousand consumers
- * wait for, each for itself, would else be in memory a thousand times until they have taken it.
+ * Shares the last large read while it is referenced, so a thousand consumers do not hold a thousand copies.
  */
 export class SharedRecords {
   #picked: readonly Picked[] = [];
   #records: WeakRef<Uint8Array> | undefined;
 
-  /** The records of exactly these messages; undefined where they have to be read. */
+  /** The records of exactly these messages; undefined if they have to be read. */
   find(picked: readonly Picked[]): Uint8Array | undefined {
     const known = this.#picked;
     if (known.length !== picked.length) return undefined;
@@ -240,7 +237,7 @@ export class SharedRecords {
     return this.#records?.deref();
   }
 
-  /** Remembers what was read, if it is worth it. All of `picked` must be in `records`, which never change any more. */
+  /** Caches a large result. `records` must hold all of `picked` and never change. */
   remember(picked: readonly Picked[], records: Uint8Array): void {
     if (records.length <= MAX_POOLED_BYTES) return;
     this.#picked = picked;

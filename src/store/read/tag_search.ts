@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Finds messages by their tags, in the entries of queues, which hold the hash of them. So nothing is written for it, and
- * messages are found whoever has stored them; Apache indexes the tags of each message instead. [RMQ 5.4 IndexService]
+ * Finds messages by the tag hash in their queue entries. This needs no extra writes and works on any store;
+ * Apache indexes tags instead. [RMQ 5.4 IndexService]
  */
 import { setImmediate } from "node:timers/promises";
 import type { Clock } from "../../base/clock.ts";
@@ -16,9 +16,9 @@ export interface QueueSpan {
   readonly end: number;
 }
 
-/** Entries looked at before others are served. */
+/** Entries scanned before yielding. */
 const CHUNK = 4096;
-/** A search that takes longer ends with what it has: whoever asks waits for some seconds only. */
+/** After this time a search returns a partial result, since clients wait only a few seconds. */
 const MAX_MS = 5000;
 
 /** Physical offsets of the newest messages whose tags have this hash, oldest first. Hashes may collide. */

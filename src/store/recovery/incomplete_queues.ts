@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Finds queues that are not whole, though it does not show in them. */
+/** Finds queues that look valid but are incomplete. */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { parseProperties } from "../../protocol/message/properties.ts";
@@ -16,7 +16,7 @@ import { MessageIllegalError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** The queues that were being built again when a process died, opened where they have lost all of their files. */
+/** The queues whose rebuild was interrupted, recreated if they have no files. */
 export function interruptedQueues(queues: QueueTable, note: RebuildNote): AnyQueue[] {
   if (note.isDamaged) return [...queues.all()];
   return note.queues.flatMap(({ topic, queueId, isBatched }) => {
@@ -24,18 +24,17 @@ export function interruptedQueues(queues: QueueTable, note: RebuildNote): AnyQue
       return queues.getOrCreate(topic, queueId, isBatched);
     } catch (error) {
       if (!(error instanceof MessageIllegalError)) throw error;
-      logger.error("a queue was to be built again that can't be: {reason}", { reason: error.message });
+      logger.error("cannot resume rebuilding a queue: {reason}", { reason: error.message });
       return [];
     }
   });
 }
 
 /**
- * Recovered queues that end before the place where a clean stop of ours has left them, though the messages between are
- * in the log: they were damaged when nobody had them, and the process died that might have found it out. Those of
- * topics that are gone are left out.
- * @param left the queues at that stop
- * @param log from `minOffset` to `trustedEnd`: what of the log had to be in the queues
+ * Queues that end before their state at the last clean shutdown, although the log has the messages. They were
+ * damaged offline, and the broker crashed before noticing. Deleted topics are skipped.
+ * @param left the states saved at that shutdown
+ * @param log the range of the log that must be in the queues
  */
 export function incompleteQueues(
   queues: QueueTable,
@@ -49,17 +48,14 @@ export function incompleteQueues(
       if (maxOffset === 0 || lastPhysicalEnd <= log.minOffset || lastPhysicalEnd > log.trustedEnd) continue;
       const queue = queues.get(topic, queueId);
       if (queue === undefined) {
-        if (queues.isOfTopic(topic)) lacking.push(queues.getOrCreate(topic, queueId));
-      } else if (queue.maxOffset < maxOffset && !isAnother(queue, state)) lacking.push(queue);
+        if (queues.hasTopic(topic)) lacking.push(queues.getOrCreate(topic, queueId));
+      } else if (queue.maxOffset < maxOffset && !isRecreated(queue, state)) lacking.push(queue);
     }
   }
   return lacking;
 }
 
-/**
- * Recovered queues of inner batches of which the last unit numbers its messages otherwise than the record itself: they
- * seem to end where they do not.
- */
+/** Batch queues whose last unit disagrees with its record, so that their end offset is wrong. */
 export function wronglyNumberedQueues(queues: Iterable<AnyQueue>, log: SegmentFiles): AnyQueue[] {
   return [...queues].filter((queue) => {
     const unit = queue.isBatched && !isLightQueue(queue.topic) ? queue.lastUnit : undefined;
@@ -73,8 +69,8 @@ export function wronglyNumberedQueues(queues: Iterable<AnyQueue>, log: SegmentFi
   });
 }
 
-/** Whether its topic was deleted and made again: all entries are of messages that came later. */
-function isAnother(queue: AnyQueue, { lastPhysicalEnd }: QueueState): boolean {
+/** Whether the topic was recreated: all entries are newer than the saved state. */
+function isRecreated(queue: AnyQueue, { lastPhysicalEnd }: QueueState): boolean {
   const first = queue.entry(queue.minOffset);
   return first !== undefined && first.physicalOffset >= lastPhysicalEnd;
 }

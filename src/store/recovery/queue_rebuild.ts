@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What takes a walk through the whole log: finding queues that end at a wrong place, and making queues again. */
+/** Recovery steps that scan the whole log: finding and rebuilding damaged queues. */
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { parseProperties } from "../../protocol/message/properties.ts";
@@ -21,12 +21,12 @@ export interface QueueRebuildOptions {
   queues: QueueTable;
   checkBodyCrc: boolean;
   delayLevelsMs: readonly number[];
-  /** Whether messages are in the light queues that they name. */
+  /** Whether light queues are enabled. */
   multiDispatch: boolean;
   monotonicMs: () => number;
 }
 
-/** Makes queues again that lack entries, or have wrong ones. They are durable on return. */
+/** Rebuilds queues from the log. Durable on return. */
 export function rebuildQueues(
   options: QueueRebuildOptions,
   incomplete: ReadonlySet<AnyQueue>,
@@ -38,7 +38,7 @@ export function rebuildQueues(
   for (const queue of incomplete) {
     byName.set(`${queue.queueId} ${queue.topic}`, queue);
     const { topic, queueId } = queue;
-    logger.warn("entries are missing in {topic}, queue {queueId}; it is built again from the log", {
+    logger.warn("entries are missing in {topic}, queue {queueId}; rebuilding it from the log", {
       topic,
       queueId,
     });
@@ -54,15 +54,14 @@ export function rebuildQueues(
     enqueue(queue, queuedRecord(frame, target, tagsCode, messageCount));
   });
   for (const [queue, last] of expired) if (queue.maxOffset === 0) enqueue(queue, last);
-  // The checkpoint says that entries of old messages are durable: nobody would look for them after a power cut.
+  // The checkpoint claims that these entries are durable, so crash recovery would not restore them.
   for (const queue of incomplete) queue.entries.syncNow();
   queues.removeMisplaced();
 }
 
 /**
- * Queues that do not end with the last message that the log has of them.
- * @param mayLackAll whether queues may have lost all of their files; otherwise one without files is of a topic that was
- * deleted and made again
+ * Queues that do not end with their last message in the log.
+ * @param mayLackAll whether a queue without files may have lost them, rather than having been recreated
  */
 export function queuesEndingElsewhere(
   options: QueueRebuildOptions,
@@ -72,16 +71,16 @@ export function queuesEndingElsewhere(
   const { queues } = options;
   const ends = new Map<AnyQueue, number>();
   eachTarget(options, endOffset, ({ topic, queueId }, { physicalOffset, totalBytes, sysFlag }) => {
-    const isLost = mayLackAll && (queues.isOfTopic(topic) || isLightQueue(topic));
+    const isLost = mayLackAll && (queues.hasTopic(topic) || isLightQueue(topic));
     const queue = isLost
       ? queues.ofRecord(topic, { queueId, physicalOffset, sysFlag })
       : queues.get(topic, queueId);
-    if (queue !== undefined && (isLost || !queue.isYoung)) ends.set(queue, physicalOffset + totalBytes);
+    if (queue !== undefined && (isLost || !queue.isBlank)) ends.set(queue, physicalOffset + totalBytes);
   });
   return [...ends].filter(([queue, end]) => queue.lastPhysicalEnd !== end).map(([queue]) => queue);
 }
 
-/** Walks the log up to `endOffset`, past what is damaged in it, and tells each queue that a record belongs to. */
+/** Scans up to `endOffset`, skipping damage, and calls `onTarget` for each queue of each record. */
 function eachTarget(
   options: QueueRebuildOptions,
   endOffset: number,
@@ -105,7 +104,7 @@ function eachTarget(
   scanPastDamage(log, { startOffset: log.minOffset, endOffset, checkBodyCrc, onProgress }, onRecord);
 }
 
-/** What stands for the last message of a queue, if it has expired: without later ones it alone tells the next number. */
+/** A placeholder for a queue's last message if it has expired; it preserves the next offset. */
 function lastExpired(queue: AnyQueue, minPhysicalOffset: number): QueuedRecord | undefined {
   const queueOffset = queue.maxOffset - 1;
   const last = queue.isBatched ? queue.lastUnit : queue.entry(queueOffset);
@@ -116,17 +115,17 @@ function lastExpired(queue: AnyQueue, minPhysicalOffset: number): QueuedRecord |
 
 const PROGRESS_INTERVAL_MS = 1000;
 
-/** Says how far a walk through the log has come, if it takes long. @returns what is to be told of the walk's offset */
+/** Returns a callback that logs the progress of a long scan. */
 export function walkProgress(
   log: SegmentFiles,
   startOffset: number,
   monotonicMs: () => number,
 ): (offset: number) => void {
-  let toldMs = monotonicMs();
+  let loggedMs = monotonicMs();
   return (offset) => {
     const nowMs = monotonicMs();
-    if (nowMs - toldMs < PROGRESS_INTERVAL_MS) return;
-    toldMs = nowMs;
+    if (nowMs - loggedMs < PROGRESS_INTERVAL_MS) return;
+    loggedMs = nowMs;
     logger.info("recovering: {done} of at most {total} MB of the log are checked", {
       done: Math.round((offset - startOffset) / 1e6),
       total: Math.round((log.endOffset - startOffset) / 1e6),

@@ -6,19 +6,15 @@ import type { QueueTable } from "../queues/queue_table.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** What queues have that end at the place. */
+/** Queue totals at the durable mark. */
 interface Found {
   readonly sure: QueueTotals;
-  /**
-   * Of queues without a message before the place, but with numbers: either all of it has expired, or there was nothing,
-   * and the first message came later.
-   */
+  /** Queues with only fillers before the mark: either fully expired, or first used after the mark. */
   readonly doubtful: QueueTotals;
 }
 
 /**
- * Finds out whether queues have lost entries that no walk after a crash meets: up to the place where everything was
- * durable, they must have what they had there.
+ * Detects lost entries that crash recovery does not replay, by comparing queue totals at the durable mark.
  */
 export class QueueTotalsCheck {
   readonly #queues: QueueTable;
@@ -26,34 +22,31 @@ export class QueueTotalsCheck {
   readonly #endOffset: number;
   #found: Found | undefined;
 
-  /**
-   * @param wanted what they had
-   * @param endOffset of the place: where its last message ends
-   */
+  /** `wanted` are the mark's totals, and `endOffset` is the end of its last message. */
   constructor(queues: QueueTable, wanted: QueueTotals, endOffset: number) {
     this.#queues = queues;
     this.#wanted = wanted;
     this.#endOffset = endOffset;
   }
 
-  /** To be asked when all queues have been cut back to the place. */
+  /** Call after truncating all queues to the mark. */
   areWholeNow(): boolean {
     return isAsWanted(this.#wanted, foundIn(this.#queues.opened()));
   }
 
-  /** To be called before the record at `offset` is put into its queues, where these are filled from earlier on. */
+  /** Call before replaying each record, if the replay starts before the mark. */
   onWalked(offset: number): void {
     if (this.#found === undefined && offset >= this.#endOffset) this.#found = foundIn(this.#queues.opened());
   }
 
-  /** To be asked after that walk. Only the whole log tells which queues are wrong. */
+  /** Call after the replay. Finding the damaged queues takes a scan of the whole log. */
   areWhole(): boolean {
     const wanted = this.#wanted;
     const found = this.#found ??= foundIn(this.#queues.opened());
     if (isAsWanted(wanted, found)) return true;
     logger.error(
       "ConsumeQueues have lost or changed entries that were durable: they had {wanted} in {wantedQueues} queues, and " +
-        "have {found} in {foundQueues}. The whole log is walked to find out which",
+        "have {found} in {foundQueues}. Scanning the whole log to find the affected queues",
       {
         wanted: wanted.queueEnds,
         wantedQueues: wanted.queueCount,
@@ -64,7 +57,7 @@ export class QueueTotalsCheck {
     return false;
   }
 
-  /** Whether some may have lost all of their files. */
+  /** Whether some queues may have lost all their files. */
   get areFewer(): boolean {
     return this.#found !== undefined && this.#found.sure.queueCount < this.#wanted.queueCount;
   }
@@ -81,7 +74,7 @@ function foundIn(queues: Iterable<AnyQueue>): Found {
   return found;
 }
 
-/** Whether it is what the sure ones have, and any of the others. */
+/** True if the totals match, counting any subset of the doubtful queues. */
 function isAsWanted({ queueCount, queueEnds }: QueueTotals, { sure, doubtful }: Found): boolean {
   const count = queueCount - sure.queueCount;
   const ends = queueEnds - sure.queueEnds;

@@ -1,20 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Finds the end of the log after a start, and makes queues and index agree with it.
+ * Finds the end of the log at startup, and brings queues and index in line with it.
  *
- * After a clean stop the queues are complete: only the last log file is walked, and what its records lack in
- * a queue is added. After a crash only what the checkpoint covers was surely durable: the walk begins behind the
- * last message that was durable everywhere when the checkpoint was written, if we were the last to write it, and
- * otherwise at the last file that begins with such a message. Each queue is cut back to the entries that point
- * before that place, and built again from there. Behind the end the log is made to read as zeros.
- * [RMQ CommitLog.recoverNormally, recoverAbnormally]
+ * After a clean shutdown, at most the last log file is scanned. After a crash, the scan starts at the durable
+ * mark or, without a valid mark, at the last file that starts with a checkpointed message. Queues are
+ * truncated to that offset and replayed from there. The log is zeroed after its end. [RMQ
+ * CommitLog.recoverNormally, recoverAbnormally]
  *
- * The log ends at the first bytes that are no whole message, as Apache has it, with one exception: where the
- * checkpoint says that what follows had been flushed, and it is still there, the disk has been damaged, and
- * cutting the log would lose messages that were promised. Then the store does not open.
+ * As in Apache, the log ends at the first invalid record, with one exception: if flushed messages follow it,
+ * the disk is damaged and truncating would lose acknowledged messages. The store then refuses to open.
  *
- * Queue offsets and store times of a record are not grounds to end the log: clocks are set back, topics are
- * deleted and made again. A record whose queue offset can't be is left out of its queue, and reported.
+ * Queue offsets and store times never end the log, since clocks are set back and topics are recreated. A
+ * record with an invalid queue offset is logged and left out of its queue.
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
@@ -22,8 +19,8 @@ import { parseProperties, Property } from "../../protocol/message/properties.ts"
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import type { Checkpoint } from "../checkpoint/checkpoint.ts";
 import { type CleanStop, confirmCleanStop, confirmLog } from "../checkpoint/clean_stop.ts";
-import { type DurableMark, placeOf, settledRecordOf } from "../checkpoint/durable_mark.ts";
-import { beginsAnew, enqueue } from "../dispatch/enqueue.ts";
+import { type DurableMark, durableRecordOf, matchingMark } from "../checkpoint/durable_mark.ts";
+import { enqueue, restartsQueue } from "../dispatch/enqueue.ts";
 import { isLightQueue } from "../dispatch/light_queues.ts";
 import { queueTagsCode } from "../dispatch/queue_tags.ts";
 import {
@@ -37,8 +34,8 @@ import {
 import { CHECKPOINT_MARGIN_MS } from "../files/checkpoint_format.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
 import type { KeyIndex } from "../index/message_index.ts";
-import { recordAt, type ScanEnd, scanLog, scanPastDamage, wholeRecordBehind } from "../log/log_scan.ts";
-import { believedLength, HEAD_BYTES } from "../log/record_head.ts";
+import { nextValidRecord, recordAt, type ScanEnd, scanLog, scanPastDamage } from "../log/log_scan.ts";
+import { HEAD_BYTES, plausibleLength } from "../log/record_head.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
 import type { EntryCheck } from "../queues/queue_entry.ts";
@@ -52,42 +49,39 @@ import { QueueTotalsCheck } from "./queue_totals_check.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** A store time further in the future than this is not taken for a time. */
+/** Store times further in the future are ignored. */
 const MAX_AHEAD_MS = 24 * 3_600_000;
 
 export interface RecoveryOptions {
   log: SegmentFiles;
   queues: QueueTable;
   index: (KeyIndex & { readonly lastUpdatePhysicalOffset: number }) | undefined;
-  /** Whether the last process that had the store ended it properly. */
+  /** Whether the last shutdown was clean. */
   isClean: boolean;
   nowMs: number;
   checkBodyCrc: boolean;
-  /** Whether a record without a checksum over all of it is none. */
+  /** Whether a record without a whole-record checksum is invalid. */
   requireRecordCrc: boolean;
   delayLevelsMs: readonly number[];
-  /** Whether messages are in the light queues that they name. */
+  /** Whether light queues are enabled. */
   multiDispatch: boolean;
-  /** What the last process says of a clean stop. */
   cleanStop: CleanStop | undefined;
-  /** And what it left of the queues, if nothing seems to have changed them since. */
-  leftQueues: (queues: QueueTable, minPhysicalOffset: number) => Map<string, QueueStates> | undefined;
-  /** The same, whatever has happened since. */
+  /** The saved queue states, if the queues appear unchanged. */
+  savedQueues: (queues: QueueTable, minPhysicalOffset: number) => Map<string, QueueStates> | undefined;
+  /** The saved queue states, even if outdated. */
   statesAtStop: () => Map<string, QueueStates> | undefined;
-  /** Tells which queues a process has not finished, and is told what is built again here. */
   rebuildNote: RebuildNote;
   /** Called with a queue that is opened later. */
   onOpened: (queue: AnyQueue) => void;
-  /** What it says of the places up to which everything was durable. */
-  settledPlaces: readonly DurableMark[];
-  /** Called where queues are not as these say, and are right. */
-  forgetPlaces: () => void;
+  durableMarks: readonly DurableMark[];
+  /** Called when queues legitimately differ from the marks. */
+  forgetMarks: () => void;
   checkpoint: Checkpoint;
-  /** For how long it takes is told now and then. */
+  /** For progress logging. */
   monotonicMs: () => number;
-  /** Called before queues are built of which the checkpoint says that they are durable. */
+  /** Called before rebuilding queues that the checkpoint claims are durable. */
   onBehind: () => void;
-  /** From here on the log may be in the page cache only, though the system says that it is synced. */
+  /** The offset from which a failed sync may have left the log only in the page cache. */
   doubtfulFrom: number | undefined;
   /** Called when the log from an offset on could not be synced. */
   onDoubt: (fromOffset: number) => void;
@@ -96,16 +90,16 @@ export interface RecoveryOptions {
 export interface Recovered {
   /** End of the log. */
   endOffset: number;
-  /** Of the last message with a time that can be; 0 without any. */
+  /** The last plausible store time; 0 if none. */
   storeTimestampMs: number;
-  /** Where the last message begins; -1 without any. */
+  /** Where the last message begins; -1 if none. */
   lastRecordOffset: number;
 }
 
 /** @throws StoreCorruptError where going on would lose something that an operator can still save */
 export function recover(options: RecoveryOptions): Recovered {
   const { log, queues, isClean, checkBodyCrc, requireRecordCrc } = options;
-  const asLeft = stopAsLeft(options);
+  const asLeft = tryFastStart(options);
   if (asLeft !== undefined) return asLeft;
   queues.load();
   if (log.isEmpty) return recoverEmpty(options);
@@ -118,21 +112,21 @@ export function recover(options: RecoveryOptions): Recovered {
   }
   const known = isClean && incomplete.size === 0 ? knownStop(options) : undefined;
   if (known !== undefined) return known;
-  // Whoever has used the store may have deleted topics.
-  if (isClean) options.forgetPlaces();
+  // Another broker may have deleted topics.
+  if (isClean) options.forgetMarks();
   const { startOffset, before, wholeEnd, settled }: WalkStart = isClean
     ? { startOffset: cleanStart(log, knownEnd) }
     : crashStart(options, durableMs, isInLog);
   const trustedEnd = isClean ? log.endOffset : startOffset;
   for (const queue of damagedQueues(options, trustedEnd, wholeEnd !== undefined)) incomplete.add(queue);
-  // Until they are durable: who came after a death would begin where the checkpoint says that queues were.
+  // Reset the checkpoint until the rebuilt queues are durable, or a crash would skip them.
   const areNew = isClean && knownEnd === 0;
   const isBehind = areNew || (wholeEnd === undefined && startOffset < lastDurableFile(log, durableMs));
   if (isBehind) options.onBehind();
   const redoFrom = isClean ? Math.max(startOffset, knownEnd) : startOffset;
   let storeTimestampMs = before?.storeTimestampMs ?? 0;
-  // Where queues are in doubt only they need the older files, which no other start looks at: damage there does not end
-  // the log, and is passed over as in `rebuildQueues`.
+  // If queues are suspect, older files are scanned only to rebuild them. Damage there does not end the log,
+  // and is skipped as in `rebuildQueues`.
   const { physicMsgTimestampMs, logicsMsgTimestampMs } = options.checkpoint.values;
   const areInDoubt = logicsMsgTimestampMs === 0;
   const logDurableMs = areInDoubt ? physicMsgTimestampMs - CHECKPOINT_MARGIN_MS : durableMs;
@@ -165,11 +159,11 @@ export function recover(options: RecoveryOptions): Recovered {
     }
   }
   if (incomplete.size > 0) options.rebuildNote.begin(incomplete);
-  // Of what the log has lost queues can't be made again: they would be taken for damaged each time. And where no place
-  // was believed, the next may be behind the same message, and queues of deleted topics be here again until then. Not
-  // earlier: the places tell of damage, to each start until the log is cut.
-  const isPlaceKnown = wholeEnd !== undefined || settled !== undefined;
-  if (incomplete.size > 0 || !areWhole || !isPlaceKnown) options.forgetPlaces();
+  // Erase marks that no longer match: entries lost with the log would look like damage at every start. Erase
+  // untrusted marks too: the next mark may name the same message while deleted topics' queues are back. This
+  // cannot happen earlier, because the marks must reveal damage until the log is truncated.
+  const isMarkKnown = wholeEnd !== undefined || settled !== undefined;
+  if (incomplete.size > 0 || !areWhole || !isMarkKnown) options.forgetMarks();
   if (incomplete.size > 0) {
     rebuildQueues(options, incomplete, end.endOffset);
     options.rebuildNote.end(incomplete);
@@ -181,7 +175,7 @@ export function recover(options: RecoveryOptions): Recovered {
   return { endOffset: end.endOffset, storeTimestampMs, lastRecordOffset: end.lastRecordOffset };
 }
 
-/** Recovered queues that are not what they should be before `trustedEnd`. */
+/** Recovered queues that are damaged before `trustedEnd`. */
 function damagedQueues(options: RecoveryOptions, trustedEnd: number, areWhole: boolean): AnyQueue[] {
   const { log, queues, cleanStop, checkpoint, statesAtStop } = options;
   const damaged = wronglyNumberedQueues(queues.opened(), log);
@@ -189,18 +183,18 @@ function damagedQueues(options: RecoveryOptions, trustedEnd: number, areWhole: b
   damaged.push(
     ...incompleteQueues(queues, statesAtStop() ?? new Map(), { minOffset: log.minOffset, trustedEnd }),
   );
-  // Where only queues are different from what was left, any of those may be of which the states say nothing.
+  // If only the queues changed, suspect all batch queues, which have no saved states.
   if (cleanStop !== undefined && confirmLog(cleanStop, log, checkpoint) !== undefined) {
     damaged.push(...[...queues.opened()].filter((queue) => queue.isBatched));
   }
   return damaged;
 }
 
-/** Nothing to look at where everything is as the last process left it, as far as that can be told without the queues. */
-function stopAsLeft(options: RecoveryOptions): Recovered | undefined {
-  const { log, queues, checkpoint, cleanStop, leftQueues, onOpened, rebuildNote } = options;
+/** Fast start: if the store appears unchanged since a clean shutdown, queues are opened lazily. */
+function tryFastStart(options: RecoveryOptions): Recovered | undefined {
+  const { log, queues, checkpoint, cleanStop, savedQueues, onOpened, rebuildNote } = options;
   if (cleanStop === undefined || log.isEmpty || !rebuildNote.isEmpty) return undefined;
-  const states = leftQueues(queues, log.minOffset);
+  const states = savedQueues(queues, log.minOffset);
   if (states === undefined || confirmLog(cleanStop, log, checkpoint) === undefined) return undefined;
   if (!queues.loadBatches(states)) return undefined;
   for (const queue of queues.opened()) queue.recover(cleanStop.logEnd, true, entryCheck(log, queue));
@@ -210,7 +204,7 @@ function stopAsLeft(options: RecoveryOptions): Recovered | undefined {
   const { logEnd, lastRecordOffset } = cleanStop;
   const { minPhysicalOffset } = cleanStop.queues!;
   for (const queue of queues.opened()) queue.correctMinOffset(log.minOffset);
-  queues.takeAsLeft({
+  queues.loadLazily({
     states,
     minPhysicalOffset,
     onOpened: (queue) => {
@@ -227,7 +221,7 @@ function sumOf(one: QueueTotals, other: QueueTotals): QueueTotals {
   return { queueCount: one.queueCount + other.queueCount, queueEnds: one.queueEnds + other.queueEnds };
 }
 
-/** Makes queues again that are not as they were left, while the store may be in use: none of them has been yet. */
+/** Rebuilds queues that differ from their saved state. The store may be live, but these queues are unused. */
 function repair(
   options: RecoveryOptions,
   different: readonly { queue: AnyQueue; left: QueueState }[],
@@ -240,23 +234,23 @@ function repair(
     const { maxOffset, lastPhysicalEnd } = queue;
     if (maxOffset !== left.maxOffset || lastPhysicalEnd !== left.lastPhysicalEnd) incomplete.add(queue);
   }
-  options.forgetPlaces();
+  options.forgetMarks();
   if (incomplete.size > 0) rebuildQueues(options, incomplete, logEnd);
   options.rebuildNote.end(different.map(({ queue }) => queue));
   for (const { queue, left } of different) {
     queue.correctMinOffset(log.minOffset);
-    // Consumers know the numbers, even if the log has none of the messages any more.
+    // Consumers still hold offsets, even if all the messages have expired.
     const gap = left.maxOffset - queue.nextOffset;
-    if (gap > 0 && (queue.isYoung || gap <= queue.maxGap)) queue.nextOffset = left.maxOffset;
+    if (gap > 0 && (queue.isBlank || gap <= queue.maxGap)) queue.nextOffset = left.maxOffset;
   }
 }
 
-/** Nothing to recover where everything is as the last process left it, and has told. */
+/** Skips the scan if the opened queues and the log match the clean shutdown. */
 function knownStop({ log, queues, checkpoint, cleanStop }: RecoveryOptions): Recovered | undefined {
   if (cleanStop === undefined) return undefined;
   const storeTimestampMs = confirmCleanStop(cleanStop, log, queues.totals(), checkpoint);
   if (storeTimestampMs === undefined) {
-    logger.info("something else has used this store; its last log file is walked");
+    logger.info("another program has used this store; scanning its last log file");
     return undefined;
   }
   for (const queue of queues.all()) queue.correctMinOffset(log.minOffset);
@@ -270,14 +264,14 @@ function checkpointMs({ checkpoint }: RecoveryOptions): number {
   return Math.min(physicMsgTimestampMs, logicsMsgTimestampMs);
 }
 
-/** Makes that the log ends where it ends, and that it is on the disk. */
+/** Truncates the log at its end and syncs it. */
 function makeDurable(options: RecoveryOptions, startOffset: number, end: ScanEnd): void {
   const { log, isClean, doubtfulFrom = Infinity, onDoubt } = options;
   const from = isClean ? end.endOffset : Math.min(startOffset, Math.max(doubtfulFrom, log.minOffset));
   try {
     if (end.reason !== "END") log.cut(end.endOffset);
     if (!isClean) log.rewrite(Math.max(doubtfulFrom, log.minOffset), end.endOffset);
-    // A process that was killed may have left in the page cache what counts as flushed from now on.
+    // A killed process may have left unsynced data, which counts as flushed from now on.
     log.syncFrom(from);
   } catch (error) {
     onDoubt(from);
@@ -286,9 +280,8 @@ function makeDurable(options: RecoveryOptions, startOffset: number, end: ScanEnd
 }
 
 /**
- * Puts one record into queue and index, if it is not there yet. Queues that are `incomplete` will be built again in any
- * case; `lacking` gets others of which entries are missing.
- * @param queuesFrom where queues may begin to lack messages
+ * Replays one record into queues and index. Skips `incomplete` queues, which will be rebuilt anyway, and adds
+ * queues with gaps to `lacking`. @param queuesFrom the log offset up to which queues are complete
  */
 function redispatch(
   options: RecoveryOptions,
@@ -306,17 +299,17 @@ function redispatch(
       const { queueId } = target;
       const queue = options.queues.ofRecord(target.topic, { queueId, physicalOffset, sysFlag });
       if (queue === undefined || incomplete.has(queue)) continue;
-      // Its topic was made again: all that is in the queue comes from here on.
+      // The topic was recreated, so earlier gaps do not matter.
       if (target.queueOffset === 0) lacking.delete(queue);
       if (lacking.has(queue)) continue;
-      // A queue that has lost all of its files; who was making it again may have been killed. Or its topic is gone.
-      const isCutOff = queue.isYoung && target.queueOffset > 0 && queuesFrom > options.log.minOffset;
-      if (isCutOff && options.queues.isOfTopic(target.topic)) {
+      // The queue lost all its files, perhaps in an interrupted rebuild, or its topic was deleted.
+      const isCutOff = queue.isBlank && target.queueOffset > 0 && queuesFrom > options.log.minOffset;
+      if (isCutOff && options.queues.hasTopic(target.topic)) {
         lacking.add(queue);
         continue;
       }
       const messageCount = queue.isBatched ? innerMessageCount(properties) : 1;
-      if (beginsAnew(queue, { ...target, physicalOffset })) options.forgetPlaces();
+      if (restartsQueue(queue, { ...target, physicalOffset })) options.forgetMarks();
       enqueue(queue, queuedRecord(frame, target, tagsCode, messageCount), lacking);
     }
   }
@@ -326,10 +319,7 @@ function redispatch(
   }
 }
 
-/**
- * No log: fine for a new store, or where a power cut came before the first flush. Otherwise queues that hold
- * something point to a log that is elsewhere.
- */
+/** A missing log is normal in a new store or before the first flush. Otherwise queues must be empty. */
 function recoverEmpty(options: RecoveryOptions): Recovered {
   const { log, queues, isClean } = options;
   const wasNeverFlushed = !isClean && options.checkpoint.values.physicMsgTimestampMs === 0;
@@ -370,24 +360,21 @@ function entryCheck(log: SegmentFiles, queue: AnyQueue): EntryCheck {
   return ({ physicalOffset, size }) => {
     if (physicalOffset < log.minOffset) return undefined;
     const bytes = head.subarray(0, log.read(head, physicalOffset));
-    if (believedLength(bytes, physicalOffset) !== size) return false;
+    if (plausibleLength(bytes, physicalOffset) !== size) return false;
     return isLightQueue(queue.topic) || bytes.readInt32BE(12) === queue.queueId;
   };
 }
 
-/**
- * A log that ends before what the checkpoint knows to be durable, and goes on behind, is damaged in its middle.
- * @throws StoreCorruptError
- */
+/** @throws StoreCorruptError if flushed messages follow the apparent end of the log */
 function refuseDamage(options: RecoveryOptions, end: ScanEnd): void {
   const { log } = options;
-  // Of the log alone: queues may have to be made again.
+  // Use only the log's time; the queues' time may have been reset for a rebuild.
   const durableMs = options.checkpoint.values.physicMsgTimestampMs;
-  const settled = settledRecordOf(options.settledPlaces, options.checkpoint);
+  const settled = durableRecordOf(options.durableMarks, options.checkpoint);
   if (end.storeTimestampMs >= durableMs && settled < end.endOffset) return;
   const file = log.path(log.startOf(end.endOffset));
-  const next = wholeRecordBehind(log, end.endOffset);
-  // What a cut had left behind is older than what was stored since.
+  const next = nextValidRecord(log, end.endOffset);
+  // Leftovers of an earlier truncation are older than the last valid record.
   const isDurable = next !== undefined && next.storeTimestampMs >= end.storeTimestampMs &&
     next.storeTimestampMs <= durableMs;
   if (isDurable) {
@@ -395,7 +382,7 @@ function refuseDamage(options: RecoveryOptions, end: ScanEnd): void {
       file,
       `there is no whole message at offset ${end.endOffset} (${end.reason}), but messages that had been flushed ` +
         `follow from offset ${next.physicalOffset} on. The log was left as it is: if a slave or a backup has ` +
-        "this file, bring it back from there. To give up everything from that offset on, remove the file checkpoint",
+        "this file, restore it from there. To discard everything from that offset on, remove the file checkpoint",
     );
   }
   logger.error(
@@ -409,7 +396,7 @@ function refuseDamage(options: RecoveryOptions, end: ScanEnd): void {
   );
 }
 
-/** The last file that begins no later than the end of what the queues know; the first file where none does. */
+/** The last file that starts at or before `knownEnd`, or else the first file. */
 function cleanStart(log: SegmentFiles, knownEnd: number): number {
   for (let start = log.endOffset - log.fileBytes; start > log.minOffset; start -= log.fileBytes) {
     if (start <= knownEnd && recordAt(log, start) !== undefined) return start;
@@ -417,24 +404,24 @@ function cleanStart(log: SegmentFiles, knownEnd: number): number {
   return log.minOffset;
 }
 
-/** Where a walk begins, and the message that ends there, if it is known. */
+/** Where a scan begins, and the message that ends there, if it is known. */
 interface WalkStart {
   startOffset: number;
   before?: { physicalOffset: number; storeTimestampMs: number };
-  /** Up to here queues have everything, also where the walk begins earlier. */
+  /** Queues are complete up to here, even if the scan starts earlier. */
   wholeEnd?: number;
-  /** Of the place where everything was durable, if queues are not as they were there. */
+  /** Set if the queues do not match the durable mark. */
   settled?: QueueTotalsCheck | undefined;
 }
 
-/** Finds where everything was surely durable, and cuts the queues back to it. */
+/** Finds the offset up to which everything is durable, and truncates the queues to it. */
 function crashStart(
   options: RecoveryOptions,
   durableMs: number,
   isInLog: (queue: AnyQueue) => EntryCheck,
 ): WalkStart {
   const { log, queues, index } = options;
-  const found = placeOf(options.settledPlaces, log, options.checkpoint);
+  const found = matchingMark(options.durableMarks, log, options.checkpoint);
   let settled: QueueTotalsCheck | undefined;
   if (found !== undefined) {
     const { place, endOffset, storeTimestampMs } = found;
@@ -446,26 +433,23 @@ function crashStart(
       const before = { physicalOffset: place.lastRecordOffset, storeTimestampMs };
       return { startOffset: endOffset, before, wholeEnd: endOffset };
     }
-    logger.info("{what} not as when the checkpoint was written; more of the log is walked", {
+    logger.info("{what} not as when the checkpoint was written; scanning more of the log", {
       what: areQueuesSame ? "the index is" : "queues are",
     });
     if (areQueuesSame) {
       return { startOffset: lastDurableFile(log, durableMs, endOffset), wholeEnd: endOffset };
     }
   }
-  // Without files of any queue all of them are to be made again, also those of which no message came late. Some may be
-  // here all the same: those that were being built again when a process died.
-  const hasFiles = [...queues.opened()].some((queue) => queue.isBatched || !queue.isYoung);
+  // If no queue has files, replay the whole log to restore idle queues too. The table may still hold empty
+  // queues from an interrupted rebuild.
+  const hasFiles = [...queues.opened()].some((queue) => queue.isBatched || !queue.isBlank);
   const areGone = found === undefined && !hasFiles;
   const startOffset = areGone ? log.minOffset : lastDurableFile(log, durableMs, found?.endOffset);
   recoverQueues(queues, startOffset, false, isInLog);
   return { startOffset, settled };
 }
 
-/**
- * The last file that begins with a message which is surely durable everywhere; the first file where none does.
- * @param end of what may be
- */
+/** The last file before `end` that starts with a checkpointed message, or else the first file. */
 function lastDurableFile(log: SegmentFiles, durableMs: number, end = log.endOffset): number {
   for (let start = log.startOf(end - 1); start > log.minOffset; start -= log.fileBytes) {
     const first = recordAt(log, start);
@@ -476,7 +460,7 @@ function lastDurableFile(log: SegmentFiles, durableMs: number, end = log.endOffs
   return log.minOffset;
 }
 
-/** Whoever had the store since a clean stop of ours can only have made the log longer. */
+/** After a clean shutdown the log can only have grown. */
 function reportLoss({ log, cleanStop }: RecoveryOptions, { endOffset }: ScanEnd): void {
   if (cleanStop === undefined || endOffset >= cleanStop.logEnd) return;
   logger.error(

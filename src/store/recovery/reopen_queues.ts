@@ -18,8 +18,7 @@ export interface Reopening {
 }
 
 /**
- * Makes a topic's queues again, durably, as the kind that its configuration says, if they are of the other kind.
- * @throws what the disk says; the queues stay as they were
+ * Durably rebuilds a topic's queues if they are of the wrong kind. @throws I/O errors; nothing changes then
  */
 export function reopenQueues(topic: string, { queues, dispatcher, derived, lookup }: Reopening): void {
   const reopened = queues.reopen(topic);
@@ -40,7 +39,7 @@ export function reopenQueues(topic: string, { queues, dispatcher, derived, looku
   queues.removeMisplaced();
 }
 
-/** Puts into an empty queue what is in another one of the other kind, as the records themselves tell it. */
+/** Copies a queue into an empty one of the other kind, using the records in the log. */
 function refill(
   from: AnyQueue,
   to: AnyQueue,

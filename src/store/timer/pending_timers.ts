@@ -1,16 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Messages that wait for a moment, on the disk: wheel, timer log and their checkpoint, in Apache's formats.
+ * Pending timed messages on disk: wheel, timer log and checkpoint, in Apache's formats.
  *
- * All of it is derived from the CommitLog: where the files don't fit together (a lost file, another precision,
- * damage) they are emptied, and made again of the messages in the timer topic. What always holds:
+ * All of it is derived from the CommitLog. Inconsistent files (missing, damaged, or of another precision) are
+ * rebuilt from the timer topic. Invariants:
  *
- * 1. The checkpoint tells nothing that is not durable. A flush makes durable in this order: the CommitLog (so
- *    that no unit points to a message which a power cut takes, and copies of delivered messages are there), the
- *    timer log, the wheel, the checkpoint.
- * 2. Behind the checkpoint the timer log is read at the start, and the wheel is told what it says. A unit whose
- *    message is not in the CommitLog ends it.
- * 3. Messages from the checkpoint's queue offset on are looked at again; `isKnown` tells which have a unit.
+ * 1. The checkpoint covers only durable data. A flush syncs the CommitLog (the timed messages and their
+ * delivered copies), then the timer log, the wheel and the checkpoint.
+ * 2. At startup the timer log after the checkpoint is replayed into the wheel, up to the first unit whose
+ * message is not in the CommitLog.
+ * 3. Messages from the checkpoint's queue offset on are processed again; `isKnown` detects duplicates.
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
@@ -23,11 +22,11 @@ import { isEmptied, type Slot, TimerWheel } from "./timer_wheel.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** No message was stored before; a slot that says so was written at another precision. */
+/** An earlier slot time means that the wheel was written at another precision. */
 const EARLIEST_MS = Date.UTC(2014, 0);
-/** Slots in memory that ask for a flush before its time. */
+/** Dirty slots that trigger an early flush. */
 const MAX_DIRTY_SLOTS = 50_000;
-/** So much of the timer log is compared with the wheel at each start; of a longer one, what the checkpoint does not cover. */
+/** A timer log up to this size is replayed in full at startup; a longer one only after the checkpoint. */
 const MAX_COMPARED_BYTES = 4 << 20;
 const SNAPSHOT = /^timerwheel\.[0-9]+$/;
 
@@ -41,11 +40,10 @@ export interface PendingTimersOptions {
   endOffset: number;
   /** Makes durable what was appended to the CommitLog before. */
   flushCommitLog: () => Promise<void>;
-  /** Of the wheel, for tests. */
+  /** Wheel size, for tests. */
   slotCount?: number;
 }
 
-/** A message on its way into a slot. */
 export interface TimerPut extends Omit<TimerUnit, "previousPosition"> {}
 
 export class PendingTimers {
@@ -61,16 +59,16 @@ export class PendingTimers {
   /** Sum over the slots that are not delivered. */
   #count = 0;
   #countsByTopic: Map<number, number> | undefined;
-  /** Units of a former life, behind its checkpoint, that `isKnown` has not passed, and the first moment that counts. */
+  /** Cursor of `isKnown` over the previous run's units after its checkpoint, and the earliest valid time. */
   #known = { position: 0, end: 0, fromMs: 0 };
-  /** End of the timer log when `#queueOffset` was said: what is put behind it may be looked at again. */
+  /** End of the timer log when `#queueOffset` was set; later messages may be processed again. */
   #passedPosition = 0;
   #isDirty = false;
   #flushing: Promise<void> | undefined;
   #deleting: Promise<void> | undefined;
   #syncFailure: unknown;
 
-  /** Reads what there is, or begins anew. @throws what the disk says */
+  /** Opens the files, or starts empty. @throws I/O errors */
   static open(options: PendingTimersOptions): PendingTimers {
     const path = join(options.storeDirectory, "config", "timercheck");
     const checkpoint = TimerCheckpoint.open(path, options.files);
@@ -88,7 +86,7 @@ export class PendingTimers {
     this.#checkpoint = checkpoint;
     const { readTimeMs, queueOffset, masterQueueOffset, dataVersion } = checkpoint.values;
     const nowMs = options.nowMs();
-    // Of a time to come, for the clock is behind, it tells what was delivered, unless it is damaged.
+    // A future read time is valid if the clock was set back, but not beyond the checkpoint's own timestamp.
     this.#masterReadTimeMs = Math.min(readTimeMs, Math.max(nowMs, dataVersion.timestampMs));
     this.#readTimeMs = this.#momentOf(Math.min(this.#masterReadTimeMs, nowMs));
     this.#queueOffset = Math.min(queueOffset, masterQueueOffset);
@@ -102,23 +100,22 @@ export class PendingTimers {
     } else {
       files.log?.closeFiles();
       files.wheel?.close();
-      this.#beginAgain(problem);
+      this.#reset(problem);
     }
   }
 
-  /** Slots before this moment are delivered. */
+  /** Slots before this time are delivered. */
   get readTimeMs(): number {
     return this.#readTimeMs;
   }
 
-  /** Messages of the timer topic before this queue offset have been looked at. */
+  /** Messages of the timer topic before this offset have been processed. */
   get queueOffset(): number {
     return this.#queueOffset;
   }
 
   /**
-   * Messages before this one that were due before `masterReadTimeMs` were delivered by a former life, or by the
-   * master.
+   * Messages before this offset and due before `masterReadTimeMs` were delivered by the master or a past run.
    */
   get masterQueueOffset(): number {
     return this.#masterQueueOffset;
@@ -128,20 +125,17 @@ export class PendingTimers {
     return this.#masterReadTimeMs;
   }
 
-  /** Messages that wait. */
+  /** Pending messages. */
   get count(): number {
     return this.#count;
   }
 
-  /**
-   * Messages that waited at the start, by the hash of their topics; undefined where they were not counted, because there
-   * are many or they are to be put again.
-   */
+  /** Pending messages at startup by topic hash; undefined if there were too many, or during a rebuild. */
   get countsByTopic(): ReadonlyMap<number, number> | undefined {
     return this.#countsByTopic;
   }
 
-  /** Whether something was said that is not durable. */
+  /** Whether there are unflushed changes. */
   get isDirty(): boolean {
     return this.#isDirty;
   }
@@ -151,35 +145,33 @@ export class PendingTimers {
     return this.#wheel.dirtyCount >= MAX_DIRTY_SLOTS;
   }
 
-  /** The checkpoint as it is, for those who follow this broker. */
+  /** The current progress, for slaves. */
   get checkpoint(): TimerCheckpointValues {
     return {
       ...this.#checkpoint.values,
-      readTimeMs: this.#toldReadTimeMs,
+      readTimeMs: this.#savedReadTimeMs,
       queueOffset: this.#queueOffset,
       masterQueueOffset: this.#masterQueueOffset,
     };
   }
 
-  /** As long as messages of a former life are to be put, what was delivered by then is told apart by its time. */
-  get #toldReadTimeMs(): number {
+  /** While catching up, the old read time still marks which messages were delivered. */
+  get #savedReadTimeMs(): number {
     const isCatchingUp = this.#queueOffset < this.#masterQueueOffset;
     return isCatchingUp ? Math.min(this.#masterReadTimeMs, this.#readTimeMs) : this.#readTimeMs;
   }
 
-  /** Messages that wait for a moment. */
   countAt(timeMs: number): number {
     return this.#wheel.get(timeMs)?.count ?? 0;
   }
 
-  /** Messages that wait for the moments from one up to another. */
   countBetween(fromMs: number, beforeMs: number): number {
     return this.#count === 0 ? 0 : this.#wheel.countBetween(fromMs, beforeMs);
   }
 
   /**
-   * Puts a message into the slot of its moment. @throws what the disk says; then nothing was put
-   * @returns false while the slot holds messages of another moment that are not delivered
+   * Adds a message to its slot. @throws I/O errors; nothing is added then
+   * @returns false while the slot holds undelivered messages for another time
    */
   put(put: TimerPut): boolean {
     const { slotTimeMs } = put;
@@ -200,15 +192,14 @@ export class PendingTimers {
     return true;
   }
 
-  /** Hands what was put to the kernel. @throws what the disk says; then it is tried again with the next call */
+  /** Writes what was put. @throws I/O errors; the next call retries */
   write(): void {
     this.#log.write();
   }
 
   /**
-   * Whether the message at a physical offset has a unit from a former life. To be asked in the order of the
-   * messages, once for each. No unit counts that was put for a moment which the checkpoint says is over: the clock had been
-   * set back, and nobody knows whether it was delivered.
+   * Whether a previous run already added this message. Call once per message, in order. Units for times
+   * before the checkpoint do not count: the clock was set back, and they may not have been delivered.
    */
   isKnown(physicalOffset: number): boolean {
     const known = this.#known;
@@ -225,7 +216,7 @@ export class PendingTimers {
     return false;
   }
 
-  /** Says that the messages of the timer topic before `queueOffset` are put, or delivered and stored. */
+  /** Records that the messages before `queueOffset` are in the wheel, or delivered and stored. */
   passQueue(queueOffset: number): void {
     if (queueOffset === this.#queueOffset) return;
     this.#queueOffset = queueOffset;
@@ -234,10 +225,7 @@ export class PendingTimers {
     this.#isDirty = true;
   }
 
-  /**
-   * Brings the progress into what the timer topic has. It may have lost its end: then nothing is known of the
-   * messages that take the place of those.
-   */
+  /** Clamps the progress to the timer topic. If the topic lost its tail, the files are rebuilt. */
   fitQueue(minOffset: number, maxOffset: number): void {
     const within = (offset: number) => Math.max(minOffset, Math.min(offset, maxOffset));
     this.#masterQueueOffset = within(this.#masterQueueOffset);
@@ -245,15 +233,14 @@ export class PendingTimers {
       const problem = `the timer topic ends at ${maxOffset}, not at ${this.#queueOffset}`;
       this.#log.closeFiles();
       this.#wheel.close();
-      this.#beginAgain(problem);
+      this.#reset(problem);
     }
     this.#queueOffset = within(this.#queueOffset);
     if (this.#queueOffset < maxOffset) this.#makeRoom();
   }
 
   /**
-   * What nobody has looked at may be due in the time for which nothing waits: it gets slots, too, as long as half of
-   * the wheel is left for what is to come.
+   * Moves the read time back so that overdue unprocessed messages get slots, using at most half the wheel.
    */
   #makeRoom(): void {
     const halfMs = Math.floor(this.#wheel.slotCount / 2) * this.precisionMs;
@@ -262,7 +249,7 @@ export class PendingTimers {
     if (fromMs < this.#readTimeMs || this.nextSlot(fromMs) === undefined) this.#readTimeMs = fromMs;
   }
 
-  /** The first moment before `beforeMs` whose slot is not delivered. */
+  /** The first time before `beforeMs` whose slot is not delivered. */
   nextSlot(beforeMs: number): number | undefined {
     return this.#wheel.next(this.#readTimeMs, beforeMs);
   }
@@ -283,7 +270,7 @@ export class PendingTimers {
     return this.#log.minPosition;
   }
 
-  /** Says that all slots before a moment are delivered, and the copies stored. */
+  /** Records that all slots before `timeMs` are delivered and their copies stored. */
   passTime(timeMs: number): void {
     if (timeMs <= this.#readTimeMs) return;
     const slot = this.#wheel.get(this.#readTimeMs);
@@ -294,17 +281,14 @@ export class PendingTimers {
     this.#readTimeMs = timeMs;
   }
 
-  /**
-   * Says that the clock was set back: what is delivered for the time that comes again is not delivered twice.
-   * Not while a slot is being delivered.
-   */
+  /** Handles a clock that was set back, without delivering twice. Do not call during a slot's delivery. */
   turnBack(timeMs: number): void {
     this.#empty(this.#wheel, timeMs, this.#readTimeMs);
     this.#readTimeMs = Math.min(timeMs, this.#readTimeMs);
     this.#isDirty = true;
   }
 
-  /** Takes out what is delivered for moments that come again. @param endPosition slots with later units stay */
+  /** Empties delivered slots whose time will repeat. @param endPosition slots with later units stay */
   #empty(wheel: TimerWheel, fromMs: number, beforeMs: number, endPosition = Infinity): void {
     if (fromMs >= beforeMs) return;
     const delivered: number[] = [];
@@ -315,35 +299,33 @@ export class PendingTimers {
   }
 
   /**
-   * Makes wheel and timer log again, because they turned out to be damaged: `queueOffset` is 0 then, and all
-   * messages have to be put again that are due at `readTimeMs` or later. Not while a slot is being delivered.
-   * @param onBegun called before anybody else has a turn: who still said how far he had put them, `passQueue`, would have
-   * all of them left out
+   * Discards a damaged wheel and timer log. `queueOffset` becomes 0, and the caller adds again all messages
+   * due from `readTimeMs` on. Do not call during a slot's delivery.
+   * @param onBegun called synchronously after the reset, before a stale `passQueue` could skip messages
    */
   async rebuild(problem: string, onBegun: () => void): Promise<void> {
-    // New files may have the names of old ones; and while one of them is waited for, the other may begin again.
+    // New files may reuse old names. Loop, because one task may restart while the other is awaited.
     while (this.#flushing !== undefined || this.#deleting !== undefined) {
       await Promise.allSettled([this.#flushing, this.#deleting]);
     }
     this.#log.closeFiles();
     this.#wheel.close();
-    // Not simply `#readTimeMs`: messages of a former life may not have been put yet that were due before.
-    this.#masterReadTimeMs = this.#toldReadTimeMs;
-    this.#beginAgain(problem);
+    // Not `#readTimeMs`: overdue messages from a previous run may not have been added yet.
+    this.#masterReadTimeMs = this.#savedReadTimeMs;
+    this.#reset(problem);
     onBegun();
   }
 
   /**
-   * Makes everything durable that was said until now; one call at a time, others join it. Time that passed
-   * without messages is not worth a write.
-   * @throws what the disk says; after a failed sync nothing is durable any more until a restart
+   * Makes all changes durable; concurrent calls share one flush. Idle time alone causes no write.
+   * @throws I/O errors; after a failed sync, always until a restart
    */
   flush(): Promise<void> {
     if (!this.#isDirty) return this.#flushing ?? Promise.resolve();
     return this.#flushing ??= this.#flush().finally(() => this.#flushing = undefined);
   }
 
-  /** Makes everything durable, also that time has passed. */
+  /** Like `flush`, but also saves an advanced read time. */
   async flushAll(): Promise<void> {
     await this.#flushing?.catch(() => {});
     await this.#deleting?.catch(() => {});
@@ -352,13 +334,15 @@ export class PendingTimers {
     await this.flush();
   }
 
-  /** Deletes files of the timer log whose messages are gone; one call at a time, others join it. @throws what the disk says */
+  /**
+   * Deletes timer log files whose messages have expired. Concurrent calls share one run. @throws I/O errors
+   */
   deleteBefore(minPhysicalOffset: number): Promise<void> {
     return this.#deleting ??= this.#log.deleteBefore(minPhysicalOffset)
       .finally(() => this.#deleting = undefined);
   }
 
-  /** To be called after a last flush. */
+  /** Call after a last flush. */
   close(): void {
     this.#log.closeFiles();
     this.#wheel.close();
@@ -372,7 +356,7 @@ export class PendingTimers {
     const { nowMs, flushCommitLog } = this.#options;
     const { stateVersion, counter } = this.#checkpoint.values.dataVersion;
     const values: TimerCheckpointValues = {
-      readTimeMs: this.#toldReadTimeMs,
+      readTimeMs: this.#savedReadTimeMs,
       logFlushPosition: this.#passedPosition,
       queueOffset: this.#queueOffset,
       masterQueueOffset: this.#masterQueueOffset,
@@ -390,7 +374,7 @@ export class PendingTimers {
     }
   }
 
-  /** What could not be synced may look durable to the next try. */
+  /** A failed sync is final, because a retry may falsely succeed. */
   async #sync(sync: () => Promise<void>): Promise<void> {
     try {
       await sync();
@@ -411,7 +395,7 @@ export class PendingTimers {
     const isToBeMade = logFlushPosition === 0 && queueOffset === 0 && this.#masterQueueOffset > 0;
     const hasFiles = files.stat(join(storeDirectory, "timerwheel")) !== undefined ||
       files.list(join(storeDirectory, "timerlog")).length > 0;
-    // Of a former life whose log may have been another one, if this broker was a slave since.
+    // The files may refer to a different log if this broker has been a slave since.
     if (isToBeMade && hasFiles) return { problem: "the checkpoint does not know of these files" };
     if (files.list(storeDirectory).some((name) => SNAPSHOT.test(name))) {
       return { problem: "the wheel is in snapshots (timerWheelSnapshotFlush)" };
@@ -427,7 +411,7 @@ export class PendingTimers {
     }
   }
 
-  /** @returns why the files can't be believed */
+  /** @returns why the files cannot be trusted, or undefined */
   #recover({ log, wheel }: { log?: TimerLog | undefined; wheel?: TimerWheel }): string | undefined {
     const { logFlushPosition } = this.#checkpoint.values;
     if (log === undefined || wheel === undefined) return "files are missing";
@@ -439,7 +423,7 @@ export class PendingTimers {
     const deliveredMs = this.#momentOf(this.#masterReadTimeMs);
     const roundMs = this.#readTimeMs + wheel.slotCount * this.precisionMs;
     this.#empty(wheel, this.#readTimeMs, Math.min(roundMs, deliveredMs), logFlushPosition);
-    // With a clock that begins in 1970, slots between tell of another precision: they stay, to be found out.
+    // If the clock starts in 1970, keep the slots in between: they reveal a changed precision.
     this.#empty(wheel, Math.max(roundMs, EARLIEST_MS), deliveredMs, logFlushPosition);
     let from = -1;
     const counts = new Map<number, number>();
@@ -461,25 +445,25 @@ export class PendingTimers {
     return this.#countSlots(wheel, minPosition, end);
   }
 
-  /** Tells the wheel of a unit that it may not have heard of, or not durably. @returns whether the unit waits */
+  /** Applies a unit that the wheel may lack. @returns whether the unit is pending */
   #replay(wheel: TimerWheel, position: number, unit: TimerUnit, isCovered: boolean): boolean {
     const timeMs = this.#momentOf(unit.slotTimeMs);
     if (timeMs < (isCovered ? this.#momentOf(this.#masterReadTimeMs) : this.#readTimeMs)) return false;
     const slot = wheel.get(timeMs);
-    const isHeard = slot !== undefined && slot.lastPosition >= position;
-    const isThere = !isHeard || slot.firstPosition <= position;
-    if (isHeard && isCovered) return isThere;
-    const step = isHeard ? 0 : stepOf(unit);
+    const isApplied = slot !== undefined && slot.lastPosition >= position;
+    const isThere = !isApplied || slot.firstPosition <= position;
+    if (isApplied && isCovered) return isThere;
+    const step = isApplied ? 0 : stepOf(unit);
     wheel.put({
       timeMs,
       firstPosition: slot?.firstPosition ?? position,
-      lastPosition: isHeard ? slot.lastPosition : position,
+      lastPosition: isApplied ? slot.lastPosition : position,
       count: (slot?.count ?? 0) + step,
     });
     return isThere;
   }
 
-  /** Whether messages wait that were put while the clock was far ahead. */
+  /** Whether any pending message was added while the clock was far ahead. */
   get hasTooLate(): boolean {
     const latestMs = this.#latestMs(this.#wheel);
     let isFound = false;
@@ -487,10 +471,10 @@ export class PendingTimers {
     return isFound;
   }
 
-  /** What waits for later has the place of what is due a round of the wheel before, and holds up all behind that. */
+  /** A later slot would collide with one a full rotation earlier, and block the messages after it. */
   #latestMs(wheel: TimerWheel): number {
     const nowMs = this.#options.nowMs();
-    // A clock that nobody has set tells nothing; and at half the precision no slot would seem to be before 2058.
+    // With an unset clock, use 2058: slots written at half the precision all appear later than that.
     return nowMs < EARLIEST_MS ? 2 * EARLIEST_MS : nowMs + wheel.slotCount * this.precisionMs;
   }
 
@@ -515,21 +499,21 @@ export class PendingTimers {
         earliestMs = Math.min(earliestMs, timeMs);
       }
     });
-    // nothing waits for the time before
+    // Skip the time in which nothing is due.
     const quietMs = Math.min(earliestMs, this.#momentOf(this.#options.nowMs()));
     if (problem === undefined) this.#readTimeMs = Math.max(this.#readTimeMs, quietMs);
     return problem;
   }
 
-  /** From now on nothing is known of any unit, but still of what was delivered. */
-  #beginAgain(problem: string): void {
+  /** Discards all units but keeps the delivery progress. */
+  #reset(problem: string): void {
     this.#countsByTopic = undefined;
     this.#queueOffset = 0;
     this.#count = 0;
     this.#known = { position: 0, end: 0, fromMs: 0 };
     this.#passedPosition = 0;
     this.#isDirty = false;
-    // Before the files: should this be the last that is done, they still tell what they told.
+    // Write the checkpoint before removing the files, in case of a crash in between.
     this.#checkpoint.writeNow({
       ...this.#checkpoint.values,
       readTimeMs: this.#masterReadTimeMs,
@@ -542,10 +526,10 @@ export class PendingTimers {
     if (files.problem !== undefined) throw new StoreCorruptError(this.#options.storeDirectory, files.problem);
     this.#log = files.log!;
     this.#wheel = files.wheel!;
-    // what could not be synced is gone
+    // The files whose sync failed are gone.
     this.#syncFailure = undefined;
-    // Not before: as long as the disk refuses it, this is tried each second.
-    logger.warn("{problem}: wheel and timer log are made again of the CommitLog", { problem });
+    // Log only on success: failures are retried every second.
+    logger.warn("{problem}: rebuilding the timer wheel and timer log from the CommitLog", { problem });
   }
 
   #removeFiles(): void {
@@ -560,7 +544,7 @@ export class PendingTimers {
   }
 }
 
-/** What a unit adds to the number of messages that wait. */
+/** A unit's contribution to the pending count. */
 function stepOf({ magic }: { readonly magic: number }): number {
   return (magic & UnitMagic.DELETE) !== 0 ? -1 : 1;
 }

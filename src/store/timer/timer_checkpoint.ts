@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The file `config/timercheck`: how far timers have come, 4096 bytes of which 56 mean something. They lie within
- * one sector, so a power cut leaves the old or the new ones. [RMQ TimerCheckpoint]
+ * `config/timercheck` holds the progress of timed messages in the first 56 of 4096 bytes. They fit in one
+ * sector, so writes are atomic. [RMQ TimerCheckpoint]
  *
  * ```
  *  0 readTime 8 · 8 logFlushPosition 8 · 16 queueOffset 8 · 24 masterQueueOffset 8
@@ -20,13 +20,13 @@ const FILE_BYTES = 4096;
 const BYTES = 56;
 
 export interface TimerCheckpointValues {
-  /** Slots before this moment are delivered. */
+  /** Slots before this time are delivered. */
   readTimeMs: number;
   /** The timer log is durable up to here, and the wheel knows its units. */
   logFlushPosition: number;
   /** Messages of the timer topic before this queue offset are in the wheel, or delivered. */
   queueOffset: number;
-  /** The same of the one who delivers; ahead of `queueOffset` where the wheel has yet to be made again. */
+  /** The delivering broker's `queueOffset`; ahead of the local one until the wheel is rebuilt. */
   masterQueueOffset: number;
   dataVersion: { readonly stateVersion: number; readonly timestampMs: number; readonly counter: number };
 }
@@ -52,7 +52,7 @@ export class TimerCheckpoint {
     this.#values = this.#read();
   }
 
-  /** The file is made by the first `write`. Values that can't be are taken for none. */
+  /** The first `write` creates the file. Invalid content counts as empty. */
   static open(path: string, files: Files): TimerCheckpoint {
     return new TimerCheckpoint(path, files);
   }
@@ -68,7 +68,7 @@ export class TimerCheckpoint {
     this.#values = values;
   }
 
-  /** The same, blocking. */
+  /** Blocking `write`. */
   writeNow(values: TimerCheckpointValues): void {
     this.#put(values);
     this.#file!.syncNow();
@@ -104,7 +104,7 @@ export class TimerCheckpoint {
   }
 }
 
-/** As in the file, and as answered to GET_TIMER_CHECK_POINT. */
+/** The format of the file and of the GET_TIMER_CHECK_POINT response. */
 export function encodeTimerCheckpoint(values: TimerCheckpointValues): Buffer {
   const { dataVersion } = values;
   const bytes = Buffer.alloc(BYTES);

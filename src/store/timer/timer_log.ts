@@ -14,7 +14,7 @@ import { BLANK_BYTES, BLANK_MAGIC, readUnit, type TimerUnit, UNIT_BYTES, writeUn
 
 const MAX_OPEN_FILES = 16;
 const WRITE_BYTES = UNIT_BYTES * 1024;
-/** Units of a slot lie near each other where many came at a time, far apart otherwise: a page serves both. */
+/** Read size: a compromise between clustered and scattered units. */
 const PAGE_BYTES = 4096;
 
 export interface TimerLogOptions {
@@ -26,11 +26,10 @@ export interface TimerLogOptions {
 export class TimerLog {
   #segments: SegmentFiles;
   #open: OpenFiles;
-  /** Appended up to here. */
   #endPosition: number;
   #writtenPosition: number;
   #syncedPosition: number;
-  /** What is appended and not written: it lies in one file and begins at `#writtenPosition`. */
+  /** Unwritten units, within one file and starting at `#writtenPosition`. */
   #pending = Buffer.allocUnsafeSlow(WRITE_BYTES);
   #pendingBytes = 0;
   #page = Buffer.allocUnsafeSlow(PAGE_BYTES);
@@ -43,7 +42,7 @@ export class TimerLog {
     this.#endPosition = this.#writtenPosition = this.#syncedPosition = segments.minOffset;
   }
 
-  /** Finds the files; `recover` tells where they end. @throws StoreCorruptError for files that don't fit together */
+  /** Opens the files; `recover` finds their end. @throws StoreCorruptError if they are inconsistent */
   static open({ directory, fileBytes, files }: TimerLogOptions): TimerLog {
     if (fileBytes < UNIT_BYTES + BLANK_BYTES) {
       throw new StoreCorruptError(directory, `a file of ${fileBytes} bytes holds no unit`);
@@ -73,11 +72,9 @@ export class TimerLog {
   }
 
   /**
-   * Visits the units from a position on, which may be any one, up to the first bytes that are none; these are the
-   * log's end, and everything behind is made to read as zeros.
-   * @param durablePosition what lies behind is written once more, since a process that is gone may have failed to
-   * sync it
-   * @param visit false: the unit does not count, and the log ends before it
+   * Visits units from `fromPosition`, which need not be aligned, and truncates at the first invalid one.
+   * @param durablePosition later data is rewritten, since an earlier sync may have failed
+   * @param visit returns false to end the log before this unit
    */
   recover(
     fromPosition: number,
@@ -100,7 +97,7 @@ export class TimerLog {
     segments.cut(end);
   }
 
-  /** @returns its position. @throws what the disk says where the next file can't be made; nothing was appended */
+  /** @returns the unit's position @throws I/O errors; nothing is appended then */
   append(unit: TimerUnit): number {
     const position = this.#nextPosition();
     if (this.#pendingBytes + UNIT_BYTES > WRITE_BYTES) this.write();
@@ -116,7 +113,7 @@ export class TimerLog {
     return position;
   }
 
-  /** Hands what was appended to the kernel. @throws what the disk says; then it is tried again with the next call */
+  /** Writes what was appended. @throws I/O errors; the next call retries */
   write(): void {
     if (this.#pendingBytes === 0) return;
     this.#segments.write(this.#pending.subarray(0, this.#pendingBytes), this.#writtenPosition);
@@ -125,7 +122,7 @@ export class TimerLog {
     this.#pagePosition = -1;
   }
 
-  /** Makes durable what is written. On rejection nothing is known of it any more. */
+  /** Syncs the written units. After a failure their state is unknown. */
   async sync(): Promise<void> {
     const end = this.#writtenPosition;
     const segments = this.#segments;
@@ -135,7 +132,7 @@ export class TimerLog {
     if (end > this.#syncedPosition) this.#syncedPosition = end;
   }
 
-  /** The unit at a position; undefined where there is none (any more). @throws what the disk says */
+  /** The unit at a position; undefined if there is none (any more). @throws I/O errors */
   read(position: number): TimerUnit | undefined {
     this.write();
     if (position < this.minPosition || position + UNIT_BYTES > this.#writtenPosition) return undefined;
@@ -148,15 +145,11 @@ export class TimerLog {
     return readUnit(this.#page, at, position);
   }
 
-  /** Where the file behind that of a position begins. */
   nextFileStart(position: number): number {
     return this.#segments.startOf(position) + this.#segments.fileBytes;
   }
 
-  /**
-   * Deletes the first files as long as their last message lies before `minPhysicalOffset`, and so is gone; the
-   * last file stays. One call at a time. @throws what the disk says
-   */
+  /** Deletes files whose messages have expired, except the last. One call at a time. @throws I/O errors */
   async deleteBefore(minPhysicalOffset: number): Promise<void> {
     const segments = this.#segments;
     while (segments.fileCount > 1) {
@@ -171,7 +164,7 @@ export class TimerLog {
     this.#open.closeAll();
   }
 
-  /** Where the next unit goes: a blank must fit behind it, or it goes into the next file. */
+  /** Where the next unit goes: a blank must fit after it, or it goes into the next file. */
   #nextPosition(): number {
     const rest = this.#segments.bytesToFileEnd(this.#endPosition);
     return rest < UNIT_BYTES + BLANK_BYTES ? this.#endPosition + rest : this.#endPosition;
@@ -183,7 +176,7 @@ export class TimerLog {
     return fileStart + (count - 1) * UNIT_BYTES;
   }
 
-  /** The end of the file before `position`, where that is not filled by units. */
+  /** Writes the blank at the end of the file before `position`. */
   #fillFileBefore(position: number): void {
     const rest = position - this.#endPosition;
     if (rest < BLANK_BYTES) return;
@@ -193,7 +186,7 @@ export class TimerLog {
     this.#segments.write(blank, this.#endPosition);
   }
 
-  /** A place where a unit may begin, at or before `position`. */
+  /** The unit boundary at or before `position`. */
   #boundaryAt(position: number): number {
     const segments = this.#segments;
     if (segments.isEmpty || position <= segments.minOffset) return segments.minOffset;
@@ -226,7 +219,7 @@ export class TimerLog {
 
   #readPage(position: number): void {
     const segments = this.#segments;
-    // walks go backwards, so the page ends with the unit
+    // Chains are followed backwards, so the page ends with the unit.
     const start = Math.max(segments.startOf(position), position + UNIT_BYTES - PAGE_BYTES);
     const bytes = Math.min(PAGE_BYTES, this.#writtenPosition - start, segments.bytesToFileEnd(start));
     this.#pagePosition = -1;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * One entry of the timer log, 52 bytes, big-endian: a message that waits, and the one before it in its slot.
+ * A timer log entry, 52 bytes, big-endian: a pending message and a link to the previous unit of its slot.
  * [RMQ TimerLog, TimerMessageStore.doEnqueue]
  *
  * ```
@@ -16,13 +16,13 @@ export const UNIT_BYTES = 52;
 /** Bits of `magic`. */
 export const UnitMagic = {
   DEFAULT: 1,
-  /** Its message is not due yet at the slot's time: it goes round again. */
+  /** The message is not due at the slot's time, and is rescheduled. */
   ROLL: 2,
-  /** Its message takes back another one of the slot. */
+  /** The message cancels another message in the slot. */
   DELETE: 4,
 } as const;
 
-/** Fills the end of a file that the next unit does not fit into: rest of the file 4, zeros 8, this 4. */
+/** End-of-file blank: remaining bytes 4 · zeros 8 · this magic 4. */
 export const BLANK_MAGIC = 0xcbd43194 | 0;
 export const BLANK_BYTES = 16;
 
@@ -32,9 +32,8 @@ export interface TimerUnit {
   magic: number;
   /** When it was put into the slot. */
   writeTimeMs: number;
-  /** The slot's time. */
   slotTimeMs: number;
-  /** Of the message in the CommitLog. */
+  /** The message's offset in the CommitLog. */
   physicalOffset: number;
   messageBytes: number;
   topicHash: number;
@@ -52,7 +51,7 @@ export function writeUnit(target: Buffer, at: number, unit: TimerUnit): void {
   writeLong(target, 0, at + 44);
 }
 
-/** @param position of the unit in the timer log. @returns undefined where the bytes are no unit */
+/** Undefined if the bytes are invalid. @param position the unit's position in the timer log */
 export function readUnit(source: Buffer, at: number, position: number): TimerUnit | undefined {
   const magic = source.readInt32BE(at + 12);
   if (source.readInt32BE(at) !== UNIT_BYTES || magic < 0 || magic > 15) return undefined;

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The file `timerwheel`: for each moment of the next two weeks (at a precision of one second) where the last unit
- * of its slot lies in the timer log. 1,209,600 slots of 32 bytes; a moment's slot is its number modulo that, and
- * the slot is its own only if it says so. [RMQ TimerWheel, Slot]
+ * The `timerwheel` file maps each tick to its units in the timer log. It has 1,209,600 slots of 32 bytes, two
+ * weeks at a precision of one second. Ticks wrap around, so each slot stores its time. [RMQ TimerWheel, Slot]
  *
  * ```
  * time / precision 8 · firstPosition 8 · lastPosition 8 · count 4 · magic 4 (0)
@@ -19,22 +18,22 @@ import { StoreCorruptError } from "../types.ts";
 import { UNIT_BYTES } from "./timer_unit.ts";
 
 const SLOT_BYTES = 32;
-/** Twice the seconds of seven days, as Apache has it at every precision. */
+/** Apache uses this count at every precision. */
 export const WHEEL_SLOTS = 2 * 7 * 86_400;
 const BLOCK_SLOTS = 2048;
 const ZEROS = Buffer.alloc(SLOT_BYTES * BLOCK_SLOTS);
-/** Others have their turn after so many writes: slots that lie apart take one each. */
+/** Writes between yields; scattered slots take one write each. */
 const WRITES_PER_TURN = 128;
 
 export interface Slot {
   timeMs: number;
   firstPosition: number;
   lastPosition: number;
-  /** Messages that wait, less those that are taken back. */
+  /** Pending messages minus cancellations. */
   count: number;
 }
 
-/** Whether what was in a slot was taken out, and nothing was put into it since. Damage hardly ever looks so. */
+/** Whether `empty` was the last change to the slot. Damage is unlikely to produce this pattern. */
 export function isEmptied({ firstPosition, lastPosition, count }: Slot): boolean {
   return count === 0 && firstPosition === lastPosition + UNIT_BYTES;
 }
@@ -67,7 +66,7 @@ export class TimerWheel {
     this.#files = options.files;
   }
 
-  /** The file is made by the first flush. @throws StoreCorruptError for a file of another size */
+  /** The file is created by the first flush. @throws StoreCorruptError for a file of another size */
   static open(options: TimerWheelOptions): TimerWheel {
     const wheel = new TimerWheel(options);
     wheel.#open();
@@ -83,13 +82,13 @@ export class TimerWheel {
     return this.#file !== undefined;
   }
 
-  /** The slot of a moment; undefined where nothing was put into it. @throws what the disk says */
+  /** The slot of a time; undefined if nothing was put into it. @throws I/O errors */
   get(timeMs: number): Slot | undefined {
     const slot = this.#at(this.#indexOf(timeMs));
     return slot?.timeMs === timeMs ? slot : undefined;
   }
 
-  /** What is where the slot of a moment belongs: it may be that of another one. */
+  /** The slot at this time's index, which may belong to another rotation. */
   occupant(timeMs: number): Slot | undefined {
     return this.#at(this.#indexOf(timeMs));
   }
@@ -98,14 +97,14 @@ export class TimerWheel {
     this.#dirty.set(this.#indexOf(slot.timeMs), slot);
   }
 
-  /** Takes what is in the slot of a moment out of it. The slot stays, and tells that its units have been there. */
+  /** Empties a slot but keeps its last position, so that replay does not add its units again. */
   empty(timeMs: number): void {
     const slot = this.get(timeMs);
     if (slot === undefined) return;
     this.put({ ...slot, firstPosition: slot.lastPosition + UNIT_BYTES, count: 0 });
   }
 
-  /** The first moment from `fromMs` on, and before `beforeMs`, that has a slot. */
+  /** The first time from `fromMs` on, and before `beforeMs`, that has a slot. */
   next(fromMs: number, beforeMs: number): number | undefined {
     if (beforeMs - fromMs > this.slotCount * this.precisionMs) return this.#earliest(fromMs, beforeMs);
     for (let timeMs = fromMs; timeMs < beforeMs;) {
@@ -122,7 +121,7 @@ export class TimerWheel {
     return undefined;
   }
 
-  /** The same, for more moments than there are slots. */
+  /** `next` for a range longer than one rotation. */
   #earliest(fromMs: number, beforeMs: number): number | undefined {
     let earliestMs = Infinity;
     this.scan(({ timeMs }) => {
@@ -148,7 +147,7 @@ export class TimerWheel {
     return sum;
   }
 
-  /** Visits every slot that was ever used and not used again. */
+  /** Visits every used slot. */
   scan(visit: (slot: Slot) => void): void {
     for (let index = 0; index < this.slotCount; index += BLOCK_SLOTS) {
       this.#scanFile(index, Math.min(BLOCK_SLOTS, this.slotCount - index), visit);
@@ -156,10 +155,7 @@ export class TimerWheel {
     this.#scanChanged(visit);
   }
 
-  /**
-   * Visits so many slots of the file, up to a block, that have not changed since.
-   * @param fromMs those of moments before are left out, which most are where a wheel has gone round
-   */
+  /** Visits the unchanged slots among `count` (at most one block), skipping times before `fromMs`. */
   #scanFile(index: number, count: number, visit: (slot: Slot) => void, fromMs = -Infinity): void {
     if (this.#file === undefined) return;
     const bytes = this.#read(this.#scanned.subarray(0, count * SLOT_BYTES), index);
@@ -178,14 +174,14 @@ export class TimerWheel {
     for (const slot of this.#dirty.values()) if (slot.timeMs > 0) visit(slot);
   }
 
-  /** What has changed until now goes to the disk with the next `flush`; what changes from now on with a later one. */
+  /** Snapshots the dirty slots for the next `flush`. */
   beginFlush(): void {
     if (this.#flushing.size === 0) this.#flushing = this.#dirty;
     else for (const [index, slot] of this.#dirty) this.#flushing.set(index, slot);
     this.#dirty = new Map();
   }
 
-  /** Writes and syncs what `beginFlush` has set apart; where this throws, a later call does it. */
+  /** Writes and syncs the `beginFlush` snapshot. After a failure, the next call retries. */
   async flush(): Promise<void> {
     if (this.#flushing.size === 0) return;
     if (this.#file === undefined) this.#create();
@@ -222,7 +218,7 @@ export class TimerWheel {
   }
 
   #create(): void {
-    // a name without content: its file never got its size
+    // A crash may have left an empty file.
     this.#files.remove(this.#path);
     this.#file = this.#files.create(this.#path, this.slotCount * SLOT_BYTES);
     this.#files.syncDirectory(dirname(this.#path));

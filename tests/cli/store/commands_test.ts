@@ -125,8 +125,8 @@ test("rmq store tells what it does, and each command its options", async () => {
 
 test("what can't be understood is a sentence that points to the help", async () => {
   const complaints: [string[], RegExp][] = [
-    [[], /^rmq store: say what to do: info, dump, verify\./],
-    [["look"], /^rmq store: look is nothing that it does; it does info, dump, verify\./],
+    [[], /^rmq store: missing command; expected one of: info, dump, verify\./],
+    [["look"], /^rmq store: unknown command "look"; expected one of: info, dump, verify\./],
     [["info"], /^rmq store info: the directory of the store is missing\./],
     [["info", store, "more"], /^rmq store info: more is not expected here\./],
     [["dump", store, "--limit", "many"], /^rmq store dump: --limit takes a whole number, not many\./],
@@ -135,7 +135,7 @@ test("what can't be understood is a sentence that points to the help", async () 
       /^rmq store dump: --from takes an offset or a time, not yesterday\./,
     ],
     [["dump", store, "--group", "None"], /consumerOffset\.json has no offsets for the group None\.$/m],
-    [["verify", store, "--all"], /^rmq store verify: --all and --configFile go with --repair\./],
+    [["verify", store, "--all"], /^rmq store verify: --all and --configFile require --repair\./],
   ];
   for (const [args, pattern] of complaints) {
     const { status, out, err } = await tool(...args);
@@ -156,7 +156,7 @@ test("a directory that holds no store is not taken for an empty one", async () =
   rmSync(join(store, "commitlog"), { recursive: true });
   assert.match(
     (await tool("verify", store)).err,
-    /there is no log in .*commitlog\. .*tell it with --commitlog\.\n$/,
+    /there is no log in .*commitlog\. .*pass it with --commitlog\.\n$/,
   );
 });
 
@@ -362,7 +362,7 @@ test("dump goes on behind what it can't read, tells of it, and says so by its st
   assert.equal(linesOf(outcome).length, 299);
   assert.match(
     outcome.err,
-    new RegExp(`^rmq store dump: .*: at ${physicalOffset} of the log ${places[20].size} bytes hold no `),
+    new RegExp(`^rmq store dump: .*: at log offset ${physicalOffset}: ${places[20].size} bytes hold no `),
   );
 });
 
@@ -412,11 +412,11 @@ test("verify tells what is wrong, where, what it means and what to do, and its s
     out.includes(`
 WRONG  consumequeue/TopicA/1/00000000000000001000, byte 200
        entry 60 points to 99 of the log; its message is at ${wrong.physicalOffset}
-       It means: Consumers of this queue get nothing, or something else, at this place.
+       Impact: Consumers receive no message, or the wrong message, at this offset.
 `),
     out,
   );
-  assert.match(out, /^ {7}To do: Stop the broker.*`rmq store verify .* --repair`/m);
+  assert.match(out, /^ {7}Action: Stop the broker.*`rmq store verify .* --repair`/m);
   assert.match(out, /^1 thing is wrong\.$/m);
   assert.ok(out.split("\n").every((line) => line.length <= 115 || line.includes(store)));
   const json = JSON.parse((await tool("verify", store, "--json")).out);
@@ -618,7 +618,7 @@ test("verify --repair does not guess what the files do not tell", async () => {
   const cases: [plant: (path: string) => void, reason: string][] = [
     [
       (path) => rmSync(join(path, "consumequeue"), { recursive: true }),
-      "there is no queue file to tell the size of others",
+      "no queue file exists to infer the file size from",
     ],
     [
       (path) => {
@@ -626,15 +626,15 @@ test("verify --repair does not guess what the files do not tell", async () => {
           rmSync(join(path, "consumequeue", name), { recursive: true });
         }
       },
-      `a single queue file of ${QUEUE_FILE_BYTES} bytes does not tell the size of others`,
+      `a single queue file of ${QUEUE_FILE_BYTES} bytes is not enough to infer the file size`,
     ],
     [
       (path) => rmSync(join(path, "consumequeue", "SCHEDULE_TOPIC_XXXX"), { recursive: true }),
-      "no entry tells how long messages of delay level 2 wait",
+      "cannot infer the delay of level 2 from the queues",
     ],
     [
       (path) => indexFiles(path).forEach((file) => patch(file, 24, longBytes(5))),
-      "no index file tells how many slots it has",
+      "cannot infer the slot count from the index files",
     ],
   ];
   for (const [plant, reason] of cases) {
@@ -682,7 +682,7 @@ test("verify tells of a repair that did not come to its end; the next one undoes
   assert.deepEqual(kinds, ["QUEUE_ENTRY_MISSING", "REPAIR_INTERRUPTED"]);
   const { status, out } = await tool("verify", store, "--repair");
   assert.equal(status, 0, out);
-  assert.match(out, /^A repair had not come to its end: /);
+  assert.match(out, /^A previous repair was interrupted; /);
   assert.doesNotMatch(out, /Built/);
   assert.ok(!existsSync(join(store, "rmq-repair")));
 });

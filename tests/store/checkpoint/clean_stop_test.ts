@@ -104,7 +104,7 @@ describe("after a clean stop", () => {
     const notes = await logged(async () => {
       await open();
     }, "info");
-    assert.match(notes.join(), /something else has used this store/);
+    assert.match(notes.join(), /another program has used this store/);
     assert.deepEqual((await bodiesOf(store!, "T")).slice(-2).map((body) => body.trim()), ["m19", "behind"]);
     assert.equal(store!.append(draft("T", "next")).queueOffset, 21);
   });

@@ -49,7 +49,7 @@ function newDerived(
   const flusher = new LogFlusher(log, clock, options, () => {}, () => {});
   const derived = new DerivedFlusher({
     ...{ clock, dispatcher, flusher, checkpoint, dirty, index },
-    placeFile: new DurableMarkFile(files, "/rmq/settled"),
+    markFile: new DurableMarkFile(files, "/rmq/settled"),
     syncFileSystem: () => files.syncFileSystem("/"),
     totals: () => ({ queueCount: 1, queueEnds: queue.maxOffset }),
     thoroughIntervalMs: 5000,

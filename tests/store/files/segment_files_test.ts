@@ -147,7 +147,7 @@ test("files that have no place are refused with their name, and left alone", () 
     [(files) => files.remove(`/log/${name(100)}`), /one is missing/],
     [(files) => files.open(`/log/${name(100)}`).truncate(99), /has 99 bytes, not the configured 100/],
     [(files) => files.open(`/log/${name(200)}`).truncate(101), /has 101 bytes/],
-    [(files) => files.create(`/log/${name(350)}`, 100).close(), /no multiple of the file size/],
+    [(files) => files.create(`/log/${name(350)}`, 100).close(), /not a multiple of the file size/],
   ];
   for (const [damage, message] of cases) {
     const { files } = full();

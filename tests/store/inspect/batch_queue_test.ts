@@ -128,12 +128,12 @@ describe("a store with queues of inner batches", () => {
     };
     const at = 14;
     wrong(await toldAfter((path) => patchUnit(path, at, 0, longBytes(5))), /points to 5 of the log/);
-    wrong(await toldAfter((path) => patchUnit(path, at, 8, Buffer.from([0, 0, 1, 1]))), /tells 257 bytes/);
+    wrong(await toldAfter((path) => patchUnit(path, at, 8, Buffer.from([0, 0, 1, 1]))), /records 257 bytes/);
     wrong(await toldAfter((path) => patchUnit(path, at, 12, longBytes(77))), /tags code 77/);
     wrong(await toldAfter((path) => patchUnit(path, at, 20, longBytes(1000))), /stored at 1000; the record/);
     wrong(
       await toldAfter((path) => patchUnit(path, at, 36, short(7))),
-      /tells 7 messages from \d+ on.*holds 8 from/,
+      /records 7 messages from \d+ on.*holds 8 from/,
     );
   });
 

@@ -152,12 +152,12 @@ test("what can't be read is told, and the rest is found", async () => {
   assert.equal(unreadable.length, 2);
   assert.match(
     unreadable[0],
-    new RegExp(`at ${broken.physicalOffset} of the log ${broken.size} bytes hold no message`),
+    new RegExp(`at log offset ${broken.physicalOffset}: ${broken.size} bytes hold no message`),
   );
   const byQueue = await selected({ topic: broken.topic, queueId: broken.queueId }, copy.path);
   assert.deepEqual(byQueue.unreadable, [
-    `${broken.topic} queue ${broken.queueId}: entry ${broken.queueOffset} points to ${broken.physicalOffset}, where its ` +
-    "message is not",
+    `${broken.topic} queue ${broken.queueId}: entry ${broken.queueOffset} points to ${broken.physicalOffset}, which does not ` +
+    "hold its message",
   ]);
   copy.remove();
 });

@@ -210,7 +210,7 @@ test("a body that is not what was stored is found at its message", async () => {
   assert.deepEqual(await toldAfter((path) => flip(logFile(path, physicalOffset), physicalOffset + 90)), [
     `RECORD_CRC ${
       inLog(physicalOffset)
-    }: at ${physicalOffset} of the log: the body of the message does not fit its checksum`,
+    }: at log offset ${physicalOffset}: the message body does not match its checksum`,
   ]);
 });
 
@@ -233,7 +233,7 @@ test("the checksum over a whole message is held against it, where it has one", a
   assert.equal(lines.length, 1);
   assert.match(
     lines[0],
-    /^RECORD_PROPERTIES_CRC commitlog\/0{20}@0: .*its property __CRC32#, does not fit it$/,
+    /^RECORD_PROPERTIES_CRC commitlog\/0{20}@0: .*does not match its checksum \(property __CRC32#\)$/,
   );
   directory.remove();
 });
@@ -243,14 +243,14 @@ test("bytes that are no message are told with their length, and the log is follo
   const next = places.find((one) => {
     return one.topic === topic && one.queueId === queueId && one.queueOffset === queueOffset + 1;
   })!;
-  const where = `RECORD_DAMAGED ${inLog(physicalOffset)}: at ${physicalOffset} of the log:`;
+  const where = `RECORD_DAMAGED ${inLog(physicalOffset)}: at log offset ${physicalOffset}:`;
   const lost =
     `QUEUE_OFFSET_GAP ${topic} queue ${queueId}: queue offset ${queueOffset} is missing before the message at ` +
     `${next.physicalOffset} of the log`;
   const cases: [bytes: Uint8Array, at: number, what: string][] = [
-    [Buffer.alloc(size), 0, `${size} bytes are zeros, and the log goes on behind them`],
-    [Buffer.alloc(size, "rubbish"), 0, `${size} bytes are no message`],
-    [intBytes(size - 1), 0, `${size} bytes are no message: its lengths do not fit each other`],
+    [Buffer.alloc(size), 0, `${size} bytes are zeros, and the log continues after them`],
+    [Buffer.alloc(size, "rubbish"), 0, `${size} bytes are not a message`],
+    [intBytes(size - 1), 0, `${size} bytes are not a message: the length fields are inconsistent`],
     [longBytes(77), 28, `a message that says it belongs at 77; ${size} bytes in all hold no message`],
     [intBytes(0x3fffffff), 0, `${size} bytes are the beginning of a message that does not end in this file`],
   ];
@@ -266,7 +266,7 @@ test("damage up to the end of a file is told to it, and the next file is read", 
   const rest = LOG_FILE_BYTES - physicalOffset;
   const lines = await toldAfter((path) => patchLog(path, physicalOffset, Buffer.alloc(rest, 7)));
   assert.equal(lines.length, 2);
-  const what = `at ${physicalOffset} of the log: ${rest} bytes are no message`;
+  const what = `at log offset ${physicalOffset}: ${rest} bytes are not a message`;
   assert.equal(lines[0], `RECORD_DAMAGED ${inLog(physicalOffset)}: ${what}`);
 });
 
@@ -277,14 +277,14 @@ test("a filler with a wrong length is told", async () => {
   assert.deepEqual(await toldAfter((path) => patchLog(path, offset, intBytes(12))), [
     `BLANK_SIZE ${
       inLog(offset)
-    }: at ${offset} of the log: the filler tells 12 bytes, the file has ${rest} more`,
+    }: at log offset ${offset}: the filler claims 12 bytes, the file has ${rest} more`,
   ]);
 });
 
 test("what stands behind the log's end is told: as wrong after a clean stop, not after a crash", async () => {
   const end = logEnd();
   const plant = (path: string) => patchLog(path, end + 1000, Buffer.from("left over"));
-  const where = `${inLog(end + 1000)}: the log ends at ${end}; what stands at ${end + 1000} is no message`;
+  const where = `${inLog(end + 1000)}: the log ends at ${end}; the bytes at ${end + 1000} are not a message`;
   assert.deepEqual(await toldAfter(plant), [`BEHIND_END ${where}`]);
   assert.deepEqual(await toldAfter(plant, { state: "unclean" }), [`TORN_END ${where}`]);
   assert.deepEqual(await toldAfter(plant, { state: "in use" }), []);
@@ -309,7 +309,7 @@ test("a store time that goes back is told", async () => {
   const lines = await toldAfter((path) =>
     patchLog(path, physicalOffset + 56, longBytes(storeTimestampMs - 60_000))
   );
-  const what = `at ${physicalOffset} of the log: stored ${back} ms before the message in front of it`;
+  const what = `at log offset ${physicalOffset}: stored ${back} ms before the previous message`;
   assert.equal(lines[0], `STORE_TIME_BACK ${inLog(physicalOffset)}: ${what}`);
 });
 
@@ -329,7 +329,7 @@ test("properties, topics and queues that nobody can read are told", async () => 
   const topicAt = bytes.indexOf("TopicB");
   const first = async (at: number, value: Uint8Array) =>
     (await toldAfter((path) => patchLog(path, at, value)))[0];
-  const where = "RECORD_FIELDS commitlog/00000000000000000000@0: at 0 of the log:";
+  const where = "RECORD_FIELDS commitlog/00000000000000000000@0: at log offset 0:";
   assert.equal(
     await first(propertiesAt, Buffer.from([1])),
     `${where} its properties can't be read: one has no name`,
@@ -391,7 +391,7 @@ test("log files with a wrong name or size, or of which one is missing, are told"
   const misnamed = await toldAfter((path) => renameSync(file(path, 0), file(path, 100)));
   assert.equal(
     misnamed[0],
-    `LOG_FILE_NAME ${file("", 100)}: its name is no multiple of the size of the files, ${LOG_FILE_BYTES}`,
+    `LOG_FILE_NAME ${file("", 100)}: its name is not a multiple of the size of the files, ${LOG_FILE_BYTES}`,
   );
   const short = await toldAfter((path) => truncateSync(file(path, 0), 16_000));
   assert.equal(
@@ -399,21 +399,21 @@ test("log files with a wrong name or size, or of which one is missing, are told"
     `LOG_FILE_SIZE ${file("", 0)}: it has 16000 bytes, the others have ${LOG_FILE_BYTES}`,
   );
   const empty = await toldAfter((path) => writeFileSync(file(path, 9 * LOG_FILE_BYTES), ""));
-  assert.deepEqual(empty, [`EMPTY_FILE ${file("", 9 * LOG_FILE_BYTES)}: it has no bytes`]);
+  assert.deepEqual(empty, [`EMPTY_FILE ${file("", 9 * LOG_FILE_BYTES)}: the file is empty`]);
 });
 
 test("files that are none of the store's are told where Apache does not start with them", async () => {
   const add = (name: string) => toldAfter((path) => writeFileSync(join(path, name), "12345"));
   assert.deepEqual(await add("commitlog/.DS_Store"), [
-    "FOREIGN_FILE commitlog/.DS_Store: a file of 5 bytes that does not belong here",
+    "FOREIGN_FILE commitlog/.DS_Store: unexpected file of 5 bytes",
   ]);
   assert.deepEqual(await add("consumequeue/TopicA/0/notes"), [
-    "FOREIGN_FILE consumequeue/TopicA/0/notes: a file of 5 bytes that does not belong here",
+    "FOREIGN_FILE consumequeue/TopicA/0/notes: unexpected file of 5 bytes",
   ]);
   assert.deepEqual(await add("consumequeue/notes"), [
     "STRAY_FILE consumequeue/notes: a file among the directories of topics",
   ]);
-  assert.deepEqual(await add("index/notes"), ["STRAY_FILE index/notes: a name that is no time"]);
+  assert.deepEqual(await add("index/notes"), ["STRAY_FILE index/notes: the name is not a timestamp"]);
 });
 
 // Queues
@@ -434,7 +434,7 @@ test("an entry that does not lead to its message is told with both places", asyn
     `${where} points to -5 of the log; its message is at ${physicalOffset}`,
   ]);
   assert.deepEqual(await plant(8, intBytes(size + 1)), [
-    `${where} tells ${size + 1} bytes; its message at ${physicalOffset} has ${size}`,
+    `${where} records ${size + 1} bytes; its message at ${physicalOffset} has ${size}`,
   ]);
   const tags = await plant(12, longBytes(4711));
   assert.equal(tags.length, 1);
@@ -507,7 +507,7 @@ test("entries behind empty ones are told", async () => {
   assert.deepEqual(lines, [
     `QUEUE_ENTRY_WRONG ${
       inQueueFile("TopicA", 1, 95)
-    }: entry 95 is empty, as 3 in a row are; then more follow`,
+    }: entry 95 is empty (3 in a row), but more entries follow`,
   ]);
 });
 
@@ -516,7 +516,7 @@ test("an entry of which only the tags code is left is told", async () => {
   assert.deepEqual(lines, [
     `QUEUE_ENTRY_WRONG ${
       inQueueFile("TopicA", 1, 95)
-    }: entry 95 is empty, as 2 in a row are; then more follow`,
+    }: entry 95 is empty (2 in a row), but more entries follow`,
   ]);
 });
 
@@ -530,7 +530,7 @@ test("queue files with a wrong name or size, or of which one is missing, are tol
   const misnamed = await toldAfter((path) => renameSync(join(path, file(0)), join(path, file(10))));
   assert.equal(
     misnamed[0],
-    `QUEUE_FILES ${file(10)}: its name is no multiple of the size of the files, ${QUEUE_FILE_BYTES}`,
+    `QUEUE_FILES ${file(10)}: its name is not a multiple of the size of the files, ${QUEUE_FILE_BYTES}`,
   );
   const gap = await toldAfter((path) =>
     renameSync(join(path, file(QUEUE_FILE_BYTES)), join(path, file(4 * QUEUE_FILE_BYTES)))
@@ -587,12 +587,12 @@ test("index entries that lead nowhere, and keys that are not found, are told", a
   const missing =
     `the key "key-1" of the message at ${physicalOffset} of the log (topic TopicA) is not there`;
   assert.deepEqual(otherHash.slice(0, 2), [
-    `${wrong} has the hash 12345, of which the message at ${physicalOffset} has no key`,
+    `${wrong} has the hash 12345, which matches no key of the message at ${physicalOffset}`,
     `INDEX_KEY_MISSING ${index}: ${missing}`,
   ]);
   const otherTime = await plant(indexEntryAt(5) + 12, intBytes(99));
   assert.deepEqual(otherTime, [
-    `${wrong} tells 99 seconds; the message at ${physicalOffset} was stored after 0`,
+    `${wrong} records 99 seconds; the message at ${physicalOffset} was stored after 0`,
   ]);
 });
 
@@ -602,11 +602,11 @@ test("a hash table that does not lead to all entries is told", async () => {
   const slot = bytes.readInt32BE(indexEntryAt(300)) % INDEX_SLOTS;
   const newest = bytes.readInt32BE(40 + slot * 4);
   assert.deepEqual(await toldAfter((path) => patch(join(path, index), 40 + slot * 4, intBytes(0))), [
-    `INDEX_CHAIN ${index}@${40 + slot * 4}: slot ${slot} points to entry 0; ${newest} is its newest`,
+    `INDEX_CHAIN ${index}@${40 + slot * 4}: slot ${slot} points to entry 0; expected ${newest}`,
   ]);
   const previous = bytes.readInt32BE(indexEntryAt(300) + 16);
   assert.deepEqual(await toldAfter((path) => patch(join(path, index), indexEntryAt(300) + 16, intBytes(1))), [
-    `INDEX_CHAIN ${index}: entry 300 leads on to entry 1; ${previous} is the one before it in slot ${slot}`,
+    `INDEX_CHAIN ${index}: entry 300 links to entry 1 in slot ${slot}; expected ${previous}`,
   ]);
 });
 
@@ -617,7 +617,7 @@ test("index files that can't be read are told", async () => {
     (await toldAfter((path) => plant(join(path, index))))[0];
   assert.equal(
     await first((file) => patch(file, 0, longBytes(-1))),
-    `INDEX_FILE ${index}: it has a value that can't be`,
+    `INDEX_FILE ${index}: its header has an invalid value`,
   );
   assert.equal(
     await first((file) => patch(file, 36, intBytes(100_000))),
@@ -629,13 +629,13 @@ test("index files that can't be read are told", async () => {
   );
   assert.equal(
     await first((file) => truncateSync(file, 7)),
-    `INDEX_FILE ${index}: it has no room for a header`,
+    `INDEX_FILE ${index}: the file is too short for a header`,
   );
   const header = await first((file) => patch(file, 24, longBytes(logEnd() + 5)));
   assert.match(
     header,
     new RegExp(
-      `^INDEX_FILE ${index}: its header tells messages from \\d+ to ${
+      `^INDEX_FILE ${index}: its header covers messages from \\d+ to ${
         logEnd() + 5
       } of the log, its entries from \\d+ to \\d+$`,
     ),
@@ -648,7 +648,7 @@ test("an only index file whose slots do not fit its entries is told", async () =
     for (const other of others) rmSync(other);
     patch(first, 24, longBytes(5));
   });
-  assert.match(lines[0], /^INDEX_FILE index\/\d+: its slots do not fit its entries$/);
+  assert.match(lines[0], /^INDEX_FILE index\/\d+: its slots do not match its entries$/);
 });
 
 test("a part of the index that is not there is worth knowing, not wrong", async () => {
@@ -671,7 +671,7 @@ test("after a crash, index files that the next start removes are not wrong", asy
     patch(join(path, names[0]), indexEntryAt(5), intBytes(12345));
   };
   assert.deepEqual(await toldAfter(plant, { state: "unclean" }), [
-    ...names.map((name) => `INDEX_UNFINISHED ${name}: it was not on the disk as a whole`),
+    ...names.map((name) => `INDEX_UNFINISHED ${name}: the file was not fully flushed`),
     "INDEX_INCOMPLETE index: 300 messages with keys, the first at 0 of the log, are in none of its files",
   ]);
   assert.ok((await toldAfter(plant)).some((line) => line.startsWith("INDEX_ENTRY_WRONG ")));
@@ -717,10 +717,10 @@ test("a checkpoint that can't be right, or knows more than the log has, is told"
   assert.equal(ahead.length, 1);
   assert.match(
     ahead[0],
-    /^CHECKPOINT_AHEAD checkpoint: messages up to .* were safe; the last message of the log was stored at /,
+    /^CHECKPOINT_AHEAD checkpoint: messages up to .* were durable; the last message of the log was stored at /,
   );
   assert.deepEqual(await plant(32, logEnd() + 7), [
-    `CHECKPOINT_AHEAD checkpoint: the log was once seen to reach ${logEnd() + 7}; it ends at ${logEnd()}`,
+    `CHECKPOINT_AHEAD checkpoint: the log once reached ${logEnd() + 7}; it ends at ${logEnd()}`,
   ]);
   assert.deepEqual(await toldAfter((path) => rmSync(join(path, "checkpoint"))), [
     "CHECKPOINT_MISSING checkpoint: there is none",

@@ -10,7 +10,7 @@ import {
   MAGIC_V1,
   type RecordFields,
 } from "../../../src/protocol/message/record.ts";
-import { recordAt, type ScanEnd, scanLog, wholeRecordBehind } from "../../../src/store/log/log_scan.ts";
+import { nextValidRecord, recordAt, type ScanEnd, scanLog } from "../../../src/store/log/log_scan.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { bodyOf, fields, OVERHEAD_BYTES, recordBytes, segmentFiles, V6_HOSTS } from "../parts.ts";
 
@@ -191,21 +191,21 @@ test("a whole record behind damage is found, wherever it lies", () => {
     const damage = Buffer.alloc(gap, Uint8Array.of(0xda, 0xa3, 0x20, 0xa7));
     const record = recordBytes(fields("found"), { physicalOffset: offset });
     const { segments } = logOf(fileBytes, Buffer.concat([first, damage, record]));
-    assert.equal(wholeRecordBehind(segments, first.length)?.physicalOffset, offset, `after ${gap} bytes`);
-    assert.equal(wholeRecordBehind(segments, offset), undefined);
+    assert.equal(nextValidRecord(segments, first.length)?.physicalOffset, offset, `after ${gap} bytes`);
+    assert.equal(nextValidRecord(segments, offset), undefined);
   }
 });
 
 test("a whole record is found in a later file, and where a read of the file ends", () => {
   const later = recordBytes(fields("later"), { physicalOffset: KIB });
   const { segments } = logOf(KIB, Buffer.alloc(KIB, 1), later);
-  assert.equal(wholeRecordBehind(segments, 0)?.physicalOffset, KIB);
+  assert.equal(nextValidRecord(segments, 0)?.physicalOffset, KIB);
   const block = 4 * KIB * KIB;
   for (let shift = -10; shift <= 10; shift++) {
     const offset = 1 + block + shift;
     const record = recordBytes(fields("split"), { physicalOffset: offset });
     const { segments } = logOf(2 * block, Buffer.concat([Buffer.alloc(offset), record]));
-    assert.equal(wholeRecordBehind(segments, 0)?.physicalOffset, offset, `${shift} from the end of a read`);
+    assert.equal(nextValidRecord(segments, 0)?.physicalOffset, offset, `${shift} from the end of a read`);
   }
 });
 
@@ -237,7 +237,7 @@ test("any bytes are walked through without an error, and every record found is o
         assert.equal(end.found[0], 0);
         assert.ok(end.endOffset >= start.length && end.endOffset <= 2 * KIB);
         for (const offset of end.found) assert.ok(offset < end.endOffset);
-        const behind = wholeRecordBehind(segments, end.endOffset)?.physicalOffset ?? Infinity;
+        const behind = nextValidRecord(segments, end.endOffset)?.physicalOffset ?? Infinity;
         assert.ok(behind > end.endOffset);
       },
     ),

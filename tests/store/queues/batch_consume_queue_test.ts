@@ -85,8 +85,8 @@ test("a read begins with the record that holds the message, and goes to the end 
   assert.deepEqual(bases(4, 1), [3]);
   assert.deepEqual(bases(7, 10), [7, 9, 12, 13], "on into memory");
   assert.deepEqual(bases(15, 10), []);
-  assert.equal(queue.offsetBehind(4, 10), 7);
-  assert.equal(queue.offsetBehind(14, 10), 15);
+  assert.equal(queue.offsetAfter(4, 10), 7);
+  assert.equal(queue.offsetAfter(14, 10), 15);
 });
 
 test("recover() finds the end, wherever it lies, and cuts what points behind the log's end", () => {
@@ -113,7 +113,7 @@ test("what was cut off does not come back after a power cut", async () => {
     await queue.entries.sync();
     const cut = again();
     cut.recover(6000, false, ALL_TRUE);
-    await cut.sync();
+    await cut.entries.sync();
     const later = batchQueue(files.crash(new SeededRandom(seed)));
     later.recover(1e9, false, ALL_TRUE);
     assert.deepEqual(recordsOfMessages(later), expected(6));
@@ -251,7 +251,7 @@ test("a unit whose numbers are damaged hides its own messages only, and leads no
         given.push(...units.map(({ physicalOffset }) => physicalOffset / 1000));
         offset = units.length > 0
           ? units[0].baseOffset + units[0].messageCount
-          : queue.offsetBehind(offset, 1);
+          : queue.offsetAfter(offset, 1);
       }
       const others = [...new Set(expected(13))].filter((n) => n !== record);
       assert.deepEqual(given.filter((n) => n !== record), others, `unit ${record} says ${wrong}`);

@@ -113,7 +113,7 @@ test("recover() finds the end, wherever it lies in a file", () => {
 test("recover() cuts what points behind the log's end, so that it never comes back", async () => {
   for (const end of [0, 1, 999, 5000, 5099, 5100, 9100, 10_100, 19_100, 24_100]) {
     const { files, queue: before, again } = written(25);
-    await before.sync();
+    await before.entries.sync();
     const queue = again();
     queue.recover(end, false, ALL_TRUE);
     const left = Math.floor((end + 1000 - SIZE) / 1000);
@@ -132,8 +132,8 @@ test("a queue that is cut to nothing keeps its numbers", () => {
   queue.entries.write();
   const again = consumeQueue(files, 10);
   again.recover(4000, false, ALL_TRUE);
-  assert.deepEqual([again.maxOffset, again.nextOffset, again.isYoung], [37, 37, false]);
-  assert.equal(consumeQueue(files, 10).isYoung, false);
+  assert.deepEqual([again.maxOffset, again.nextOffset, again.isBlank], [37, 37, false]);
+  assert.equal(consumeQueue(files, 10).isBlank, false);
 });
 
 test("a damaged stretch in the middle is not taken for the end", () => {
@@ -198,8 +198,8 @@ test("a gap is filled with fillers, but never more of them than a file holds", (
   put(queue, 0, 2);
   queue.put(5, 5000, SIZE, 0);
   assert.deepEqual(physicalOffsets(queue), [0, 1000, -1, -1, -1, 5000]);
-  assert.throws(() => queue.put(17, 17_000, SIZE, 0), /after 6 entries comes 17/);
-  assert.throws(() => queue.put(3, 3000, SIZE, 0), /after 6 entries comes 3/);
+  assert.throws(() => queue.put(17, 17_000, SIZE, 0), /expected offset 6, got 17/);
+  assert.throws(() => queue.put(3, 3000, SIZE, 0), /expected offset 6, got 3/);
   assert.equal(queue.maxOffset, 6);
 });
 

@@ -179,7 +179,7 @@ test("truncate() takes entries out of memory and files, unless the files begin b
   add(entries, 35);
   assert.deepEqual(numbers(entries), range(35));
   const later = entriesOn(new MemoryFiles());
-  later.goOnAt(20);
+  later.resumeAt(20);
   add(later, 25);
   later.write();
   assert.equal(later.truncate(19), false);

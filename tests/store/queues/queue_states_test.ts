@@ -143,7 +143,7 @@ describe("queues after a clean stop", () => {
       change();
       await open();
       const notes = await logged(() => append(COUNT, 1, ["A"]), "error");
-      assert.match(notes.join("\n"), /consumequeue\/A\/[01] is not as it was left/);
+      assert.match(notes.join("\n"), /consumequeue\/A\/[01] changed since the clean shutdown/);
       await checkAll(COUNT + 1, ["A"]);
       await checkAll(COUNT, ["B", "%RETRY%g"]);
       await stop();
@@ -156,7 +156,7 @@ describe("queues after a clean stop", () => {
       change();
       await open();
       const notes = await logged(() => Promise.resolve(clock.advance(1000)), "error");
-      assert.match(notes.join("\n"), /is not as it was left/);
+      assert.match(notes.join("\n"), /changed since the clean shutdown/);
       files = files.kill();
       await open();
       await checkAll(COUNT);

@@ -99,7 +99,7 @@ test("a topic that is deleted while it gets its first file has a next life that 
     await making;
     fault.remove();
     fill(table, "A", 1);
-    await table.get("A", 1)!.sync();
+    await table.get("A", 1)!.entries.sync();
     const again = newTable(files.crash(new SeededRandom(seed))).table;
     assert.deepEqual(again.openedOf("A").map(({ queueId }) => queueId), [1], `seed ${seed}`);
   }
@@ -112,7 +112,7 @@ test("a topic that could not be deleted begins again empty", () => {
   assert.throws(() => table.delete("A"), { code: "EIO" });
   assert.deepEqual(table.topics(), []);
   const queue = table.getOrCreate("A", 0);
-  assert.deepEqual([queue.nextOffset, queue.isYoung], [0, true]);
+  assert.deepEqual([queue.nextOffset, queue.isBlank], [0, true]);
   fill(table, "A", 0);
   assert.equal(queue.maxOffset, 1);
 });

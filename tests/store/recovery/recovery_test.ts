@@ -239,7 +239,7 @@ describe("recovery", () => {
       await open(left);
     });
     assert.deepEqual(await bodies(), numbers(14));
-    assert.match(warnings.join(), /entries are missing in "?T"?, queue 0; it is built again/);
+    assert.match(warnings.join(), /entries are missing in "?T"?, queue 0; rebuilding it/);
   });
 
   test("damage in the middle of what the checkpoint covers is refused, and the log is left as it is", async () => {
@@ -364,7 +364,7 @@ describe("recovery", () => {
         await open(left, { queueKinds: () => () => false });
       });
       assert.deepEqual(await bodies(), [14, 15, 16]);
-      assert.doesNotMatch(warnings.join(), /built again/);
+      assert.doesNotMatch(warnings.join(), /rebuilding/);
       assert.equal(store!.append(draft("T", "next")).queueOffset, 3);
       await store!.close();
     }
