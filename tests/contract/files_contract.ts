@@ -64,7 +64,7 @@ export function describeFiles(name: string, make: () => FilesUnderTest): void {
       assert.throws(() => files.open(at("missing")), { code: "ENOENT" });
     });
 
-    test("create() makes a file of zeros, not where there is one or no directory", () => {
+    test("create() makes a zeroed file, and fails if it exists or its directory is missing", () => {
       const file = files.create(at("file"), 10);
       assert.deepEqual(readAll(file), Array(10).fill(0));
       file.writeAt(bytes(7), 3);
@@ -166,7 +166,7 @@ export function describeFiles(name: string, make: () => FilesUnderTest): void {
       assert.throws(() => files.syncDirectory(at("missing")), { code: "ENOENT" });
     });
 
-    test("a closed file refuses everything, and touches no file opened after it", async () => {
+    test("a closed file rejects everything, and touches no file opened after it", async () => {
       const file = files.create(at("closed"), 4);
       file.close();
       file.close();
@@ -182,7 +182,7 @@ export function describeFiles(name: string, make: () => FilesUnderTest): void {
       other.close();
     });
 
-    test("close() lets reads and syncs under way finish with this file's bytes", async () => {
+    test("close() lets reads and syncs in flight finish with this file's bytes", async () => {
       for (let round = 0; round < 20; round++) {
         const file = files.create(at(`file${round}`), 4096);
         file.writeAt(new Uint8Array(4096).fill(1), 0);
@@ -202,7 +202,7 @@ export function describeFiles(name: string, make: () => FilesUnderTest): void {
       assert.throws(() => files.read(at("missing")), { code: "ENOENT" });
     });
 
-    test("replace() makes or replaces a file, keeps the old content as told, and leaves nothing else", () => {
+    test("replace() creates or replaces a file, with an optional backup and no leftovers", () => {
       files.replace(at("file"), text("a first, longer content"), at("file.bak"));
       assert.deepEqual(files.list(root), ["file"]);
       files.replace(at("file"), text("second"), at("file.bak"));
@@ -241,13 +241,13 @@ export function describeFiles(name: string, make: () => FilesUnderTest): void {
       assert.deepEqual(files.list(root), []);
     });
 
-    test("space() tells more bytes in all than free ones, and of these the usable ones", () => {
+    test("space() reports total, free and usable bytes", () => {
       const { totalBytes, freeBytes, usableBytes } = files.space(root);
       assert.ok(totalBytes >= freeBytes && freeBytes >= usableBytes && usableBytes > 0);
       assert.ok([totalBytes, freeBytes, usableBytes].every(Number.isSafeInteger));
     });
 
-    test("any writes and cuts leave what they would leave of an array", () => {
+    test("random writes and truncations match an array model", () => {
       const position = fc.nat(20_000);
       const step = fc.oneof(
         fc.record({

@@ -55,7 +55,7 @@ function kill(files: MemoryFiles): void {
 }
 
 describe("a queue of inner batches", () => {
-  test("gives each message of a batch a number, which the record tells", async () => {
+  test("gives each message of a batch an offset, stored in the record", async () => {
     const { open, files } = setUp();
     const store = await open();
     const arrived: string[] = [];
@@ -74,7 +74,7 @@ describe("a queue of inner batches", () => {
     assert.deepEqual(files.list(`${ROOT}/B`), ["0"]);
   });
 
-  test("is read from the record that holds the offset, and no further than messages are wanted", async () => {
+  test("is read from the record that holds the offset, up to the requested count", async () => {
     const { open } = setUp();
     const store = await open();
     fill(store, "B", 4);
@@ -94,7 +94,7 @@ describe("a queue of inner batches", () => {
     await store.close();
   });
 
-  test("lets a batch through a filter by tags, for it tells none; others as their tags are", async () => {
+  test("passes batches through tag filters, and filters single messages", async () => {
     const { open } = setUp();
     const store = await open();
     store.append(draft("B", "no", { tags: "no" }));
@@ -119,7 +119,7 @@ describe("a queue of inner batches", () => {
     await store.close();
   });
 
-  test("takes no batch for a topic without such queues, and none of no messages or too many", async () => {
+  test("rejects a batch for another queue kind, or with an invalid count", async () => {
     const { open } = setUp();
     const store = await open();
     assert.throws(() => store.appendInnerBatch(draft("T", "x"), 2), { name: "MessageIllegalError" });
@@ -130,7 +130,7 @@ describe("a queue of inner batches", () => {
     await store.close();
   });
 
-  test("gives the numbers of messages that could not be written once more", async () => {
+  test("reuses the offsets of messages that could not be written", async () => {
     const { open, files } = setUp();
     const store = await open();
     fill(store, "B", 2);
@@ -145,7 +145,7 @@ describe("a queue of inner batches", () => {
     await again.close();
   });
 
-  test("is there again after stops, kills and lost files", async () => {
+  test("survives restarts, kills and lost files", async () => {
     const { files, open } = setUp();
     let store = await open();
     const count = fill(store, "B", 20);
@@ -182,7 +182,7 @@ describe("a queue of inner batches", () => {
   ];
   for (const [what, at, bytes] of rot) {
     for (const how of ["a stop", "a stop, and Apache had it", "a kill"] as const) {
-      // Nothing tells that there was a unit.
+      // No trace of the unit remains.
       if (how !== "a stop" && at < 28) continue;
       test(`whose last unit ${what} ends where the log says after ${how}`, async () => {
         const clock = new ManualClock();
@@ -209,7 +209,7 @@ describe("a queue of inner batches", () => {
     }
   }
 
-  test("is there beside plain queues that a clean stop has left as they are", async () => {
+  test("coexists with lazily opened plain queues", async () => {
     const { open } = setUp();
     let store = await open();
     for (let round = 0; round < 3; round++) {
@@ -226,7 +226,7 @@ describe("a queue of inner batches", () => {
     await store.close();
   });
 
-  test("is found out by its records where nothing else tells of it", async () => {
+  test("is recognized by its records if its topic is unknown", async () => {
     const { files, open, known } = setUp();
     let store = await open();
     fill(store, "B", 3);
@@ -246,7 +246,7 @@ describe("a queue of inner batches", () => {
     await store.close();
   });
 
-  test("takes the place of queues that were made before its topic was known", async () => {
+  test("replaces queues created before its topic was known", async () => {
     const { files, open, known } = setUp({});
     let store = await open();
     for (let n = 0; n < 60; n++) store.append(draft("B", `m${n}`));
@@ -332,7 +332,7 @@ describe("a queue of inner batches", () => {
     }
   });
 
-  test("begins again at 0 when its topic was deleted and made again, also as the other kind", async () => {
+  test("begins again at 0 when its topic was deleted and recreated, also as the other kind", async () => {
     const { files, open, known } = setUp();
     let store = await open();
     fill(store, "B", 3);
@@ -381,7 +381,7 @@ describe("a queue of inner batches", () => {
     await source.close();
   });
 
-  test("keeps its numbers when messages have expired, built again or not", async () => {
+  test("keeps its offsets when messages have expired, rebuilt or not", async () => {
     const { files, open } = setUp();
     const openSmall = () => open({ commitLogFileBytes: 4096 });
     let store = await openSmall();
@@ -467,7 +467,7 @@ function fillAfterFirst(store: MessageStore): number {
   return count;
 }
 
-test("what an older note of a clean stop says of the log's end cuts no queue of inner batches", async () => {
+test("an outdated clean stop record does not truncate batch queues", async () => {
   const clock = new ManualClock();
   const files = new MemoryFiles({ nowMs: () => clock.nowMs() });
   files.makeDirectory("/store");

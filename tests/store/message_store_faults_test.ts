@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a store does when its disk, or somebody who listens, fails. */
+/** The store's behaviour when its disk or a listener fails. */
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -63,7 +63,7 @@ describe("a store on a failing disk", () => {
     await store.close();
   });
 
-  test("a full disk refuses messages, keeps none of the turn, and takes them again when there is room", async () => {
+  test("a full disk rejects the whole turn's messages until space is freed", async () => {
     await open();
     await append("a");
     const fault = files.fail({
@@ -116,7 +116,7 @@ describe("a store on a failing disk", () => {
     assert.equal((await bodiesOf(store, "T")).length, stored + 1);
   });
 
-  test("who watches is told of a full disk until a write has gone well, or none was tried for a minute", async () => {
+  test("trouble reports a full disk until a write succeeds or a minute passes", async () => {
     await open();
     await append("a");
     const full = files.fail({ operation: "write", code: "EDQUOT", path: /commitlog/, times: Infinity });
@@ -140,7 +140,7 @@ describe("a store on a failing disk", () => {
     assert.equal(store.trouble, undefined);
   });
 
-  test("a disk above its limit takes nothing, also when a write that failed before may be tried again", async () => {
+  test("a disk above its limit rejects appends even after a write's back-off ends", async () => {
     await open({ diskWarningPercent: 90 });
     await append("a");
     await pass(9500, 500);
@@ -156,7 +156,7 @@ describe("a store on a failing disk", () => {
     assert.deepEqual(await bodiesOf(store, "T"), ["a", "b"]);
   });
 
-  test("a next log file that can't be made for want of descriptors is made a second later", async () => {
+  test("a next log file that can't be made for lack of descriptors is made a second later", async () => {
     await open();
     await append("x".repeat(3000));
     files.fail({ operation: "create", code: "EMFILE", path: /commitlog/ });
@@ -166,7 +166,7 @@ describe("a store on a failing disk", () => {
     assert.equal((await bodiesOf(store, "T")).length, 2);
   });
 
-  test("a log file that was closed, and can't be opened for want of descriptors, is written a few seconds later", async () => {
+  test("a log file that was closed, and can't be opened for lack of descriptors, is written a few seconds later", async () => {
     await open({ maxOpenFiles: 1 });
     await append("a");
     await pass(20_000);
@@ -254,7 +254,7 @@ describe("a store on a failing disk", () => {
     assert.deepEqual(await bodiesOf(store, "T"), ["a"]);
   });
 
-  test("what was refused on a full disk does not come back where the power goes after a clean stop", async () => {
+  test("messages rejected on a full disk do not reappear after a clean stop and a power cut", async () => {
     for (let seed = 0; seed < 10; seed++) {
       files = new MemoryFiles({ nowMs: () => clock.nowMs() });
       await open({ flushMode: "SYNC" });
@@ -269,7 +269,7 @@ describe("a store on a failing disk", () => {
     }
   });
 
-  test("queues that can't be written are read from memory; after a while nothing more is taken, until they can be", async () => {
+  test("unwritable queues are read from memory, and eventually block appends until they recover", async () => {
     await open();
     const fault = files.fail({ operation: "create", code: "ENOSPC", path: /consumequeue/, times: Infinity });
     await append("a", "b");
@@ -288,7 +288,7 @@ describe("a store on a failing disk", () => {
     assert.deepEqual(await bodiesOf(store, "T"), ["a", "b", "c", "d"]);
   });
 
-  test("a queue whose files somebody has removed is whole again after a restart, as the refusal says", async () => {
+  test("a restart restores a queue whose files were removed, as the error says", async () => {
     await open({ consumeQueueFileBytes: 40 });
     await append("a", "b", "c");
     await pass(5000);
@@ -303,7 +303,7 @@ describe("a store on a failing disk", () => {
     assert.deepEqual(await bodiesOf(store, "T"), ["a", "b", "c", "d", "e"]);
   });
 
-  test("one queue's trouble keeps no other from the disk", async () => {
+  test("one failing queue does not block writes of other queues", async () => {
     await open();
     files.fail({ operation: "create", code: "EIO", path: /consumequeue\/A\//, times: Infinity });
     for (const topic of ["A", "B", "C"]) store.append(draft(topic, topic));
@@ -344,7 +344,7 @@ describe("a store on a failing disk", () => {
     assert.equal(abort(), undefined);
   });
 
-  test("a store whose log can't be synced for want of descriptors is closed all the same", async () => {
+  test("a store whose log can't be synced for lack of descriptors is closed anyway", async () => {
     await open();
     files.fail({ operation: "syncDirectory", code: "EMFILE", path: /commitlog/, times: Infinity });
     await append("a");
@@ -356,7 +356,7 @@ describe("a store on a failing disk", () => {
     assert.ok(abort());
   });
 
-  test("who listens and fails keeps the store and others from nothing", async () => {
+  test("a failing listener affects neither the store nor other listeners", async () => {
     await open({ flushMode: "SYNC" });
     const seen: number[] = [];
     store.onWatermark(() => {
@@ -393,7 +393,7 @@ describe("a store on a failing disk", () => {
     });
   }
 
-  test("a store that is refused is left as it was: cleanly stopped, with nothing open", async () => {
+  test("a store that fails to open stays clean, with no open files", async () => {
     await open();
     await append("a");
     await store.close();
@@ -423,7 +423,7 @@ describe("a store on a failing disk", () => {
     assert.deepEqual(await bodiesOf(store, "T"), ["a", "b"]);
   });
 
-  test("close() may be called by several, who all wait for its end", async () => {
+  test("concurrent close() calls all wait for the shutdown", async () => {
     await open();
     await append("a");
     const first = store.close();
@@ -450,7 +450,7 @@ describe("a store on a failing disk", () => {
     }
   });
 
-  test("a log file that can't be deleted keeps no queue from following those that were", async () => {
+  test("queues are trimmed even if a later log file can't be deleted", async () => {
     await open({ fileReservedHours: 1, deleteAtHours: Array.from({ length: 24 }, (_, hour) => hour) });
     for (let count = 0; count < 20; count++) await append("x".repeat(1000));
     await pass(6000);
@@ -502,7 +502,7 @@ describe("a store on a failing disk", () => {
     assert.equal(store.queryByKey("T", "key7", 32, 0, Number.MAX_SAFE_INTEGER).records.length, 1);
   });
 
-  test("on a disk that fills, one queue that could not be written once loses no number by it", async () => {
+  test("a queue keeps its offsets after one failed write on a filling disk", async () => {
     const given = { flushMode: "SYNC" as const, diskCleanForciblyPercent: 85, cleanIntervalMs: 3000 };
     await open(given);
     store.append(draft("Quiet", "the first"));
@@ -517,7 +517,7 @@ describe("a store on a failing disk", () => {
     assert.equal(store.maxOffset("Quiet", 0), 1);
   });
 
-  test("on a disk that fills, no more messages go before they expire than have to", async () => {
+  test("forced cleaning deletes no more than necessary", async () => {
     await open({ diskCleanForciblyPercent: 85, cleanIntervalMs: 3000 });
     for (let n = 0; n < 40; n++) await append("x".repeat(1000));
     await pass(7000);
@@ -532,7 +532,7 @@ describe("a store on a failing disk", () => {
     );
   });
 
-  test("what has expired goes at any hour where files can't be written for want of room, however much the disk tells", async () => {
+  test("expired files are deleted at any hour if writes lack space, whatever the reported usage", async () => {
     await open({ fileReservedHours: 1 });
     for (let n = 0; n < 8; n++) await append(String(n).padEnd(1000));
     await pass(6000);

@@ -58,7 +58,7 @@ describe("message store", () => {
     return await open(given);
   }
 
-  /** A store on what a process that dies now would leave. */
+  /** A store opened on the files that a crash now would leave. */
   async function afterCrash(
     check: (store: MessageStore) => Promise<void>,
     given: Partial<StoreOptions> = {},
@@ -95,7 +95,7 @@ describe("message store", () => {
     assert.equal(result.nextBeginOffset, 45);
   });
 
-  test("a message that can't be encoded is refused; others are taken as before", async () => {
+  test("a message that can't be encoded is rejected; others are taken as before", async () => {
     await open();
     await append(["a"]);
     const wrong = draft("T", "wrong", { bornHost: { ip: Uint8Array.of(127, 0, 0, 1), port: 2 ** 40 } });
@@ -151,7 +151,7 @@ describe("message store", () => {
     });
   });
 
-  test("after a crash the log ends at the last whole message, and what stood behind never comes back", async () => {
+  test("after a crash the log ends at the last valid message, and later data never reappears", async () => {
     await open();
     await append(filler(20));
     const lastStart = store!.queueEntry("T", 0, 19)!.physicalOffset;
@@ -171,7 +171,7 @@ describe("message store", () => {
     copy.remove();
   });
 
-  test("queues and index that were deleted are built again from the log", async () => {
+  test("queues and index that were deleted are rebuilt from the log", async () => {
     await open();
     const bodies = filler(200);
     for (const body of bodies) store!.append(draft("T", body, { keys: `k-${body}` }));
@@ -184,7 +184,7 @@ describe("message store", () => {
     assert.equal(store!.queryByKey("T", "k-m7", 10, 0, Number.MAX_SAFE_INTEGER).records.length, 1);
   });
 
-  test("queues without any log are refused, and left alone", async () => {
+  test("queues without any log are rejected, and left alone", async () => {
     await open();
     await append(["a"]);
     await store!.close();
@@ -194,7 +194,7 @@ describe("message store", () => {
     assert.ok(existsSync(join(directory.path, "consumequeue/T/0", "0".repeat(20))));
   });
 
-  test("a hole between log files is refused", async () => {
+  test("a hole between log files is rejected", async () => {
     await open();
     await append(filler(500));
     await store!.close();
@@ -204,7 +204,7 @@ describe("message store", () => {
     await assert.rejects(() => openStore(directory.path), /one is missing/);
   });
 
-  test("a second store on the same directory is refused with a sentence", async () => {
+  test("a second store on the same directory fails with a clear error", async () => {
     await open();
     await assert.rejects(
       () => openStore(directory.path),
@@ -234,7 +234,7 @@ describe("message store", () => {
     assert.equal(store!.append(draft("T", "a")).queueOffset, 0);
   });
 
-  test("a read says where its offset stands", async () => {
+  test("a read's status relates its offset to the queue's bounds", async () => {
     await open();
     await append(filler(10));
     const status = async (offset: number, topic = "T") => {
@@ -248,7 +248,7 @@ describe("message store", () => {
     assert.deepEqual(await status(-1), ["OFFSET_TOO_SMALL", 0]);
   });
 
-  test("a filter skips what it refuses, and the offset moves on", async () => {
+  test("a filter skips what it rejects, and the offset moves on", async () => {
     await open();
     for (let i = 0; i < 20; i++) store!.append(draft("T", `m${i}`, { tags: i % 10 === 3 ? "A" : "B" }));
     await visible(store!);
@@ -266,7 +266,7 @@ describe("message store", () => {
     assert.deepEqual([none.status, none.nextBeginOffset], ["NO_MATCHED_MESSAGE", 20]);
   });
 
-  describe("a filter that looks into messages", () => {
+  describe("a property filter", () => {
     const wants = (tag: string): MessageFilter => ({
       matchesEntry: () => true,
       properties: {
@@ -278,7 +278,7 @@ describe("message store", () => {
     const bodies = (result: GetResult) => recordsOf(result).map((record) => text(record.body));
     const text = (body: Uint8Array) => new TextDecoder().decode(body);
 
-    test("gives what it takes, and goes on where the answer was full", async () => {
+    test("returns matches, and resumes where the response was full", async () => {
       const clock = { ...systemClock, monotonicMs: () => 0 }; // no read takes long
       await open({ pullMaxCountInMemory: 5, pullMaxCountOnDisk: 5, clock });
       for (let i = 0; i < 300; i++) store!.append(draft("T", `m${i}`, { tags: i % 7 === 0 ? "A" : "B" }));
@@ -296,7 +296,7 @@ describe("message store", () => {
       assert.deepEqual([none.status, none.nextBeginOffset], ["NO_MATCHED_MESSAGE", 300]);
     });
 
-    test("ends a read that takes long, and goes on from there", async () => {
+    test("ends a read that takes long, and continues from there", async () => {
       let nowMs = 0;
       await open({ clock: { ...systemClock, monotonicMs: () => nowMs += 6 } });
       for (let i = 0; i < 400; i++) store!.append(draft("T", `m${i}`, { tags: i === 350 ? "A" : "B" }));
@@ -337,7 +337,7 @@ describe("message store", () => {
     assert.equal(find("k1", Date.now() + 60_000), 0);
   });
 
-  test("the index rolls over files and survives a crash for what was flushed or walked through", async () => {
+  test("the index rolls over files and survives a crash for what was flushed or scanned", async () => {
     await open();
     for (let i = 0; i < 900; i++) store!.append(draft("T", `m${i}`, { keys: `key-${i}` }));
     await visible(store!);
@@ -354,7 +354,7 @@ describe("message store", () => {
     assert.ok(readdirSync(join(directory.path, "index")).length >= 4);
   });
 
-  test("a queue that is made again after its topic was deleted starts at 0, also after a crash", async () => {
+  test("a queue that is recreated after its topic was deleted starts at 0, also after a crash", async () => {
     await open();
     await append(filler(30));
     store!.deleteTopic("T");
@@ -364,7 +364,7 @@ describe("message store", () => {
     await afterCrash(async (crashed) => assert.deepEqual(await bodiesOf(crashed, "T"), ["new"]));
   });
 
-  test("queues that have got nothing since a place of the log forget what they had, others do not", async () => {
+  test("forgetBefore() clears only queues without newer messages", async () => {
     await open();
     const ends = () => [0, 1].map((queueId) => store!.maxOffset("T", queueId));
     for (const queueId of [0, 1]) store!.append(draft("T", "old", { queueId }));
@@ -384,7 +384,7 @@ describe("message store", () => {
     assert.equal(store!.queueEntry("T", 1, 0)!.physicalOffset, endOffset);
   });
 
-  test("expired log files go, and queues and index follow", async () => {
+  test("expired log files are deleted, and queues and index are trimmed", async () => {
     await open({
       cleanIntervalMs: 5,
       consumeQueueFlushIntervalMs: 5,
@@ -409,7 +409,7 @@ describe("message store", () => {
     assert.equal((await bodiesOf(store!, "T")).length, 500 - minOffset);
   });
 
-  test("a closed store refuses messages", async () => {
+  test("a closed store rejects messages", async () => {
     await open();
     await store!.close();
     assert.throws(

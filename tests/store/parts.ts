@@ -61,7 +61,7 @@ export function fields(body: string | Uint8Array, given: Partial<RecordFields> =
   };
 }
 
-/** Appends a record; its queue offset is 0 unless told. */
+/** Appends a record with queue offset 0. */
 export function append(log: CommitLog, body: string | Uint8Array, given: Partial<RecordFields> = {}): number {
   const record = fields(body, given);
   return log.append(record, measureRecord(record), 0, 2000);

@@ -43,9 +43,9 @@ const BATCHED = "topic2";
 const LIGHT = ["%LMQ%one", "%LMQ%two"];
 
 class Life {
-  /** By queue, in order; cut after a death to what survived. */
+  /** By queue, in order; cut after a crash to what survived. */
   sent = new Map<string, Sent[]>();
-  /** Bodies of messages that did not survive a death. */
+  /** Bodies of messages that did not survive a crash. */
   lost = new Set<string>();
   files = new MemoryFiles({ sectorBytes: 512 });
   nowMs = 1_700_000_000_000;

@@ -11,7 +11,7 @@ import { bodiesOf, draft, openStore, visible } from "../harness/store.ts";
 const LOG_FILE = `/store/commitlog/${"0".repeat(20)}`;
 const CHECKED = { appendRecordCrc: true, requireRecordCrc: true };
 
-test("messages and the parts of a batch get one; one that a producer brings is not taken over", async () => {
+test("messages and batch parts get a checksum, replacing any from the producer", async () => {
   const files = new MemoryFiles();
   const store = await openStore("/store", { files, ...CHECKED });
   store.append(draft("T", "a", { propertyMap: new Map([[Property.CRC32, "0000000000"]]) }));
@@ -41,7 +41,7 @@ test("after a crash the log ends before a record of which any bit has changed", 
   await after.close();
 });
 
-test("records without one end the log only where the operator requires them", async () => {
+test("records without a checksum end the log only if one is required", async () => {
   for (const requireRecordCrc of [false, true]) {
     let files = new MemoryFiles();
     const store = await openStore("/store", { files });

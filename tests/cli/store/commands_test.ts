@@ -105,7 +105,7 @@ function everything(path: string): unknown[] {
   });
 }
 
-test("rmq store tells what it does, and each command its options", async () => {
+test("rmq store and its commands print help", async () => {
   const { status, out } = await tool("--help");
   assert.equal(status, 0);
   for (const command of ["info", "dump", "verify"]) {
@@ -123,7 +123,7 @@ test("rmq store tells what it does, and each command its options", async () => {
   assert.equal(main, 0);
 });
 
-test("what can't be understood is a sentence that points to the help", async () => {
+test("a usage error points to the help", async () => {
   const complaints: [string[], RegExp][] = [
     [[], /^rmq store: missing command; expected one of: info, dump, verify\./],
     [["look"], /^rmq store: unknown command "look"; expected one of: info, dump, verify\./],
@@ -162,7 +162,7 @@ test("a directory that holds no store is not taken for an empty one", async () =
 
 // info
 
-test("info tells files, messages, topics, queues and groups", async () => {
+test("info reports files, messages, topics, queues and groups", async () => {
   const { status, out, err } = await tool("info", store);
   assert.deepEqual([status, err], [0, ""]);
   const end = places[299].physicalOffset + places[299].size;
@@ -218,7 +218,7 @@ test("info of an expired log begins where the log begins", async () => {
   assert.deepEqual(topicB.queues, [{ queueId: 0, minOffset: expected[0].queueOffset, maxOffset: 100 }]);
 });
 
-test("a store that is in use is looked into without touching it, and not repaired", async () => {
+test("a store in use can be inspected but not repaired", async () => {
   const live = await openStore(store);
   try {
     for (let number = 0; number < 10; number++) live.append(draft("TopicA", `live ${number}`));
@@ -239,7 +239,7 @@ test("a store that is in use is looked into without touching it, and not repaire
   }
 });
 
-test("a store that was not stopped properly is told so", async () => {
+test("an unclean shutdown is reported", async () => {
   writeFileSync(join(store, "abort"), "4711");
   assert.match(
     (await tool("info", store)).out,
@@ -354,7 +354,7 @@ test("bodies are shown as their sender wrote them, or in Base64 where they are n
   ]);
 });
 
-test("dump goes on behind what it can't read, tells of it, and says so by its status", async () => {
+test("dump skips unreadable data, reports it, and exits with status 1", async () => {
   const { physicalOffset } = places[20];
   flip(logFile(store, physicalOffset), physicalOffset + 4);
   const outcome = await tool("dump", store);
@@ -366,7 +366,7 @@ test("dump goes on behind what it can't read, tells of it, and says so by its st
   );
 });
 
-test("dump ends quietly when nobody reads any more", async () => {
+test("dump ends quietly when its output is closed", async () => {
   const live = await openStore(store, { commitLogFileBytes: 16 * 1024 });
   for (let number = 0; number < 5000; number++) {
     live.append(draft("TopicA", "x".repeat(500)));
@@ -401,7 +401,7 @@ test("verify says that nothing is wrong, and its status is 0", async () => {
   assert.deepEqual(everything(store), earlier);
 });
 
-test("verify tells what is wrong, where, what it means and what to do, and its status is 1", async () => {
+test("verify reports location, impact and action, and exits with status 1", async () => {
   const wrong = places.find(({ topic, queueId, queueOffset }) =>
     topic === "TopicA" && queueId === 1 && queueOffset === 60
   )!;
@@ -519,7 +519,7 @@ test("verify --repair builds what is wrong, says so, and leaves nothing behind",
   assert.equal((await tool("verify", store)).status, 0);
 });
 
-test("verify --repair builds queues of topics that keep batches, whose kind the tables tell", async () => {
+test("verify --repair rebuilds batch queues, taking their kind from the tables", async () => {
   const batched = join(directory, "batched");
   const opened = await openStore(batched, { queueKinds: () => (topic) => topic === "B" });
   for (let size = 1; size < 30; size++) opened.appendInnerBatch(draft("B", `batch ${size}`), size);
@@ -591,7 +591,7 @@ test("verify --repair makes no files as root in the store of another user", asyn
   assert.deepEqual(readdirSync(store).filter((name) => name.startsWith("rmq-repair")), []);
 });
 
-test("verify --repair runs as root where the broker does, though another user's made the store", async () => {
+test("verify --repair runs as root if the broker does, even in a store created by another user", async () => {
   if (process.getuid?.() !== 0) return;
   patchEntry(store, "TopicA", 1, 60, 0, longBytes(99));
   chownSync(join(store, "checkpoint"), 4711, 4711);
@@ -606,7 +606,7 @@ test("verify --repair keeps the delays that the entries have", async () => {
   assert.deepEqual(readFileSync(queue), earlier);
 });
 
-test("verify --repair does not guess what the files do not tell", async () => {
+test("verify --repair does not guess settings that it cannot infer", async () => {
   const conf = join(directory, "broker.conf");
   const keys = {
     mappedFileSizeConsumeQueue: QUEUE_FILE_BYTES,
@@ -671,7 +671,7 @@ test("verify --repair --all makes no index where there is none, unless the confi
   await opened.close();
 });
 
-test("verify tells of a repair that did not come to its end; the next one undoes it first", async () => {
+test("verify reports an interrupted repair, and the next repair undoes it first", async () => {
   const old = join(store, "rmq-repair", "old", "consumequeue", "TopicA");
   new RebuildNote(diskFiles, store).begin([{ topic: "TopicA", queueId: 0, isBatched: false }]);
   mkdirSync(old, { recursive: true });
@@ -687,7 +687,7 @@ test("verify tells of a repair that did not come to its end; the next one undoes
   assert.ok(!existsSync(join(store, "rmq-repair")));
 });
 
-test("what is wrong with the log stays wrong after a repair, and is told", async () => {
+test("log damage is still reported after a repair", async () => {
   const { physicalOffset } = places[20];
   flip(logFile(store, physicalOffset), physicalOffset + 90);
   rmSync(join(store, "consumequeue", "TopicB"), { recursive: true });

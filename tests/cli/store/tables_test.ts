@@ -29,7 +29,7 @@ function readerOf(contents: readonly string[]): StoreReader {
   return reader as StoreReader;
 }
 
-test("a table that a broker is just writing is looked at again, until it is whole", async () => {
+test("a table that is being written is read again until it is complete", async () => {
   const findings = new Findings();
   let pauses = 0;
   const reader = readerOf(["", "", WHOLE.slice(0, 30), WHOLE.slice(0, 30), WHOLE]);
@@ -39,7 +39,7 @@ test("a table that a broker is just writing is looked at again, until it is whol
   assert.ok(pauses > 0);
 });
 
-test("one that stays broken is told", async () => {
+test("a table that stays broken is reported", async () => {
   const findings = new Findings();
   await readLiveTables(readerOf([WHOLE.slice(0, 30)]), "/store", findings, () => Promise.resolve());
   assert.deepEqual(findings.list.map(({ kind }) => kind), ["CONFIG_UNREADABLE"]);
@@ -69,7 +69,7 @@ function newDisk(): MemoryFiles {
   return files;
 }
 
-test("topics that only the journal has are known, as the next start of a broker knows them", async () => {
+test("topics that exist only in the journal are found", async () => {
   for (const isWrittenBetween of [false, true]) {
     for (let seed = 0; seed < 10; seed++) {
       let files = newDisk();
@@ -95,7 +95,7 @@ test("topics that only the journal has are known, as the next start of a broker 
   }
 });
 
-test("what a broker has just written to the table, its journal gone, is known", () => {
+test("topics just moved from the journal to the table are found", () => {
   const files = newDisk();
   const topics = openTopics(files, new ManualClock());
   topics.update(topicConfig("a", {}));
@@ -121,7 +121,7 @@ test("where the log ended when topics were deleted is known", () => {
   assert.deepEqual(findings.list, []);
 });
 
-test("a journal or a table that can't be read is told, and nothing is said of topics", () => {
+test("an unreadable journal or table is reported, and topics count as unknown", () => {
   for (
     const [path, kind] of [[/journal/, "TOPICS_JOURNAL_UNREADABLE"], [/json/, "CONFIG_UNREADABLE"]] as const
   ) {

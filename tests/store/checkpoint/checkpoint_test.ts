@@ -43,7 +43,7 @@ test("a new checkpoint says that nothing is durable", () => {
   assert.deepEqual(files.openPaths, []);
 });
 
-test("values stand as longs in Apache's order in a file of 4096 bytes, and are read back", async () => {
+test("values are stored as longs in Apache's order in a 4096-byte file", async () => {
   const files = newFiles();
   const checkpoint = Checkpoint.open(files, PATH, CLOCK);
   checkpoint.update(VALUES);
@@ -56,7 +56,7 @@ test("values stand as longs in Apache's order in a file of 4096 bytes, and are r
   assert.deepEqual(Checkpoint.open(files, PATH, CLOCK).values, VALUES);
 });
 
-test("the three values of 4.9 are taken, the others are 0", () => {
+test("reads the three values of Apache 4.9; the rest are 0", () => {
   const files = newFiles();
   put(files, [1n, 2n, 3n]);
   assert.deepEqual(Checkpoint.open(files, PATH, CLOCK).values, {
@@ -67,7 +67,7 @@ test("the three values of 4.9 are taken, the others are 0", () => {
   });
 });
 
-test("times to come are not believed later either, after a start with a clock that was not set yet", () => {
+test("future times stay reset after a start with an unset clock", () => {
   const files = newFiles();
   put(files, Object.values(VALUES).map(BigInt));
   Checkpoint.open(files, PATH, new ManualClock(5000)).close();
@@ -80,7 +80,7 @@ test("times to come are not believed later either, after a start with a clock th
   });
 });
 
-test("values that can't be are taken as 0, each by itself", () => {
+test("each invalid value becomes 0", () => {
   for (const impossible of [-1n, -(2n ** 63n), 2n ** 63n - 1n, 2n ** 53n]) {
     for (let place = 0; place < 5; place++) {
       const files = newFiles();
@@ -93,7 +93,7 @@ test("values that can't be are taken as 0, each by itself", () => {
   }
 });
 
-test("times to come are taken as 0: they would hide what has to be checked", () => {
+test("future times become 0, so that recovery skips nothing", () => {
   const files = newFiles();
   const tomorrow = BigInt(CLOCK.nowMs() + 86_400_000);
   put(files, [tomorrow, tomorrow + 1n, 2n ** 50n, 2n ** 50n, 2n ** 50n]);
@@ -103,7 +103,7 @@ test("times to come are taken as 0: they would hide what has to be checked", () 
   );
 });
 
-test("a file that is too short, or of any bytes, is no obstacle", async () => {
+test("a short or corrupt file still opens", async () => {
   const random = new SeededRandom(5);
   for (const sizeBytes of [0, 1, 7, 8, 20, 39, 40, 100, 4095, 4096, 5000]) {
     const files = newFiles();
@@ -136,7 +136,7 @@ test("a power cut leaves all values of one flush", async () => {
   }
 });
 
-test("flush() tells of a disk that fails", async () => {
+test("flush() reports a disk failure", async () => {
   const files = newFiles();
   const checkpoint = Checkpoint.open(files, PATH, CLOCK);
   checkpoint.update(VALUES);

@@ -28,7 +28,7 @@ describe("after a clean stop", () => {
     store = undefined;
   }
 
-  /** Whether the log is walked when the store opens: who walks it finds a damaged body, and refuses to open. */
+  /** Whether opening the store scans the log; a scan finds a damaged body and fails. */
   async function isWalked(): Promise<boolean> {
     const damage = Uint8Array.of(0xff);
     const at = 100;
@@ -64,7 +64,7 @@ describe("after a clean stop", () => {
 
   afterEach(stop);
 
-  test("the next start knows where the log ends, without walking it", async () => {
+  test("the next start finds the end of the log without a scan", async () => {
     assert.equal(await isWalked(), false);
     await open();
     assert.equal((await bodiesOf(store!, "T")).length, 20);
@@ -78,7 +78,7 @@ describe("after a clean stop", () => {
     assert.ok(store!.append(draft("T", "later")).storeTimestampMs >= next.storeTimestampMs);
   });
 
-  test("nor where it ends with what fills a file, as a crash may leave it", async () => {
+  test("no scan is needed if the log ends with a filler", async () => {
     const { logEnd } = readCleanStop(files, PATH)!;
     const filler = Buffer.alloc(BLANK_BYTES);
     filler.writeInt32BE(LOG_BYTES - logEnd, 0);
@@ -99,7 +99,7 @@ describe("after a clean stop", () => {
     }
   });
 
-  test("a message that something else has added is found", async () => {
+  test("a message appended by another program is found", async () => {
     appendBehindOurBack(20, Date.now());
     const notes = await logged(async () => {
       await open();
@@ -109,7 +109,7 @@ describe("after a clean stop", () => {
     assert.equal(store!.append(draft("T", "next")).queueOffset, 21);
   });
 
-  test("any difference makes the start walk the log", async () => {
+  test("any difference makes the start scan the log", async () => {
     const differences: [string, () => void][] = [
       ["no state", () => files.remove(PATH)],
       ["a state cut short", () => files.replace(PATH, files.read(PATH).subarray(0, 50))],

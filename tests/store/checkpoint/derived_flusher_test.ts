@@ -87,7 +87,7 @@ function newDerived(
   return { files, clock, log, queue, derived, store, durable };
 }
 
-test("queues are written each time, made durable after a while, and then the checkpoint says so", async () => {
+test("queues are written every round, then synced and checkpointed periodically", async () => {
   const { files, clock, log, derived, store, durable } = newDerived();
   const end = store();
   const storedMs = clock.nowMs();
@@ -99,7 +99,7 @@ test("queues are written each time, made durable after a while, and then the che
   assert.deepEqual([derived.durableOffset, log.flushedOffset, durable()], [end, end, [storedMs, storedMs]]);
 });
 
-test("what comes while it is made durable counts next time", async () => {
+test("messages that arrive during a sync count for the next checkpoint", async () => {
   const { derived, store } = newDerived({
     lastUpdatePhysicalOffset: 0,
     flush() {
@@ -118,7 +118,7 @@ test("what comes while it is made durable counts next time", async () => {
   assert.equal(derived.durableOffset, late);
 });
 
-test("where index, queue or log can't be made durable, the checkpoint stays", async () => {
+test("the checkpoint does not advance if index, queue or log fails to sync", async () => {
   for (const path of [/queue/, /log/]) {
     const { files, derived, store, durable } = newDerived();
     store();
@@ -150,7 +150,7 @@ test("rounds in which a queue can't be written are counted, until one succeeds",
   assert.deepEqual([derived.failedRounds, derived.isStuck, queue.entries.isUnsynced], [0, false, false]);
 });
 
-test("room is needed where the disk had none in many rounds, and not where it fails otherwise", async () => {
+test("needsRoom is set by a persistently full disk, not by other errors", async () => {
   for (const code of ["ENOSPC", "EDQUOT", "EIO"] as const) {
     const { files, derived, store } = newDerived();
     store();
@@ -174,7 +174,7 @@ test("deleted queues are forgotten", async () => {
   assert.deepEqual(files.list("/queue"), []);
 });
 
-test("where writing queues takes long, entries wait for more of them", async () => {
+test("slow queue writes run less often", async () => {
   const disk = { writeMs: 0 };
   const { files, clock, queue, derived, store } = newDerived(undefined, disk);
   const pass = (ms: number) => {
@@ -203,7 +203,7 @@ test("where writing queues takes long, entries wait for more of them", async () 
   assert.ok(written() > last, "once it is fast again, every round writes");
 });
 
-test("queues are written while others are made durable, which counts next time", async () => {
+test("queue writes continue during a sync and count for the next checkpoint", async () => {
   const { files, clock, derived, store } = newDerived();
   const written = () => files.read(`/queue/${"0".repeat(20)}`).findLastIndex((byte) => byte !== 0);
   const end = store();
@@ -225,7 +225,7 @@ test("queues are written while others are made durable, which counts next time",
   assert.equal(derived.durableOffset, later);
 });
 
-test("a store that is to be closed does not wait for pauses", async () => {
+test("closing does not wait for pauses", async () => {
   let isIndexHurried = false;
   const index = {
     lastUpdatePhysicalOffset: 0,

@@ -44,10 +44,10 @@ describe("after a crash", () => {
     await visible(store!);
   }
 
-  /** Everything is made durable, and the checkpoint says so. */
+  /** Syncs everything and writes the checkpoint. */
   async function settle(): Promise<void> {
     const end = store!.maxPhysicalOffset;
-    // Of a checkpoint that is written for the index alone, the end of the log stays behind.
+    // A checkpoint written only for the index does not advance the log's end.
     const settledEnd = () => readLong(Buffer.from(files.read("/store/checkpoint")), 32);
     await passUntil(() => settledEnd() === end);
   }
@@ -60,7 +60,7 @@ describe("after a crash", () => {
     }
   }
 
-  /** Stores messages that are far from where any walk begins. */
+  /** Stores messages that are far from where any scan begins. */
   async function bury(messages: readonly MessageDraft[]): Promise<void> {
     for (const message of messages) store!.append(message);
     await visible(store!);
@@ -72,14 +72,14 @@ describe("after a crash", () => {
     await settle();
   }
 
-  /** The files as a process leaves them that is killed; what is left of it moves no clock of ours. */
+  /** The files as a killed process leaves them; the old store no longer affects the clock. */
   function killed(): MemoryFiles {
     clock = new ManualClock(clock.nowMs());
     store = undefined;
     return files = files.kill();
   }
 
-  /** Offsets between which the log is walked when the store opens, and what is said. */
+  /** The range of the log scanned on opening, and the logged lines. */
   async function opened(given: Partial<StoreOptions> = {}): Promise<{ bytes: number; notes: string[] }> {
     const notes = await logged(async () => {
       await open(given);
@@ -124,7 +124,7 @@ describe("after a crash", () => {
     }
   });
 
-  test("the same where the clock was set back, and all messages since have one time", async () => {
+  test("the mark is used if a clock set back gave all messages one store time", async () => {
     clock.setBack(3_600_000);
     for (const from of [50, 60]) {
       for (let round = 0; round < 3; round++) {
@@ -140,14 +140,14 @@ describe("after a crash", () => {
     }
   });
 
-  test("without new messages nothing is walked, and store times go on", async () => {
+  test("without new messages nothing is scanned, and store times continue", async () => {
     killed();
     const { bytes } = await opened();
     assert.equal(bytes, 0);
     assert.equal((await bodiesOf(store!, "T")).length, 50);
   });
 
-  test("a power cut at any time finds a place or walks more, and loses nothing settled", async () => {
+  test("a power cut at any time loses nothing before the mark", async () => {
     const places: number[] = [];
     for (let seed = 0; seed < 50; seed++) {
       await append(50 + seed, 1);
@@ -161,7 +161,7 @@ describe("after a crash", () => {
     assert.ok(places.every((bytes) => bytes < LOG_BYTES / 4), String(places));
   });
 
-  test("any difference makes the start walk more", async () => {
+  test("any difference makes the start scan more", async () => {
     const settledEnd = store!.maxPhysicalOffset;
     await append(50, 3);
     const left = killed();
@@ -193,7 +193,7 @@ describe("after a crash", () => {
     }
   });
 
-  describe("where the last entries of a queue are damaged that were durable", () => {
+  describe("damaged durable entries at the end of a queue", () => {
     const OLD_FILE = `/store/consumequeue/Old/0/${"0".repeat(20)}`;
     const COUNT = 9;
     const bodies = Array.from({ length: COUNT }, (_, n) => `old ${n}`);
@@ -217,7 +217,7 @@ describe("after a crash", () => {
     }
   });
 
-  test("what can't be made again is looked for once", async () => {
+  test("unrecoverable entries are searched for only once", async () => {
     await bury([draft("Old", "expired since")]);
     killed();
     files.remove(LOG_FILE);
@@ -227,7 +227,7 @@ describe("after a crash", () => {
     assert.doesNotMatch((await opened()).notes.join("\n"), /that were durable/);
   });
 
-  test("a light queue that has lost its file is made again, though it is of no topic", async () => {
+  test("a light queue that lost its file is rebuilt, although it has no topic", async () => {
     const light = "%LMQ%light";
     await store!.close();
     await open({ multiDispatch: true });
@@ -261,7 +261,7 @@ describe("after a crash", () => {
     }
   });
 
-  test("a place of which the checkpoint never told is not taken for a later one", async () => {
+  test("a mark without a checkpoint is not mistaken for a later one", async () => {
     store!.append(draft("Old", "to be deleted"));
     await append(50, 1);
     await settle();
@@ -274,7 +274,7 @@ describe("after a crash", () => {
     await passUntil(() => readDurableMarks(files, PATH).length > 0);
     killed();
     await opened();
-    // Without a new message the next place is behind the same one.
+    // Without a new message, the next mark names the same message.
     await store!.close();
     await open();
     await append(52, 1);
@@ -297,7 +297,7 @@ describe("after a crash", () => {
       );
       await append(0, 1);
       await settle();
-      // From now on nothing tells up to where everything was durable.
+      // From now on there is no durable mark.
       store!.deleteTopic("Another");
       killed();
       await opened({ queueKinds: () => () => false });
@@ -317,7 +317,7 @@ describe("after a crash", () => {
     assert.doesNotMatch(notes.join("\n"), /that were durable/);
   });
 
-  test("a topic that was made again on its master does not look like damage on a slave", async () => {
+  test("a topic that was recreated on its master does not look like damage on a slave", async () => {
     const master = store!;
     await bury(["one", "two", "three"].map((body) => draft("Old", body)));
     const settledEnd = master.maxPhysicalOffset;
@@ -334,7 +334,7 @@ describe("after a crash", () => {
     const settled = copyOf(files);
     await copyLog(master, slave, masterEnd);
     killed();
-    // as after a death between the log and its queues
+    // as after a crash between the log and its queues
     const lastFile = `/store/commitlog/${files.list("/store/commitlog").sort().at(-1)}`;
     settled.damage(lastFile, 0, files.read(lastFile));
     for (const left of [files, settled]) {
@@ -349,7 +349,7 @@ describe("after a crash", () => {
     await master.close();
   });
 
-  test("a queue of which a slave has no more than what came later does not look like damage", async () => {
+  test("a slave's queue that starts after the mark does not look like damage", async () => {
     const master = store!;
     await bury(["one", "two", "three"].map((body) => draft("Old", body)));
     const settledEnd = master.maxPhysicalOffset;
@@ -372,7 +372,7 @@ describe("after a crash", () => {
     await master.close();
   });
 
-  test("a damaged message at the place is told, and the log ends before it", async () => {
+  test("a damaged message at the mark is reported, and ends the log", async () => {
     await append(50, 3);
     killed();
     const [place] = readDurableMarks(files, PATH);
@@ -385,7 +385,7 @@ describe("after a crash", () => {
     assert.equal((await bodiesOf(store!, "T")).length, 49);
   });
 
-  test("where flushed messages follow it that have its time, no start ever cuts the log", async () => {
+  test("the log is never truncated if flushed messages with the same time follow the damage", async () => {
     clock.setBack(3_600_000);
     await append(50, 1);
     await settle();
@@ -399,7 +399,7 @@ describe("after a crash", () => {
     }
   });
 
-  test("how far it has come is told while it takes longer than a second", async () => {
+  test("progress is logged if recovery takes over a second", async () => {
     killed();
     files.remove(PATH);
     class Slow extends ManualClock {
@@ -433,7 +433,7 @@ async function copyLog(
   await visible(slave);
 }
 
-describe("the file of settled places", () => {
+describe("the durable mark file", () => {
   const place = (lastRecordOffset: number): DurableMark => ({
     ...{ lastRecordOffset, indexEnd: 7, queueCount: 2, queueEnds: 9 },
     ...{ physicMsgTimestampMs: lastRecordOffset + 1, logicsMsgTimestampMs: 5 },
@@ -452,7 +452,7 @@ describe("the file of settled places", () => {
     assert.deepEqual(kept(), [3, 4]);
   });
 
-  test("a power cut takes away the one that is being written at most", async () => {
+  test("a power cut loses at most the mark being written", async () => {
     for (let seed = 0; seed < 30; seed++) {
       const files = new MemoryFiles();
       const file = new DurableMarkFile(files, "/rmq/settled");
@@ -464,7 +464,7 @@ describe("the file of settled places", () => {
     }
   });
 
-  test("a file of another size is made anew", async () => {
+  test("a file of another size is recreated", async () => {
     const files = new MemoryFiles();
     files.makeDirectory("/rmq");
     files.create("/rmq/settled", 3).close();

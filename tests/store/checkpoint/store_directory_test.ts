@@ -30,7 +30,7 @@ function put(files: Files, path: string): void {
   files.replace(path, Uint8Array.of(1));
 }
 
-test("a new directory counts as cleanly stopped, and is marked with the process while it is used", async () => {
+test("a new directory counts as clean, and holds the process id while in use", async () => {
   const files = new MemoryFiles();
   const directory = await take(files, "/a/b/store");
   assert.equal(directory.wasStoppedCleanly, true);
@@ -68,7 +68,7 @@ test("the directory and its mark are durable before anything is written to the s
   }
 });
 
-test("an abort that something else removes is put back; a kill before that does not look like a clean stop", async () => {
+test("a removed abort file is restored; a kill before that is still unclean", async () => {
   let files = new MemoryFiles();
   const first = await take(files);
   files.remove(first.abort);
@@ -91,7 +91,7 @@ for (const end of ["stopped properly", "was killed"] as const) {
     const { abort } = await take(files);
     files = files.kill();
     nowMs += 60_000;
-    // It writes into the file when it has the lock, and not where another process has it.
+    // Apache writes to the lock file only after acquiring the lock.
     put(files, "/store/lock");
     if (end === "stopped properly") files.remove(abort);
     const { wasStoppedCleanly, wasLeftCleanly } = await take(files);
@@ -102,7 +102,7 @@ for (const end of ["stopped properly", "was killed"] as const) {
   });
 }
 
-test("what can't be served is refused by name, before anything is changed", async () => {
+test("unsupported data is rejected by name before anything is changed", async () => {
   const refused: [string, RegExp][] = [
     ["consumequeue/CURRENT", /RocksDB/],
     ["kvStore/CURRENT", /POP/],
@@ -126,7 +126,7 @@ test("what can't be served is refused by name, before anything is changed", asyn
   }
 });
 
-test("empty directories and files of the default Apache broker are no reason to refuse or to warn", async () => {
+test("empty directories and Apache's default files cause no error or warning", async () => {
   const files = new MemoryFiles();
   for (const path of ["batchconsumequeue", "kvStore", "compaction", "config/topics", "timerlog"]) {
     files.makeDirectory(join("/store", path));
@@ -146,13 +146,13 @@ test("empty directories and files of the default Apache broker are no reason to 
   assert.deepEqual(await warningsOf(() => take(files)), []);
 });
 
-test("check points of POP are gone on with, so nobody is warned of them", async () => {
+test("POP checkpoints are supported and cause no warning", async () => {
   const files = new MemoryFiles();
   put(files, "/store/consumequeue/rmq_sys_REVIVE_LOG_DefaultCluster/3/00000000000000000000");
   assert.deepEqual(await warningsOf(() => take(files)), []);
 });
 
-test("the operator is told what rests until an Apache broker is back", async () => {
+test("warns about data that only Apache uses", async () => {
   const files = new MemoryFiles();
   put(files, "/store/compaction/compactionLog/Prices/0/00000000000000000000");
   put(files, "/store/config/tieredStoreMetadata.json");
@@ -163,7 +163,7 @@ test("the operator is told what rests until an Apache broker is back", async () 
   );
 });
 
-test("on a disk, the directory is this process's until it is released", async () => {
+test("on disk, the directory stays locked until it is released", async () => {
   const root = mkdtempSync(join(tmpdir(), "rmq-directory-"));
   try {
     const path = join(root, "store");
@@ -186,7 +186,7 @@ test("on a disk, the directory is this process's until it is released", async ()
   }
 });
 
-test("a log is refused that belongs to a store in use, as a copied configuration names it", async () => {
+test("rejects a log that belongs to another running store", async () => {
   const root = mkdtempSync(join(tmpdir(), "rmq-directory-"));
   try {
     const [one, two] = [join(root, "one"), join(root, "two")];
@@ -204,14 +204,14 @@ test("a log is refused that belongs to a store in use, as a copied configuration
   }
 });
 
-test("a log that is named by another path to the own store is not taken for that of another broker", async () => {
+test("a second path to the store's own log is not mistaken for another broker's log", async () => {
   const root = mkdtempSync(join(tmpdir(), "rmq-directory-"));
   try {
     const [store, link] = [join(root, "store"), join(root, "link")];
     const first = await take(diskFiles, store);
     symlinkSync(store, link);
     const linked = { files: diskFiles, storeDirectory: link, commitLogDirectory: join(store, "commitlog") };
-    // As for any store in use: who has it may be about to end, and that is waited for.
+    // As with any locked store, the start waits in case the holder is about to exit.
     await assert.rejects(StoreDirectory.take(linked), /store is in use by this very process/);
     first.release();
     (await StoreDirectory.take(linked)).release();
@@ -220,7 +220,7 @@ test("a log that is named by another path to the own store is not taken for that
   }
 });
 
-test("a directory that is refused is not kept locked", async () => {
+test("a directory that is rejected is not kept locked", async () => {
   const root = mkdtempSync(join(tmpdir(), "rmq-directory-"));
   try {
     put(diskFiles, join(root, "kvStore", "CURRENT"));

@@ -27,7 +27,7 @@ function newCleaner(given: Partial<CleanOptions> = {}) {
   return { cleaner: new Cleaner(log, clock, options), log, clock, files };
 }
 
-test("files go in the hour that is told, or as soon as the disk fills", () => {
+test("files are deleted at the configured hour, or when the disk fills", () => {
   const { cleaner, clock } = newCleaner({ deleteAtHours: [4, 15] });
   assert.equal(cleaner.isDue(WELL), false);
   assert.equal(cleaner.isDue({ cleanNow: true, cleanForcibly: false }), true);
@@ -43,7 +43,7 @@ test("after an operator's command, some rounds delete at any hour", () => {
   assert.equal(cleaner.isDue(WELL), false);
 });
 
-test("a file goes when it was not changed for the reserved time, counted in hours", async () => {
+test("a file is deleted once it has been unmodified for the retention time", async () => {
   const { cleaner, log, clock } = newCleaner();
   clock.advance(72 * HOUR_MS - 1);
   assert.equal(await cleaner.deleteOne(WELL, Infinity), false);
@@ -52,7 +52,7 @@ test("a file goes when it was not changed for the reserved time, counted in hour
   assert.equal(log.minOffset, 1024);
 });
 
-test("a file that an operator has removed counts no more, at any hour", async () => {
+test("a file removed by an operator is dropped at any hour", async () => {
   const { cleaner, log, files } = newCleaner();
   files.remove(`/log/${"0".padStart(20, "0")}`);
   assert.equal(cleaner.isDue(WELL), true);
@@ -60,7 +60,7 @@ test("a file that an operator has removed counts no more, at any hour", async ()
   assert.deepEqual([log.minOffset, cleaner.isDue(WELL)], [1024, false]);
 });
 
-test("where all files are gone, the disk may come back: nothing is due, nor deleted when something is", async () => {
+test("nothing is deleted while all files are missing, since the disk may return", async () => {
   const { cleaner, log, files } = newCleaner();
   for (const name of files.list("/log")) files.remove(`/log/${name}`);
   assert.equal(cleaner.isDue(WELL), false);
@@ -69,7 +69,7 @@ test("where all files are gone, the disk may come back: nothing is due, nor dele
   assert.equal(log.minOffset, 0);
 });
 
-test("files go from the oldest on: a young one keeps those behind it", async () => {
+test("files are deleted oldest first; an unexpired file protects later ones", async () => {
   const { cleaner, log, clock, files } = newCleaner();
   clock.advance(100 * HOUR_MS);
   files.setModified(`/log/${"1024".padStart(20, "0")}`, clock.nowMs());
@@ -88,7 +88,7 @@ test("the last file stays, whatever happens", async () => {
   assert.equal(log.minOffset, 3 * 1024);
 });
 
-test("on a full disk young files go too, unless the operator does not want it", async () => {
+test("a full disk also deletes unexpired files, unless that is disabled", async () => {
   const full = { cleanNow: true, cleanForcibly: true };
   assert.equal(await newCleaner().cleaner.deleteOne(full, Infinity), true);
   assert.equal(await newCleaner({ cleanForcibly: false }).cleaner.deleteOne(full, Infinity), false);
@@ -101,7 +101,7 @@ test("a file whose messages the queues may still need stays", async () => {
   assert.equal(await cleaner.deleteOne(WELL, 1024), true);
 });
 
-test("a file that can't be deleted is still there, and tried again", async () => {
+test("a file that can't be deleted is still there, and retried", async () => {
   const { cleaner, log, clock, files } = newCleaner();
   clock.advance(100 * HOUR_MS);
   files.fail({ operation: "remove", code: "EACCES" });

@@ -19,7 +19,7 @@ interface Space {
   usableBytes: number;
 }
 
-/** A disk of 1000 bytes of which nothing is kept from us. */
+/** A disk of 1000 bytes without reserved blocks. */
 function used(bytes: number): Space {
   return { totalBytes: 1000, freeBytes: 1000 - bytes, usableBytes: 1000 - bytes };
 }
@@ -30,7 +30,7 @@ function diskSpace(log: Space, store = log): DiskSpace {
   return new DiskSpace(files, LIMITS);
 }
 
-test("limits are exceeded by more than themselves, counting whole percents upwards", () => {
+test("usage is rounded up and must exceed a limit", () => {
   const states = [740, 750, 751, 850, 851, 900, 901, 1000].map((bytes) => {
     const { cleanNow, cleanForcibly, isFull } = diskSpace(used(bytes)).check();
     return [bytes, cleanNow, cleanForcibly, isFull];
@@ -47,12 +47,12 @@ test("limits are exceeded by more than themselves, counting whole percents upwar
   ]);
 });
 
-test("what the system keeps for itself counts neither as used nor as free", () => {
+test("reserved blocks count as neither used nor free", () => {
   const disk = diskSpace({ totalBytes: 1000, freeBytes: 600, usableBytes: 100 });
   assert.deepEqual(disk.use(), { commitLogPercent: 80, consumeQueuePercent: 80 });
 });
 
-test("the fuller one of log and queues decides, and both are told", () => {
+test("the fuller disk decides, and both are reported", () => {
   const inStore = diskSpace(used(100), used(920)).check();
   const inLog = diskSpace(used(920), used(100)).check();
   assert.ok(inStore.isFull && inLog.isFull);
@@ -61,7 +61,7 @@ test("the fuller one of log and queues decides, and both are told", () => {
   assert.deepEqual(diskSpace(used(101), used(920)).use(), { commitLogPercent: 11, consumeQueuePercent: 92 });
 });
 
-test("a disk that can't tell does not stop the broker", () => {
+test("a disk that reports no usage does not stop the broker", () => {
   const files: Files = new MemoryFiles();
   const disk = new DiskSpace(files, LIMITS);
   assert.deepEqual(disk.use(), { commitLogPercent: 0, consumeQueuePercent: 0 });

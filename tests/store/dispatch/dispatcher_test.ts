@@ -46,7 +46,7 @@ function newDispatcher(queue = consumeQueue(new MemoryFiles(), 10_000)) {
   return { dispatcher, queue, index, indexed, arrived, dirty, add };
 }
 
-test("messages are passed on in their order, never beyond what may be seen", () => {
+test("messages are dispatched in order, up to the watermark", () => {
   const { dispatcher, queue, indexed, arrived, dirty, add } = newDispatcher();
   add(5);
   dispatcher.dispatchUpTo(0);
@@ -61,7 +61,7 @@ test("messages are passed on in their order, never beyond what may be seen", () 
   assert.deepEqual([dispatchedOffset, lastRecordOffset, dispatchedTimestampMs], [500, 400, 1004]);
 });
 
-test("thousands of messages that wait are passed on in any portions", () => {
+test("a large backlog is dispatched in portions of any size", () => {
   const { dispatcher, arrived, add } = newDispatcher();
   let offset = 0;
   for (let round = 0; round < 100; round++) {
@@ -72,7 +72,7 @@ test("thousands of messages that wait are passed on in any portions", () => {
   assert.deepEqual(arrived, Array.from({ length: 9700 }, (_, n) => n));
 });
 
-test("drop() forgets what never reached the disk, and its numbers are given again", () => {
+test("drop() discards unwritten records and reuses their offsets", () => {
   const { dispatcher, queue, arrived, add } = newDispatcher();
   add(6);
   dispatcher.dispatchUpTo(2 * SIZE);
@@ -85,7 +85,7 @@ test("drop() forgets what never reached the disk, and its numbers are given agai
   assert.deepEqual([queue.nextOffset, queue.maxOffset], [5, 5]);
 });
 
-test("who listens and fails keeps nobody from the messages that follow", async () => {
+test("a failing listener does not block later messages", async () => {
   const { dispatcher, queue, arrived, add } = newDispatcher();
   dispatcher.onArrival((_topic, _queueId, queueOffset) => {
     if (queueOffset === 1) throw new Error("a listener's fault");
@@ -97,7 +97,7 @@ test("who listens and fails keeps nobody from the messages that follow", async (
   assert.match(errors[0], /a listener's fault/);
 });
 
-test("a message of which it can't be said what filters it fulfils is in its queue, open to all of them", async () => {
+test("a message whose bitmap cannot be computed is queued without one", async () => {
   const files = new MemoryFiles();
   const given: (Uint8Array | undefined)[] = [];
   const queue = consumeQueue(files, 10_000);

@@ -34,7 +34,7 @@ async function bodies(store: MessageStore, topic: string): Promise<string[]> {
 }
 
 describe("messages in light queues", () => {
-  test("are in each queue that they name, with its numbers, which the record tells", async () => {
+  test("appear in each named queue, at the offsets stored in the record", async () => {
     const { open } = setUp();
     const store = await open();
     const arrived: string[] = [];
@@ -55,7 +55,7 @@ describe("messages in light queues", () => {
     await store.close();
   });
 
-  test("are there again after stops, kills and lost queue files", async () => {
+  test("survive restarts, kills and lost queue files", async () => {
     const { files, open } = setUp();
     let store = await open();
     for (let i = 0; i < 70; i++) {
@@ -89,7 +89,7 @@ describe("messages in light queues", () => {
     await store.close();
   });
 
-  test("can't name what is no light queue; a message that does all the same is in its own queue only", async () => {
+  test("go only to their own queue if they name an invalid light queue", async () => {
     const { open } = setUp();
     const store = await open();
     const wrong = ["T2", "%LMQ%", "%LMQ%a/b", "%LMQ%a,%LMQ%a", "%LMQ%a,", "%LMQ%1,%LMQ%2,%LMQ%3,%LMQ%4"];
@@ -114,7 +114,7 @@ describe("messages in light queues", () => {
     await plain.close();
   });
 
-  test("are not spread while they wait for their own topic, nor as dead letters", async () => {
+  test("are not dispatched while parked, or as dead letters", async () => {
     const { open } = setUp();
     const store = await open();
     for (
@@ -140,7 +140,7 @@ describe("messages in light queues", () => {
     await again.close();
   });
 
-  test("are what a record says, whatever it says", () => {
+  test("are parsed from any record, even a malformed one", () => {
     const of = (names: string, offsets: string | undefined) => {
       const properties = new Map([[DISPATCH, names]]);
       if (offsets !== undefined) properties.set(OFFSETS, offsets);

@@ -16,7 +16,7 @@ function newFiles(): MemoryFiles {
   return files;
 }
 
-test("what is deleted has left its place at once, and is removed later, also if that breaks off", async () => {
+test("deleted files move aside at once and are removed later, even after an interruption", async () => {
   const files = newFiles();
   const deleted = new DeletedFiles(files, "/deleted");
   deleted.take("/queues/A");
@@ -32,7 +32,7 @@ test("what is deleted has left its place at once, and is removed later, also if 
   assert.deepEqual(files.list("/deleted"), []);
 });
 
-test("one file that can't be removed keeps no others, and is tried again", async () => {
+test("a file that can't be removed is retried and does not block other files", async () => {
   const files = newFiles();
   const deleted = new DeletedFiles(files, "/deleted");
   deleted.take("/queues/A");
@@ -50,7 +50,7 @@ test("what can't be moved stays where it is", () => {
   assert.deepEqual(files.list("/queues/A"), ["0", "1"]);
 });
 
-test("files of queues that forget what they had are removed in the background, too", async () => {
+test("files of cleared queues are removed in the background", async () => {
   const files = new MemoryFiles();
   const clock = new ManualClock();
   const store = await openStore("/store", {

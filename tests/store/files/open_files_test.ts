@@ -10,7 +10,7 @@ function made(limit: number, count: number): { files: MemoryFiles; open: OpenFil
   return { files, open: new OpenFiles(files, limit) };
 }
 
-test("the file used longest ago is closed first", () => {
+test("the least recently used file is closed first", () => {
   const { files, open } = made(2, 3);
   open.get("/0");
   open.get("/1");
@@ -39,7 +39,7 @@ test("pinned files stay open, until they are unpinned as often", () => {
   assert.ok(!files.openPaths.includes("/0"));
 });
 
-test("a file with a read or sync under way is not closed for another", async () => {
+test("a file with a read or sync in flight is not closed for another", async () => {
   const { files, open } = made(1, 3);
   open.get("/0").writeAt(Uint8Array.of(1, 2, 3), 0);
   const target = new Uint8Array(3);
@@ -52,7 +52,7 @@ test("a file with a read or sync under way is not closed for another", async () 
   assert.deepEqual([...target], [1, 2, 3]);
 });
 
-test("a file that can't be opened leaves no trace, and is tried again", async () => {
+test("a file that can't be opened leaves no trace, and is retried", async () => {
   const { files, open } = made(2, 1);
   files.fail({ operation: "open", code: "EMFILE" });
   await assert.rejects(open.sync("/0"), { code: "EMFILE" });

@@ -43,7 +43,7 @@ test("bytesToFileEnd() counts to the end of the file that holds an offset, wheth
   assert.deepEqual(counted, [100, 99, 1, 100, 50, 100]);
 });
 
-test("the first file may begin anywhere; the sequence goes on there", () => {
+test("the first file may begin anywhere; the sequence continues there", () => {
   const files = new MemoryFiles();
   const segments = segmentFiles(files, 100);
   segments.add(1234);
@@ -51,7 +51,7 @@ test("the first file may begin anywhere; the sequence goes on there", () => {
   assert.equal(segmentFiles(files, 100).minOffset, 1200);
 });
 
-test("cut() removes later files, and what was behind reads as zeros for ever", () => {
+test("cut() removes later files and permanently zeroes the rest", () => {
   const { files, segments } = full();
   segments.cut(150);
   assert.deepEqual(files.list("/log").sort(), [name(0), name(100)]);
@@ -61,7 +61,7 @@ test("cut() removes later files, and what was behind reads as zeros for ever", (
   assert.deepEqual(read(segments, 200, 1), [0]);
 });
 
-test("cut() at a file's start removes that file, but never the first one, whose name tells where the log is", () => {
+test("cut() at a file's start removes that file, unless it is the first", () => {
   const { files, segments } = full();
   segments.cut(100);
   assert.deepEqual(files.list("/log"), [name(0)]);
@@ -75,7 +75,7 @@ test("cut() at a file's start removes that file, but never the first one, whose 
   assert.equal(segmentFiles(files, 100).minOffset, 100);
 });
 
-test("while the first file is removed nobody waits for it or is given it; one that stays counts again", async () => {
+test("the first file is hidden during its removal, and restored if that fails", async () => {
   const { files, segments } = full();
   const count = segments.fileCount;
   const removed = segments.removeFirstAsync();
@@ -142,7 +142,7 @@ test("a short last file is made longer, empty ones at the end are removed, as a 
   assert.deepEqual(files.list("/log").sort(), [name(0), name(100), name(200)]);
 });
 
-test("files that have no place are refused with their name, and left alone", () => {
+test("files that do not fit the sequence are rejected by name and left alone", () => {
   const cases: [(files: MemoryFiles) => void, RegExp][] = [
     [(files) => files.remove(`/log/${name(100)}`), /one is missing/],
     [(files) => files.open(`/log/${name(100)}`).truncate(99), /has 99 bytes, not the configured 100/],
@@ -161,7 +161,7 @@ test("files that have no place are refused with their name, and left alone", () 
   }
 });
 
-test("names of other files and directories are passed over", () => {
+test("names of other files and directories are skipped", () => {
   const { files } = full();
   files.create("/log/.DS_Store", 5).close();
   files.makeDirectory(`/log/${name(300)}`);
@@ -184,7 +184,7 @@ test("rewrite() brings to the disk what a failed sync has lost", async () => {
   }
 });
 
-test("no more files are open than allowed, but for those that have something to sync", async () => {
+test("the open file limit holds, except for unsynced files", async () => {
   const files = new MemoryFiles();
   const segments = segmentFiles(files, 100, { maxOpenFiles: 2, keepsUnsyncedOpen: true });
   for (let start = 0; start < 600; start += 100) {
@@ -214,7 +214,7 @@ test("a file that could not be opened to be synced is not kept open for ever", a
   assert.equal(files.openPaths.length, 1);
 });
 
-test("files that a cut() has removed are durably gone after a sync(), also where it could not sync their names", async () => {
+test("sync() makes the removals of cut() durable even if its own directory sync failed", async () => {
   for (let seed = 0; seed < 20; seed++) {
     const { files, segments } = full();
     segments.syncFrom(0);
@@ -241,14 +241,14 @@ test("addAhead() makes the next file, and what is written into it is durable wit
   assert.deepEqual(read(after, 0, 2), [7, 7]);
 });
 
-test("addAhead() of what is neither the next file nor the first makes nothing", async () => {
+test("addAhead() creates only the next or the first file", async () => {
   const { files, segments } = full();
   await segments.addAhead(100);
   await segments.addAhead(500);
   assert.deepEqual([segments.fileCount, files.list("/log").length], [3, 3]);
 });
 
-test("whichever comes first of add() and addAhead(), and whenever, there is one file of full size", async () => {
+test("a race between add() and addAhead() leaves one full-size file", async () => {
   for (let turnsBefore = 0; turnsBefore < 8; turnsBefore++) {
     const files = new MemoryFiles();
     const segments = segmentFiles(files, 100);
@@ -262,7 +262,7 @@ test("whichever comes first of add() and addAhead(), and whenever, there is one 
   }
 });
 
-test("files that are removed while one is made ahead leave nothing, and others can be made in their place", async () => {
+test("removing all files during addAhead() leaves nothing, and new files can be added", async () => {
   for (let turnsBefore = 0; turnsBefore < 8; turnsBefore++) {
     for (const isMadeAgain of [false, true]) {
       const files = new MemoryFiles();
@@ -283,7 +283,7 @@ test("files that are removed while one is made ahead leave nothing, and others c
   }
 });
 
-test("a disk that refuses addAhead() says so and is left as it was", async () => {
+test("a failed addAhead() throws and changes nothing", async () => {
   for (const operation of ["makeDirectory", "create", "truncate"] as const) {
     const files = new MemoryFiles();
     files.makeDirectory("/");
@@ -296,7 +296,7 @@ test("a disk that refuses addAhead() says so and is left as it was", async () =>
   }
 });
 
-test("add() that the disk refuses while the file is made ahead does not keep it from being made", async () => {
+test("a failed add() does not affect a concurrent addAhead()", async () => {
   for (let turnsBefore = 0; turnsBefore < 8; turnsBefore++) {
     const files = new MemoryFiles();
     const segments = segmentFiles(files, 100);

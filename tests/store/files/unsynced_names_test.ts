@@ -14,7 +14,7 @@ function newFile() {
   return { files, names: new UnsyncedNames(files, ["/queue"]) };
 }
 
-test("names are durable for each caller when its sync() ends, also while another one's is under way", async () => {
+test("names are durable when sync() returns, even with a concurrent sync", async () => {
   for (let seed = 0; seed < 20; seed++) {
     const { files, names } = newFile();
     void names.sync();
@@ -23,7 +23,7 @@ test("names are durable for each caller when its sync() ends, also while another
   }
 });
 
-test("a directory that could not be synced is synced next time; one that is gone is passed over", async () => {
+test("a directory that could not be synced is synced next time; one that is gone is skipped", async () => {
   const { files, names } = newFile();
   files.fail({ operation: "syncDirectory", code: "EMFILE" });
   await assert.rejects(names.sync(), { code: "EMFILE" });

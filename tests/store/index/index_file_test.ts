@@ -49,7 +49,7 @@ function find(file: IndexFile, keyHash: number, beginMs = 0, endMs = Infinity, m
   return found;
 }
 
-test("two files that follow each other have, byte by byte, what Apache writes for the same keys", () => {
+test("consecutive files match Apache's byte for byte", () => {
   const files = newFiles();
   let next = 0;
   let previous: IndexFile | undefined;
@@ -66,7 +66,7 @@ test("two files that follow each other have, byte by byte, what Apache writes fo
   }
 });
 
-test("in files that Apache wrote, the same is found as by Apache", () => {
+test("queries on Apache's files give Apache's results", () => {
   const files = newFiles();
   for (const { file: number, key, found } of golden.queries) {
     files.replace(PATH, Buffer.from(golden.files[number], "hex"));
@@ -95,7 +95,7 @@ test("entries are found before and after they are written, flushed, and read by 
   for (const [hash, offsets] of expected) assert.deepEqual(find(other, hash, 0, Infinity, 1000), offsets);
 });
 
-test("a query takes the newest of the time that it asks for", () => {
+test("a query returns the newest entries in its time range", () => {
   const file = IndexFile.create(newFiles(), PATH, SHAPE, undefined);
   const startMs = 1_700_000_000_000;
   for (let second = 0; second < 100; second++) file.put(3, second, startMs + second * 1000);
@@ -106,7 +106,7 @@ test("a query takes the newest of the time that it asks for", () => {
   assert.deepEqual(find(file, 10), [], "of another hash in the same slot");
 });
 
-test("a chain that has been damaged ends, and never runs in circles", () => {
+test("a damaged chain ends instead of looping", () => {
   const random = new SeededRandom(7);
   for (let round = 0; round < 300; round++) {
     const files = newFiles();
@@ -126,7 +126,7 @@ test("a chain that has been damaged ends, and never runs in circles", () => {
   }
 });
 
-test("an impossible header is refused, each field by itself", () => {
+test("an impossible header is rejected, each field by itself", () => {
   const impossible: [number, bigint | number][] = [
     [0, -1n],
     [0, 2n ** 60n],
@@ -192,7 +192,7 @@ test("entries that come while others are linked are found, and linked next", () 
   }
 });
 
-test("a full file has all its entries, whoever links them", () => {
+test("a full file has all its entries, however they are linked", () => {
   const shape = { slotCount: 100_000, entryCount: 10_000 };
   const files = newFiles();
   const file = IndexFile.create(files, PATH, shape, undefined);
@@ -225,7 +225,7 @@ test("repair() finds what differs on disk wherever it is in a large table", () =
   assert.deepEqual(files.read(PATH), before);
 });
 
-test("a file of a time when the clock was set back is opened", () => {
+test("opens a file written while the clock was set back", () => {
   const files = newFiles();
   const file = IndexFile.create(files, PATH, SHAPE, undefined);
   file.put(1, 100, 1_700_000_000_000);
@@ -234,7 +234,7 @@ test("a file of a time when the clock was set back is opened", () => {
   assert.deepEqual(find(IndexFile.open(files, PATH, SHAPE)!, 1), [200, 100]);
 });
 
-test("repair() makes slots and their number of the entries that the header counts", () => {
+test("repair() rebuilds the slots from the entries that the header counts", () => {
   const files = newFiles();
   const file = IndexFile.create(files, PATH, SHAPE, undefined);
   for (let offset = 0; offset < 100; offset++) file.put(offset % 5, offset, 1_700_000_000_000);
@@ -250,7 +250,7 @@ test("repair() makes slots and their number of the entries that the header count
   assert.deepEqual(files.read(PATH), before);
 });
 
-test("entries wait in memory while the disk takes none, and are found there", () => {
+test("entries stay buffered and searchable while writes fail", () => {
   const shape = { slotCount: 100_000, entryCount: 400_000 };
   const files = newFiles();
   const file = IndexFile.create(files, PATH, shape, undefined);
@@ -266,7 +266,7 @@ test("entries wait in memory while the disk takes none, and are found there", ()
   for (const offset of [0, 12_345, 299_999]) assert.deepEqual(find(other, offset), [offset]);
 });
 
-test("while nobody links entries, each put does a little of it, and never much", () => {
+test("without background linking, each put does a bounded share", () => {
   const shape = { slotCount: 500_000, entryCount: 1_000_000 };
   const files = newFiles();
   const file = IndexFile.create(files, PATH, shape, undefined);

@@ -172,7 +172,7 @@ test("a message that was indexed is not indexed again", () => {
   }
 });
 
-test("cutAt() forgets messages from there on, whatever files they are in, and others take their places", async () => {
+test("cutAt() drops later messages across files, and their offsets can be reused", async () => {
   for (const end of [0, 1, 50, 98, 99, 100, 197, 198, 230, 249, 250]) {
     for (const isReopened of [false, true]) {
       const setup = new Setup();
@@ -202,7 +202,7 @@ test("cutAt() forgets messages from there on, whatever files they are in, and ot
   }
 });
 
-test("a process that is killed after cutAt(), while others take the places, leaves nothing of the old messages", async () => {
+test("a kill after cutAt() does not restore the dropped messages", async () => {
   const setup = new Setup();
   const index = setup.open();
   fill(index, 0, 50);
@@ -254,7 +254,7 @@ test("deleteBefore() leaves a file alone while it is flushed", async () => {
   await index.close();
 });
 
-test("after a kill the index holds what was flushed, and takes the rest again", async () => {
+test("after a kill the index has the flushed entries and accepts the rest again", async () => {
   const setup = new Setup();
   const index = setup.open();
   fill(index, 0, 30);
@@ -268,7 +268,7 @@ test("after a kill the index holds what was flushed, and takes the rest again", 
   await next.close();
 });
 
-test("whenever the power is cut, messages put again from the end of the index on are all found once", {
+test("after any power cut, replayed messages are found exactly once", {
   timeout: 300_000,
 }, async () => {
   for (let seed = 1; seed <= 40; seed++) {
@@ -329,7 +329,7 @@ test("after a crash files from before the clock was set back stay", async () => 
   await next.close();
 });
 
-test("files of another size and files with a senseless header are put aside", async () => {
+test("files with a wrong size or an invalid header are set aside", async () => {
   const setup = new Setup();
   const put = (name: string, content: Uint8Array) => setup.files.replace(`${DIRECTORY}/${name}`, content);
   const header = new Uint8Array(indexFileBytes(SHAPE)).fill(0xff, 0, 40);
@@ -389,7 +389,7 @@ test("a full disk delays the index; when there is room again nothing is missing"
   await next.close();
 });
 
-test("a process that begins on a full disk goes on indexing when there is room again", async () => {
+test("a process that begins on a full disk continues indexing when there is room again", async () => {
   const setup = new Setup();
   const slotCount = 16_384;
   const index = setup.open({ slotCount });
@@ -453,7 +453,7 @@ for (const code of ["ENOSPC", "EMFILE"] as const) {
   }
 }
 
-test("where no file can be made for long, indexing ends until the next start, not the broker", async () => {
+test("if files can't be created for long, indexing stops until a restart but the broker runs", async () => {
   const setup = new Setup();
   const index = setup.open();
   setup.files.fail({ operation: "create", code: "ENOSPC", times: Infinity });
@@ -467,7 +467,7 @@ test("where no file can be made for long, indexing ends until the next start, no
   await next.close();
 });
 
-test("a flush writes when it may, and then what there is", async () => {
+test("a flush waits for mayWrite, then writes all pending entries", async () => {
   const setup = new Setup();
   let allow = () => {};
   const index = setup.open({ mayWrite: () => new Promise((resolve) => allow = resolve) });
@@ -482,7 +482,7 @@ test("a flush writes when it may, and then what there is", async () => {
   assertFound(setup.openAfterKill(), 0, 20);
 });
 
-test("where the disk is slow, a flush pauses, but not for as long, and not when the store is to be closed", async () => {
+test("a flush on a slow disk pauses briefly, except on close", async () => {
   const setup = new Setup();
   const nowMs = () => {
     setup.clock.advance(60_000);
@@ -501,7 +501,7 @@ test("where the disk is slow, a flush pauses, but not for as long, and not when 
   await index.close();
 });
 
-test("a header is written only when who keeps the checkpoint knows of it", async () => {
+test("the header is written only after onDurable", async () => {
   const setup = new Setup();
   let told = 0;
   let tellIt = (): void => {};

@@ -61,7 +61,7 @@ function short(value: number): Buffer {
   return bytes;
 }
 
-/** Plants a defect in a copy, checks it, repairs it, and sees that the queue is as it was. @returns what was told */
+/** Plants a defect in a copy, then checks that a repair restores the queue. @returns the findings */
 async function toldAfter(plant: (path: string) => unknown, given: VerifyGiven = {}): Promise<string[]> {
   const copy = copyStore(sound.path);
   try {
@@ -98,7 +98,7 @@ async function toldAfter(plant: (path: string) => unknown, given: VerifyGiven = 
 }
 
 describe("a store with queues of inner batches", () => {
-  test("is sound as a broker leaves it, and known by its files where tables are gone", async () => {
+  test("verifies cleanly, and is recognized by its files if the tables are missing", async () => {
     for (const given of [TABLES, { topics: null }]) {
       const { findings, verified } = await verify(sound.path, given);
       assert.deepEqual(told(sound.path, findings), []);
@@ -107,7 +107,7 @@ describe("a store with queues of inner batches", () => {
     }
   });
 
-  test("is summed up with all its messages", async () => {
+  test("counts all messages in the overview", async () => {
     const reader = diskReader();
     const overview = await readOverview(
       reader,
@@ -120,7 +120,7 @@ describe("a store with queues of inner batches", () => {
     ]);
   });
 
-  test("a unit that points elsewhere, or tells what its record does not, is wrong, and is repaired", async () => {
+  test("a unit that does not match its record is reported and repaired", async () => {
     const wrong = (found: string[], what: RegExp) => {
       assert.match(found[0], /^QUEUE_ENTRY_WRONG batchconsumequeue\/B\/0\/0{17}460@184: /);
       assert.match(found[0], what);
@@ -137,7 +137,7 @@ describe("a store with queues of inner batches", () => {
     );
   });
 
-  test("units that are missing, at the end or in the middle, are told and repaired", async () => {
+  test("units that are missing, at the end or in the middle, are reported and repaired", async () => {
     const end = await toldAfter((path) => patchUnit(path, 59, 0, Buffer.alloc(UNIT_BYTES)));
     assert.deepEqual(end.map((line) => line.replace(/at \d+ of the log/, "…")), [
       `QUEUE_ENTRY_MISSING ${fileOf("", 59)}@368: no entry for message ${bases[59]} (…)`,
@@ -150,7 +150,7 @@ describe("a store with queues of inner batches", () => {
     assert.match(middle.join(), /QUEUE_ENTRY_MISSING/);
   });
 
-  test("units behind the log's end are told", async () => {
+  test("units after the log's end are reported", async () => {
     const found = await toldAfter((path) => {
       const unit = readFileSync(fileOf(path, 59)).subarray(9 * UNIT_BYTES);
       const file = join(directoryOf(path), String(6 * FILE_BYTES).padStart(20, "0"));
@@ -163,7 +163,7 @@ describe("a store with queues of inner batches", () => {
     assert.match(found.join(), /QUEUE_ENTRY_BEHIND_END .*points to 1000000000/);
   });
 
-  test("files of the other kind than the topic's attribute says are told", async () => {
+  test("files that do not match the topic's queue kind are reported", async () => {
     const { findings } = await verify(sound.path, { topics: ["B", "T"] });
     const found = told(sound.path, findings);
     assert.match(found.join("\n"), /QUEUE_KIND batchconsumequeue\/B: .*does not keep/);
@@ -173,7 +173,7 @@ describe("a store with queues of inner batches", () => {
     assert.match(moved.join(), /^QUEUE_KIND consumequeue\/B: /);
   });
 
-  test("messages are selected by their places, also from within a batch", async () => {
+  test("messages are selected by offset, even within a batch", async () => {
     const reader = diskReader();
     const layout = readLayout(reader, sound.path, join(sound.path, "commitlog"));
     const found = async (selection: Selection) => {
@@ -199,7 +199,7 @@ describe("a store with queues of inner batches", () => {
     reader.close();
   });
 
-  test("a repair that broke off leaves nothing behind, or is undone", async () => {
+  test("a repair that was interrupted leaves nothing behind, or is undone", async () => {
     const { undoInterrupted } = await import("../../../src/store/inspect/rebuild.ts");
     const copy = copyStore(sound.path);
     new RebuildNote(diskFiles, copy.path).begin([{ topic: "B", queueId: 0, isBatched: true }]);

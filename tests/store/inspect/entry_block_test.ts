@@ -40,12 +40,12 @@ test("entries that follow each other are read together, but not beyond a file's 
   assert.equal(entry(14), 14, "from the file before");
 });
 
-test("what no file has is not there", () => {
+test("entries without a file are not found", () => {
   const { entry } = newBlock();
   assert.deepEqual([4, 5, 9, 20].map((index) => entry(index)), [4, undefined, undefined, undefined]);
 });
 
-test("an entry that is asked for fresh does not come from memory", () => {
+test("a fresh read bypasses the cache", () => {
   const { disk, entry } = newBlock();
   entry(0);
   disk.get("/queue/0")!.writeInt32BE(77, ENTRY_BYTES);

@@ -34,7 +34,7 @@ async function makeIndex(
 
 const open = (path: string) => IndexView.open(reader, { path, sizeBytes: statSync(path).size })!;
 
-test("the numbers of slots and entries are found from what the file holds", async () => {
+test("slot and entry counts are inferred from the file", async () => {
   // All of one size: 5 slots weigh as much as one entry.
   const shapes = [{ slotCount: 100, entryCount: 400 }, { slotCount: 1000, entryCount: 220 }, {
     slotCount: 7,
@@ -53,7 +53,7 @@ test("the numbers of slots and entries are found from what the file holds", asyn
   }
 });
 
-test("a file of which slots and entries do not fit each other has no shape", async () => {
+test("a file with inconsistent slots and entries has no shape", async () => {
   const index = await makeIndex({ slotCount: 100, entryCount: 400 }, 50);
   const [file] = index.files;
   patch(file, 36, intBytes(40)); // the header counts fewer than it tells the end of

@@ -120,7 +120,7 @@ export async function verify(
   return { findings, verified };
 }
 
-/** What is found, one line each: `KIND file@position what`. Files are told from the store on. */
+/** One line per finding: `KIND file@position what`, with paths relative to the store. */
 export function told(path: string, findings: Findings): string[] {
   return findings.list.map(({ kind, file, position, what }: Finding) => {
     const name = file.startsWith(path) ? file.slice(path.length + 1) : file;
@@ -139,7 +139,7 @@ export function patch(file: string, position: number, bytes: Uint8Array): void {
   closeSync(descriptor);
 }
 
-/** Turns one bit over. */
+/** Flips one bit. */
 export function flip(file: string, position: number): void {
   const descriptor = openSync(file, "r+");
   const byte = Buffer.alloc(1);

@@ -39,7 +39,7 @@ function written(): Record<string, string[]> {
 
 const FILLER = "0/2147483647/0";
 
-test("entries go on in the next file", async () => {
+test("entries continue in the next file", async () => {
   for (let number = 0; number < 60; number++) writer.put(number, number * 100, 100, -number);
   await writer.finish();
   const files = written();
@@ -50,7 +50,7 @@ test("entries go on in the next file", async () => {
   assert.equal(files[FILE_BYTES].length, 10);
 });
 
-test("little memory makes the same files", async () => {
+test("a small buffer produces the same files", async () => {
   for (const memoryBytes of [0, 70]) {
     writer = new QueueWriter(diskFiles, join(directory.path, String(memoryBytes)), FILE_BYTES, memoryBytes);
     for (let number = 0; number < 60; number++) writer.put(number, number * 100, 100, 1);
@@ -62,14 +62,14 @@ test("little memory makes the same files", async () => {
   }
 });
 
-test("a queue that begins later begins with its file, filled up to its first message", async () => {
+test("a queue with a later start is padded from the start of its file", async () => {
   writer.put(53, 5300, 100, 1);
   writer.put(54, 5400, 100, 1);
   await writer.finish();
   assert.deepEqual(written(), { [FILE_BYTES]: [FILLER, FILLER, FILLER, "5300/100/1", "5400/100/1"] });
 });
 
-test("what is missing is filled, across files", async () => {
+test("gaps are padded across files", async () => {
   writer.put(0, 0, 100, 1);
   assert.equal(writer.put(52, 9000, 100, 1), true);
   await writer.finish();
@@ -78,7 +78,7 @@ test("what is missing is filled, across files", async () => {
   assert.deepEqual(files[FILE_BYTES], [FILLER, FILLER, "9000/100/1"]);
 });
 
-test("a number that can't follow is left out", async () => {
+test("an offset that is out of sequence is skipped", async () => {
   writer.put(10, 1000, 100, 1);
   assert.equal(writer.put(5, 1100, 100, 1), false);
   assert.equal(writer.put(1_000_000, 1200, 100, 1), false);
@@ -88,7 +88,7 @@ test("a number that can't follow is left out", async () => {
   assert.deepEqual(written()[0].slice(10), ["1000/100/1", "1400/100/1"]);
 });
 
-test("a queue that begins again forgets what was before", async () => {
+test("a restart at offset 0 discards earlier entries", async () => {
   for (let number = 0; number < 120; number++) writer.put(number, number * 100, 100, 1);
   writer.write();
   writer.put(0, 12_000, 100, 2);

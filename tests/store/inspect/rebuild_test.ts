@@ -130,7 +130,7 @@ function readerOf(files: Files): StoreReader {
 const queueDirectory = (path: string, topic: string, queueId: number) =>
   join(path, "consumequeue", topic, String(queueId));
 
-test("what is broken of queues and index is built again, and a broker finds everything in it", async () => {
+test("damaged queues and index are rebuilt, and a broker finds every message", async () => {
   const everything = await consumeAllOfCopy(sound.path);
   const defects: ((path: string) => void)[] = [
     (path) => patchEntry(path, "TopicA", 1, 60, 0, longBytes(99)),
@@ -158,7 +158,7 @@ test("what is broken of queues and index is built again, and a broker finds ever
   }
 });
 
-test("the start after a repair looks at all queues, whatever was left of them", async () => {
+test("the start after a repair checks all queues", async () => {
   const copy = copyStore(sound.path);
   try {
     const states = join(copy.path, "rmq", "queues.json");
@@ -170,7 +170,7 @@ test("the start after a repair looks at all queues, whatever was left of them", 
   }
 });
 
-test("messages are found by key in an index that was built again", async () => {
+test("messages are found by key in an index that was rebuilt", async () => {
   const copy = copyStore(sound.path);
   rmSync(join(copy.path, "index"), { recursive: true });
   const { indexedCount } = await repair(copy.path, { index: INDEX });
@@ -184,7 +184,7 @@ test("messages are found by key in an index that was built again", async () => {
   copy.remove();
 });
 
-test("whether an index has tags, too, is seen, so that it has them after a repair", async () => {
+test("a repair preserves indexed tags", async () => {
   const copy = copyStore(sound.path);
   assert.equal((await verify(copy.path)).verified.hasIndexedTags, false);
   await repair(copy.path, { index: INDEX, indexTags: true });
@@ -194,7 +194,7 @@ test("whether an index has tags, too, is seen, so that it has them after a repai
   copy.remove();
 });
 
-test("queues that are built again have the bytes that the broker wrote", async () => {
+test("queues that are rebuilt have the bytes that the broker wrote", async () => {
   const copy = copyStore(sound.path);
   const { verified } = await verify(copy.path);
   const { queueCount, entryCount } = await repair(copy.path, { queues: verified.queues });
@@ -207,7 +207,7 @@ test("queues that are built again have the bytes that the broker wrote", async (
   copy.remove();
 });
 
-test("what is replaced is kept, and can be forgotten", async () => {
+test("replaced files are kept until they are discarded", async () => {
   const copy = copyStore(sound.path);
   patchEntry(copy.path, "TopicA", 1, 60, 0, longBytes(99));
   const file = queueFile("", "TopicA", 1, 60);
@@ -221,7 +221,7 @@ test("what is replaced is kept, and can be forgotten", async () => {
   copy.remove();
 });
 
-test("a repair that did not come to its end is undone where nothing took the place", async () => {
+test("undoing an interrupted repair restores files without a replacement", async () => {
   const copy = copyStore(sound.path);
   new RebuildNote(diskFiles, copy.path).begin([{ topic: "TopicA", queueId: 0, isBatched: false }]);
   const moved = join(copy.path, "rmq-repair", "old", "consumequeue", "TopicA", "0");
@@ -236,7 +236,7 @@ test("a repair that did not come to its end is undone where nothing took the pla
   copy.remove();
 });
 
-test("a broker that starts where a repair broke off has all messages, wherever that was", async () => {
+test("a broker has all messages after a repair interrupted at any step", async () => {
   const everything = await consumeAllOfCopy(sound.path);
   let hasEnded = false;
   for (let calls = 0; !hasEnded; calls++) {
@@ -262,7 +262,7 @@ test("a broker that starts where a repair broke off has all messages, wherever t
   }
 });
 
-test("a queue of a topic that was deleted since a repair broke off does not come back", async () => {
+test("a queue of a topic that was deleted since a repair was interrupted does not come back", async () => {
   const copy = copyStore(sound.path);
   const files: Files = Object.create(diskFiles, {
     rename: {
@@ -283,7 +283,7 @@ test("a queue of a topic that was deleted since a repair broke off does not come
   copy.remove();
 });
 
-test("a broker that starts where a repair broke off finds what the old index or the new one has", async () => {
+test("a broker has the old or the new index after an interrupted repair", async () => {
   const clock = new ManualClock(1_700_000_000_000);
   const open = (files: Files) =>
     openStore("/store", {
@@ -329,7 +329,7 @@ test("a broker that starts where a repair broke off finds what the old index or 
   }
 });
 
-test("nothing is changed by a repair that is stopped, or for which there is no room", async () => {
+test("a repair that is cancelled or runs out of space changes nothing", async () => {
   const copy = copyStore(sound.path);
   patchEntry(copy.path, "TopicA", 1, 60, 0, longBytes(99));
   const list = () => {
@@ -371,7 +371,7 @@ test("queues whose first messages have expired begin at the same number", async 
   copy.remove();
 });
 
-test("a queue of which the log has no message any more keeps its numbers", async () => {
+test("a fully expired queue keeps its offsets", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   for (let number = 0; number < 70; number++) store.append(draft("Old", `old ${number}`));
@@ -393,7 +393,7 @@ test("a queue of which the log has no message any more keeps its numbers", async
   directory.remove();
 });
 
-test("of a topic that was made again only its second life is in the queue", async () => {
+test("a recreated topic gets only its new messages", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   await fill(store);
@@ -413,7 +413,7 @@ test("of a topic that was made again only its second life is in the queue", asyn
   directory.remove();
 });
 
-test("a queue that got nothing since its topic was made again stays empty", async () => {
+test("a queue that got nothing since its topic was recreated stays empty", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   await fill(store);
@@ -432,7 +432,7 @@ test("a queue that got nothing since its topic was made again stays empty", asyn
   directory.remove();
 });
 
-test("after a crash the start of a broker keeps an index that was built again", async () => {
+test("after a crash the start of a broker keeps an index that was rebuilt", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   await fill(store);
@@ -450,7 +450,7 @@ test("after a crash the start of a broker keeps an index that was built again", 
   directory.remove();
 });
 
-test("lost messages in the middle of a queue are passed over in the queue built again", async () => {
+test("lost messages in the middle of a queue are skipped in the queue rebuilt", async () => {
   const copy = copyStore(sound.path);
   rmSync(join(copy.path, "commitlog", String(LOG_FILE_BYTES).padStart(20, "0")));
   const { verified } = await verify(copy.path);

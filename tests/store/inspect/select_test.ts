@@ -63,14 +63,14 @@ async function offsets(selection: Selection): Promise<number[]> {
 const wanted = (filter: (place: Place) => boolean) =>
   places.filter(filter).map(({ physicalOffset }) => physicalOffset);
 
-test("everything comes in the order of the log", async () => {
+test("messages come in log order", async () => {
   const { found, unreadable } = await selected({});
   assert.deepEqual(found.map(({ record }) => record.physicalOffset), wanted(() => true));
   assert.deepEqual(unreadable, []);
   assert.equal(new TextDecoder().decode(found[10].record.body), "body 10");
 });
 
-test("topics and queues are picked out, by their queues as well as by the log", async () => {
+test("topics and queues are selected through queues or through the log", async () => {
   assert.deepEqual(await offsets({ topic: "TopicA" }), wanted(({ topic }) => topic === "TopicA"));
   assert.deepEqual(
     await offsets({ topic: "TopicA", queueId: 1 }),
@@ -82,7 +82,7 @@ test("topics and queues are picked out, by their queues as well as by the log", 
   assert.deepEqual(queue1, wanted(({ queueId }) => queueId === 1));
 });
 
-test("bounds are places in the log, in a queue, or times, and belong to what is wanted", async () => {
+test("bounds are inclusive log offsets, queue offsets or times", async () => {
   const [from, to] = [places[50], places[60]];
   assert.deepEqual(
     await offsets({
@@ -133,12 +133,12 @@ test("a backlog is what a group has not consumed", async () => {
   );
 });
 
-test("nothing is read behind the last message wanted", async () => {
+test("nothing is read after the last message wanted", async () => {
   assert.equal((await selected({}, sound.path, 3)).found.length, 3);
   assert.equal((await selected({ topic: "TopicA" }, sound.path, 3)).found.length, 3);
 });
 
-test("what can't be read is told, and the rest is found", async () => {
+test("unreadable data is reported, and the rest is found", async () => {
   const copy = copyStore(sound.path);
   const [broken, changed] = [places[30], places[31]];
   patchLog(copy.path, broken.physicalOffset, new Uint8Array(broken.size));
@@ -173,7 +173,7 @@ test("messages that a queue has lost are found through the log", async () => {
   copy.remove();
 });
 
-test("what has expired is passed over", async () => {
+test("expired messages are skipped", async () => {
   const copy = copyStore(sound.path);
   rmSync(join(copy.path, "commitlog", "0".repeat(20)));
   const { found, unreadable } = await selected({ topic: "TopicA" }, copy.path);

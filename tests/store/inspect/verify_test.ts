@@ -60,7 +60,7 @@ const inQueue = (topic: string, queueId: number, queueOffset: number): Place =>
 
 const logEnd = () => places[places.length - 1].physicalOffset + places[places.length - 1].size;
 
-/** Plants a defect in a copy of a sound store, and checks it. @returns what is told */
+/** Plants a defect in a copy of a valid store. @returns the findings */
 async function toldAfter(plant: (path: string) => unknown, given: VerifyGiven = {}): Promise<string[]> {
   const copy = copyStore(sound.path);
   try {
@@ -73,7 +73,7 @@ async function toldAfter(plant: (path: string) => unknown, given: VerifyGiven = 
   }
 }
 
-/** File and byte of a place in the log, as it is told. */
+/** File and byte of a log offset, as reported. */
 const inLog = (offset: number) => `${logFile("", offset)}@${offset % LOG_FILE_BYTES}`;
 
 /** File and byte of a queue's entry. */
@@ -138,7 +138,7 @@ test("a store that is in use, or was killed, may lack the last entries", async (
   directory.remove();
 });
 
-test("what a running broker writes while its store is checked is no fault", async () => {
+test("concurrent writes by a broker are not reported", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path, { consumeQueueFlushIntervalMs: 5 });
   let isDone = false;
@@ -159,7 +159,7 @@ test("what a running broker writes while its store is checked is no fault", asyn
   directory.remove();
 });
 
-test("what a running broker deletes while its store is checked is no fault", async () => {
+test("concurrent deletions by a broker are not reported", async () => {
   for (const part of [queueFile("", "TopicA", 1, 0), join("consumequeue", "TopicA"), "index"]) {
     const copy = copyStore(sound.path);
     const meanwhile = () => rmSync(join(copy.path, part), { recursive: true });
@@ -170,7 +170,7 @@ test("what a running broker deletes while its store is checked is no fault", asy
   }
 });
 
-test("a topic that was deleted, and one that was made again, are no faults", async () => {
+test("deleted and recreated topics are not errors", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   await fill(store);
@@ -186,7 +186,7 @@ test("a topic that was deleted, and one that was made again, are no faults", asy
   directory.remove();
 });
 
-test("queues of a topic that was made again need not have what it had before", async () => {
+test("a recreated topic's queues need not have its old messages", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   await fill(store);
@@ -205,7 +205,7 @@ test("queues of a topic that was made again need not have what it had before", a
 
 // The log
 
-test("a body that is not what was stored is found at its message", async () => {
+test("a corrupt body is reported at its message", async () => {
   const { physicalOffset } = place(20);
   assert.deepEqual(await toldAfter((path) => flip(logFile(path, physicalOffset), physicalOffset + 90)), [
     `RECORD_CRC ${
@@ -214,11 +214,11 @@ test("a body that is not what was stored is found at its message", async () => {
   ]);
 });
 
-test("the checksum over a whole message is held against it, where it has one", async () => {
+test("the whole-record checksum is verified if present", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   const one = draft("TopicA", "checked");
-  // Apache writes the item behind all others; our store takes it for a property like any other.
+  // Apache writes the item after all others; our store takes it for a property like any other.
   store.append({ ...one, properties: `${one.properties}__CRC32#\u00010000000000\u0002` });
   await visible(store);
   await store.close();
@@ -238,7 +238,7 @@ test("the checksum over a whole message is held against it, where it has one", a
   directory.remove();
 });
 
-test("bytes that are no message are told with their length, and the log is followed behind them", async () => {
+test("invalid bytes are reported with their length, and the scan continues", async () => {
   const { physicalOffset, size, topic, queueId, queueOffset } = place(40);
   const next = places.find((one) => {
     return one.topic === topic && one.queueId === queueId && one.queueOffset === queueOffset + 1;
@@ -260,7 +260,7 @@ test("bytes that are no message are told with their length, and the log is follo
   }
 });
 
-test("damage up to the end of a file is told to it, and the next file is read", async () => {
+test("damage up to the end of a file is reported, and the next file is read", async () => {
   const last = places.filter(({ physicalOffset }) => physicalOffset < LOG_FILE_BYTES).at(-1)!;
   const { physicalOffset } = last;
   const rest = LOG_FILE_BYTES - physicalOffset;
@@ -270,7 +270,7 @@ test("damage up to the end of a file is told to it, and the next file is read", 
   assert.equal(lines[0], `RECORD_DAMAGED ${inLog(physicalOffset)}: ${what}`);
 });
 
-test("a filler with a wrong length is told", async () => {
+test("a filler with a wrong length is reported", async () => {
   const last = places.filter(({ physicalOffset }) => physicalOffset < LOG_FILE_BYTES).at(-1)!;
   const offset = last.physicalOffset + last.size;
   const rest = LOG_FILE_BYTES - offset;
@@ -281,7 +281,7 @@ test("a filler with a wrong length is told", async () => {
   ]);
 });
 
-test("what stands behind the log's end is told: as wrong after a clean stop, not after a crash", async () => {
+test("data after the end of the log is an error after a clean stop, and a note after a crash", async () => {
   const end = logEnd();
   const plant = (path: string) => patchLog(path, end + 1000, Buffer.from("left over"));
   const where = `${inLog(end + 1000)}: the log ends at ${end}; the bytes at ${end + 1000} are not a message`;
@@ -290,7 +290,7 @@ test("what stands behind the log's end is told: as wrong after a clean stop, not
   assert.deepEqual(await toldAfter(plant, { state: "in use" }), []);
 });
 
-test("a last message of which a part is missing is the log's end", async () => {
+test("a torn last message ends the log", async () => {
   const last = places[places.length - 1];
   const tear = (path: string) => patchLog(path, last.physicalOffset + 100, Buffer.alloc(last.size - 100));
   const lines = await toldAfter(tear, { state: "unclean" });
@@ -303,7 +303,7 @@ test("a last message of which a part is missing is the log's end", async () => {
   assert.match(afterClean[0], /^(BEHIND_END|RECORD_CRC|RECORD_DAMAGED) /);
 });
 
-test("a store time that goes back is told", async () => {
+test("a store time that goes back is reported", async () => {
   const { physicalOffset, storeTimestampMs } = place(150);
   const back = place(149).storeTimestampMs - storeTimestampMs + 60_000;
   const lines = await toldAfter((path) =>
@@ -323,7 +323,7 @@ test("a clock that was set back does not look like a log that has lost its end",
   assert.ok(kinds.includes("STORE_TIME_BACK") && !kinds.includes("CHECKPOINT_AHEAD"), lines.join("\n"));
 });
 
-test("properties, topics and queues that nobody can read are told", async () => {
+test("invalid properties, topics and queue ids are reported", async () => {
   const bytes = readFileSync(logFile(sound.path, 0)).subarray(0, place(0).size);
   const propertiesAt = bytes.indexOf(Property.UNIQ_KEY);
   const topicAt = bytes.indexOf("TopicB");
@@ -346,7 +346,7 @@ test("properties, topics and queues that nobody can read are told", async () => 
   assert.equal(await first(topicAt, Buffer.from("a/b")), `${where} its topic is "a/bicB"`);
 });
 
-test("queue offsets that are missing, or can't be, are told", async () => {
+test("missing or invalid queue offsets are reported", async () => {
   const { physicalOffset } = inQueue("TopicA", 0, 50);
   const next = inQueue("TopicA", 0, 51);
   const renumber = (queueOffset: number) => (path: string) =>
@@ -368,7 +368,7 @@ test("queue offsets that are missing, or can't be, are told", async () => {
   );
 });
 
-test("queue offsets of a topic that was deleted may be any", async () => {
+test("a deleted topic may have any queue offsets", async () => {
   const { physicalOffset } = inQueue("TopicA", 0, 50);
   const plant = (path: string) => {
     rmSync(join(path, "consumequeue", "TopicA"), { recursive: true });
@@ -379,7 +379,7 @@ test("queue offsets of a topic that was deleted may be any", async () => {
   for (const line of lines) assert.match(line, /^TOPIC_DELETED TopicA queue/);
 });
 
-test("log files with a wrong name or size, or of which one is missing, are told", async () => {
+test("missing, misnamed and wrongly sized log files are reported", async () => {
   const file = (path: string, start: number) => join(path, "commitlog", String(start).padStart(20, "0"));
   const missing = await toldAfter((path) => rmSync(file(path, LOG_FILE_BYTES)));
   assert.equal(
@@ -402,7 +402,7 @@ test("log files with a wrong name or size, or of which one is missing, are told"
   assert.deepEqual(empty, [`EMPTY_FILE ${file("", 9 * LOG_FILE_BYTES)}: the file is empty`]);
 });
 
-test("files that are none of the store's are told where Apache does not start with them", async () => {
+test("foreign files are errors where they keep Apache from starting", async () => {
   const add = (name: string) => toldAfter((path) => writeFileSync(join(path, name), "12345"));
   assert.deepEqual(await add("commitlog/.DS_Store"), [
     "FOREIGN_FILE commitlog/.DS_Store: unexpected file of 5 bytes",
@@ -418,7 +418,7 @@ test("files that are none of the store's are told where Apache does not start wi
 
 // Queues
 
-test("an entry that does not lead to its message is told with both places", async () => {
+test("an entry that misses its message is reported with both offsets", async () => {
   const { physicalOffset, size, storeTimestampMs } = inQueue("TopicA", 1, 60);
   const earlier = inQueue("TopicA", 1, 59).physicalOffset;
   const where = `QUEUE_ENTRY_WRONG ${inQueueFile("TopicA", 1, 60)}: entry 60`;
@@ -453,7 +453,7 @@ test("an entry that does not lead to its message is told with both places", asyn
   assert.ok(storeTimestampMs > 1000);
 });
 
-test("entries that are missing, empty or fillers where the log has messages are told", async () => {
+test("entries that are missing, empty or fillers where the log has messages are reported", async () => {
   const { physicalOffset } = inQueue("TopicA", 1, 60);
   const one = `no entry for message 60 (at ${physicalOffset} of the log)`;
   const empty = await toldAfter((path) => patchEntry(path, "TopicA", 1, 60, 0, Buffer.alloc(ENTRY_BYTES)));
@@ -471,7 +471,7 @@ test("entries that are missing, empty or fillers where the log has messages are 
   ]);
 });
 
-test("a queue without files is told where its topic exists, and where nobody knows", async () => {
+test("a queue without files is reported if its topic exists or topics are unknown", async () => {
   const remove = (path: string) => rmSync(join(path, "consumequeue", "TopicB"), { recursive: true });
   const { physicalOffset: first } = inQueue("TopicB", 0, 0);
   const { physicalOffset: last } = inQueue("TopicB", 0, 99);
@@ -484,7 +484,7 @@ test("a queue without files is told where its topic exists, and where nobody kno
   ]);
 });
 
-test("entries behind the log's end are told: as wrong after a clean stop, not after a crash", async () => {
+test("entries after the log's end are reported: as wrong after a clean stop, not after a crash", async () => {
   const entry = Buffer.concat([longBytes(logEnd() + 500), intBytes(170), longBytes(0)]);
   const plant = (path: string) => patchEntry(path, "TopicA", 1, 95, 0, entry);
   const what = `entry 95 points to ${logEnd() + 500} (170 bytes); the log ends at ${logEnd()}`;
@@ -497,7 +497,7 @@ test("entries behind the log's end are told: as wrong after a clean stop, not af
   assert.deepEqual(await toldAfter(plant, { state: "in use" }), []);
 });
 
-test("entries behind empty ones are told", async () => {
+test("entries after empty ones are reported", async () => {
   const entry = Buffer.concat([
     longBytes(inQueue("TopicA", 1, 90).physicalOffset),
     intBytes(170),
@@ -511,7 +511,7 @@ test("entries behind empty ones are told", async () => {
   ]);
 });
 
-test("an entry of which only the tags code is left is told", async () => {
+test("an entry of which only the tags code is left is reported", async () => {
   const lines = await toldAfter((path) => patchEntry(path, "TopicA", 1, 97, 12, longBytes(5)));
   assert.deepEqual(lines, [
     `QUEUE_ENTRY_WRONG ${
@@ -520,7 +520,7 @@ test("an entry of which only the tags code is left is told", async () => {
   ]);
 });
 
-test("queue files with a wrong name or size, or of which one is missing, are told", async () => {
+test("missing, misnamed and wrongly sized queue files are reported", async () => {
   const file = (start: number) => `consumequeue/TopicB/0/${String(start).padStart(20, "0")}`;
   const short = await toldAfter((path) => truncateSync(join(path, file(QUEUE_FILE_BYTES)), 700));
   assert.equal(
@@ -575,7 +575,7 @@ test("after a crash, entries that the next start builds again are not wrong, ear
 /** Byte of entry `number` in an index file. */
 const indexEntryAt = (number: number) => 40 + INDEX_SLOTS * 4 + number * 20;
 
-test("index entries that lead nowhere, and keys that are not found, are told", async () => {
+test("index entries that lead nowhere, and keys that are not found, are reported", async () => {
   const index = indexFiles(sound.path)[0].slice(sound.path.length + 1);
   const plant = (at: number, bytes: Uint8Array) => toldAfter((path) => patch(indexFiles(path)[0], at, bytes));
   // Entries 1 to 3 are the unique key and the two keys of the first message.
@@ -596,7 +596,7 @@ test("index entries that lead nowhere, and keys that are not found, are told", a
   ]);
 });
 
-test("a hash table that does not lead to all entries is told", async () => {
+test("a hash table that does not lead to all entries is reported", async () => {
   const index = indexFiles(sound.path)[0].slice(sound.path.length + 1);
   const bytes = readFileSync(join(sound.path, index));
   const slot = bytes.readInt32BE(indexEntryAt(300)) % INDEX_SLOTS;
@@ -610,7 +610,7 @@ test("a hash table that does not lead to all entries is told", async () => {
   ]);
 });
 
-test("index files that can't be read are told", async () => {
+test("index files that can't be read are reported", async () => {
   const index = indexFiles(sound.path)[1].slice(sound.path.length + 1);
   const size = statSync(join(sound.path, index)).size;
   const first = async (plant: (file: string) => void) =>
@@ -642,7 +642,7 @@ test("index files that can't be read are told", async () => {
   );
 });
 
-test("an only index file whose slots do not fit its entries is told", async () => {
+test("an only index file whose slots do not fit its entries is reported", async () => {
   const lines = await toldAfter((path) => {
     const [first, ...others] = indexFiles(path);
     for (const other of others) rmSync(other);
@@ -651,7 +651,7 @@ test("an only index file whose slots do not fit its entries is told", async () =
   assert.match(lines[0], /^INDEX_FILE index\/\d+: its slots do not match its entries$/);
 });
 
-test("a part of the index that is not there is worth knowing, not wrong", async () => {
+test("a missing part of the index is a note", async () => {
   const lines = await toldAfter((path) => rmSync(indexFiles(path)[0]));
   assert.equal(lines.length, 1);
   assert.match(
@@ -679,7 +679,7 @@ test("after a crash, index files that the next start removes are not wrong", asy
 
 // Offsets and the checkpoint
 
-test("consumer offsets are held against their queues", async () => {
+test("consumer offsets are checked against their queues", async () => {
   const at = (topic: string, offset: number) => ({ group: "GroupA", topic, queueId: 0, offset });
   const check = (...consumerOffsets: ReturnType<typeof at>[]) =>
     toldAfter(() => {}, { tables: { consumerOffsets } });
@@ -696,7 +696,7 @@ test("consumer offsets are held against their queues", async () => {
   ]);
 });
 
-test("delay offsets are held against the queues of their levels", async () => {
+test("delay offsets are checked against the queues of their levels", async () => {
   const check = (level: number, offset: number) => {
     return toldAfter(() => {}, { tables: { delayOffsets: new Map([[level, offset]]) } });
   };
@@ -709,7 +709,7 @@ test("delay offsets are held against the queues of their levels", async () => {
   ]);
 });
 
-test("a checkpoint that can't be right, or knows more than the log has, is told", async () => {
+test("a checkpoint that is invalid or ahead of the log is reported", async () => {
   const plant = (at: number, value: number) =>
     toldAfter((path) => patch(join(path, "checkpoint"), at, longBytes(value)));
   assert.deepEqual(await plant(8, -1), ["CHECKPOINT_VALUE checkpoint: logicsMsgTimestampMs is -1"]);
@@ -727,7 +727,7 @@ test("a checkpoint that can't be right, or knows more than the log has, is told"
   ]);
 });
 
-test("a log that has lost its end is told by the checkpoint, queues and index", async () => {
+test("checkpoint, queues and index reveal a truncated log", async () => {
   const cut = place(250).physicalOffset;
   const lines = await toldAfter((path) => {
     patchLog(path, cut, Buffer.alloc(LOG_FILE_BYTES - cut % LOG_FILE_BYTES));
@@ -741,7 +741,7 @@ test("a log that has lost its end is told by the checkpoint, queues and index", 
   }
 });
 
-test("queues of light topics are held against the messages that they share", async () => {
+test("queues of light topics are checked against the messages that they share", async () => {
   const directory = temporaryDirectory();
   const store = await openStore(directory.path);
   for (let number = 0; number < 3; number++) {

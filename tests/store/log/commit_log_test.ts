@@ -41,7 +41,7 @@ test("a record is appended in memory, then written, then flushed", async () => {
   assert.equal(log.flushedOffset, end);
 });
 
-test("a record fits if eight bytes are left behind it, for the blank that ends the file", () => {
+test("a record fits if eight bytes are left after it, for the blank that ends the file", () => {
   const files = new MemoryFiles();
   const { log } = commitLog(files, KIB);
   assert.equal(log.maxRecordBytes, KIB - 8);
@@ -55,7 +55,7 @@ test("a record fits if eight bytes are left behind it, for the blank that ends t
   assert.equal(Buffer.from(blank).readInt32BE(4), MAGIC_BLANK);
 });
 
-test("a record for which one byte is missing goes to the next file, behind a blank that says how long it is", () => {
+test("a record one byte too long goes to the next file, after a blank", () => {
   const files = new MemoryFiles();
   const { log } = commitLog(files, KIB);
   appendBytes(log, 500);
@@ -109,7 +109,7 @@ test("everything can be read at every moment: appended, written, and long after 
   assert.ok(log.isInTail(places.at(-1)![0]));
 });
 
-test("what is not written is never dropped from memory, however much it is", () => {
+test("unwritten data is never evicted from memory", () => {
   const { log } = commitLog(new MemoryFiles(), 64 * MIB);
   const first = append(log, bodyOf(1000, 1));
   for (let count = 0; count < 30; count++) append(log, bodyOf(MIB, count));
@@ -118,7 +118,7 @@ test("what is not written is never dropped from memory, however much it is", () 
   assertBody(log, first, bodyOf(1000, 1));
 });
 
-test("a read behind the log's end, before its start, or across the end finds nothing", () => {
+test("a read after the log's end, before its start, or across the end finds nothing", () => {
   const { log } = commitLog(new MemoryFiles(), KIB);
   appendBytes(log, 200);
   assert.equal(readText(log, 0, 201), undefined);
@@ -127,7 +127,7 @@ test("a read behind the log's end, before its start, or across the end finds not
   assert.equal(readText(log, 5000, 1), undefined);
 });
 
-test("a write that failed takes back what was appended; nothing of it is left on the disk", () => {
+test("a failed write rolls back the appends and leaves nothing on disk", () => {
   for (const writtenBytes of [0, 1, 150, 300]) {
     const files = new MemoryFiles();
     const { log } = commitLog(files, KIB);
@@ -161,7 +161,7 @@ test("a write that fails in a later file keeps what came before it", () => {
   assertBody(log, KIB, bodyOf(900 - OVERHEAD_BYTES, 3));
 });
 
-test("a file that can't be made leaves nothing appended, and the log goes on when it can", () => {
+test("a file that can't be made leaves nothing appended, and the log continues when it can", () => {
   const files = new MemoryFiles();
   const { log } = commitLog(files, KIB);
   appendBytes(log, 900);
@@ -173,7 +173,7 @@ test("a file that can't be made leaves nothing appended, and the log goes on whe
   assert.equal(appendBytes(log, 500), KIB);
 });
 
-test("the oldest file may go only when something behind it is durable", async () => {
+test("the oldest file may be deleted only once later data is durable", async () => {
   const { log } = commitLog(new MemoryFiles(), KIB);
   const flush = async (offset: number) => {
     await log.sync(offset);
@@ -202,7 +202,7 @@ test("sync() skips files that were deleted meanwhile", async () => {
   await log.sync(log.writtenOffset);
 });
 
-test("buffers that are used again never show through in what was read before", () => {
+test("buffer reuse never changes earlier read results", () => {
   const { log } = commitLog(new MemoryFiles(), 64 * MIB);
   const offset = append(log, bodyOf(1000, 9));
   const target = Buffer.alloc(OVERHEAD_BYTES + 1000);

@@ -39,7 +39,7 @@ function newFlusher(flushMode: "SYNC" | "ASYNC", minPages = 4) {
   return { files, clock, log, flusher, flushed, failures, write };
 }
 
-test("what is written while a sync runs makes the next group", async () => {
+test("writes during a sync form the next group", async () => {
   const { files, flusher, log, flushed, write } = newFlusher("SYNC");
   const hold = files.holdSyncs();
   const first = write();
@@ -55,7 +55,7 @@ test("what is written while a sync runs makes the next group", async () => {
   assert.deepEqual(flushed, [first, log.writtenOffset]);
 });
 
-test("others are told when the sync under way is over, also where it fails", async () => {
+test("syncOver resolves when the current sync ends, even by failing", async () => {
   const { files, flusher, write } = newFlusher("SYNC");
   await flusher.syncOver;
   const hold = files.holdSyncs();
@@ -74,7 +74,7 @@ test("others are told when the sync under way is over, also where it fails", asy
   await flusher.syncOver;
 });
 
-test("who waits for the end of a sync has its turn before the next one begins", async () => {
+test("syncOver waiters run before the next sync starts", async () => {
   const { files, flusher, write } = newFlusher("SYNC");
   const first = files.holdSyncs();
   write();
@@ -91,7 +91,7 @@ test("who waits for the end of a sync has its turn before the next one begins", 
   next.release();
 });
 
-test("a sync that ends says nothing of what was written after it began", async () => {
+test("a sync does not cover writes made after it began", async () => {
   const { files, flusher, log, write } = newFlusher("SYNC");
   const first = write();
   const hold = files.holdSyncs();
@@ -103,7 +103,7 @@ test("a sync that ends says nothing of what was written after it began", async (
   assert.equal(log.flushedOffset, first);
 });
 
-test("under ASYNC flush a little waits long, much waits one interval", async () => {
+test("ASYNC flush delays small amounts, and flushes large ones after one interval", async () => {
   const { clock, log, write } = newFlusher("ASYNC");
   write(100);
   for (let ms = 0; ms < 9500; ms += 500) {
@@ -120,7 +120,7 @@ test("under ASYNC flush a little waits long, much waits one interval", async () 
   assert.equal(log.flushedOffset, log.writtenOffset);
 });
 
-test("under SYNC flush even what nobody waits for is flushed at the next interval", async () => {
+test("SYNC flush also flushes unrequested data at the next interval", async () => {
   const { clock, log, write } = newFlusher("SYNC");
   write(1);
   clock.advance(500);

@@ -16,7 +16,7 @@ import { bodyOf, fields, OVERHEAD_BYTES, recordBytes, segmentFiles, V6_HOSTS } f
 
 const KIB = 1024;
 
-/** Log files of these bytes each, and the walk through them. */
+/** Log files of these bytes each, and the scan through them. */
 function logOf(fileBytes: number, ...contents: Uint8Array[]) {
   const files = new MemoryFiles();
   const segments = segmentFiles(files, fileBytes);
@@ -33,7 +33,7 @@ function logOf(fileBytes: number, ...contents: Uint8Array[]) {
   return { files, segments, scan };
 }
 
-/** Records one behind the other. */
+/** Records one after the other. */
 function records(...all: (RecordFields | number)[]): Buffer {
   const parts: Buffer[] = [];
   let physicalOffset = 0;
@@ -52,7 +52,7 @@ function blank(bytes: number): Buffer {
   return blank;
 }
 
-test("the walk goes through all records, blanks and files, to the first zeros", () => {
+test("the scan goes through all records, blanks and files, to the first zeros", () => {
   const first = records(100, 200);
   const second = recordBytes(fields(bodyOf(50)), { physicalOffset: KIB, storeTimestampMs: 7000 });
   const { scan } = logOf(KIB, Buffer.concat([first, blank(KIB - first.length)]), second);
@@ -65,7 +65,7 @@ test("the walk goes through all records, blanks and files, to the first zeros", 
   });
 });
 
-test("the walk ends with the files where the last one is full", () => {
+test("the scan ends with the files where the last one is full", () => {
   const bytes = Buffer.concat([records(100), blank(KIB - 100 - OVERHEAD_BYTES)]);
   const { scan } = logOf(KIB, bytes);
   assert.deepEqual([scan().endOffset, scan().reason], [KIB, "END"]);
@@ -76,7 +76,7 @@ test("an empty log ends at its start", () => {
   assert.deepEqual([scan().endOffset, scan().reason, scan().lastRecordOffset], [0, "ZEROS", -1]);
 });
 
-test("records that other writers put close to the file's end are walked over", () => {
+test("records that other writers put close to the file's end are scanned", () => {
   for (const rest of [0, 1, 7, 8]) {
     const first = records(KIB - OVERHEAD_BYTES - rest);
     const second = recordBytes(fields("b"), { physicalOffset: KIB });
@@ -85,13 +85,13 @@ test("records that other writers put close to the file's end are walked over", (
   }
 });
 
-test("records longer than what is read at a time are walked over", () => {
+test("records longer than what is read at a time are scanned", () => {
   const long = 5 * KIB * KIB;
   const { scan } = logOf(16 * KIB * KIB, records(10, long, 10, long));
   assert.equal(scan().found.length, 4);
 });
 
-test("each defect ends the walk, and says what it is", () => {
+test("each defect ends the scan, and says what it is", () => {
   const good = records(100);
   const at = good.length;
   const bad = (change: (record: Buffer) => void, given: Partial<RecordFields> = {}) => {
@@ -128,14 +128,14 @@ test("a wrong body passes where its checksum is not wanted", () => {
   assert.equal(logOf(KIB, bytes).scan({ checkBodyCrc: false }).endOffset, bytes.length);
 });
 
-test("a record left over from an earlier life of the log is none", () => {
+test("a stale record with the wrong offset is invalid", () => {
   const first = records(100);
   const stale = recordBytes(fields(bodyOf(100)), { physicalOffset: first.length + 5000 });
   const end = logOf(KIB, Buffer.concat([first, stale])).scan();
   assert.deepEqual([end.reason, end.endOffset], ["MISPLACED", first.length]);
 });
 
-test("a length that no record has is not believed, so that nobody makes room for it", () => {
+test("an implausible length causes no allocation", () => {
   const fileBytes = 64 * KIB * KIB;
   const record = records(100);
   record.writeInt32BE(60 * KIB * KIB, 0);
@@ -170,7 +170,7 @@ test("a record that lost any of its sectors is not whole, if it was written shor
   }
 });
 
-test("zeros in properties are nobody's fault where the disk can't have lost anything, or not just there", () => {
+test("zeros in properties are valid unless they can be a lost sector", () => {
   const zeros = (count: number) => `user\u0001a${"\0".repeat(count)}b\u0002`;
   const at = OVERHEAD_BYTES + "user1a".length;
   const torn = records(fields(bodyOf(512 - at), { properties: zeros(512) }));
@@ -183,7 +183,7 @@ test("zeros in properties are nobody's fault where the disk can't have lost anyt
   }
 });
 
-test("a whole record behind damage is found, wherever it lies", () => {
+test("a whole record after damage is found, wherever it lies", () => {
   const first = records(100);
   for (const gap of [1, 7, 100, 3 * KIB, 5 * KIB * KIB]) {
     const fileBytes = 8 * KIB * KIB;
@@ -209,7 +209,7 @@ test("a whole record is found in a later file, and where a read of the file ends
   }
 });
 
-test("any bytes are walked through without an error, and every record found is one", () => {
+test("random bytes cause no error and yield only valid records", () => {
   const piece = fc.oneof(
     fc.uint8Array({ maxLength: 200 }),
     fc.record({ body: fc.nat(300), offset: fc.nat(2 * KIB), cut: fc.nat(400) }).map(({ body, offset, cut }) =>

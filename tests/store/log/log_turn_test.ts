@@ -71,7 +71,7 @@ test("under ASYNC flush consumers are shown what is written, under SYNC what is 
   }
 });
 
-test("those who copy the log are told first, and wait for nobody else's work", () => {
+test("replication is notified first", () => {
   const { log, turn, seen } = newTurn("ASYNC");
   turn.onWritten(() => seen.steps.push("written"));
   turn.onWatermark(() => seen.steps.push("watermark"));
@@ -80,7 +80,7 @@ test("those who copy the log are told first, and wait for nobody else's work", (
   assert.deepEqual(seen.steps, ["written", "described", "dispatched", "watermark"]);
 });
 
-test("only much is written early, and only those who copy the log are told", () => {
+test("only a large backlog is written early, and only replication is notified", () => {
   const { log, turn, seen } = newTurn("ASYNC", 1 << 20);
   turn.onWritten(() => seen.steps.push("written"));
   append(log, "a");
@@ -93,7 +93,7 @@ test("only much is written early, and only those who copy the log are told", () 
   assert.deepEqual(seen.steps, ["written"]);
 });
 
-test("an early write that failed is tried again at the turn's end, which tells how that went", () => {
+test("a failed early write is retried and reported at the end of the turn", () => {
   const { files, log, turn, seen } = newTurn("ASYNC", 1 << 20);
   append(log, "b".repeat(70_000));
   files.fail({ operation: "write", code: "ENOSPC" });
@@ -103,7 +103,7 @@ test("an early write that failed is tried again at the turn's end, which tells h
   assert.deepEqual([log.writtenOffset, seen.failures.length], [log.appendedOffset, 0]);
 });
 
-test("a write that failed is told, and shows nobody more", () => {
+test("a failed write is reported and dispatches nothing new", () => {
   const { files, log, turn, seen } = newTurn("ASYNC");
   append(log, "a");
   files.fail({ operation: "write", code: "EIO" });
@@ -112,7 +112,7 @@ test("a write that failed is told, and shows nobody more", () => {
   assert.deepEqual([seen.shownUpTo, log.writtenOffset], [0, 0]);
 });
 
-test("a listener that fails keeps no other from what it waits for", () => {
+test("a failing listener does not affect other listeners", () => {
   const { log, turn } = newTurn("ASYNC");
   const told: string[] = [];
   turn.onWritten(() => {

@@ -24,7 +24,7 @@ function logOf(record: Uint8Array) {
   };
 }
 
-test("properties are read when they are asked for, once", () => {
+test("properties are read lazily, once", () => {
   const log = logOf(RECORD);
   const properties = new LoggedProperties(log, PLACE.physicalOffset, RECORD.length);
   assert.equal(log.copies, 0);
@@ -32,14 +32,14 @@ test("properties are read when they are asked for, once", () => {
   assert.equal(log.copies, 1);
 });
 
-test("that it holds no batch is known without a look at it", () => {
+test("looking up INNER_NUM needs no read", () => {
   const log = logOf(RECORD);
   const properties = new LoggedProperties(log, PLACE.physicalOffset, RECORD.length);
   assert.equal(properties.has("INNER_NUM"), false);
   assert.equal(log.copies, 0);
 });
 
-test("what can't be read is not taken for a message without properties", () => {
+test("an unreadable record is not mistaken for one without properties", () => {
   const log = logOf(RECORD);
   log.isThere = false;
   const properties = new LoggedProperties(log, PLACE.physicalOffset, RECORD.length);

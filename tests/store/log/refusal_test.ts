@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Refusal } from "../../../src/store/log/refusal.ts";
 import { StoreRefusedError } from "../../../src/store/types.ts";
 
-test("messages are welcome until there is a reason, and again when it has gone", () => {
+test("appends are rejected only while a reason exists", () => {
   const refusal = new Refusal();
   refusal.check();
   refusal.refuse("DISK_FULL", "the disk is full", false);
@@ -20,7 +20,7 @@ test("messages are welcome until there is a reason, and again when it has gone",
   refusal.check();
 });
 
-test("after what only a restart can check, nothing brings messages back", () => {
+test("a final reason cannot be cleared", () => {
   for (const reason of ["WRITE_FAILED", "SYNC_FAILED"] as const) {
     const refusal = new Refusal();
     refusal.refuse(reason, "broken", true);
@@ -31,7 +31,7 @@ test("after what only a restart can check, nothing brings messages back", () => 
   }
 });
 
-test("a disk that was full when the sync failed is not what counts", () => {
+test("a failed sync outranks a full disk", () => {
   const refusal = new Refusal();
   refusal.refuse("DISK_FULL", "full", false);
   refusal.refuse("SYNC_FAILED", "broken", true);
@@ -49,7 +49,7 @@ test("a store that is shut down stays so", () => {
   assert.deepEqual([refusal.now?.reason, refusal.isFinal], ["SHUT_DOWN", true]);
 });
 
-test("where one has no objection any more, those of others stay", () => {
+test("clearing one source's reason keeps the other reasons", () => {
   const refusal = new Refusal();
   refusal.refuse("DISK_FULL", "a write failed", false, "writes");
   refusal.refuse("DISK_FULL", "95 % are used", false);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a store makes of another one's log, through its public face. */
+/** Replicates a log through the store's public interface. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
@@ -60,7 +60,7 @@ function record(
 }
 
 describe("appendReplicated()", () => {
-  test("makes the same log and the same queues, however the bytes are cut", async () => {
+  test("produces the same log and queues however the bytes are split", async () => {
     const { store, bytes } = await master();
     assert.ok(bytes.length > 3 * FILE_BYTES);
     await visible(store);
@@ -82,7 +82,7 @@ describe("appendReplicated()", () => {
     await store.close();
   });
 
-  test("shows nothing of a record that is not whole, and nothing that is not written", async () => {
+  test("exposes neither partial nor unwritten records", async () => {
     const { store, bytes } = await master();
     const copy = await open();
     const first = decodeRecord(bytes);
@@ -120,7 +120,7 @@ describe("appendReplicated()", () => {
     await Promise.all([store.close(), copy.close()]);
   });
 
-  test("lets a log that has begun, but holds nothing, begin elsewhere, and its file is gone after a crash", async () => {
+  test("restarts an empty log at another offset, durably removing its file", async () => {
     const { store, bytes } = await master();
     const files = new MemoryFiles();
     const copy = await open(files);
@@ -201,7 +201,7 @@ describe("appendReplicated()", () => {
     append(copy, bytes.subarray(0, 5000), () => 5000);
     for (const offset of [0, 4999, 5001, FILE_BYTES]) {
       assert.throws(() => copy.appendReplicated(offset, bytes.subarray(offset, offset + 10)), ReplicaError);
-      // What waited of an unfinished record was forgotten: the master sends it again.
+      // The partial record was discarded; the master resends it.
       append(copy, bytes.subarray(0, 5000), () => 5000, copy.replicatedOffset);
     }
     await Promise.all([store.close(), copy.close()]);
@@ -239,7 +239,7 @@ describe("appendReplicated()", () => {
     });
   }
 
-  test("refuses a log whose files have another length, whichever is longer", async () => {
+  test("rejects a log whose files have another length, whichever is longer", async () => {
     const { store, bytes } = await master();
     for (const commitLogFileBytes of [FILE_BYTES / 2, FILE_BYTES * 2]) {
       for (const pieceBytes of [50, 1000, FILE_BYTES]) {
@@ -256,7 +256,7 @@ describe("appendReplicated()", () => {
     await store.close();
   });
 
-  test("copies what stands in a filler, as Apache may leave older bytes there", async () => {
+  test("copies a filler's content, where Apache may leave stale bytes", async () => {
     const first = record(0, {});
     const bytes = Buffer.alloc(FILE_BYTES);
     first.copy(bytes);
@@ -277,7 +277,7 @@ describe("appendReplicated()", () => {
     await again.close();
   });
 
-  test("shows no queue what is prepared or rolled back, and begins a topic that was made again at 0", async () => {
+  test("queues no prepared or rolled back record, and restarts a recreated topic at 0", async () => {
     const copy = await open();
     let offset = 0;
     const take = (given: Parameters<typeof record>[1]) => {
@@ -298,7 +298,7 @@ describe("appendReplicated()", () => {
     await copy.close();
   });
 
-  test("says that a disk is full, forgets what it could not write, and goes on when there is room", async () => {
+  test("reports a full disk, discards unwritten data, and resumes when space is freed", async () => {
     const { store, bytes } = await master();
     const files = new MemoryFiles();
     const copy = await open(files);
@@ -314,7 +314,7 @@ describe("appendReplicated()", () => {
     await Promise.all([store.close(), copy.close()]);
   });
 
-  test("ends where a record does, at whatever change of the disk its process dies", async () => {
+  test("ends at a record boundary after a crash at any disk operation", async () => {
     const { store, bytes } = await master();
     const ends = new Set([0]);
     for (let at = 0; at < bytes.length;) {

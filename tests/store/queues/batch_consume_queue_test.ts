@@ -89,7 +89,7 @@ test("a read begins with the record that holds the message, and goes to the end 
   assert.equal(queue.offsetAfter(14, 10), 15);
 });
 
-test("recover() finds the end, wherever it lies, and cuts what points behind the log's end", () => {
+test("recover() finds the end, wherever it lies, and cuts what points after the log's end", () => {
   for (let count = 0; count <= 10; count++) {
     for (let kept = 0; kept <= count; kept++) {
       const { again } = written(count);
@@ -120,7 +120,7 @@ test("what was cut off does not come back after a power cut", async () => {
   }
 });
 
-test("a unit that is torn, or that the log does not confirm, is no end", () => {
+test("a torn or unconfirmed unit is not taken as the end", () => {
   const { files, again } = written(6);
   // the last unit without its count, as a page that did not reach the disk leaves it
   files.damage(FILE(184), 46 + 36, Buffer.alloc(10));
@@ -145,7 +145,7 @@ test("a damaged unit in the middle hides its own messages only", () => {
   assert.deepEqual(bases, [12, 13], "records 6 and 7 of the same file");
 });
 
-test("a young queue begins with any offset, and needs no fillers", () => {
+test("a blank queue begins with any offset, and needs no fillers", () => {
   const files = new MemoryFiles();
   const queue = batchQueue(files);
   queue.put(1_000_000, 5000, SIZE, 0, 50, 10);
@@ -167,7 +167,7 @@ test("a queue of which the log has lost all messages begins with any offset, tho
   assert.equal(queue.entry(1_000_009)?.physicalOffset, 5000);
 });
 
-test("the start follows the log's; whole files go, but never what tells where the queue goes on", async () => {
+test("expired files are deleted, but the end offset is preserved", async () => {
   const { files, queue } = written(10);
   await queue.entries.sync();
   queue.correctMinOffset(2000);
@@ -209,7 +209,7 @@ test("a destroyed queue is gone from the disk, and takes nothing more", () => {
   assert.equal(queue.maxOffset, 0);
 });
 
-test("while the disk takes nothing, units wait in memory, and can be read", () => {
+test("while writes fail, units wait in memory, and can be read", () => {
   const files = new MemoryFiles();
   const fault = files.fail({ operation: "create", code: "ENOSPC", times: Infinity });
   const queue = batchQueue(files);
@@ -221,7 +221,7 @@ test("while the disk takes nothing, units wait in memory, and can be read", () =
   assert.deepEqual(recordsOfMessages(queue), expected(3000));
 });
 
-test("innerMessageCount() believes what a broker can have stored", () => {
+test("innerMessageCount() accepts only valid counts", () => {
   const count = (properties: Record<string, string>) =>
     innerMessageCount(new Map(Object.entries(properties)));
   assert.equal(count({}), 1);
@@ -232,7 +232,7 @@ test("innerMessageCount() believes what a broker can have stored", () => {
   }
 });
 
-test("a unit whose numbers are damaged hides its own messages only, and leads nobody astray", () => {
+test("a unit with corrupt offsets hides only its own messages", () => {
   const at = (record: number, field: number) => 46 * (record % UNITS_PER_FILE) + field;
   for (const record of [1, 2, 5, 6]) {
     for (const wrong of [0, 3, 9, 21, 25, 2 ** 40]) {
@@ -264,7 +264,7 @@ test("a unit whose numbers are damaged hides its own messages only, and leads no
   }
 });
 
-test("a unit that says to hold more than fit before the next one is believed as far as that", () => {
+test("a unit's count is clamped to the start of the next unit", () => {
   for (const [record, first] of [[1, 1], [3, 6], [5, 9], [12, 24]]) {
     const { files, queue } = written(13);
     const file = FILE(184 * Math.floor(record / UNITS_PER_FILE));
@@ -274,7 +274,7 @@ test("a unit that says to hold more than fit before the next one is believed as 
   }
 });
 
-test("where the next file can't be read, what is in this one is given all the same", () => {
+test("a file is readable even if the next one is not", () => {
   const { files, queue } = written(8);
   // the search begins in the middle, which is the first unit of the second file
   files.fail({ operation: "read", code: "EIO", path: /184$/, skip: 1, times: 100 });

@@ -31,7 +31,7 @@ function setUp(files = new MemoryFiles(), fileBytes = FILE_BYTES) {
 const place = (address: number) => extensionOffset(address)!;
 
 describe("the code of an entry", () => {
-  test("is a hash, a time, or a place, and never mixed up on the disk", () => {
+  test("round-trips as a hash, a time or an address", () => {
     const bytes = Buffer.alloc(8);
     const code = fc.oneof(
       fc.integer(),
@@ -47,7 +47,7 @@ describe("the code of an entry", () => {
     assert.equal(extensionOffset(extensionAddress(0)), 0);
   });
 
-  test("is the least long plus the place, as Apache has it", () => {
+  test("is Long.MIN_VALUE plus the address, as in Apache", () => {
     const bytes = Buffer.alloc(8);
     for (const offset of [0, 34, 0xffffffff, 0x100000000, 2 ** 40 + 5]) {
       writeTagsCode(bytes, extensionAddress(offset), 0);
@@ -92,7 +92,7 @@ describe("extensions of queue entries", () => {
     for (const offset of [3, 5000, offsets[39] + 24]) assert.equal(extension.read(offset), undefined);
   });
 
-  test("are not there where the disk can't read them, neither for consumers nor for a start", () => {
+  test("count as missing if unreadable, for consumers and for recovery", () => {
     const { files, extension } = setUp();
     const offsets = Array.from({ length: 14 }, (_, i) => place(extension.put(i, 1, MAP)));
     extension.write();
@@ -111,7 +111,7 @@ describe("extensions of queue entries", () => {
     assert.equal(place(extension.put(78, 1, undefined)), 0);
   });
 
-  test("go on behind the last one that the queue names", async () => {
+  test("continue after the last one that the queue refers to", async () => {
     const { files, extension } = setUp();
     const offsets = Array.from({ length: 14 }, (_, i) => place(extension.put(i, 1, MAP)));
     extension.write();
@@ -126,7 +126,7 @@ describe("extensions of queue entries", () => {
     assert.ok(bytes.subarray(offsets[3] + 24).every((byte) => byte === 0));
   });
 
-  test("have no file on the disk behind one that may not be there", async () => {
+  test("never have a durable file after a non-durable one", async () => {
     for (let seed = 0; seed < 30; seed++) {
       const { files, extension } = setUp();
       for (let i = 0; i < 25; i++) extension.put(i, 1, MAP);
@@ -142,7 +142,7 @@ describe("extensions of queue entries", () => {
     }
   });
 
-  test("never take a place that an entry may name, if their files are gone", () => {
+  test("never reuse an address after their files are lost", () => {
     const gone = setUp().extension;
     gone.recover(5000, 100);
     assert.equal(place(gone.put(1, 1, MAP)), 5120);
@@ -174,7 +174,7 @@ describe("a store with extended entries", () => {
     },
   });
 
-  test("filters by tags, tells tags codes and bit maps, also after stops and crashes", async () => {
+  test("filters by tags and returns tags codes and bitmaps, across restarts and crashes", async () => {
     await withStore(async (files) => {
       let store = await memory(files);
       store.calculateBitMaps((topic, properties) =>

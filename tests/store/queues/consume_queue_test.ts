@@ -35,7 +35,7 @@ function written(count: number, entriesPerFile = 10) {
   return { files, queue, again: () => consumeQueue(files, entriesPerFile) };
 }
 
-test("entries can be read before and after they are written, up to the end of a file at a time, and on from there into memory", () => {
+test("a read covers one file and the buffer after it, before and after a write", () => {
   const queue = consumeQueue(new MemoryFiles(), 10);
   put(queue, 0, 15);
   queue.entries.write();
@@ -73,7 +73,7 @@ test("thousands of entries don't wait in memory for the next write", () => {
   assert.deepEqual(physicalOffsets(queue).length, 5000);
 });
 
-test("while the disk takes nothing, entries wait in memory, and can be read", () => {
+test("while writes fail, entries wait in memory, and can be read", () => {
   const files = new MemoryFiles();
   const fault = files.fail({ operation: "create", code: "ENOSPC", times: Infinity });
   const queue = consumeQueue(files, 1000);
@@ -87,7 +87,7 @@ test("while the disk takes nothing, entries wait in memory, and can be read", ()
   assert.deepEqual(physicalOffsets(again), upTo(5000));
 });
 
-test("a write that broke off is done again as a whole", () => {
+test("a write that was interrupted is done again as a whole", () => {
   const { files, queue } = written(5);
   put(queue, 5, 25);
   files.fail({ operation: "write", code: "EIO", skip: 1, writtenBytes: 33 });
@@ -110,7 +110,7 @@ test("recover() finds the end, wherever it lies in a file", () => {
   }
 });
 
-test("recover() cuts what points behind the log's end, so that it never comes back", async () => {
+test("recover() cuts what points after the log's end, so that it never comes back", async () => {
   for (const end of [0, 1, 999, 5000, 5099, 5100, 9100, 10_100, 19_100, 24_100]) {
     const { files, queue: before, again } = written(25);
     await before.entries.sync();
@@ -125,7 +125,7 @@ test("recover() cuts what points behind the log's end, so that it never comes ba
   }
 });
 
-test("a queue that is cut to nothing keeps its numbers", () => {
+test("a queue that is cut to nothing keeps its offsets", () => {
   const files = new MemoryFiles();
   const queue = consumeQueue(files, 10);
   queue.put(37, 5000, SIZE, 0);
@@ -167,7 +167,7 @@ test("entries at the end that the log does not confirm are cut off: torn ones, a
   assert.ok(files.read(FILE(0)).subarray(400).every((byte) => byte === 0));
 });
 
-test("where the log has expired, entries must at least point further and further", () => {
+test("entries of expired messages must have increasing log offsets", () => {
   const { files, again } = written(20, 50);
   const torn = Buffer.alloc(20);
   torn.writeInt32BE(3000, 4);
@@ -178,7 +178,7 @@ test("where the log has expired, entries must at least point further and further
   assert.equal(queue.maxOffset, 20);
 });
 
-test("a young queue may begin anywhere; fillers stand before its first entry, for nobody to read", () => {
+test("a blank queue may start anywhere, padded with fillers", () => {
   const files = new MemoryFiles();
   const queue = consumeQueue(files, 10);
   queue.put(1234, 5000, SIZE, 0);
@@ -276,7 +276,7 @@ test("the start is found beside fillers and damaged entries, which stand for no 
   }
 });
 
-test("files of which no entry is left go, but never the last durable one", async () => {
+test("expired files are deleted, except the last durable one", async () => {
   const { files, queue } = written(25);
   queue.correctMinOffset(99_000);
   queue.deleteExpiredFiles();

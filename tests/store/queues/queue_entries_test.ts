@@ -10,7 +10,7 @@ import { MemoryFiles } from "../../harness/memory_files.ts";
 import { SeededRandom } from "../../harness/seeded_random.ts";
 import { segmentFiles } from "../parts.ts";
 
-/** A number of its own stands in each entry behind what all of them have. */
+/** Each entry has its index after the common head. */
 const ENTRY_BYTES = ENTRY_HEAD_BYTES + 4;
 const PER_FILE = 10;
 const SIZE = 100;
@@ -78,7 +78,7 @@ test("a read goes to the end of one file, or from there on into memory", () => {
   for (const index of [-1, 18, 30]) assert.equal(entries.read(index, 2).length, 0);
 });
 
-test("memory that is full is written, and grows where the disk refuses that", () => {
+test("a full buffer is written, or grows if the write fails", () => {
   const { files, entries } = written(0);
   add(entries, 1024);
   assert.equal(entries.writtenEnd, 0);
@@ -93,7 +93,7 @@ test("memory that is full is written, and grows where the disk refuses that", ()
   assert.deepEqual(numbers(entries), range(5000));
 });
 
-test("memory is given back with the next write, and at once where it is little", () => {
+test("a small buffer is freed at once, and a large one by the next write", () => {
   const { entries } = written(0);
   add(entries, 32);
   entries.write();
@@ -105,7 +105,7 @@ test("memory is given back with the next write, and at once where it is little",
   assert.equal(entries.memory.length, 0);
 });
 
-test("what is not durable is told, until a sync succeeds", async () => {
+test("isUnsynced stays true until a sync succeeds", async () => {
   const { files, entries } = written(0);
   assert.equal(entries.isUnsynced, false);
   add(entries, 25);
@@ -127,7 +127,7 @@ test("syncNow() writes and makes durable what is in memory", () => {
   assert.deepEqual(numbers(recovered(files.crash(new SeededRandom(1)))), range(25));
 });
 
-test("what entries point into is written and made durable before them, and forgotten with them", async () => {
+test("the extension is written and synced before the entries, and cleared with them", async () => {
   const files = new MemoryFiles();
   const extension = new ConsumeQueueExtension(segmentFiles(files, 1000, { directory: "/extension" }), true);
   const entries = entriesOn(files, extension);
@@ -159,7 +159,7 @@ test("recovered entries end where the files do, once these are cut", async () =>
   }
 });
 
-test("after a clean stop files stay as they are where nothing stands behind the end", () => {
+test("after a clean stop files stay as they are where nothing stands after the end", () => {
   const { files } = written(15);
   const changes = files.changeCount;
   assert.equal(recovered(files).end, 15);
@@ -168,7 +168,7 @@ test("after a clean stop files stay as they are where nothing stands behind the 
   assert.ok(files.changeCount > changes);
 });
 
-test("truncate() takes entries out of memory and files, unless the files begin behind it", () => {
+test("truncate() takes entries out of memory and files, unless the files begin after it", () => {
   const { files, entries } = written(25);
   add(entries, 30);
   for (const end of [27, 25, 21, 10, 3]) {
@@ -186,7 +186,7 @@ test("truncate() takes entries out of memory and files, unless the files begin b
   assert.deepEqual(numbers(later, 20), range(25, 20));
 });
 
-test("leading files go when nothing from an index on is in them, but never the last durable one", async () => {
+test("files before an index are deleted, except the last durable one", async () => {
   const { files, entries } = written(35);
   entries.deleteFilesBefore(35);
   assert.equal(entries.filesStart, 0, "nothing is durable");

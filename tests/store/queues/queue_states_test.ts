@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Queues that a start after a clean stop does not look at: they are opened, and found out, when they are asked for. */
+/** After a clean shutdown, queues are opened and checked on first use. */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import type { MessageStore, StoreOptions } from "../../../src/store/message_store.ts";
@@ -76,7 +76,7 @@ describe("queues after a clean stop", () => {
 
   afterEach(stop);
 
-  test("are not looked at by the start; where they begin and end is known", async () => {
+  test("are not opened at startup, but their bounds are known", async () => {
     assert.equal(await looksAtStart(), false);
     const fault = files.fail({ operation: "open", code: "EIO", path: /consumequeue/, times: 1000 });
     await open();
@@ -92,7 +92,7 @@ describe("queues after a clean stop", () => {
     await checkAll(COUNT);
   });
 
-  test("go on where they ended, through stops and kills, whichever of them were used", async () => {
+  test("continue where they ended, through stops and kills, whichever of them were used", async () => {
     let count = COUNT;
     for (const [topics, isKilled] of [[["A"], false], [["B"], true], [TOPICS, false], [[], false]] as const) {
       await open();
@@ -176,7 +176,7 @@ describe("queues after a clean stop", () => {
     await open();
   }
 
-  test("are made again by the next start, at whatever change of the disk the process dies that does it", async () => {
+  test("are rebuilt by the next start after a crash at any step of a rebuild", async () => {
     let isDead = true;
     for (let change = 0; isDead; change++) {
       await openWithLoss();
@@ -191,7 +191,7 @@ describe("queues after a clean stop", () => {
     }
   });
 
-  /** The same, and what came last is of another topic: recovery walks no record of the queue that has lost its files. */
+  /** The last messages are of another topic, so recovery replays nothing for the lost queue. */
   async function openWithOldLoss(lose: () => void): Promise<void> {
     files = new MemoryFiles({ nowMs: () => clock.nowMs() });
     await open();
@@ -231,7 +231,7 @@ describe("queues after a clean stop", () => {
     });
   }
 
-  test("are made again by the next start although nobody knows any more how they were left, once that had begun", async () => {
+  test("resume an interrupted rebuild even without their saved states", async () => {
     let noted = 0;
     for (let change = 0, isDead = true; isDead; change++) {
       await openWithOldLoss(losses[0][1]);
@@ -242,7 +242,7 @@ describe("queues after a clean stop", () => {
       files = files.kill();
       if (files.stat(NOTE) === undefined) continue;
       files.remove(STATES);
-      // Who is in doubt of the note makes all of them again.
+      // A damaged note causes all queues to be rebuilt.
       if (noted++ % 2 === 1) files.damage(NOTE, 0, Uint8Array.of(0x21));
       await open();
       assert.equal(files.stat(NOTE), undefined);
@@ -253,7 +253,7 @@ describe("queues after a clean stop", () => {
     assert.ok(noted > 3);
   });
 
-  test("that could not be made again are when the next start can, unless their topic is deleted before", async () => {
+  test("retry a failed rebuild at the next start, unless their topic is deleted", async () => {
     for (const isDeleted of [false, true]) {
       await openWithOldLoss(losses[0][1]);
       const fault = files.fail({ operation: "create", code: "ENOSPC", path: /queue\/A\/0/, times: 1000 });
@@ -272,7 +272,7 @@ describe("queues after a clean stop", () => {
     }
   });
 
-  test("that were left and then lost are not missed where the process dies before it has looked", async () => {
+  test("are rebuilt if they were lost and the process dies before checking them", async () => {
     await openWithOldLoss(losses[0][1]);
     await append(4 * COUNT, 1, ["B"]);
     files = files.kill();
@@ -287,7 +287,7 @@ describe("queues after a clean stop", () => {
     assert.deepEqual(store!.queueIdsOf("A"), []);
   });
 
-  test("that were made again are whole after a power cut, whatever is lost by it", async () => {
+  test("that were rebuilt are whole after a power cut, whatever is lost by it", async () => {
     for (let seed = 0; seed < 10; seed++) {
       await openWithLoss();
       await logged(() => Promise.resolve(clock.advance(1000)), "error");
@@ -298,7 +298,7 @@ describe("queues after a clean stop", () => {
     }
   });
 
-  test("that the disk does not let be opened are refused by name, and others are served", async () => {
+  test("that can't be opened are rejected by name, while other queues work", async () => {
     await open();
     const fault = files.fail({ operation: "open", code: "EIO", path: /queue\/A\/0/, times: 1000 });
     const notes = await logged(() => Promise.resolve(clock.advance(1000)), "error");
@@ -315,7 +315,7 @@ describe("queues after a clean stop", () => {
     await checkAll(COUNT + 1, ["A", "B"]);
   });
 
-  test("that can't be read while they are found out are refused, and never begun anew", async () => {
+  test("that are unreadable during their check are rejected, never restarted", async () => {
     files.damage(file("A", 0, 50), (COUNT - 51) * 20, new Uint8Array(20));
     await open();
     files.fail({ operation: "read", code: "EIO", path: /queue\/A\/0/, skip: 1 });
@@ -327,7 +327,7 @@ describe("queues after a clean stop", () => {
     await checkAll(COUNT + 1, ["A"]);
   });
 
-  test("any sign of somebody else makes the start look at all", async () => {
+  test("are all checked if another program has used the store", async () => {
     const signs: [string, () => void][] = [
       ["a topic that is gone", () => {
         for (const queueId of [0, 1]) {
@@ -353,11 +353,11 @@ describe("queues after a clean stop", () => {
     }
   });
 
-  test("with files of another size are refused, as ever", async () => {
+  test("with files of another size are rejected, as ever", async () => {
     await assert.rejects(open({ consumeQueueFileBytes: 20 * 40 }), StoreCorruptError);
   });
 
-  test("go with their topic, which begins at 0 when it is made again", async () => {
+  test("are deleted with their topic, which restarts at 0 when recreated", async () => {
     await open();
     store!.deleteTopic("A");
     assert.deepEqual(files.list(`${QUEUES}/A`), []);
@@ -380,7 +380,7 @@ describe("queues after a clean stop", () => {
     assert.equal(first, bodyOf("B", 0, minOffset));
   });
 
-  test("keep their numbers where log and files have lost all of their messages", async () => {
+  test("keep their offsets where log and files have lost all of their messages", async () => {
     await open();
     await append(COUNT, 200, ["B"]);
     await stop();
@@ -394,7 +394,7 @@ describe("queues after a clean stop", () => {
     assert.deepEqual(await bodiesOf(store!, "A"), ["next"]);
   });
 
-  test("by the hundred are made durable by one call when the store is closed", async () => {
+  test("are synced by one call on close if there are hundreds", async () => {
     const manyIds = Array.from({ length: 300 }, (_, queueId) => queueId);
     await open();
     for (const queueId of manyIds) store!.append(draft("M", `m${queueId}`, { queueId }));

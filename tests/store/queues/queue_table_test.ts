@@ -38,7 +38,7 @@ function fill(table: QueueTable, topic: string, queueId: number): void {
   queue.entries.write();
 }
 
-test("queues that the disk has are there after a start, under their topics", () => {
+test("queues on disk are loaded under their topics", () => {
   const { files, table } = newTable();
   for (const [topic, queueId] of [["A", 0], ["A", 11], ["%RETRY%g", 0], ["B", 2147483647]] as const) {
     fill(table, topic, queueId);
@@ -51,7 +51,7 @@ test("queues that the disk has are there after a start, under their topics", () 
   assert.equal([...again.all()].length, 4);
 });
 
-test("what is no queue's directory is passed over", () => {
+test("other files and directories are ignored", () => {
   const { files, table } = newTable();
   fill(table, "A", 0);
   for (const name of ["A/01", "A/-1", "A/2147483648", "A/x", "A/1.5"]) files.makeDirectory(`/queues/${name}`);
@@ -61,7 +61,7 @@ test("what is no queue's directory is passed over", () => {
   assert.deepEqual(again.openedOf("A").map(({ queueId }) => queueId), [0]);
 });
 
-test("a topic that can't be a directory is refused, and leaves no trace", () => {
+test("a topic that can't be a directory is rejected, and leaves no trace", () => {
   const { table } = newTable();
   for (const topic of ["", ".", "..", "a/b", "a\\b", "a\0b", "é".repeat(128)]) {
     assert.throws(() => table.getOrCreate(topic, 0), MessageIllegalError, JSON.stringify(topic));
@@ -86,7 +86,7 @@ test("a deleted topic is gone for good, also after a power cut", async () => {
   }
 });
 
-test("a topic that is deleted while it gets its first file has a next life that outlasts a power cut", async () => {
+test("a topic deleted while creating its first file can be recreated durably", async () => {
   for (let seed = 0; seed < 20; seed++) {
     const { files, table } = newTable();
     const queue = table.getOrCreate("A", 0);
@@ -117,7 +117,7 @@ test("a topic that could not be deleted begins again empty", () => {
   assert.equal(queue.maxOffset, 1);
 });
 
-test("a topic that could not be deleted is by the next try, and until then it is known that something is left", () => {
+test("a failed deletion sets hasLeftovers until a retry succeeds", () => {
   for (const isBatched of [false, true]) {
     const { files, table } = newTable(undefined, () => isBatched);
     for (const queueId of [0, 1]) fill(table, "A", queueId);
@@ -131,7 +131,7 @@ test("a topic that could not be deleted is by the next try, and until then it is
   }
 });
 
-test("a topic's queues are all of one kind: what its configuration says, else what is there, else what its record needs", () => {
+test("a topic's queue kind comes from its configuration, else its files, else its record", () => {
   const { files, table } = newTable(new MemoryFiles(), (topic) => topic === "B" ? true : undefined);
   assert.equal(table.getOrCreate("B", 0).isBatched, true);
   assert.equal(table.getOrCreate("U", 0, true).isBatched, true);
@@ -159,7 +159,7 @@ test("a topic's queues are all of one kind: what its configuration says, else wh
   assert.deepEqual(files.list("/batches"), []);
 });
 
-test("who remembers a topic's queues gets those that there are now", () => {
+test("cached queues of a topic are invalidated when they are replaced", () => {
   const kinds = new Map([["B", false]]);
   const { table } = newTable(undefined, (topic) => kinds.get(topic));
   const [a, b] = [{ text: "A" }, { text: "B" }];

@@ -25,7 +25,7 @@ test("a search by time finds each message, and the places between", () => {
   }
 });
 
-test("a search by time passes over no message where others can't be read", () => {
+test("a search by time skips no message where others can't be read", () => {
   const search = searchPast((n) => n >= 30 && n < 70);
   for (let n = 0; n < 30; n++) assert.equal(search(n * 10), n);
   for (let n = 30; n < COUNT; n++) {
@@ -36,7 +36,7 @@ test("a search by time passes over no message where others can't be read", () =>
   assert.equal(searchPast(() => true)(500), 0);
 });
 
-test("a search by time goes on where the disk can't read a message, and fails where it can't read at all", () => {
+test("a search by time continues where the disk can't read a message, and fails where it can't read at all", () => {
   const searchWith = (code: string) =>
     searchPast((n) => {
       if (n !== 50) return false;
@@ -47,7 +47,7 @@ test("a search by time goes on where the disk can't read a message, and fails wh
   assert.throws(() => searchWith("EMFILE")(0), { code: "EMFILE" });
 });
 
-test("a search by time passes over no message before a gap in the queue", () => {
+test("a search by time skips no message before a gap in the queue", () => {
   const queue = consumeQueue(new MemoryFiles(), 1000);
   for (let n = 0; n < 20; n++) queue.put(n, n * 1000, 100, 0);
   for (let n = 80; n < COUNT; n++) queue.put(n, n * 1000, 100, 0);

@@ -24,7 +24,7 @@ function longQueue() {
   return { files, queue };
 }
 
-test("entries are the queue's own, wherever and in whatever order they are read", () => {
+test("returns the queue's entries in any access order", () => {
   const { queue } = longQueue();
   const ahead = new EntriesAhead();
   const random = new SeededRandom(1);
@@ -37,7 +37,7 @@ test("entries are the queue's own, wherever and in whatever order they are read"
   }
 });
 
-test("who reads on from where he was takes one read of the file for many", () => {
+test("sequential reads share one file read", () => {
   const { files, queue } = longQueue();
   const ahead = new EntriesAhead();
   const second = files.fail({ operation: "read", code: "EIO", path: /queue/, skip: 1 });
@@ -47,7 +47,7 @@ test("who reads on from where he was takes one read of the file for many", () =>
   assert.equal(second.hits, 1);
 });
 
-test("a place that can't be read keeps nobody from what comes before it", () => {
+test("an unreadable region does not hide earlier entries", () => {
   const { files, queue } = longQueue();
   const range = { from: 100 * 20, end: 101 * 20 };
   files.fail({ operation: "read", code: "EIO", path: /queue/, range, times: Infinity });
@@ -56,7 +56,7 @@ test("a place that can't be read keeps nobody from what comes before it", () => 
   assert.throws(() => ahead.read(queue, 80, 32), { code: "EIO" });
 });
 
-test("entries that were taken away are not remembered", () => {
+test("truncated entries are dropped from the cache", () => {
   const { queue } = longQueue();
   const ahead = new EntriesAhead();
   ahead.read(queue, 0, 10);

@@ -99,13 +99,13 @@ test("what is written into a block after it was read is found", () => {
   assert.ok(target.equals(expected));
 });
 
-test("what the log does not have is not there", () => {
+test("bytes outside the log are not found", () => {
   const { blocks, content } = coldLog();
   assert.equal(blocks.copy(Buffer.alloc(10), 0, content.length - 5, 10), false);
   assert.equal(blocks.copy(Buffer.alloc(10), 0, content.length + FILE_BYTES, 10), false);
 });
 
-test("a read that fails is told to all who wait, and tried again", async () => {
+test("a failed read rejects all waiters and is retried", async () => {
   const { files, content, blocks } = coldLog();
   files.fail({ operation: "read", code: "EIO", path: /log/ });
   const both = await Promise.allSettled([1, 2].map(() => blocks.copyAsync(Buffer.alloc(9), 0, 0, 9)));

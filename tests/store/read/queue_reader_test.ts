@@ -66,7 +66,7 @@ describe("reading a queue", () => {
     assert.deepEqual(bodies(kept), ["a", "b", "c", "d", "e"]);
   });
 
-  test("what many read is in memory once, where it is long", async () => {
+  test("readers of a large message share one copy", async () => {
     await append(..."uvwxyz".split("").map((letter) => letter.repeat(8000)));
     const first = await get(5);
     const second = await get(5);
@@ -91,7 +91,7 @@ describe("reading a queue", () => {
     assert.ok(reports[0].includes(LOG_FILE) && reports[0].includes(`offset ${placeOf(2)}`), reports[0]);
   });
 
-  test("where all that was asked for is damaged, the offset moves on behind it", async () => {
+  test("the offset advances even if all requested messages are damaged", async () => {
     await reopen();
     for (const n of [1, 2]) files.damage(LOG_FILE, placeOf(n), new Uint8Array(80));
     const result = await get(1, { maxCount: 2 });
@@ -99,7 +99,7 @@ describe("reading a queue", () => {
     assert.deepEqual(bodies(await get(3)), ["d", "e"]);
   });
 
-  test("no damage of a message comes through: head, body, length, place", async () => {
+  test("damage to header, body, length or offset is detected", async () => {
     await reopen();
     const place = placeOf(2);
     const whole = files.read(LOG_FILE).slice(place, placeOf(3));
@@ -116,7 +116,7 @@ describe("reading a queue", () => {
     assert.equal((await get(0)).messageCount, 5);
   });
 
-  test("damaged entries are passed over, and reported once; no memory is taken for their sizes", async () => {
+  test("damaged entries are skipped, and reported once; no memory is taken for their sizes", async () => {
     await reopen();
     const entry = (physicalOffset: number, size: number) => {
       const bytes = Buffer.alloc(20);
@@ -154,7 +154,7 @@ describe("reading a queue", () => {
     assert.match(reports[0], /entry 2 is damaged/);
   });
 
-  test("while the disk can't be read, nothing is passed over", async () => {
+  test("while the disk can't be read, nothing is skipped", async () => {
     await reopen();
     const fault = files.fail({ operation: "read", code: "EIO", path: /commitlog/, times: 100 });
     await assert.rejects(get(0), { code: "EIO" });
@@ -162,7 +162,7 @@ describe("reading a queue", () => {
     assert.equal((await get(0)).messageCount, 5);
   });
 
-  test("what was read before the disk failed is an answer; the rest comes with the next read", async () => {
+  test("a disk failure returns a partial result; the next read gets the rest", async () => {
     files = new MemoryFiles();
     const commitLogFileBytes = 1 << 20;
     await open({ commitLogFileBytes });
@@ -196,7 +196,7 @@ describe("reading a queue", () => {
     assert.deepEqual(bodies(await get(3)), ["d", "e"]);
   });
 
-  test("a file that can't be opened for want of descriptors hides nothing", async () => {
+  test("a file that can't be opened for lack of descriptors hides nothing", async () => {
     await reopen({ maxOpenFiles: 1 });
     files.fail({ operation: "open", code: "EMFILE", path: /commitlog/ });
     await assert.rejects(get(0), { code: "EMFILE" });
@@ -210,7 +210,7 @@ describe("reading a queue", () => {
     assert.equal(second.hits, 0);
   });
 
-  test("a count of 0, or of millions, is no way to pass over messages or to take memory", async () => {
+  test("a count of 0 or millions neither skips messages nor wastes memory", async () => {
     assert.deepEqual(bodies(await get(0, { maxCount: 0 })), ["a"]);
     assert.equal((await get(0, { maxCount: 2 ** 31 - 1 })).messageCount, 5);
   });
@@ -256,7 +256,7 @@ describe("reading a queue", () => {
   });
 });
 
-describe("reading what lies far back", () => {
+describe("reading cold data", () => {
   const FAR_BYTES = 300 << 20;
   const OPTIONS = {
     pullMaxBytesInMemory: 1 << 20,
@@ -268,7 +268,7 @@ describe("reading what lies far back", () => {
     clock: new ManualClock(),
   };
 
-  /** One old message, much that is nobody's, and then messages of this queue up to the end of the log. */
+  /** One old message, a long gap, then this queue's messages up to the end of the log. */
   function farApart(tailCount: number) {
     const files = new MemoryFiles();
     const fileBytes = FAR_BYTES + (64 << 20);
@@ -283,14 +283,14 @@ describe("reading what lies far back", () => {
     const early = commitLog(files, fileBytes);
     for (let n = 0; n < 3; n++) put(early.log, 100 + n);
     early.log.write();
-    // The log goes on far behind, as if others had written meanwhile.
+    // The log continues much later, as if other topics had been written.
     const { log } = commitLog(files, fileBytes, FAR_BYTES);
     for (let n = 0; n < tailCount; n++) put(log, 9000, n % 7 === 0 ? V6_HOSTS : {});
     log.write();
     return { files, queue, log, entries, reader: new QueueReader(log, OPTIONS) };
   }
 
-  test("it is read without blocking, in one answer with what is in memory, across its buffers", async () => {
+  test("it is read without blocking, in one response with what is in memory, across its buffers", async () => {
     const { queue, reader, entries } = farApart(400);
     let next = 0;
     let isFirst = true;
@@ -307,14 +307,14 @@ describe("reading what lies far back", () => {
     }
   });
 
-  test("a failed read is an error for the first message, and ends the answer before any other", async () => {
+  test("a failed read is an error for the first message, and ends the response before any other", async () => {
     const { files, queue, reader } = farApart(10);
     files.fail({ operation: "read", code: "EIO", path: /log/, times: 2 });
     await assert.rejects(Promise.resolve(reader.get(queue, 0, { maxCount: 100 })), { code: "EIO" });
     assert.equal((await reader.get(queue, 0, { maxCount: 100 })).messageCount, 13);
   });
 
-  test("damage there is passed over as anywhere", async () => {
+  test("damage there is skipped as anywhere", async () => {
     const { files, queue, reader } = farApart(10);
     files.damage(`/log/${"0".repeat(20)}`, queue.entry(1)!.physicalOffset + 90, Uint8Array.of(0));
     const result = await reader.get(queue, 0, { maxCount: 100 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ReadBuffers } from "../../../src/store/read/read_buffers.ts";
 
-test("a buffer that was given back serves the next read that it has room for", () => {
+test("a returned buffer is reused by the next read that fits", () => {
   const buffers = new ReadBuffers();
   const buffer = buffers.take(5000);
   assert.ok(buffer.length >= 5000);
@@ -12,7 +12,7 @@ test("a buffer that was given back serves the next read that it has room for", (
   assert.equal(buffers.take(4097), buffer);
 });
 
-test("a buffer has the room that was asked for, whatever was given back", () => {
+test("a buffer always has the requested size", () => {
   const buffers = new ReadBuffers();
   for (const bytes of [0, 1, 1023, 1024, 1025, 32_767, 32_768, 32_769, 5_000_000]) {
     const buffer = buffers.take(bytes);
@@ -22,7 +22,7 @@ test("a buffer has the room that was asked for, whatever was given back", () => 
   for (const bytes of [2, 1025, 32_768, 40_000]) assert.ok(buffers.take(bytes).length >= bytes);
 });
 
-test("no more than some buffers are kept, and none that is large", () => {
+test("the pool is bounded and keeps no large buffers", () => {
   const buffers = new ReadBuffers();
   const given = Array.from({ length: 100 }, () => buffers.take(1000));
   for (const buffer of given) buffers.giveBack(buffer);

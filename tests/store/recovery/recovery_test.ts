@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a start makes of the files that it finds, also those that Apache has left. */
+/** Recovery from existing files, including Apache's. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { afterEach, describe, test } from "node:test";
@@ -69,7 +69,7 @@ class Left {
     this.#end = start + LOG_FILE_BYTES;
   }
 
-  /** Queue entries for records, at places in the queue that are as they should be unless told. */
+  /** Queue entries for records, at their correct offsets by default. */
   entries(numbers: readonly number[], topic = "T", from = 0): this {
     this.files.makeDirectory(`/store/consumequeue/${topic}/0`);
     for (const [index, number] of numbers.entries()) {
@@ -146,11 +146,11 @@ describe("recovery", () => {
     return (await bodiesOf(store!, topic)).map((body) => Number(body));
   }
 
-  test("after a crash, queues are built again from the last file whose first message the checkpoint covers", async () => {
+  test("after a crash, queues are rebuilt from the last file whose first message the checkpoint covers", async () => {
     // The first record of the third file has 8 s; the checkpoint's times count 3 s less.
     for (const [checkpointS, entriesKept] of [[10, 4], [11, 8], [100, 12], [0, 0]]) {
       const left = new Left().addMany(14);
-      // Entries that can't be told from true ones: what is not kept is built again of the log.
+      // Plausible but wrong entries show which part is rebuilt from the log.
       left.entries(numbers(14)).checkpoint(checkpointS === 0 ? 0 : FIRST_MS + checkpointS * 1000).crashed();
       const torn = Buffer.alloc(8, 0xff);
       for (let n = entriesKept; n < 14; n++) {
@@ -190,12 +190,12 @@ describe("recovery", () => {
       assert.deepEqual(await bodies(), numbers(9, 4));
     }
 
-    test("after a crash, all of them are built again", async () => {
+    test("after a crash, all of them are rebuilt", async () => {
       await open(withoutQueues().crashed());
       await checkAll();
     });
 
-    test("all of them are built again also where the process dies before they are durable", async () => {
+    test("all of them are rebuilt even if the process dies before they are durable", async () => {
       const left = withoutQueues();
       await left.open({ consumeQueueFlushIntervalMs: 100 });
       left.files.fail({ operation: "create", code: "ENOSPC", path: /queue\/Old/, times: Infinity });
@@ -205,13 +205,13 @@ describe("recovery", () => {
       await checkAll();
     });
 
-    test("they are not taken for whole where the log is refused while they are built", async () => {
+    test("they do not count as complete if the log is rejected during the rebuild", async () => {
       const left = withoutQueues().zero(9);
       await assert.rejects(left.open(), StoreCorruptError);
       assert.notEqual(left.files.stat("/store/abort"), undefined);
     });
 
-    test("all of them are built again also where one was being built when a process died", async () => {
+    test("all of them are rebuilt even if one was being built when a process died", async () => {
       const left = withoutQueues().crashed();
       left.files.makeDirectory("/store/rmq");
       const noted = JSON.stringify([{ topic: "T", queueId: 0, isBatched: false }]);
@@ -220,7 +220,7 @@ describe("recovery", () => {
       await checkAll();
     });
 
-    test("old damage costs its message only, also where the process dies before they are durable", async () => {
+    test("old damage costs its message only, even if the process dies before they are durable", async () => {
       const left = withoutQueues().zero(5);
       await left.open();
       await open(left, { files: left.files.kill() });
@@ -233,7 +233,7 @@ describe("recovery", () => {
     });
   });
 
-  test("a queue that lacks entries which should be durable is built again of the whole log", async () => {
+  test("a queue that lacks entries which should be durable is rebuilt from the whole log", async () => {
     const left = new Left().addMany(14).entries(numbers(3)).checkpoint(FIRST_MS + 11_000).crashed();
     const warnings = await logged(async () => {
       await open(left);
@@ -254,7 +254,7 @@ describe("recovery", () => {
       );
       assert.deepEqual(left.files.read(LOG_FILE(12_288)), before);
       assert.equal(left.files.stat("/store/abort") === undefined, isClean);
-      // The way out that the message names.
+      // The remedy that the error suggests.
       left.files.remove("/store/checkpoint");
       await open(left);
       assert.equal(store!.maxPhysicalOffset, 12_288);
@@ -291,7 +291,7 @@ describe("recovery", () => {
     assert.equal(store!.append(draft("T", "next")).queueOffset, 13);
   });
 
-  test("flushed messages that are lost without trace are reported, and the broker goes on", async () => {
+  test("flushed messages that are lost without trace are reported, and the broker continues", async () => {
     const left = new Left().addMany(8).entries(numbers(8)).checkpoint(FIRST_MS + 60_000).crashed();
     const warnings = await logged(async () => {
       await open(left);
@@ -300,7 +300,7 @@ describe("recovery", () => {
     assert.deepEqual(await bodies(), numbers(8));
   });
 
-  test("entries that point behind the log's end are cut, after a clean stop as well", async () => {
+  test("entries that point after the log's end are cut, after a clean stop as well", async () => {
     const left = new Left().addMany(14).entries(numbers(14)).zero(11, 0, 1000).zero(12, 0, 1000).zero(
       13,
       0,
@@ -311,7 +311,7 @@ describe("recovery", () => {
     assert.equal(store!.append(draft("T", "next")).queueOffset, 11);
   });
 
-  test("a queue offset that can't be leaves its message out, and does not fill the disk", async () => {
+  test("an invalid queue offset skips its message and does not fill the disk", async () => {
     for (const absurd of [2 ** 50, 2 ** 53, 2 ** 62, -1, -(2 ** 62), 1e9]) {
       const left = new Left().addMany(3).add(1000, { queueOffset: absurd }).addMany(2, 3).crashed();
       const warnings = await logged(async () => {
@@ -332,7 +332,7 @@ describe("recovery", () => {
     }
   });
 
-  test("a small gap that the log itself has is passed over by consumers", async () => {
+  test("a small gap that the log itself has is skipped by consumers", async () => {
     const left = new Left().addMany(3).addMany(3, 5).crashed();
     const warnings = await logged(async () => {
       await open(left);
@@ -342,7 +342,7 @@ describe("recovery", () => {
     assert.match(warnings.join(), /leaves a gap/);
   });
 
-  test("a record with an earlier queue offset, but 0, leaves the queue as it is", async () => {
+  test("a record with an earlier, non-zero queue offset leaves the queue unchanged", async () => {
     const left = new Left().addMany(6).add(1000, { queueOffset: 2 }).add(1000, { queueOffset: 6 }).crashed();
     await open(left);
     assert.deepEqual(await bodies(), [0, 1, 2, 3, 4, 5, 7]);
@@ -354,7 +354,7 @@ describe("recovery", () => {
     assert.equal(store!.append(draft("T", "next")).queueOffset, 3);
   });
 
-  test("a topic that was made again just before a crash does not take a walk through the whole log", async () => {
+  test("a topic that was recreated just before a crash does not take a scan through the whole log", async () => {
     for (const hasFile of [true, false]) {
       const left = new Left().addMany(14).addMany(3).checkpoint(FIRST_MS + 12_000).crashed();
       if (hasFile) left.entries([14, 15, 16]);
@@ -399,7 +399,7 @@ describe("recovery", () => {
     }
   });
 
-  test("expired entries are gone, and the queue keeps its numbers", async () => {
+  test("expired entries are gone, and the queue keeps its offsets", async () => {
     const left = new Left().addMany(14).entries(numbers(14)).checkpoint(FIRST_MS + 13_000);
     left.files.remove(LOG_FILE(0));
     left.files.remove(LOG_FILE(4096));
@@ -408,7 +408,7 @@ describe("recovery", () => {
     assert.deepEqual(await bodies(), numbers(6, 8));
   });
 
-  test("a queue of which everything has expired goes on with its next number, after a crash as well", async () => {
+  test("a queue of which everything has expired continues with its next number, after a crash as well", async () => {
     for (const isClean of [true, false]) {
       const left = new Left();
       for (let n = 0; n < 4; n++) left.add(1000, { queueOffset: n, topic: "Old" });
@@ -421,7 +421,7 @@ describe("recovery", () => {
     }
   });
 
-  test("a log that begins behind 0 and loses its only messages goes on there, not at 0", async () => {
+  test("a log that begins after 0 and loses its only messages continues there, not at 0", async () => {
     const left = new Left().addMany(8).entries(numbers(8)).crashed();
     left.files.remove(LOG_FILE(0));
     left.zero(4, 0, 4000);
@@ -432,13 +432,13 @@ describe("recovery", () => {
     assert.equal(store!.append(draft("T", "next")).physicalOffset, 4096);
   });
 
-  test("store times go on where the log is, even if the clock was set back since", async () => {
+  test("store times continue where the log is, even if the clock was set back since", async () => {
     const left = new Left().add(1000, { queueOffset: 0, storeTimestampMs: FIRST_MS + 3_700_000 });
     await open(left);
     assert.equal(store!.append(draft("T", "a")).storeTimestampMs, FIRST_MS + 3_700_000);
   });
 
-  test("a store time in the far future is not taken for the time", async () => {
+  test("a store time in the far future is ignored", async () => {
     const left = new Left().addMany(2).add(1000, { queueOffset: 2, storeTimestampMs: 9_000_000_000_000 });
     await open(left.crashed());
     assert.equal(store!.append(draft("T", "a")).storeTimestampMs, left.clock.nowMs());
@@ -446,7 +446,7 @@ describe("recovery", () => {
     assert.equal((await bodiesOf(store!, "T")).length, 4);
   });
 
-  test("a crash during recovery, again and again, changes nothing of its result", async () => {
+  test("repeated crashes during recovery do not change its result", async () => {
     for (let seed = 0; seed < 40; seed++) {
       const random = new SeededRandom(seed);
       const left = new Left().addMany(14).entries(numbers(14)).checkpoint(FIRST_MS + 8000).crashed();

@@ -17,7 +17,7 @@ const FILE_BYTES = 52 * 3 + 20;
 let files: MemoryFiles;
 let nowMs: number;
 let endOffset: number;
-/** What was asked of the disk and the log, in its order. */
+/** Calls to the disk and the log, in order. */
 let order: string[];
 
 beforeEach(() => {
@@ -81,7 +81,7 @@ async function stop(pending: PendingTimers): Promise<void> {
 }
 
 describe("what waits", () => {
-  test("is found by its moment, the last one first, in files of the log that are full", async () => {
+  test("is found by its time, newest first, across full log files", async () => {
     const pending = open();
     for (let number = 1; number <= 8; number++) put(pending, number, 5 + number % 2);
     pending.write();
@@ -95,7 +95,7 @@ describe("what waits", () => {
     await stop(pending);
   });
 
-  test("is less by what is taken back", async () => {
+  test("is reduced by cancellations", async () => {
     const pending = open();
     put(pending, 1, 5);
     put(pending, 2, 5);
@@ -134,7 +134,7 @@ describe("what waits", () => {
     assert.deepEqual(files.openPaths, []);
   });
 
-  test("waits for a slot that another moment has", async () => {
+  test("waits for a slot that another time occupies", async () => {
     const pending = open();
     pending.passTime(START_MS);
     assert.equal(put(pending, 1, 5), true);
@@ -144,7 +144,7 @@ describe("what waits", () => {
     await stop(pending);
   });
 
-  test("is passed over where there is nothing, however long", async () => {
+  test("skips idle periods of any length", async () => {
     const pending = open();
     pending.passTime(START_MS);
     put(pending, 1, 700);
@@ -158,7 +158,7 @@ describe("what waits", () => {
 });
 
 describe("the checkpoint", () => {
-  test("is written last, when all that it tells is durable", async () => {
+  test("is written last, once everything it covers is durable", async () => {
     const pending = open();
     put(pending, 1, 5);
     pending.passQueue(1);
@@ -192,7 +192,7 @@ describe("the checkpoint", () => {
     });
   }
 
-  test("moves again after a failed sync when wheel and timer log were made again", async () => {
+  test("moves again after a failed sync when wheel and timer log were rebuilt", async () => {
     const pending = open();
     put(pending, 1, 5);
     pending.passQueue(1);
@@ -206,7 +206,7 @@ describe("the checkpoint", () => {
     await stop(pending);
   });
 
-  test("after a sync that failed, units are written once more before it tells of them", async () => {
+  test("covers units after a failed sync only once they are rewritten", async () => {
     const given = { logFileBytes: 52 * 100 + 16 };
     for (let seed = 1; seed <= 30; seed++) {
       files = new MemoryFiles();
@@ -230,7 +230,7 @@ describe("the checkpoint", () => {
     }
   });
 
-  test("that can't be is taken for none", async () => {
+  test("is ignored if invalid", async () => {
     const bytes = new Uint8Array(4096);
     bytes[0] = 0xff;
     const file = files.create(CHECKPOINT, 4096);
@@ -242,7 +242,7 @@ describe("the checkpoint", () => {
   });
 });
 
-describe("after a death", () => {
+describe("after a crash", () => {
   /** Two units that the checkpoint covers, and two that it does not. */
   async function die(end: (files: MemoryFiles) => MemoryFiles): Promise<void> {
     const pending = open();
@@ -282,7 +282,7 @@ describe("after a death", () => {
     await stop(pending);
   });
 
-  test("by a power cut what the checkpoint covers is there", async () => {
+  test("a power cut keeps everything that the checkpoint covers", async () => {
     for (let seed = 1; seed <= 50; seed++) {
       files = new MemoryFiles();
       files.makeDirectory("/store/config");
@@ -298,7 +298,7 @@ describe("after a death", () => {
   });
 });
 
-describe("files that don't fit together are made again", () => {
+describe("files that don't fit together are rebuilt", () => {
   async function prepare(): Promise<void> {
     const pending = open();
     pending.passTime(START_MS + 1000);
@@ -333,7 +333,7 @@ describe("files that don't fit together are made again", () => {
     });
   }
 
-  test("another precision is found out though the clock is not set yet", async () => {
+  test("a changed precision is detected even with an unset clock", async () => {
     await prepare();
     nowMs = 5000;
     const pending = open({ precisionMs: 100 });
@@ -341,7 +341,7 @@ describe("files that don't fit together are made again", () => {
     await stop(pending);
   });
 
-  test("a wheel that knows more than the timer log: the same", async () => {
+  test("a wheel that is ahead of the timer log is rebuilt", async () => {
     const pending = open();
     put(pending, 1, 5);
     pending.passQueue(1);
@@ -357,7 +357,7 @@ describe("files that don't fit together are made again", () => {
     await stop(again);
   });
 
-  test("files from before this broker was a slave: the same", async () => {
+  test("files from before this broker was a slave are rebuilt", async () => {
     await prepare();
     const checkpoint = TimerCheckpoint.open(CHECKPOINT, files);
     checkpoint.writeNow({ ...checkpoint.values, logFlushPosition: 0, queueOffset: 0, masterQueueOffset: 9 });
@@ -368,7 +368,7 @@ describe("files that don't fit together are made again", () => {
     await stop(pending);
   });
 
-  test("while they are made, the checkpoint keeps what tells delivered messages apart", async () => {
+  test("the checkpoint keeps the delivery progress during a rebuild", async () => {
     await prepare();
     files.remove("/store/timerwheel");
     const pending = open();
@@ -392,7 +392,7 @@ describe("files that don't fit together are made again", () => {
 });
 
 describe("old files", () => {
-  test("of the timer log go when the last message of each is gone, but the last file stays", async () => {
+  test("of the timer log are deleted once their messages expire, except the last", async () => {
     const pending = open();
     pending.passTime(START_MS + 5000);
     for (let number = 1; number <= 8; number++) put(pending, number, number <= 6 ? 5 : 6);
@@ -415,7 +415,7 @@ describe("old files", () => {
   });
 });
 
-test("files that are made again stay, though old ones of their names are just being deleted", async () => {
+test("rebuilt files survive a concurrent deletion of old files with the same names", async () => {
   const pending = open();
   for (let number = 1; number <= 4; number++) put(pending, number, 5);
   pending.write();
@@ -445,7 +445,7 @@ test("a rebuild also waits for a flush that begins while old files are deleted",
   await stop(pending);
 });
 
-test("who is just about to say how far messages were put hears of a rebuild before", async () => {
+test("onBegun runs before a pending passQueue()", async () => {
   const pending = open();
   for (let number = 1; number <= 4; number++) put(pending, number, 5);
   let isToBegin = false;
@@ -458,7 +458,7 @@ test("who is just about to say how far messages were put hears of a rebuild befo
   await stop(pending);
 });
 
-test("a topic that has lost its end leaves nothing believed of what takes its place", async () => {
+test("a truncated timer topic invalidates the progress past its end", async () => {
   const pending = open();
   for (let number = 1; number <= 4; number++) put(pending, number, 5);
   pending.passQueue(4);
@@ -504,7 +504,7 @@ test("a clock that was set back by more than the wheel holds does not keep messa
   await stop(pending);
 });
 
-test("a broker that is still putting its messages again does not tell others that they are delivered", async () => {
+test("a broker that is still rebuilding does not report its messages as delivered", async () => {
   const copied = TimerCheckpoint.open(CHECKPOINT, files);
   copied.writeNow({
     ...{ readTimeMs: START_MS, logFlushPosition: 0, queueOffset: 0, masterQueueOffset: 10 },

@@ -7,7 +7,7 @@ import { turns } from "../../harness/until.ts";
 
 const START_MS = 1_700_000_000_000;
 
-test("while many slots are flushed others have their turn, and may change them", async () => {
+test("a large flush yields, and slots may change meanwhile", async () => {
   const files = new MemoryFiles();
   const options = { path: "/timerwheel", files, precisionMs: 1000 };
   const wheel = TimerWheel.open(options);
