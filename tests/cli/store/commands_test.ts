@@ -128,7 +128,7 @@ test("a usage error points to the help", async () => {
     [[], /^rmq store: missing command; expected one of: info, dump, verify\./],
     [["look"], /^rmq store: unknown command "look"; expected one of: info, dump, verify\./],
     [["info"], /^rmq store info: the directory of the store is missing\./],
-    [["info", store, "more"], /^rmq store info: more is not expected here\./],
+    [["info", store, "more"], /^rmq store info: unexpected argument "more"\./],
     [["dump", store, "--limit", "many"], /^rmq store dump: --limit takes a whole number, not many\./],
     [
       ["dump", store, "--from", "yesterday"],

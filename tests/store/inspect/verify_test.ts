@@ -251,7 +251,7 @@ test("invalid bytes are reported with their length, and the scan continues", asy
     [Buffer.alloc(size), 0, `${size} bytes are zeros, and the log continues after them`],
     [Buffer.alloc(size, "rubbish"), 0, `${size} bytes are not a message`],
     [intBytes(size - 1), 0, `${size} bytes are not a message: the length fields are inconsistent`],
-    [longBytes(77), 28, `a message that says it belongs at 77; ${size} bytes in all hold no message`],
+    [longBytes(77), 28, `the record claims offset 77; ${size} bytes hold no message`],
     [intBytes(0x3fffffff), 0, `${size} bytes are the beginning of a message that does not end in this file`],
   ];
   for (const [bytes, at, what] of cases) {
