@@ -44,17 +44,20 @@ function bodyOfBatch(count: number, properties: Record<string, string> = {}): Ui
 }
 
 function sendBatch(count: number, properties: Record<string, string> = KEY, topic = "B") {
-  return broker.send({ topic, code: 320, body: bodyOfBatch(count), properties });
+  return broker.send({ topic, code: RequestCode.SEND_BATCH_MESSAGE, body: bodyOfBatch(count), properties });
 }
 
 describe("a batch to a topic that keeps batches", () => {
-  test("is stored as one record, as it came, and its sender is told so", async () => {
+  test("is stored unchanged as one record, and the response says so", async () => {
     const code = RequestCode.SEND_MESSAGE_V2;
-    for (const [n, how] of [{ code: 320 }, { code, header: { batch: "true" } }].entries()) {
+    for (
+      const [n, how] of [{ code: RequestCode.SEND_BATCH_MESSAGE }, { code, header: { batch: "true" } }]
+        .entries()
+    ) {
       const body = bodyOfBatch(3, { TAGS: "a" });
       const sent = await broker.send({ topic: "B", body, properties: { ...KEY, CLUSTER: "x" }, ...how });
       const record = await broker.last("B");
-      assert.equal(sent.code, 0, sent.remark);
+      assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
       const { msgId, ...fields } = sent.fields!;
       assert.deepEqual(fields, {
         batchUniqId: "0A0B0C",
@@ -79,7 +82,7 @@ describe("a batch to a topic that keeps batches", () => {
     assert.equal(broker.statistics.put.messages, 6);
   });
 
-  test("is taken apart if it has no id of its own; a single message is one record", async () => {
+  test("is split if it has no id; a single message is one record", async () => {
     const sent = await sendBatch(3, {});
     assert.deepEqual([sent.code, sent.fields!.msgId!.split(",").length, sent.fields!.batchUniqId], [
       ...[0, 3, undefined],
@@ -90,10 +93,15 @@ describe("a batch to a topic that keeps batches", () => {
     assert.equal((await broker.last("B")).sysFlag, 0);
   });
 
-  test("is refused where a batch elsewhere is, and before anything is stored", async () => {
+  test("is validated like any batch, before anything is stored", async () => {
     const end = broker.store.maxPhysicalOffset;
     const refused = async (body: Uint8Array, properties: Record<string, string>, remark: RegExp) => {
-      const { code, remark: said } = await broker.send({ topic: "B", code: 320, body, properties });
+      const { code, remark: said } = await broker.send({
+        topic: "B",
+        code: RequestCode.SEND_BATCH_MESSAGE,
+        body,
+        properties,
+      });
       assert.equal(code, ResponseCode.MESSAGE_ILLEGAL, said);
       assert.match(said!, remark);
     };
@@ -117,7 +125,7 @@ describe("a batch to a topic that keeps batches", () => {
     assert.match(remark!, /one of a batch/);
   });
 
-  test("wakes a pull that waits, whatever tags it is for; other messages only those that want them", async () => {
+  test("wakes waiting pulls regardless of tags, unlike single messages", async () => {
     await broker.heartbeat("g", "B", { subString: "wanted", codeSet: [tagsCodeOf("wanted")] });
     const pull = () =>
       broker.pullLater({
@@ -137,13 +145,13 @@ describe("a batch to a topic that keeps batches", () => {
     await sendBatch(2);
     const { queueOffset } = await broker.last("B");
     assert.equal(queueOffset, 1);
-    assert.equal(held.response?.code, 0);
+    assert.equal(held.response?.code, ResponseCode.SUCCESS);
     const [record] = recordsOf({ records: [bodyBytes(held.response!)] } as never);
     assert.deepEqual([record.queueOffset, held.response!.fields!.nextBeginOffset], [1, "3"]);
   });
 });
 
-test("a batch that claims to be one of the broker's own is refused, to any topic", async () => {
+test("a batch that claims to be one of the broker's own is rejected, to any topic", async () => {
   broker.createTopic("T");
   for (const topic of ["T", "B"]) {
     for (const sending of [{ properties: { INNER_NUM: "2" } }, { header: { sysFlag: "192" } }]) {
@@ -153,7 +161,7 @@ test("a batch that claims to be one of the broker's own is refused, to any topic
   }
 });
 
-test("what is delayed, or part of a transaction, comes to such a topic as single messages", async () => {
+test("delayed and transactional messages reach a batch topic as single messages", async () => {
   await broker.send({ topic: "B", body: "late", properties: { DELAY: "1" } });
   await sendBatch(4);
   broker.delay.start();
@@ -162,7 +170,7 @@ test("what is delayed, or part of a transaction, comes to such a topic as single
   assert.equal(new TextDecoder().decode((await broker.last("B")).body), "late");
 });
 
-test("requirePoppable() refuses topics that keep batches", () => {
+test("requirePoppable() rejects topics that keep batches", () => {
   requirePoppable(topicConfig("T"));
   assert.throws(() => requirePoppable(topicConfig("B", { attributes: BATCHED_ATTRIBUTES })), {
     code: ResponseCode.NO_PERMISSION,

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What was accepted is delivered, also when senders may send less by then. */
+/** Accepted messages are still delivered after the size limit is lowered. */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { RequestCode } from "../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { BrokerParts } from "../harness/broker_parts.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
 import { PopParts } from "./pop/parts.ts";
@@ -17,14 +18,14 @@ async function start(files?: BrokerParts["files"], clock?: BrokerParts["clock"])
   broker = await BrokerParts.open({ files, clock, pairs: ["messageDelayLevel=1s 5s", ...pairs] });
 }
 
-/** From now on messages of 3000 bytes are refused. */
+/** From now on messages of 3000 bytes are rejected. */
 async function lower(): Promise<void> {
   await broker.close();
   await start(broker.files, broker.clock);
   broker.delay.start();
   broker.timers.start();
   broker.transactions.start();
-  assert.equal((await broker.send({ topic: "T", body: LONG })).code, 13);
+  assert.equal((await broker.send({ topic: "T", body: LONG })).code, ResponseCode.MESSAGE_ILLEGAL);
 }
 
 async function pass(seconds: number): Promise<void> {
@@ -55,7 +56,7 @@ test("a timed message", async () => {
   assert.deepEqual(await broker.bodies("T"), [LONG]);
 });
 
-test("a message of a transaction that is asked about, and committed", async () => {
+test("a transactional message that is checked and committed", async () => {
   const bornTimestamp = String(broker.clock.nowMs());
   const properties = { TRAN_MSG: "true", PGROUP: "pg" };
   await broker.send({ topic: "T", body: LONG, properties, header: { sysFlag: "4", bornTimestamp } });
@@ -73,11 +74,11 @@ test("a message of a transaction that is asked about, and committed", async () =
       fromTransactionCheck: "true",
     },
   });
-  assert.equal(committed.code, 0, committed.remark);
+  assert.equal(committed.code, ResponseCode.SUCCESS, committed.remark);
   assert.deepEqual(await broker.bodies("T"), [LONG]);
 });
 
-test("a message that a consumer gives back", async () => {
+test("a message that a consumer sends back", async () => {
   const sent = await broker.send({ topic: "T", body: LONG });
   await broker.heartbeat("G", "T");
   await lower();
@@ -88,7 +89,7 @@ test("a message that a consumer gives back", async () => {
       offset: String(parseInt(sent.fields!.msgId.slice(16), 16)),
     },
   });
-  assert.equal(back.code, 0, back.remark);
+  assert.equal(back.code, ResponseCode.SUCCESS, back.remark);
   await pass(20);
   assert.deepEqual(await broker.bodies("%RETRY%G"), [LONG]);
 });
@@ -109,14 +110,14 @@ test("a message that was popped and not acknowledged", async () => {
   await start(parts.parts.files, parts.parts.clock);
 });
 
-test("a timed message whose properties have no room for what its delivery adds goes without that", async () => {
+test("a timed message with full properties is delivered without the added ones", async () => {
   const deliverMs = broker.clock.nowMs() + 3000;
   const send = (length: number) => {
     const properties = { TIMER_DELIVER_MS: String(deliverMs), filling: "y".repeat(length) };
     return broker.send({ topic: "T", body: "a", properties });
   };
   let length = 32_767;
-  while ((await send(length)).code !== 0) length--;
+  while ((await send(length)).code !== ResponseCode.SUCCESS) length--;
   broker.timers.start();
   await pass(6);
   assert.deepEqual(await broker.bodies("T"), ["a"]);

@@ -23,7 +23,7 @@ describe("batch body", () => {
     assert.deepEqual(encodeBatch(parts), FROM_JAVA);
   });
 
-  test("a batch whose lengths don't fit is refused", () => {
+  test("a batch whose lengths don't fit is rejected", () => {
     for (const at of [0, 16, 25]) {
       for (const value of [-1, 0, 0x7fffffff]) {
         const bytes = Buffer.from(FROM_JAVA);
@@ -34,14 +34,14 @@ describe("batch body", () => {
     assert.throws(() => decodeBatch(FROM_JAVA.subarray(0, FROM_JAVA.length - 1)), MalformedError);
   });
 
-  test("encodeBatch() takes properties up to what their length can tell, and says where there are more", () => {
+  test("encodeBatch() accepts properties up to the limit, and names the message that exceeds it", () => {
     const part = (bytes: number) => ({ flag: 0, body: new Uint8Array(1), properties: "k".repeat(bytes) });
     const [decoded] = decodeBatch(encodeBatch([part(32767)]));
     assert.equal(decoded.properties.length, 32767);
     assert.throws(() => encodeBatch([part(1), part(32768)]), /message 1 of the batch has 32768 bytes/);
   });
 
-  test("decodeBatch() takes any bytes without another error", () => {
+  test("decodeBatch() takes any bytes without an unexpected error", () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat(60), (noise, at) => {
       const bytes = Buffer.from(FROM_JAVA);
       bytes.set(noise.subarray(0, bytes.length - at), at);

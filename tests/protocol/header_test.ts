@@ -22,7 +22,7 @@ const sample = header({
 });
 
 describe("header", () => {
-  test("decode() converts, fills in defaults and leaves out what is absent", () => {
+  test("decode() converts, fills in defaults and omits what is absent", () => {
     const values = sample.decode({ topic: "t", queueId: "-1", offset: "5000000000", force: "TRUE" });
     assert.deepEqual(values, {
       topic: "t",

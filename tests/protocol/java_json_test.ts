@@ -45,7 +45,7 @@ describe("java_json", () => {
     }));
   });
 
-  test("parseJson() refuses what is not JSON, and what is nested without end", () => {
+  test("parseJson() rejects what is not JSON, and what is nested without end", () => {
     for (
       const text of [
         "",
@@ -64,7 +64,7 @@ describe("java_json", () => {
     }
   });
 
-  test("parseJson() takes any text without another error", () => {
+  test("parseJson() takes any text without an unexpected error", () => {
     fc.assert(fc.property(fc.string({ unit: fc.constantFrom(..."{}[]:,'\"\\a1 nulltrue-.") }), (text) => {
       try {
         parseJson(text);
@@ -80,12 +80,12 @@ describe("java_json", () => {
     assert.equal(parsed.x, undefined);
   });
 
-  test("parseJsonObject() refuses other values", () => {
+  test("parseJsonObject() rejects other values", () => {
     for (const text of ["[]", "1", "null"]) assert.throws(() => parseJsonObject(text), MalformedError);
     assert.throws(() => parseJsonObject(null), MalformedError);
   });
 
-  test("stringifyJson() leaves out what is null and writes object keys bare", () => {
+  test("stringifyJson() omits what is null and writes object keys bare", () => {
     assert.equal(stringifyJson({ a: null, b: undefined, c: [1, "x"] }), '{"c":[1,"x"]}');
     assert.equal(
       stringifyJson({

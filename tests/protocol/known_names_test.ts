@@ -9,7 +9,7 @@ function find(names: KnownNames, text: string) {
   return names.of(bytes, 2, bytes.length - 2);
 }
 
-test("a name is the same object each time, and keeps nothing of the bytes it was found in", () => {
+test("a name is interned and does not retain its source buffer", () => {
   const names = new KnownNames(10);
   const bytes = Buffer.from("orders");
   const first = names.of(bytes, 0, 6);
@@ -29,7 +29,7 @@ test("names with the same hash are told apart", () => {
   assert.equal(find(names, "BB"), b);
 });
 
-test("beyond the maximum all are forgotten, and found again", () => {
+test("the cache is cleared at its limit and refilled", () => {
   const names = new KnownNames(3);
   const first = find(names, "n0");
   for (let count = 1; count < 10; count++) assert.equal(find(names, `n${count}`).text, `n${count}`);

@@ -40,7 +40,7 @@ test("a match may overlap what it makes, have any length, and reach into the blo
   assert.equal(unpack(frame({ stored: Buffer.from("abc") }, { packed: back })), "abcabca!");
 });
 
-test("what is no frame, is cut short, points before itself or grows too long is refused", () => {
+test("invalid, truncated and oversized frames and bad distances are rejected", () => {
   const whole = frame({ packed: Buffer.from([0x2f, 0x61, 0x62, 2, 0, 255, 3, 0x10, 0x21]) });
   for (let end = 0; end < whole.length; end++) {
     assert.throws(() => unpack(whole.subarray(0, end)), MalformedError, String(end));
@@ -55,7 +55,7 @@ test("what is no frame, is cut short, points before itself or grows too long is 
   }
 });
 
-test("no bytes make it fail otherwise, or take memory", () => {
+test("arbitrary bytes cause no other error and no large allocation", () => {
   const random = new SeededRandom(3);
   for (let round = 0; round < 3000; round++) {
     const bytes = Buffer.concat([

@@ -16,16 +16,16 @@ for (const method of ["lz4", "zstd", "zlib"] as const) {
   });
 }
 
-test("clients before 5.0 say no method, and mean ZLIB", () => {
+test("no compression type, as before 5.0, means ZLIB", () => {
   assert.deepEqual(Buffer.from(plainBodyOf({ body: deflateSync(PLAIN), sysFlag: 1 }).body!), PLAIN);
 });
 
-test("a body that is not compressed is itself", () => {
+test("an uncompressed body is returned unchanged", () => {
   const body = Buffer.from("a");
   assert.equal(plainBodyOf({ body, sysFlag: 0x10 }).body, body);
 });
 
-test("why a body can't be had is said", () => {
+test("a failed decompression reports its reason", () => {
   const body = Buffer.from("no frame at all");
   assert.match(plainBodyOf({ body, sysFlag: 1 }).problem!, /can't be unpacked \(ZLIB\)/);
   assert.match(plainBodyOf({ body, sysFlag: 0x101 }).problem!, /can't be unpacked \(LZ4\)/);

@@ -26,11 +26,11 @@ test("a receipt is eight words, as clients make it", () => {
   assert.deepEqual(decodeReceipt(text), name);
 });
 
-test("a receipt may lack what the request says beside it", () => {
+test("a receipt may omit the queue id and offset", () => {
   assert.equal(decodeReceipt("1 2 3 4 0 b").brokerName, "b");
 });
 
-test("a receipt that can't be read is refused", () => {
+test("a receipt that can't be read is rejected", () => {
   for (
     const text of ["", "1 2 3 4 0", "x 2 3 4 0 b", "1 2 3 99999999999999999999 0 b", "1 2.5 3 4 0 b 0 0"]
   ) {

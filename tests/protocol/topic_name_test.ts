@@ -21,13 +21,13 @@ describe("topicNameProblem()", () => {
     }
   });
 
-  test("refuses blank names", () => {
+  test("rejects blank names", () => {
     for (const topic of ["", " ", "\t\n"]) {
       assert.equal(topicNameProblem(topic), "The specified topic is blank.");
     }
   });
 
-  test("refuses other characters", () => {
+  test("rejects other characters", () => {
     for (const topic of ["bad name", "bad.name", "é", "a/b", "a@b", "a\n"]) {
       assert.equal(
         topicNameProblem(topic),
@@ -36,7 +36,7 @@ describe("topicNameProblem()", () => {
     }
   });
 
-  test("refuses more than 127 characters", () => {
+  test("rejects more than 127 characters", () => {
     const topic = "a".repeat(128);
     assert.equal(
       topicNameProblem(topic),
@@ -72,7 +72,7 @@ describe("groupNameProblem()", () => {
     );
   });
 
-  test("refuses blank names and other characters", () => {
+  test("rejects blank names and other characters", () => {
     assert.equal(groupNameProblem(" "), "The specified group is blank.");
     assert.match(groupNameProblem("a b")!, /^The specified group: a b, contains illegal characters/);
   });

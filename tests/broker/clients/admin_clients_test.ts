@@ -122,7 +122,7 @@ test("producers are listed by group, and all of them", async () => {
   });
 });
 
-test("a running consumer is asked for its state, and its answer handed back as it is", async () => {
+test("GET_CONSUMER_RUNNING_INFO is relayed, and its response returned unchanged", async () => {
   const { consumer, ask } = started();
   const connection = consumer("c1");
   const fields = { consumerGroup: "G", clientId: "c1", jstackEnable: "true", unheard: "of" };
@@ -141,7 +141,7 @@ test("a running consumer is asked for its state, and its answer handed back as i
   });
 });
 
-test("a consumer that is not there, too old, silent or gone is told apart", async () => {
+test("offline, outdated, silent and disconnected consumers give different errors", async () => {
   const { clock, consumer, asked } = started();
   const connection = consumer("c1");
   consumer("old", 61);
@@ -163,7 +163,7 @@ test("a consumer that is not there, too old, silent or gone is told apart", asyn
   assert.equal((await gone).code, ResponseCode.SYSTEM_ERROR);
 });
 
-test("a message to be consumed at once is sent along as it is stored, with what the client needs to know", async () => {
+test("CONSUME_MESSAGE_DIRECTLY relays the stored record with the fields the client needs", async () => {
   const { consumer, ask, asked } = started();
   const connection = consumer("c1");
   const msgId = offsetMessageId({ ip: new Uint8Array([10, 0, 0, 1]), port: 10911 }, 4096);
@@ -176,7 +176,7 @@ test("a message to be consumed at once is sent along as it is stored, with what 
     fields: { ...fields, brokerName: "b", topicSysFlag: "1", groupSysFlag: "2" },
     body: RECORD,
   });
-  call.answer({ code: 0 });
+  call.answer({ code: ResponseCode.SUCCESS });
   assert.equal((await answered).code, ResponseCode.SUCCESS);
 
   const missing = offsetMessageId({ ip: new Uint8Array(4), port: 1 }, 1);
@@ -187,7 +187,7 @@ test("a message to be consumed at once is sent along as it is stored, with what 
   }
 });
 
-test("consumers are asked where they stand; those that do not answer are left out", async () => {
+test("consumer status omits clients that fail to respond", async () => {
   const { clock, consumer, asked } = started();
   const status = (clientAddr?: string) =>
     asked(RequestCode.INVOKE_BROKER_TO_GET_CONSUMER_STATUS, {
@@ -204,8 +204,8 @@ test("consumers are asked where they stand; those that do not answer are left ou
     fields: { topic: "T", group: "G" },
   });
   const body = '{"consumerTable":{},"messageQueueTable":{{"brokerName":"b","queueId":0,"topic":"T"}:3}}';
-  first.calls[0].answer({ code: 0, body: new TextEncoder().encode(body) });
-  second.calls[0].answer({ code: 1, remark: "no" });
+  first.calls[0].answer({ code: ResponseCode.SUCCESS, body: new TextEncoder().encode(body) });
+  second.calls[0].answer({ code: ResponseCode.SYSTEM_ERROR, remark: "no" });
   clock.advance(5000);
   assert.equal(third.calls.length, 0);
   assert.equal(
@@ -215,6 +215,6 @@ test("consumers are asked where they stand; those that do not answer are left ou
   const one = status("c2");
   await setImmediate();
   assert.equal(first.calls.length, 0);
-  second.calls[0].answer({ code: 0, body: new TextEncoder().encode(body) });
+  second.calls[0].answer({ code: ResponseCode.SUCCESS, body: new TextEncoder().encode(body) });
   assert.match((await one).body, /^\{"consumerTable":\{"c2":/);
 });

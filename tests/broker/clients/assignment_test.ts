@@ -18,7 +18,7 @@ test("AVG gives neighbouring queues, and the first members one more", () => {
   assert.deepEqual(shares("AVG", 2, ["a", "b", "c"]), [[0], [1], []]);
 });
 
-test("AVG_BY_CIRCLE gives one queue after the other", () => {
+test("AVG_BY_CIRCLE assigns queues round-robin", () => {
   assert.deepEqual(shares("AVG_BY_CIRCLE", 8, ["a", "b", "c"]), [[0, 3, 6], [1, 4, 7], [2, 5]]);
   assert.deepEqual(shares("AVG_BY_CIRCLE", 2, ["a", "b", "c"]), [[0], [1], []]);
 });
@@ -35,7 +35,7 @@ test("every queue goes to exactly one member, whatever the numbers", () => {
   }
 });
 
-test("who is no member has no part", () => {
+test("a non-member gets no assignment", () => {
   for (const strategy of STRATEGIES.values()) assert.equal(strategy([1, 2], ["a"], "b"), undefined);
 });
 
@@ -51,13 +51,13 @@ function popShares(queueCount: number, clientIds: string[], shareCount: number):
   );
 }
 
-test("without a number of sharers, or with almost all, every member pops every broker", () => {
+test("with no share count, or one that covers all members, every member pops every broker", () => {
   for (const shareCount of [-1, 0, 2, 9]) {
     assert.deepEqual(popShares(4, ["x", "y", "z"], shareCount), Array(3).fill(["a/-1", "b/-1"]));
   }
 });
 
-test("a member that shares pops its queues and those of the members behind it", () => {
+test("a sharing member pops its own queues and those of the next members", () => {
   const shares = popShares(4, ["w", "x", "y", "z"], 1);
   assert.deepEqual(shares, [["a/0", "b/1"], ["b/1", "a/2"], ["a/2", "b/3"], ["b/3", "a/0"]]);
 });

@@ -7,6 +7,7 @@ import type { ConsumerData } from "../../../src/protocol/bodies/heartbeat.ts";
 import type { SubscriptionData } from "../../../src/protocol/bodies/subscription_data.ts";
 import type { OutgoingRequest } from "../../../src/remoting/command.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
+import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 
@@ -47,28 +48,31 @@ const consumer = (groupName: string, given: Partial<ConsumerData> = {}): Consume
 const join = (clients: Clients, connection: MemoryConnection, data = consumer("g"), notifies = true) =>
   clients.registerConsumer(client(connection), { data, notifies });
 
-/** How often each connection was told since the last call. */
+/** Notifications per connection since the last call. */
 const told = async (...connections: MemoryConnection[]) => {
   await nextTurn();
   return connections.map((connection) => connection.notifications.splice(0).length);
 };
 
 describe("consumer groups", () => {
-  test("tell all members, the new one included, when one joins", async () => {
+  test("notify all members, including the new one, when one joins", async () => {
     const { clients } = setUp();
     const [a, b] = [new MemoryConnection(), new MemoryConnection()];
     join(clients, a);
     await nextTurn();
     assert.deepEqual(
       a.notifications,
-      [{ code: 40, fields: { consumerGroup: "g" } }] satisfies OutgoingRequest[],
+      [{
+        code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED,
+        fields: { consumerGroup: "g" },
+      }] satisfies OutgoingRequest[],
     );
     a.notifications.length = 0;
     join(clients, b);
     assert.deepEqual(await told(a, b), [1, 1]);
   });
 
-  test("tell many members that come one after the other of several at once, and all of the last one", async () => {
+  test("coalesce notifications when many members join, without missing the last", async () => {
     const { clients, clock } = setUp();
     const connections = Array.from({ length: 200 }, () => new MemoryConnection());
     let noticeCount = 0;
@@ -85,7 +89,7 @@ describe("consumer groups", () => {
     assert.ok((await told(...connections)).every((count) => count > 0));
   });
 
-  test("tell each member once of all that come and go in one turn", async () => {
+  test("notify each member once for all changes in a turn", async () => {
     const { clients } = setUp();
     const connections = Array.from({ length: 100 }, () => new MemoryConnection());
     for (const connection of connections) join(clients, connection);
@@ -93,7 +97,7 @@ describe("consumer groups", () => {
     assert.deepEqual(await told(...connections), [0, ...Array(99).fill(1)]);
   });
 
-  test("tell nobody at a heartbeat that changes nothing", async () => {
+  test("send no notification for an unchanged heartbeat", async () => {
     const { clients } = setUp();
     const a = new MemoryConnection();
     join(clients, a);
@@ -102,7 +106,7 @@ describe("consumer groups", () => {
     assert.deepEqual(await told(a), [0]);
   });
 
-  test("tell all members when the set of topics changes, but not for another expression", async () => {
+  test("notify when the set of topics changes, but not when an expression does", async () => {
     const { clients } = setUp();
     const a = new MemoryConnection();
     join(clients, a);
@@ -115,7 +119,7 @@ describe("consumer groups", () => {
     assert.deepEqual(await told(a), [1]);
   });
 
-  test("tell the others when a connection closes or a client says that it goes", async () => {
+  test("notify the remaining members when a client disconnects or unregisters", async () => {
     const { clients } = setUp();
     const [a, b, c] = [new MemoryConnection(), new MemoryConnection(), new MemoryConnection()];
     for (const connection of [a, b, c]) join(clients, connection);
@@ -127,7 +131,7 @@ describe("consumer groups", () => {
     assert.deepEqual(clients.consumerGroup("g")!.members.map((member) => member.connection.id), [a.id]);
   });
 
-  test("are left quiet where the group or the broker wants it, except that a closed connection is told", async () => {
+  test("honour disabled notifications, but a group's opt-out does not cover disconnects", async () => {
     const { clients, settings } = setUp();
     const [a, b, c] = [new MemoryConnection(), new MemoryConnection(), new MemoryConnection()];
     join(clients, a, consumer("g"), false);
@@ -142,7 +146,7 @@ describe("consumer groups", () => {
     assert.deepEqual(await told(a, b), [0, 0]);
   });
 
-  test("that broadcast are not told", async () => {
+  test("in broadcast mode are not notified", async () => {
     const { clients } = setUp();
     const [a, b] = [new MemoryConnection(), new MemoryConnection()];
     join(clients, a, consumer("g", { messageModel: "BROADCASTING" }));
@@ -244,7 +248,7 @@ describe("heartbeats of version 2", () => {
     assert.deepEqual(await told(a), [1]);
   });
 
-  test("are told once to send subscriptions whose hash is another", () => {
+  test("are asked once for subscriptions when the fingerprint changes", () => {
     const { clients } = setUp();
     const a = new MemoryConnection();
     beat(clients, a, 11, ["TopicA"]);
@@ -264,7 +268,7 @@ describe("heartbeats of version 2", () => {
 });
 
 describe("producers", () => {
-  test("are known by group until they say that they go, or their connection closes", () => {
+  test("stay registered until they unregister or disconnect", () => {
     const { clients } = setUp();
     const [a, b] = [new MemoryConnection(), new MemoryConnection()];
     clients.registerProducer("p", client(a));
@@ -281,7 +285,7 @@ describe("producers", () => {
     assert.deepEqual([...clients.producerGroups()], []);
   });
 
-  test("are asked about transactions in turn, never over a closed connection, nor those that do not read", () => {
+  test("get transaction checks round-robin, skipping closed and congested connections", () => {
     const { clients } = setUp();
     const [a, b] = [new MemoryConnection(), new MemoryConnection()];
     assert.equal(clients.nextProducer("p", 10), undefined);
@@ -323,7 +327,7 @@ describe("producers", () => {
 });
 
 describe("removeExpired()", () => {
-  test("forgets silent members, closes their connection and tells the others", async () => {
+  test("removes silent members, closes their connections and notifies the rest", async () => {
     const { clients, clock } = setUp();
     const [a, b] = [new MemoryConnection(), new MemoryConnection()];
     join(clients, a);
@@ -384,7 +388,7 @@ describe("Clients", () => {
     assert.equal(clients.consumerGroup("g")!.members[0].lastHeartbeatMs, clock.nowMs());
   });
 
-  test("refuse to remember a connection in any number of groups", () => {
+  test("limit the number of groups per connection", () => {
     const { clients } = setUp();
     const a = new MemoryConnection();
     for (let i = 0; i < 4096; i++) clients.registerProducer(`p${i}`, client(a));

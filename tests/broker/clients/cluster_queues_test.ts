@@ -4,17 +4,18 @@ import { test } from "node:test";
 import { ClusterQueues } from "../../../src/broker/clients/cluster_queues.ts";
 import type { QueueData, TopicRouteData } from "../../../src/protocol/bodies/topic_route.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
+import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 
 function route(...queueDatas: QueueData[]): TopicRouteData {
   return { queueDatas, brokerDatas: [], filterServerTable: new Map() };
 }
 
-function at(brokerName: string, readQueueNums: number, perm = 6): QueueData {
+function at(brokerName: string, readQueueNums: number, perm = Perm.READ | Perm.WRITE): QueueData {
   return { brokerName, readQueueNums, writeQueueNums: 1, perm, topicSysFlag: 0 };
 }
 
-test("queues that may be read, broker by broker", async () => {
+test("lists readable queues, sorted by broker", async () => {
   const queues = new ClusterQueues(
     new ManualClock(),
     () => Promise.resolve(route(at("b2", 1), at("b1", 2), at("b3", 4, 2))),
@@ -26,7 +27,7 @@ test("queues that may be read, broker by broker", async () => {
   ]);
 });
 
-test("a topic is asked for once in a while, however many want to know at the same time", async () => {
+test("concurrent lookups share one cached route", async () => {
   const clock = new ManualClock();
   let asked = 0;
   const queues = new ClusterQueues(clock, () => Promise.resolve(route(at("b", ++asked))));
@@ -38,7 +39,7 @@ test("a topic is asked for once in a while, however many want to know at the sam
   assert.equal((await queues.of("T"))!.length, 2);
 });
 
-test("what no name server knows or tells is not known", async () => {
+test("a missing route or a failed lookup gives undefined", async () => {
   const clock = new ManualClock();
   let answer: Promise<TopicRouteData | undefined> = Promise.resolve(undefined);
   const queues = new ClusterQueues(clock, () => answer);
@@ -48,7 +49,7 @@ test("what no name server knows or tells is not known", async () => {
   assert.equal(await queues.of("T"), undefined);
 });
 
-test("names of topics that nobody asks for any more are forgotten", async () => {
+test("unused routes are evicted", async () => {
   const clock = new ManualClock();
   let asked = 0;
   const queues = new ClusterQueues(clock, () => Promise.resolve(route(at(`asked ${++asked}`, 1))));

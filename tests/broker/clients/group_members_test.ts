@@ -5,6 +5,7 @@ import { Clients } from "../../../src/broker/clients/clients.ts";
 import { groupMembersHandlers } from "../../../src/broker/clients/group_members.ts";
 import { decodeConsumerList } from "../../../src/protocol/bodies/consumer_list.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { bodyBytes, MemoryConnection } from "../../harness/memory_connection.ts";
 
@@ -42,11 +43,11 @@ describe("GET_CONSUMER_LIST_BY_GROUP", () => {
     join("c1");
     join("c2");
     const response = await ask("g");
-    assert.equal(response.code, 0);
+    assert.equal(response.code, ResponseCode.SUCCESS);
     assert.deepEqual(decodeConsumerList(bodyBytes(response)), ["c1", "c2"]);
   });
 
-  test("lists a client once that has come back before its old connection was closed", async () => {
+  test("lists a reconnected client once while its old connection is still open", async () => {
     const { join, ask } = setUp();
     const old = join("c1");
     join("c1");
@@ -55,15 +56,18 @@ describe("GET_CONSUMER_LIST_BY_GROUP", () => {
     assert.deepEqual(decodeConsumerList(bodyBytes(await ask("g"))), ["c1"]);
   });
 
-  test("answers SYSTEM_ERROR for a group without members, never an empty list", async () => {
+  test("responds with SYSTEM_ERROR for a group without members, never an empty list", async () => {
     const { join, ask } = setUp();
-    assert.deepEqual(await ask("g"), { code: 1, remark: "no consumer for this group, g" });
+    assert.deepEqual(await ask("g"), {
+      code: ResponseCode.SYSTEM_ERROR,
+      remark: "no consumer for this group, g",
+    });
     join("c1").close();
-    assert.equal((await ask("g")).code, 1);
+    assert.equal((await ask("g")).code, ResponseCode.SYSTEM_ERROR);
   });
 
-  test("answers SYSTEM_ERROR without a group", async () => {
+  test("responds with SYSTEM_ERROR without a group", async () => {
     const { table } = setUp();
-    assert.equal((await new MemoryConnection().ask(table, { code })).code, 1);
+    assert.equal((await new MemoryConnection().ask(table, { code })).code, ResponseCode.SYSTEM_ERROR);
   });
 });

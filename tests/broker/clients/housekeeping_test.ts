@@ -6,7 +6,7 @@ import { ManualClock } from "../../harness/manual_clock.ts";
 import { SlowClock } from "../../harness/slow_clock.ts";
 import { turns, until } from "../../harness/until.ts";
 
-test("startHousekeeping() lets each forget what has expired every ten seconds, until cancelled", () => {
+test("startHousekeeping() removes expired entries every ten seconds until cancelled", () => {
   const clock = new ManualClock();
   const counts = [0, 0];
   const expiring = counts.map((_, index) => ({
@@ -25,7 +25,7 @@ test("startHousekeeping() lets each forget what has expired every ten seconds, u
   assert.equal(clock.timerCount, 0);
 });
 
-test("others are served while very much is looked at", async () => {
+test("a long sweep yields to other work", async () => {
   const clock = new SlowClock();
   let seenCount = 0;
   startHousekeeping(clock, {
@@ -38,7 +38,7 @@ test("others are served while very much is looked at", async () => {
   await until(() => seenCount === 100);
 });
 
-test("what is under way when it is cancelled goes on no further", async () => {
+test("cancelling ends a sweep in progress", async () => {
   const clock = new SlowClock();
   let seenCount = 0;
   const timer = startHousekeeping(clock, {

@@ -5,6 +5,7 @@ import { queueLockHandlers } from "../../../src/broker/clients/lock_requests.ts"
 import { QueueLocks } from "../../../src/broker/clients/queue_locks.ts";
 import { decodeLockedQueues, encodeLockBatch } from "../../../src/protocol/bodies/lock_batch.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { bodyBytes, MemoryConnection } from "../../harness/memory_connection.ts";
 
@@ -24,14 +25,14 @@ function setUp() {
     });
   const lock = async (clientId: string, ids: number[]) => {
     const response = await ask(RequestCode.LOCK_BATCH_MQ, clientId, ids);
-    assert.equal(response.code, 0);
+    assert.equal(response.code, ResponseCode.SUCCESS);
     return decodeLockedQueues(bodyBytes(response)).map((queue) => queue.queueId);
   };
   return { table, connection, ask, lock };
 }
 
 describe("LOCK_BATCH_MQ", () => {
-  test("answers the queues that are the client's", async () => {
+  test("returns the queues that the client holds", async () => {
     const { lock } = setUp();
     assert.deepEqual(await lock("c1", [0]), [0]);
     assert.deepEqual(await lock("c2", [0, 1]), [1]);
@@ -39,28 +40,37 @@ describe("LOCK_BATCH_MQ", () => {
     assert.deepEqual(await lock("c1", []), []);
   });
 
-  test("answers SYSTEM_ERROR to a body that is none", async () => {
+  test("responds with SYSTEM_ERROR to a malformed body", async () => {
     const { connection, table } = setUp();
-    assert.equal((await connection.ask(table, { code: RequestCode.LOCK_BATCH_MQ })).code, 1);
+    assert.equal(
+      (await connection.ask(table, { code: RequestCode.LOCK_BATCH_MQ })).code,
+      ResponseCode.SYSTEM_ERROR,
+    );
     const body = new TextEncoder().encode("{");
-    assert.equal((await connection.ask(table, { code: RequestCode.UNLOCK_BATCH_MQ, body })).code, 1);
+    assert.equal(
+      (await connection.ask(table, { code: RequestCode.UNLOCK_BATCH_MQ, body })).code,
+      ResponseCode.SYSTEM_ERROR,
+    );
   });
 
-  test("refuses more queues than a group can have", async () => {
+  test("rejects more queues than a group can have", async () => {
     const { connection, table } = setUp();
     const queues = Array.from({ length: 16_385 }, (_, queueId) => ({ brokerName: "b", queueId, topic: "t" }));
     const body = encodeLockBatch({ consumerGroup: "g", clientId: "c", onlyThisBroker: false, queues });
-    assert.equal((await connection.ask(table, { code: RequestCode.LOCK_BATCH_MQ, body })).code, 29);
+    assert.equal(
+      (await connection.ask(table, { code: RequestCode.LOCK_BATCH_MQ, body })).code,
+      ResponseCode.INVALID_PARAMETER,
+    );
   });
 });
 
 describe("UNLOCK_BATCH_MQ", () => {
-  test("gives back what is the client's, and always succeeds", async () => {
+  test("releases the client's own locks, and always succeeds", async () => {
     const { ask, lock } = setUp();
     await lock("c1", [0, 1]);
-    assert.equal((await ask(RequestCode.UNLOCK_BATCH_MQ, "c2", [0])).code, 0);
+    assert.equal((await ask(RequestCode.UNLOCK_BATCH_MQ, "c2", [0])).code, ResponseCode.SUCCESS);
     assert.deepEqual(await lock("c2", [0]), []);
-    assert.equal((await ask(RequestCode.UNLOCK_BATCH_MQ, "c1", [0])).code, 0);
+    assert.equal((await ask(RequestCode.UNLOCK_BATCH_MQ, "c1", [0])).code, ResponseCode.SUCCESS);
     assert.deepEqual(await lock("c2", [0, 1]), [0]);
   });
 });

@@ -43,22 +43,22 @@ function told(...queueIds: number[]): string {
   return JSON.stringify({ messageQueueAssignments });
 }
 
-test("each member is given its part, to be pulled from", async () => {
+test("each member is assigned its share in pull mode", async () => {
   assert.equal(await assigned({}), told(0, 1));
   assert.equal(await assigned({ clientId: "c2" }), told(2));
   assert.equal(await assigned({ strategyName: "AVG_BY_CIRCLE" }), told(0, 2));
 });
 
-test("who broadcasts is given every queue", async () => {
+test("a broadcast consumer is assigned every queue", async () => {
   assert.equal(await assigned({ messageModel: "BROADCASTING", clientId: "c9" }), told(0, 1, 2));
 });
 
-test("who pops is given every broker, whose queue -1 stands for all", async () => {
+test("a pop consumer is assigned queue -1 of every broker", async () => {
   const all = { messageQueueAssignments: [{ messageQueue: queue(-1), mode: "POP" }] };
   assert.equal(await assigned({ topic: "P" }), JSON.stringify(all));
 });
 
-test("a client whose part is not certain is told to keep what it has", async () => {
+test("a client keeps its queues if the assignment can't be determined", async () => {
   const uncertain: Record<string, string>[] = [
     { topic: "no" },
     { consumerGroup: "no" },
@@ -70,7 +70,7 @@ test("a client whose part is not certain is told to keep what it has", async () 
   }
 });
 
-test("a request without a body is refused", async () => {
+test("a request without a body is rejected", async () => {
   const { code } = await new MemoryConnection().ask(handlers, { code: RequestCode.QUERY_ASSIGNMENT });
   assert.equal(code, ResponseCode.SYSTEM_ERROR);
 });

@@ -42,7 +42,7 @@ describe("QueueLocks", () => {
     assert.deepEqual(locks.lock("g", "c1", [queue(0)]), []);
   });
 
-  test("take a queue back only from its owner", () => {
+  test("let only the owner unlock a queue", () => {
     const { locks } = setUp();
     locks.lock("g", "c1", [queue(0)]);
     locks.unlock("g", "c2", [queue(0)]);
@@ -76,7 +76,7 @@ describe("QueueLocks", () => {
   });
 
   describe("after an orderly stop", () => {
-    /** What the next start knows of c1, which had queue 0. */
+    /** The locks after a restart, with c1 holding queue 0 before it. */
     function restartAfter(stoppedMs: number, damage = (_: MemoryFiles) => {}) {
       const clock = new ManualClock();
       const files = new MemoryFiles();
@@ -93,7 +93,7 @@ describe("QueueLocks", () => {
       return { clock, locks: open(), open };
     }
 
-    test("a queue stays with the client that consumes it, until that would have given up", () => {
+    test("a lock lasts until its client would consider it lost", () => {
       const { clock, locks } = restartAfter(2000);
       assert.equal(locks.hasLiveLock("g"), true);
       assert.deepEqual(locks.lock("g", "c2", [queue(0), queue(1)]), [queue(1)]);
@@ -103,7 +103,7 @@ describe("QueueLocks", () => {
       assert.deepEqual(locks.lock("g", "c2", [queue(0)]), [queue(0)]);
     });
 
-    test("and another one, before the client could ask again, it still has its queue, for no longer", () => {
+    test("a second restart keeps a lock without extending it", () => {
       const { clock, locks, open } = restartAfter(2000);
       clock.advance(3000);
       locks.keep();
@@ -115,24 +115,24 @@ describe("QueueLocks", () => {
       assert.deepEqual(again.lock("g", "c2", [queue(0)]), [queue(0)]);
     });
 
-    test("and a long while, a queue is free", () => {
+    test("locks expire during a long downtime", () => {
       assert.deepEqual(restartAfter(30_000).locks.lock("g", "c2", [queue(0)]), [queue(0)]);
     });
 
-    test("what was given back before the next stop is free", () => {
+    test("a lock released before the next stop stays free", () => {
       const { locks, open } = restartAfter(0);
       locks.unlock("g", "c1", [queue(0)]);
       locks.keep();
       assert.deepEqual(open().lock("g", "c2", [queue(0)]), [queue(0)]);
     });
 
-    test("a file that can't be read keeps nobody from anything", () => {
+    test("an unreadable file does not prevent locking", () => {
       const { locks } = restartAfter(0, (files) => files.replace("/rmq/queue_locks.json", Uint8Array.of(1)));
       assert.deepEqual(locks.lock("g", "c2", [queue(0)]), [queue(0)]);
     });
   });
 
-  test("do not remember names of any length", () => {
+  test("reject overlong names", () => {
     const { locks } = setUp();
     assert.deepEqual(locks.lock("g", "c1", [queue(0, "t".repeat(2000))]), []);
     assert.deepEqual(locks.lock("g".repeat(2000), "c1", [queue(0)]), []);

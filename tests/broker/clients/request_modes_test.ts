@@ -62,7 +62,7 @@ test("a mode that an administrator sets is there after a restart", async () => {
   assert.equal(open(files).get("T", "H"), undefined);
 });
 
-test("the table is told in Apache's form", async () => {
+test("the table is returned in Apache's format", async () => {
   const { handlers, set } = setUp();
   await set({});
   const answer = await new MemoryConnection().ask(handlers, {
@@ -74,7 +74,7 @@ test("the table is told in Apache's form", async () => {
   );
 });
 
-test("what Apache wrote is read", () => {
+test("reads Apache's file", () => {
   const { files } = setUp();
   const text =
     '{\n\t"messageRequestModeMap":{"T":{"G":{\n"consumerGroup":"G","mode":"POP","popShareQueueNum":-1,"topic":"T"}}}}';
@@ -82,7 +82,7 @@ test("what Apache wrote is read", () => {
   assert.equal(open(files).get("T", "G")?.mode, "POP");
 });
 
-test("a mode for what is not there, for a retry topic, or that can't be, is refused", async () => {
+test("unknown topics and groups, retry topics and invalid modes are rejected", async () => {
   const { set, modes } = setUp();
   assert.equal((await set({ topic: "U" })).code, ResponseCode.TOPIC_NOT_EXIST);
   assert.equal((await set({ consumerGroup: "H" })).code, ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST);

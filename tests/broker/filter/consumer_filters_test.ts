@@ -52,7 +52,7 @@ function wouldRead(
 }
 
 describe("the filters of groups", () => {
-  test("tell which of them a message fulfils, and each group whether it need look at it", () => {
+  test("produce a bitmap that tells each group whether to read a message", () => {
     const { filters, clock } = setUp();
     const blue = sql("color = 'blue'");
     const heavy = sql("weight > 3");
@@ -66,7 +66,7 @@ describe("the filters of groups", () => {
     assert.equal(filters.bitMapOf("Other", new Map()), undefined);
   });
 
-  test("decide by an entry only if it was made for them", () => {
+  test("trust only bitmaps that were computed for them", () => {
     const { filters, clock, store } = setUp();
     store.lastMs = clock.nowMs() + 5000; // the clock was set back
     const none = filters.bitMapOf("T", new Map()) ?? new Uint8Array(14);
@@ -83,7 +83,7 @@ describe("the filters of groups", () => {
     );
   });
 
-  test("are replaced by newer expressions, which are born then", () => {
+  test("are replaced by newer expressions, with a new born time", () => {
     const { filters, clock } = setUp();
     filters.register("g", [sql("a = 1", 5)]);
     const firstMs = clock.nowMs();
@@ -98,7 +98,7 @@ describe("the filters of groups", () => {
     assert.equal(wouldRead(filters, sql("a = 2"), { storeTimestampMs: clock.nowMs() + 1, bitMap }), false);
   });
 
-  test("are kept a day for groups that have gone, and alive again when those come back", async () => {
+  test("are kept for a day for offline groups, and reactivated on return", async () => {
     const { filters, clock, online, stored } = setUp();
     const one = sql("a = 1");
     filters.register("g", [one]);
@@ -123,7 +123,7 @@ describe("the filters of groups", () => {
     assert.equal(filters.bitMapOf("T", new Map()), undefined);
   });
 
-  test("go when an expression that can't be read takes their place", () => {
+  test("are removed when replaced by an invalid expression", () => {
     const { filters } = setUp();
     filters.register("g", [sql("a = 1")]);
     filters.register("g", [sql("a = ", 2)]);
@@ -154,7 +154,7 @@ describe("the filters of groups", () => {
     const subscription = sql("a > 1", 9, "topic");
     assert.equal(wouldRead(again.filters, subscription, { storeTimestampMs, bitMap }, "group"), false);
     assert.notEqual(again.filters.bitMapOf("topic", new Map()), undefined);
-    // What was written before a crash may be older than the bit maps.
+    // After a crash, the file may be older than the bitmaps.
     again.clock.advance(10);
     const afterCrash = setUp({ files, wasStoppedCleanly: false });
     assert.equal(
@@ -166,11 +166,11 @@ describe("the filters of groups", () => {
       ),
       true,
     );
-    // Other bit maps: nothing is believed.
+    // With other Bloom filter settings, no bitmap is trusted.
     assert.equal(setUp({ files, bloomGroupCount: 64 }).filters.bitMapOf("topic", new Map()), undefined);
   });
 
-  test("hold messages that come again against the expression of their first topic, where that is wanted", () => {
+  test("optionally apply the original topic's expression to retries", () => {
     const { filters, settings } = setUp();
     filters.register("g", [sql("color = 'blue'")]);
     const all = Subscription.parse("%RETRY%g", "*", "TAG");
@@ -192,7 +192,7 @@ describe("the filters of groups", () => {
     assert.equal(of("g", { RETRY_TOPIC: "T", color: "red" }), true, "the group takes the topic by tags now");
   });
 
-  test("are no more than a message can be held against; others are decided when they are pulled", () => {
+  test("are limited in number; the rest are evaluated at pull time", () => {
     const { filters, clock } = setUp();
     const one = sql("a = 1");
     for (let i = 0; i < 300; i++) filters.register(`g${i}`, [one]);
@@ -207,7 +207,7 @@ describe("the filters of groups", () => {
     assert.equal(wouldRead(filters, one, { ...empty, storeTimestampMs: clock.nowMs() + 1 }, "g256"), false);
   });
 
-  test("takes any file that is JSON for what it is worth", () => {
+  test("tolerate any JSON file", () => {
     for (
       const text of [
         "{}",

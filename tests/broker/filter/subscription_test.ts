@@ -4,6 +4,7 @@ import { describe, test } from "node:test";
 import { requireServedExpression, Subscription } from "../../../src/broker/filter/subscription.ts";
 import type { SubscriptionData } from "../../../src/protocol/bodies/subscription_data.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 
 const parse = (expression: string | undefined, type?: string) => Subscription.parse("t", expression, type, 9);
 const data = (given: Partial<SubscriptionData>): SubscriptionData => ({
@@ -50,9 +51,12 @@ describe("Subscription.parse()", () => {
     assert.equal(parse("polygenelubricants").matches(-2147483648), true);
   });
 
-  test("refuses an expression that names no tag", () => {
+  test("rejects an expression that names no tag", () => {
     for (const expression of ["||", "||||"]) {
-      assert.throws(() => parse(expression), (error) => error instanceof ResponseError && error.code === 23);
+      assert.throws(
+        () => parse(expression),
+        (error) => error instanceof ResponseError && error.code === ResponseCode.SUBSCRIPTION_PARSE_FAILED,
+      );
     }
   });
 
@@ -60,9 +64,9 @@ describe("Subscription.parse()", () => {
     assert.equal(parse(" ").matches(0), false);
   });
 
-  test("refuses other languages in Apache's words", () => {
+  test("rejects other expression types with Apache's remark", () => {
     const refusal = (type: string) => ({
-      code: 1,
+      code: ResponseCode.SYSTEM_ERROR,
       remark: `The broker does not support consumer to filter message by ${type}`,
     });
     assert.throws(() => requireServedExpression("SQL92", false), refusal("SQL92"));
@@ -73,7 +77,7 @@ describe("Subscription.parse()", () => {
     requireServedExpression("SQL92", true);
   });
 
-  test("looks into messages for an SQL92 expression", () => {
+  test("evaluates properties for an SQL92 expression", () => {
     const { filter } = parse("color = 'blue' AND weight > 3", "SQL92");
     const matches = (given: Record<string, string>) =>
       filter!.properties!.matches(new Map(Object.entries(given)));
@@ -83,14 +87,15 @@ describe("Subscription.parse()", () => {
     assert.equal(matches({ color: "blue" }), false);
   });
 
-  test("tells where an SQL92 expression goes wrong, each time it is asked", () => {
+  test("reports the position of an SQL92 syntax error on every use", () => {
     const broken = parse("color = 'blue' AND AND x", "SQL92");
     const refusal = (error: unknown) =>
-      error instanceof ResponseError && error.code === 23 && /at character 20: "AND"/.test(error.message);
+      error instanceof ResponseError && error.code === ResponseCode.SUBSCRIPTION_PARSE_FAILED &&
+      /at character 20: "AND"/.test(error.message);
     for (let i = 0; i < 2; i++) assert.throws(() => broken.filter, refusal);
-    assert.throws(() => parse("a > 1", "XX").filter, { code: 23 });
+    assert.throws(() => parse("a > 1", "XX").filter, { code: ResponseCode.SUBSCRIPTION_PARSE_FAILED });
     for (const absent of [undefined, ""]) {
-      assert.throws(() => parse(absent, "SQL92").filter, { code: 23 });
+      assert.throws(() => parse(absent, "SQL92").filter, { code: ResponseCode.SUBSCRIPTION_PARSE_FAILED });
     }
   });
 });
@@ -103,7 +108,7 @@ describe("a Subscription of a heartbeat", () => {
     assert.equal(subscription.matches(99), false);
   });
 
-  test("matches tags beyond ASCII, of which clients in Go give other codes", () => {
+  test("matches non-ASCII tags, which Go clients hash differently", () => {
     const codeSet = [1413120323];
     const subscription = new Subscription(data({ subString: "Ärger", tagsSet: ["Ärger"], codeSet }));
     assert.equal(subscription.matches(hash["Ärger"]), true);
@@ -111,7 +116,7 @@ describe("a Subscription of a heartbeat", () => {
     assert.deepEqual(subscription.codeSet, codeSet);
   });
 
-  test("works out the codes that a client leaves out", () => {
+  test("works out the codes that a client omits", () => {
     assert.deepEqual(new Subscription(data({ subString: "TagA||TagB" })).codeSet, [hash.TagA, hash.TagB]);
     assert.deepEqual(new Subscription(data({ subString: "x", tagsSet: ["TagB"] })).codeSet, [hash.TagB]);
   });
@@ -121,7 +126,7 @@ describe("a Subscription of a heartbeat", () => {
     assert.equal(new Subscription(data({ subString: "com.Filter", classFilterMode: true })).matches(7), true);
   });
 
-  test("is kept as it is when it is no tag expression", () => {
+  test("is unchanged unless it is a tag expression", () => {
     const sql = data({ subString: "a > 1", expressionType: "SQL92" });
     const subscription = new Subscription(sql);
     assert.deepEqual({ ...subscription }, sql);

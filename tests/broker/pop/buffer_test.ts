@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Check points that wait in memory for acknowledgements: what is written, what comes again. */
+/** Buffered checkpoints: when they are written, and which messages are redelivered. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PopBuffer } from "../../../src/broker/pop/buffer.ts";
@@ -27,7 +27,7 @@ async function broker(
   return parts;
 }
 
-/** Check points and acknowledgements written so far: they begin as timed messages. */
+/** Checkpoints and acknowledgements written so far: they begin as timed messages. */
 function writtenTags({ parts: { store } }: PopParts): string[] {
   const tags: string[] = [];
   for (let offset = 0; offset < store.maxOffset(TIMER, 0); offset++) {
@@ -46,7 +46,7 @@ test("a hundred messages popped and acknowledged write nothing; without the buff
     await parts.send("T", numbers(100));
     for (let count = 0; count < 100; count++) {
       const [message] = await parts.popNow({ header: { maxMsgNums: "1" } });
-      assert.equal((await parts.ack(message)).code, 0);
+      assert.equal((await parts.ack(message)).code, ResponseCode.SUCCESS);
     }
     await parts.pass(20 * SECOND);
     assert.equal(writtenTags(parts).length, records);
@@ -57,7 +57,7 @@ test("a hundred messages popped and acknowledged write nothing; without the buff
   }
 });
 
-test("others are served while many check points are written whose time is over, and each is written once", async () => {
+test("writing many expired checkpoints yields to other work and writes each once", async () => {
   const clock = new SlowClock();
   const written: number[] = [];
   const buffer = new PopBuffer({
@@ -90,7 +90,7 @@ test("others are served while many check points are written whose time is over, 
   buffer.stop();
 });
 
-test("the group's offset stays in front of what is not acknowledged, however much behind it is", async () => {
+test("the consumer offset never passes an unacknowledged buffered message", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   const one = { maxMsgNums: "1" };
@@ -105,7 +105,7 @@ test("the group's offset stays in front of what is not acknowledged, however muc
   await parts.close();
 });
 
-test("what is not acknowledged in ten seconds is written, with what was acknowledged, and comes again in its time", async () => {
+test("an incomplete checkpoint is written with its acks after ten seconds, and revived on time", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   const messages = await parts.popNow({ header: { invisibleTime: "30000" } });
@@ -125,7 +125,7 @@ test("what is not acknowledged in ten seconds is written, with what was acknowle
   await parts.close();
 });
 
-test("after a kill what was only in memory is popped again, acknowledged or not; nothing is left out", async () => {
+test("after a kill, all buffered messages are popped again", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c", "d"]);
   const one = { maxMsgNums: "1" };
@@ -141,7 +141,7 @@ test("after a kill what was only in memory is popped again, acknowledged or not;
   await next.close();
 });
 
-test("a power cut that takes the end of the log takes no offset with it", async () => {
+test("the consumer offset does not pass a checkpoint lost in a power cut", async () => {
   for (let seed = 1; seed <= 20; seed++) {
     const parts = await broker({ pairs: ["popCkStayBufferTime=1000"] });
     await parts.send("T", ["a", "b"]);
@@ -149,7 +149,7 @@ test("a power cut that takes the end of the log takes no offset with it", async 
     const syncs = parts.parts.files.holdSyncs();
     const [a] = await parts.popNow({ header: { maxMsgNums: "1" } });
     await parts.popNow();
-    // a check point of its own takes the place of the one in memory, and is not on the disk
+    // An unflushed checkpoint replaces the buffered one.
     assert.equal(parts.parts.store.flushedOffset, parts.parts.store.writtenOffset);
     void parts.changeInvisibleTime(a, 20_000);
     await parts.pass(3 * SECOND);
@@ -166,7 +166,7 @@ test("a power cut that takes the end of the log takes no offset with it", async 
   }
 });
 
-test("a clean stop writes what is in memory, so that nothing acknowledged comes again", async () => {
+test("a clean stop writes the buffer, so acknowledged messages are not redelivered", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   const [a] = await parts.popNow({ header: { invisibleTime: "30000" } });
@@ -180,11 +180,11 @@ test("a clean stop writes what is in memory, so that nothing acknowledged comes 
   await next.close();
 });
 
-test("a changed invisible time counts, and the message is not lost between its two check points", async () => {
+test("a changed invisible time counts, and the message is not lost between its two checkpoints", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   const [a, b] = await parts.popNow({ header: { invisibleTime: "60000" } });
-  assert.equal((await parts.changeInvisibleTime(a, 5000)).code, 0);
+  assert.equal((await parts.changeInvisibleTime(a, 5000)).code, ResponseCode.SUCCESS);
   await parts.ack(b);
   await parts.parts.store.flush();
   assert.equal(committed(parts), 2);
@@ -196,7 +196,7 @@ test("a changed invisible time counts, and the message is not lost between its t
   await parts.close();
 });
 
-test("what would be visible again soon, and what is beyond the limits, is written at once", async () => {
+test("checkpoints with a short invisible time, or over the limits, are written immediately", async () => {
   const parts = await broker({ pairs: ["popCkMaxBufferSize=3", "popCkOffsetMaxQueueSize=2"] });
   await parts.send("T", numbers(6));
   const pop = (invisibleMs: number, group = "G") =>
@@ -219,7 +219,7 @@ test("what would be visible again soon, and what is beyond the limits, is writte
   await parts.close();
 });
 
-test("in order nothing waits in memory", async () => {
+test("ordered pops are not buffered", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   const [a] = await parts.popNow({ header: { order: "true", maxMsgNums: "1" } });
@@ -229,7 +229,7 @@ test("in order nothing waits in memory", async () => {
   await parts.close();
 });
 
-test("a check point that the store does not take is kept until it does", async () => {
+test("a rejected checkpoint is kept until the store accepts it", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: "30000" } });
@@ -247,7 +247,7 @@ test("a check point that the store does not take is kept until it does", async (
   await parts.close();
 });
 
-test("messages acknowledged together are matched, too, and it can be switched off while it runs", async () => {
+test("batch acks are merged too, and the buffer can be disabled at runtime", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   const messages = await parts.popNow();
@@ -277,12 +277,12 @@ test("messages acknowledged together are matched, too, and it can be switched of
   await parts.close();
 });
 
-test("a full disk does not bring back what is in memory", async () => {
+test("a full disk does not cause redelivery of buffered messages", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b", "c"]);
   await parts.popNow({ header: { maxMsgNums: "1", invisibleTime: "30000" } });
   for (const message of await parts.popNow()) await parts.ack(message);
-  // the check point of the first message finds no room at its first try
+  // the checkpoint of the first message finds no room at its first try
   const full = parts.parts.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/ });
   await parts.pass(15 * SECOND);
   assert.equal(full.hits, 1);
@@ -292,7 +292,7 @@ test("a full disk does not bring back what is in memory", async () => {
   await parts.close();
 });
 
-test("a pop for longer than the log lets anything wait keeps no others from coming again", async () => {
+test("an invisible time over the maximum timer delay does not block other revivals", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: String(4 * 86_400 * SECOND) } });

@@ -50,7 +50,7 @@ test("a queue is blocked until its batch is acknowledged", () => {
   assert.equal(order.isBlocked("T", "G", 0, undefined), false);
 });
 
-test("a queue is free when the invisible time is over, which is told", () => {
+test("the end of the invisible time unblocks the queue and calls onFree", () => {
   const { clock, order, free, pop } = setUp();
   pop([10]);
   clock.advance(59_999);
@@ -61,7 +61,7 @@ test("a queue is free when the invisible time is over, which is told", () => {
   assert.deepEqual(free, ["T/G/0"]);
 });
 
-test("an acknowledged batch is not told of again", () => {
+test("onFree is not called for an acknowledged batch", () => {
   const { clock, order, free, pop } = setUp();
   const { popTimeMs } = pop([10]);
   order.ack("T", "G", 0, 10, popTimeMs);
@@ -79,14 +79,14 @@ test("the same attempt is not blocked by its own batch, nor counted as another t
   assert.deepEqual(pop([10, 11], { attemptId: "b" }).items, ["0 qo0%10 1", "0 qo0%11 1", "0 0 1"]);
 });
 
-test("messages count how often they were given out; new ones in the batch make the queue's count 0", () => {
+test("redeliveries are counted per message; a new message makes the queue's count 0", () => {
   const { pop } = setUp();
   assert.deepEqual(pop([10, 11]).items, ["0 0 0"]);
   assert.deepEqual(pop([11, 12]).items, ["0 qo0%11 1", "0 0 0"]);
   assert.deepEqual(pop([11, 12]).items, ["0 qo0%11 2", "0 qo0%12 1", "0 0 1"]);
 });
 
-test("an acknowledgement of an older batch is late, one of another message is a mistake", () => {
+test("an ack is STALE for an older batch and UNKNOWN for another message", () => {
   const { clock, order, pop } = setUp();
   const { popTimeMs } = pop([10]);
   clock.advance(1);
@@ -108,7 +108,7 @@ test("a message can be made visible earlier or later", () => {
   assert.deepEqual(free, ["T/G/0"]);
 });
 
-test("a queue is told of as free also where a message is made visible at once", () => {
+test("onFree is called when a message is made visible immediately", () => {
   const { clock, order, free, pop } = setUp();
   const { popTimeMs } = pop([10]);
   order.setVisibleAt("T", "G", 0, 10, popTimeMs, clock.nowMs());
@@ -116,7 +116,7 @@ test("a queue is told of as free also where a message is made visible at once", 
   assert.deepEqual(free, ["T/G/0"]);
 });
 
-test("what was popped in order is read again after a stop and after a crash", async () => {
+test("the state survives a stop and a crash", async () => {
   const { files, clock, order, pop } = setUp();
   const { popTimeMs } = pop([10, 11]);
   order.ack("T", "G", 0, 10, popTimeMs);
@@ -132,7 +132,7 @@ test("what was popped in order is read again after a stop and after a crash", as
   assert.equal(last.order.ack("T", "G", 0, 11, popTimeMs), 12);
 });
 
-test("a batch that a power cut has taken from its queue is forgotten", async () => {
+test("a batch lost in a power cut is dropped", async () => {
   const { files, clock, order, pop } = setUp();
   const { popTimeMs } = pop([10, 11]);
   await order.stop();
@@ -140,7 +140,7 @@ test("a batch that a power cut has taken from its queue is forgotten", async () 
   assert.equal(setUp(files, clock, 12).order.ack("T", "G", 0, 10, popTimeMs), 11);
 });
 
-test("a batch that waited over a restart is told of when it is free", async () => {
+test("onFree is called for a batch from before a restart", async () => {
   const { files, clock, order, pop } = setUp();
   pop([10]);
   await order.stop();
@@ -149,7 +149,7 @@ test("a batch that waited over a restart is told of when it is free", async () =
   assert.deepEqual(next.free, ["T/G/0"]);
 });
 
-test("what nobody needs any more is forgotten", () => {
+test("unused entries are removed", () => {
   const { clock, order, pop } = setUp();
   const { popTimeMs } = pop([10], { queueId: 7 });
   pop([10]);
@@ -172,7 +172,7 @@ test("a queue is free when the invisible time is over, though the clock was set 
   assert.equal(order.isBlocked("T", "G", 0, undefined), false);
 });
 
-test("others are served while a long table is looked through and written, and it is whole", async () => {
+test("saving a large table yields to other work and writes all of it", async () => {
   const { files, clock, order, pop } = setUp(new MemoryFiles(), new SlowClock());
   for (let queueId = 0; queueId < 4; queueId++) pop([10 + queueId], { queueId });
   let turnCount = 0;

@@ -29,7 +29,7 @@ function setUp() {
   return { positions, committed, resets, flush, lose: () => listeners.loss() };
 }
 
-test("a position is ahead at once, and committed when its check point is flushed", () => {
+test("the pop offset advances immediately and is committed once its checkpoint is flushed", () => {
   const { positions, committed, flush } = setUp();
   positions.advance("T", "G", 0, 10, 1000);
   positions.advance("T", "G", 0, 20, 2000);
@@ -43,7 +43,7 @@ test("a position is ahead at once, and committed when its check point is flushed
   assert.equal(positions.count, 0);
 });
 
-test("what was passed over is committed behind the check points before it", () => {
+test("a skipped range is committed after the earlier checkpoints", () => {
   const { positions, committed, flush } = setUp();
   positions.advance("T", "G", 0, 10, 1000);
   positions.advance("T", "G", 0, 50);
@@ -52,14 +52,14 @@ test("what was passed over is committed behind the check points before it", () =
   assert.equal(committed.get("T/G/0"), 50);
 });
 
-test("what was passed over with nothing before it is committed at once", () => {
+test("a skipped range with no earlier checkpoint is committed immediately", () => {
   const { positions, committed } = setUp();
   positions.advance("T", "G", 0, 50);
   assert.equal(committed.get("T/G/0"), 50);
   assert.equal(positions.count, 0);
 });
 
-test("a loss of check points takes positions back to what is committed", () => {
+test("lost checkpoints rewind to the committed offset", () => {
   const { positions, committed, flush, lose } = setUp();
   positions.advance("T", "G", 0, 10, 1000);
   flush(1000);
@@ -73,7 +73,7 @@ test("a loss of check points takes positions back to what is committed", () => {
   assert.equal(committed.get("T/G/0"), 12);
 });
 
-test("a dropped position does not overwrite what was set in its place", () => {
+test("dropped progress does not overwrite a newly set offset", () => {
   const { positions, committed, flush } = setUp();
   positions.advance("T", "G", 0, 10, 1000);
   positions.drop("T", "G", 0);
@@ -83,7 +83,7 @@ test("a dropped position does not overwrite what was set in its place", () => {
   assert.equal(positions.next("T", "G", 0), 3);
 });
 
-test("a reset that waits is not overwritten", () => {
+test("a pending reset is not overwritten", () => {
   const { positions, committed, resets, flush } = setUp();
   positions.advance("T", "G", 0, 10, 1000);
   committed.set("T/G/0", 2);
@@ -92,7 +92,7 @@ test("a reset that waits is not overwritten", () => {
   assert.equal(committed.get("T/G/0"), 2);
 });
 
-test("a committed offset that is further is not taken back", () => {
+test("a higher committed offset is not lowered", () => {
   const { positions, committed, flush } = setUp();
   positions.advance("T", "G", 0, 10, 1000);
   committed.set("T/G/0", 30);
@@ -101,7 +101,7 @@ test("a committed offset that is further is not taken back", () => {
   assert.equal(committed.get("T/G/0"), 30);
 });
 
-test("a topic or group that goes leaves no positions", () => {
+test("deleting a topic or group drops its progress", () => {
   const { positions, committed, flush } = setUp();
   positions.advance("T", "G", 0, 10, 1000);
   positions.advance("T", "H", 0, 10, 1000);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Reading for pops where the disk is waited for, and what is not given out. */
+/** Pops that wait for the disk, and messages that must not be delivered. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
@@ -62,7 +62,7 @@ function setUp(given: Partial<PopReaderOptions> = {}) {
   return { reader: new PopReader(options), advanced, freed, pending };
 }
 
-test("a queue that another pop is reading is passed over, and who waits is told when it is free", async () => {
+test("a queue being read is skipped, and waiting pops are woken when it is free", async () => {
   const { reader, advanced, freed, pending } = setUp();
   const [first, second] = [new Popped(), new Popped()];
   const reading = reader.read(wish, "T", 0, first);
@@ -77,7 +77,7 @@ test("a queue that another pop is reading is passed over, and who waits is told 
   assert.ok(reader.read(wish, "T", 0, second) instanceof Promise);
 });
 
-test("a queue that is left out for what the group has of it may be free when the pop is to wait", () => {
+test("a queue skipped for its unacknowledged messages is reported as busy", () => {
   const full = setUp({ inFlight: { isFull: () => true, add: () => {}, clear: () => {} } });
   const blocked = setUp({ order: { isBlocked: () => true, onPopped: () => [], forget: () => {} } });
   for (const [{ reader }, isOrdered] of [[full, false], [blocked, true]] as const) {
@@ -87,14 +87,14 @@ test("a queue that is left out for what the group has of it may be free when the
   }
 });
 
-test("what was read while the group was set back is not given out, and the group is not moved on behind it", async () => {
+test("a read that overlaps an offset reset is discarded", async () => {
   let next = 2;
   const { reader, pending } = setUp({
     positions: { next: () => next, advance: () => assert.fail("moved on"), drop: () => {} },
   });
   const popped = new Popped();
   const reading = reader.read(wish, "T", 0, popped);
-  // check points before were lost, or an operator has reset the group
+  // checkpoints before were lost, or an operator has reset the group
   next = 0;
   pending[0].resolve();
   await reading;
@@ -110,7 +110,7 @@ test("a queue whose reading has failed is free again", async () => {
   assert.ok(reader.read(wish, "T", 0, new Popped()) instanceof Promise);
 });
 
-test("messages whose check point can't be stored are nobody's", async () => {
+test("messages are not delivered if their checkpoint can't be stored", async () => {
   const { reader, advanced, pending } = setUp({
     reviveLog: {
       appendCheckPoint() {
@@ -127,7 +127,7 @@ test("messages whose check point can't be stored are nobody's", async () => {
   assert.deepEqual(advanced, []);
 });
 
-test("at a slave a group stays where that has nothing: its master may have what comes there", () => {
+test("a slave omits-of-range offsets unchanged", () => {
   for (const leaves of [true, false]) {
     const asked: number[] = [];
     const { reader, advanced } = setUp({
@@ -152,7 +152,7 @@ test("at a slave a group stays where that has nothing: its master may have what 
   }
 });
 
-test("an answer that is long already is given no further queue", () => {
+test("no further queue is read for a large response", () => {
   const { reader } = setUp();
   const popped = new Popped();
   popped.byteCount = 4 << 20;

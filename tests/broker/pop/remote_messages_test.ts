@@ -34,7 +34,7 @@ function pulled(code: number, minOffset: number, body?: Uint8Array): Response {
   return { code, fields, body };
 }
 
-/** @param answers of members, by address; absent: it can't be reached */
+/** @param answers responses by address; members without one are unreachable */
 function asking(answers: Record<string, Response>) {
   const asked: [string, Record<string, string>][] = [];
   const route: TopicRouteData = {
@@ -58,7 +58,7 @@ function asking(answers: Record<string, Response>) {
   return { remote, asked };
 }
 
-test("the master is asked first, then those that may stand in for it", async () => {
+test("the master is tried first, then its slaves", async () => {
   const { remote, asked } = asking({ "slave:1": pulled(ResponseCode.SUCCESS, 0, messageAt(5)) });
   const record = await remote(CHECK_POINT, 5);
   assert.equal(new TextDecoder().decode(record!.body), "m5");
@@ -67,7 +67,7 @@ test("the master is asked first, then those that may stand in for it", async () 
   assert.deepEqual([topic, queueId, queueOffset, consumerGroup], ["%RETRY%g_T", "2", "5", REVIVE_GROUP]);
 });
 
-test("a message is gone where the queue begins behind it, and nowhere else", async () => {
+test("a message counts as gone only if the queue starts after it", async () => {
   const gone = asking({ "master:1": pulled(ResponseCode.PULL_OFFSET_MOVED, 6) });
   assert.equal(await gone.remote(CHECK_POINT, 5), undefined);
   const next = asking({ "master:1": pulled(ResponseCode.SUCCESS, 6, messageAt(6)) });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The revive topic, read on while check points come and are settled. */
+/** Reading the revive topic and settling checkpoints. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers";
@@ -26,7 +26,7 @@ async function broker(
   return parts;
 }
 
-/** Where the reading of the revive topic would go on after a restart. */
+/** The committed offset of the revive queue. */
 async function settledUpTo({ parts }: PopParts): Promise<number> {
   await parts.store.flush();
   return parts.offsets.query(REVIVE_GROUP, REVIVE_TOPIC, 0);
@@ -50,7 +50,7 @@ async function put(
   await parts.settled();
 }
 
-test("a check point is settled two seconds after the end of its invisible time, and then committed", async () => {
+test("a checkpoint is settled two seconds after the end of its invisible time, and then committed", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -62,7 +62,7 @@ test("a check point is settled two seconds after the end of its invisible time, 
   await parts.close();
 });
 
-test("a check point is committed when it is on the disk, also where nothing had to be given out again", async () => {
+test("a checkpoint is committed only once flushed, even if nothing was revived", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   const [message] = await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -77,7 +77,7 @@ test("a check point is committed when it is on the disk, also where nothing had 
   await parts.close();
 });
 
-test("a check point that comes twice does not take those between with it", async () => {
+test("a duplicate checkpoint does not commit past the ones in between", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   const one = { maxMsgNums: "1" };
@@ -96,7 +96,7 @@ test("a check point that comes twice does not take those between with it", async
   await parts.close();
 });
 
-test("what is not settled is read again after a restart", async () => {
+test("unsettled checkpoints are replayed after a restart", async () => {
   const files = new MemoryFiles();
   const parts = await broker({ files });
   await parts.send("T", ["a", "b"]);
@@ -111,7 +111,7 @@ test("what is not settled is read again after a restart", async () => {
   await next.close();
 });
 
-test("entries that can't be read, or name nothing, are passed over", async () => {
+test("malformed and unmatched entries are skipped", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -126,7 +126,7 @@ test("entries that can't be read, or name nothing, are passed over", async () =>
   await parts.close();
 });
 
-test("entries that lie about their time neither hold up others nor settle them early", async () => {
+test("entries with a false time neither block others nor settle them early", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   const nowMs = parts.parts.clock.nowMs();
@@ -141,7 +141,7 @@ test("entries that lie about their time neither hold up others nor settle them e
   await parts.close();
 });
 
-test("while timed messages are off nothing is settled, for no acknowledgement comes", async () => {
+test("nothing is settled while timers are off", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -156,10 +156,10 @@ test("while timed messages are off nothing is settled, for no acknowledgement co
   await parts.close();
 });
 
-test("a message comes again in its time, though timed messages come without a pause", async () => {
+test("a message is revived on time under a steady stream of timed messages", async () => {
   const parts = await broker();
   const { clock } = parts.parts;
-  // between two looks at what waits for its moment there is always something new
+  // A new timed message arrives between any two timer polls.
   await parts.pop.pause();
   clock.advance(130);
   parts.pop.start();
@@ -173,14 +173,14 @@ test("a message comes again in its time, though timed messages come without a pa
   await parts.close();
 });
 
-test("while many messages come again at once, others are served", async () => {
+test("reviving many messages yields to other work", async () => {
   const parts = await broker();
   const { clock, store } = parts.parts;
   const count = 12;
   await parts.send("T", Array.from({ length: count }, (_, index) => `m${index}`));
   const one = { maxMsgNums: "1", invisibleTime: "5000" };
   for (let index = 0; index < count; index++) await parts.popNow({ header: one });
-  // a clock that goes on while something is done
+  // A clock that advances during work.
   const monotonicMs = clock.monotonicMs.bind(clock);
   let looks = 0;
   clock.monotonicMs = () => monotonicMs() + looks++;
@@ -203,7 +203,7 @@ test("while many messages come again at once, others are served", async () => {
   await parts.close();
 });
 
-test("a message that can't be given out again is tried later", async () => {
+test("a failed revival is retried later", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -218,7 +218,7 @@ test("a message that can't be given out again is tried later", async () => {
   await parts.close();
 });
 
-/** Has messages with this body refused by the store. @returns what takes them again */
+/** Makes the store reject messages with this body. @returns a function that undoes this */
 function refuse(parts: PopParts, body: string, error: Error): () => void {
   const { store } = parts.parts;
   const append = store.append.bind(store);
@@ -235,7 +235,7 @@ for (
     new QueueRefusedError("its queue can't be opened", { cause: undefined }),
   ]
 ) {
-  test(`a message that can't be stored again holds up no others, and has none come over and over: ${reason.message}`, async () => {
+  test(`a rejected revival neither blocks nor duplicates others: ${reason.message}`, async () => {
     const parts = await broker();
     await parts.send("T", ["a", "b", "c"]);
     await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -249,7 +249,7 @@ for (
   });
 }
 
-test("where messages may wait for a short time only, one that can't be stored again holds up no others", async () => {
+test("a rejected revival blocks no others when the maximum timer delay is short", async () => {
   const parts = await broker({ pairs: ["timerMaxDelaySec=4"] });
   await parts.send("T", ["a", "b"]);
   const one = { maxMsgNums: "1", invisibleTime: "4000" };
@@ -264,7 +264,7 @@ test("where messages may wait for a short time only, one that can't be stored ag
   await parts.close();
 });
 
-test("what was given out before something unforeseen is not given out with each try", async () => {
+test("a retry after an unexpected error skips messages already revived", async () => {
   const parts = await broker();
   await parts.send("T", ["a", "b"]);
   await parts.popNow({ header: { invisibleTime: "5000" } });
@@ -279,7 +279,7 @@ test("what was given out before something unforeseen is not given out with each 
   await parts.close();
 });
 
-test("a message whose properties have no room for more comes again as it was", async () => {
+test("a message with full properties is revived unchanged", async () => {
   const parts = await broker();
   const filler = "x".repeat(32_000);
   await parts.send("T", ["a"], { filler });
@@ -292,13 +292,13 @@ test("a message whose properties have no room for more comes again as it was", a
   const again = await parts.popNow();
   assert.deepEqual(bodiesOf(again), ["a", "b"]);
   assert.deepEqual(again.map((message) => message.properties.ORIGIN_GROUP), ["G", undefined]);
-  // nor for its receipt, which the client makes then
+  // The receipt does not fit either, so the client builds it.
   assert.deepEqual(again.map(({ topic }) => topic), ["T", "%RETRY%G_T"]);
   assert.deepEqual(again.map(({ reconsumeTimes }) => reconsumeTimes), [1, 1]);
   await parts.close();
 });
 
-test("an entry whose sector can't be read any more is left out in the end, and those behind it are settled", async () => {
+test("an entry on a bad sector is eventually skipped, and later ones are settled", async () => {
   let parts = await broker();
   await parts.send("T", ["a", "b"]);
   const one = { maxMsgNums: "1" };
@@ -318,11 +318,11 @@ test("an entry whose sector can't be read any more is left out in the end, and t
   await parts.close();
 });
 
-test("a position that a power cut has left behind the queue's end lets no entry out that takes its place", async () => {
+test("a committed offset past the queue's end after a power cut skips no new entries", async () => {
   let parts = await broker();
   await parts.send("T", ["a", "b"]);
   const { files, clock } = parts.parts;
-  // what was settled there is gone with the end of the log
+  // The settled entries were lost with the end of the log.
   parts.parts.offsets.commit(REVIVE_GROUP, REVIVE_TOPIC, 0, 7);
   await parts.close();
   parts = await broker({ files, clock });
@@ -341,7 +341,7 @@ test("a position that a power cut has left behind the queue's end lets no entry 
   await parts.close();
 });
 
-test("a check point of another broker is settled with that broker's messages, and waits while it is away", async () => {
+test("another broker's checkpoint revives that broker's messages, and waits while it is offline", async () => {
   const parts = await broker();
   const { store, clock } = parts.parts;
   await parts.send("T", ["mine"]);
@@ -371,7 +371,7 @@ test("a check point of another broker is settled with that broker's messages, an
   await parts.close();
 });
 
-test("a check point of another broker waits where the topic is not here", async () => {
+test("another broker's checkpoint waits if the topic does not exist here", async () => {
   const parts = await broker();
   parts.remote = () => assert.fail("nobody would pop it");
   const checkPoint = {
@@ -388,7 +388,7 @@ test("a check point of another broker waits where the topic is not here", async 
   await parts.close();
 });
 
-test("a slave that stands in for its master hands on what is not acknowledged, and gives out nothing itself", async () => {
+test("an acting master forwards unacknowledged messages instead of reviving them", async () => {
   const parts = await PopParts.open({ pairs: ["reviveQueueNum=1"] }, true);
   const { store } = parts.parts;
   parts.parts.createTopic("T");
@@ -407,7 +407,7 @@ test("a slave that stands in for its master hands on what is not acknowledged, a
   await parts.close();
 });
 
-test("with the clock set back, what was acknowledged does not come again", async () => {
+test("acknowledged messages are not revived after the clock is set back", async () => {
   const parts = await broker();
   const header = { invisibleTime: "5000" };
   await parts.send("T", ["a"]);
@@ -423,7 +423,7 @@ test("with the clock set back, what was acknowledged does not come again", async
   await parts.close();
 });
 
-test("a check point that came before the clock was set back comes again in its time, and holds up no others", async () => {
+test("a checkpoint from before the clock was set back is rescheduled and blocks no others", async () => {
   const parts = await broker();
   const header = { invisibleTime: "5000" };
   await parts.send("T", ["a"]);
@@ -439,7 +439,7 @@ test("a check point that came before the clock was set back comes again in its t
   await parts.close();
 });
 
-test("what was acknowledged just before the clock was set back does not come again", async () => {
+test("a message acknowledged just before the clock is set back is not revived", async () => {
   const parts = await broker();
   await parts.send("T", ["a"]);
   const [a] = await parts.popNow({ header: { invisibleTime: "5000" } });

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { decodeRecord } from "../../../src/protocol/message/record.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import {
   bodyOf,
   BrokerParts,
@@ -37,10 +38,10 @@ afterEach(() => broker.close());
 
 async function send(level: number, body: string, given: Parameters<BrokerParts["send"]>[0] | object = {}) {
   const sent = await broker.send({ topic: "T", body, properties: { DELAY: String(level) }, ...given });
-  assert.equal(sent.code, 0, sent.remark);
+  assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
 }
 
-/** Lets time pass, with the event loop in between as it would be. */
+/** Advances the clock in steps, running the event loop in between. */
 async function pass(ms: number): Promise<void> {
   for (let left = ms; left > 0; left -= 100) {
     broker.clock.advance(Math.min(100, left));
@@ -52,20 +53,20 @@ function offsetOf(level: number): number {
   return broker.delay.progress()[level - 1].offset;
 }
 
-/** What the file says of each level. */
+/** The saved offset of each level. */
 function keptProgress(files: MemoryFiles = broker.files): Record<string, number> {
   if (files.stat(PROGRESS) === undefined) return {};
   return JSON.parse(new TextDecoder().decode(files.read(PROGRESS))).offsetTable;
 }
 
-/** Ends the process without a word; what comes back is what the next one finds. */
+/** Simulates a crash and restarts on the files that survive. */
 async function restartAfter(end: (files: MemoryFiles) => MemoryFiles, clock = broker.clock): Promise<void> {
   const files = end(broker.files);
   await start({ files, clock });
 }
 
 describe("a delayed message", () => {
-  test("comes when its delay is over, and not before", async () => {
+  test("is delivered when its delay ends, and not before", async () => {
     await send(1, "a");
     await pass(900);
     assert.deepEqual(await broker.bodies("T"), []);
@@ -76,7 +77,7 @@ describe("a delayed message", () => {
     assert.equal(offsetOf(1), 1);
   });
 
-  test("comes at its moment, whenever in between the looks that is", async () => {
+  test("is delivered on time between polls", async () => {
     await pass(100);
     broker.clock.advance(37);
     await send(1, "a");
@@ -104,7 +105,7 @@ describe("a delayed message", () => {
     assert.deepEqual(await broker.bodies("T"), ["19", "25", "the last, too"]);
   });
 
-  test("comes to the queue that it was sent to, as it was sent", async () => {
+  test("reaches its original queue unchanged", async () => {
     await broker.send({
       topic: "T",
       body: "a",
@@ -124,7 +125,7 @@ describe("a delayed message", () => {
     assert.equal(propertiesOf(record).UNIQ_KEY, "K");
     const pulled = (subscription: string) =>
       broker.pull({ group: "g", topic: "T", header: { queueId: "1", subscription } });
-    assert.equal((await pulled("y")).code, 20);
+    assert.equal((await pulled("y")).code, ResponseCode.PULL_RETRY_IMMEDIATELY);
     assert.deepEqual(recordsIn(await pulled("x")).map(bodyOf), ["a"]);
     assert.equal(broker.store.queryByKey("T", "k", 9, 0, Number.MAX_SAFE_INTEGER).records.length, 1);
   });
@@ -136,7 +137,7 @@ describe("a delayed message", () => {
     assert.deepEqual(recordsIn(held.response!).map(bodyOf), ["a"]);
   });
 
-  test("keeps its place among those of its level, and holds up no other level", async () => {
+  test("keeps its order within its level, and blocks no other level", async () => {
     await send(2, "later");
     for (let i = 0; i < 5; i++) {
       await send(1, `${i}`);
@@ -148,7 +149,7 @@ describe("a delayed message", () => {
     assert.deepEqual(await broker.bodies("T"), ["0", "1", "2", "3", "4", "later"]);
   });
 
-  test("comes even if many do at the same time, all in their order and once", async () => {
+  test("is delivered once and in order when many are due together", async () => {
     const bodies = Array.from({ length: 3000 }, (_, i) => String(i));
     await Promise.all(bodies.map((body) => send(1, body)));
     broker.clock.advance(1100);
@@ -157,7 +158,7 @@ describe("a delayed message", () => {
     assert.equal(offsetOf(1), bodies.length);
   });
 
-  test("that can't be read any more is left out, the others come", async () => {
+  test("is skipped if unreadable, and the rest are delivered", async () => {
     const pairs = ["mappedFileSizeCommitLog=4096"];
     await broker.close();
     await start({ pairs });
@@ -175,7 +176,7 @@ describe("a delayed message", () => {
     assert.equal(offsetOf(1), 3);
   });
 
-  test("comes behind however many that can't be delivered", async () => {
+  test("is delivered after any number of undeliverable ones", async () => {
     await send(1, "a");
     const message = { ...(await draftOf({ DELAY: "1" })), topic: SCHEDULE, queueId: 0 };
     for (let i = 0; i < 1500; i++) broker.store.append(message);
@@ -185,7 +186,7 @@ describe("a delayed message", () => {
     assert.equal(offsetOf(1), 1502);
   });
 
-  test("of a store that Apache filled may have no place to go: it is left out", async () => {
+  test("from an Apache store is skipped if it has no destination", async () => {
     const message = { ...(await draftOf({ DELAY: "1" })), topic: SCHEDULE, queueId: 0 };
     broker.store.append(message);
     await send(1, "b");
@@ -215,7 +216,7 @@ describe("the progress of delivery", () => {
     assert.equal(offsetOf(1), 1);
   });
 
-  test("is told with the end of each queue", async () => {
+  test("is reported with the end of each queue", async () => {
     await send(1, "a");
     await send(2, "b");
     await pass(1100);
@@ -225,7 +226,7 @@ describe("the progress of delivery", () => {
     ]);
   });
 
-  test("is kept every ten seconds, once the copies are flushed", async () => {
+  test("is saved every ten seconds, once the copies are flushed", async () => {
     await send(1, "a");
     await pass(1100);
     const syncs = broker.files.holdSyncs();
@@ -239,7 +240,7 @@ describe("the progress of delivery", () => {
     assert.deepEqual(keptProgress(), { 1: 2 });
   });
 
-  test("is kept by an orderly stop, so that nothing comes twice", async () => {
+  test("is saved by a clean stop, so there are no duplicates", async () => {
     await send(1, "a");
     await send(2, "b");
     await pass(1100);
@@ -251,7 +252,7 @@ describe("the progress of delivery", () => {
     assert.deepEqual(await broker.bodies("T"), ["a", "b"]);
   });
 
-  test("may be behind after the end of the process: messages come twice, none is skipped", async () => {
+  test("may lag after a kill, causing duplicates but no loss", async () => {
     for (const body of ["a", "b", "c"]) await send(1, body);
     await pass(1100);
     await send(1, "d");
@@ -281,7 +282,7 @@ describe("the progress of delivery", () => {
     }
   });
 
-  test("beyond the queue's end or before its start is brought into it", async () => {
+  test("is clamped to the queue's range", async () => {
     await send(1, "a");
     await pass(1100);
     await broker.close();
@@ -297,7 +298,7 @@ describe("the progress of delivery", () => {
     await start({ files, clock });
   });
 
-  test("of levels that the configuration no longer has is kept for when they come back", async () => {
+  test("is kept for levels removed from the configuration", async () => {
     await send(2, "a");
     await send(1, "b");
     await pass(5100);
@@ -323,7 +324,7 @@ describe("the progress of delivery", () => {
     assert.deepEqual(keptProgress(), { 1: 1 });
   });
 
-  test("is what slaves are told, in Apache's form", async () => {
+  test("is sent to slaves in Apache's format", async () => {
     await send(2, "a");
     await pass(5100);
     const { offsetTable, dataVersion } = broker.delay.toJson() as Record<string, unknown>;
@@ -348,7 +349,7 @@ describe("the progress of delivery", () => {
   });
 });
 
-describe("where delivery fails", () => {
+describe("when delivery fails", () => {
   test("a full disk: nothing is lost, nothing comes twice, it goes on when there is space", async () => {
     await send(1, "a");
     await send(1, "b");
@@ -375,7 +376,7 @@ describe("where delivery fails", () => {
     assert.deepEqual(await broker.bodies("T"), ["a", "b"]);
   });
 
-  describe("a sector that can't be read any more", () => {
+  describe("a bad sector", () => {
     beforeEach(async () => {
       for (const body of ["a", "b", "c"]) await send(1, body);
       await broker.close();
@@ -429,7 +430,7 @@ describe("where delivery fails", () => {
   });
 });
 
-/** A clock by which everything takes its time. */
+/** A clock on which every operation takes time. */
 class SlowClock extends ManualClock {
   #askedCount = 0;
 
@@ -438,7 +439,7 @@ class SlowClock extends ManualClock {
   }
 }
 
-/** Delivers so many messages with a pause in each turn. @returns how many there were in each turn that had some */
+/** Delivers messages with a pause in each turn. @returns the count for each turn that delivered any */
 async function countsPerTurn(messageCount: number, pauseMs: number): Promise<number[]> {
   await broker.close();
   await start({ clock: new SlowClock() });
@@ -461,18 +462,18 @@ async function countsPerTurn(messageCount: number, pauseMs: number): Promise<num
   return counts.filter(Boolean);
 }
 
-test("others are served while many messages are delivered that take long to read", async () => {
+test("delivering many slow reads yields to other work", async () => {
   const counts = await countsPerTurn(200, 1);
   assert.deepEqual(await broker.bodies("T"), Array.from({ length: 200 }, (_, i) => String(i)));
   assert.ok(Math.max(...counts) <= 20, String(counts));
 });
 
-test("others are served as soon, however many looks come while many messages are delivered", async () => {
+test("polls during a long delivery don't lengthen its turns", async () => {
   const counts = await countsPerTurn(400, 500); // a look in each turn
   assert.ok(Math.max(...counts) <= 20, String(counts));
 });
 
-test("a message that is due right after many others comes at its moment, too", async () => {
+test("a message due right after many others is still on time", async () => {
   await broker.close();
   await start({ clock: new SlowClock() });
   broker.createTopic("T");
@@ -546,7 +547,7 @@ describe("a clock that is set", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("on: messages whose time has come by it are delivered", async () => {
+  test("forward: messages that become due are delivered", async () => {
     await send(4, "a");
     clock.shift(2 * 3600_000);
     await pass(500);
@@ -554,7 +555,7 @@ describe("a clock that is set", () => {
   });
 });
 
-test("what is stopped delivers no more and leaves no timer", async () => {
+test("stop() ends delivery and leaves no timer", async () => {
   await send(1, "a");
   const before = broker.clock.timerCount;
   await broker.delay.stop();
@@ -565,7 +566,7 @@ test("what is stopped delivers no more and leaves no timer", async () => {
   assert.equal(typeof decodeRecord(broker.store.readRecord(record.physicalOffset)!), "object");
 });
 
-test("what is stopped may be started again, and goes on where it was", async () => {
+test("delivery resumes after stop() and start()", async () => {
   await send(1, "a");
   await broker.delay.stop();
   await send(1, "b");
@@ -577,7 +578,7 @@ test("what is stopped may be started again, and goes on where it was", async () 
   assert.equal(offsetOf(1), 2);
 });
 
-test("nobody knows what is delivered until a file or another broker has said it", async () => {
+test("progress is unknown until it comes from the file or another broker", async () => {
   assert.equal(broker.delay.isKnown, false);
   broker.delay.adopt(new Map(), new DataVersion(0, 1, 1));
   assert.equal(broker.delay.isKnown, true);

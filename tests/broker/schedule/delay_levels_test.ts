@@ -41,7 +41,7 @@ describe("withDelay()", () => {
     }
   });
 
-  test("sends a delayed one to the queue of its level, and keeps where it belongs", () => {
+  test("redirects a delayed message to its level's queue and saves its destination", () => {
     const { topic, queueId, propertyMap, properties, body } = withDelay(delayed("5", { k: "v" }), 18);
     assert.deepEqual({ topic, queueId }, { topic: "SCHEDULE_TOPIC_XXXX", queueId: 4 });
     assert.equal(propertyMap.get("DELAY"), "5");
@@ -52,7 +52,7 @@ describe("withDelay()", () => {
     assert.equal(new TextDecoder().decode(body), "hello");
   });
 
-  test("takes the last level where there are fewer", () => {
+  test("caps the level at the highest configured one", () => {
     const { queueId, propertyMap } = withDelay(delayed("5"), 2);
     assert.equal(queueId, 1);
     assert.equal(propertyMap.get("DELAY"), "2");

@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { DueMessages } from "../../../src/broker/schedule/due_messages.ts";
-import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
+import { Perm, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { type MessageDraft, QueueRefusedError } from "../../../src/store/types.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { BrokerParts } from "../../harness/broker_parts.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -22,12 +23,14 @@ beforeEach(async () => {
 afterEach(() => broker.close());
 
 function setQueues(count: number): void {
-  broker.topics.update(topicConfig("T", { readQueueNums: count, writeQueueNums: count, perm: 6 }));
+  broker.topics.update(
+    topicConfig("T", { readQueueNums: count, writeQueueNums: count, perm: Perm.READ | Perm.WRITE }),
+  );
 }
 
 async function send(properties: Record<string, string>) {
   const sent = await broker.send({ topic: "T", body: "a", properties, header: { queueId: "7" } });
-  assert.equal(sent.code, 0, sent.remark);
+  assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
   return sent.fields!;
 }
 
@@ -38,14 +41,14 @@ async function pass(ms: number): Promise<void> {
   }
 }
 
-/** Messages in the queues that consumers read, and behind them. */
+/** Messages in the readable queues, and in the queues beyond them. */
 async function comeTo(): Promise<string[][]> {
   await pass(5000);
   return await Promise.all([0, 1, 2, 3, 7].map((queueId) => broker.bodies("T", queueId)));
 }
 
 for (const [name, properties] of [["level", { DELAY: "1" }], ["moment", { TIMER_DELAY_SEC: "1" }]] as const) {
-  test(`a message that waits for its ${name} comes where it is read, though its topic has fewer queues then`, async () => {
+  test(`a message waiting for its ${name} reaches a readable queue after its topic shrinks`, async () => {
     setQueues(8);
     await send(properties);
     setQueues(4);
@@ -54,7 +57,7 @@ for (const [name, properties] of [["level", { DELAY: "1" }], ["moment", { TIMER_
 }
 
 for (const [name, properties] of [["level", { DELAY: "2" }], ["moment", { TIMER_DELAY_SEC: "3" }]] as const) {
-  test(`a queue that can't be opened keeps no others from what waits for its ${name}, and gets its own later`, async () => {
+  test(`a message waiting for its ${name} is deferred if its queue can't be opened, and blocks no others`, async () => {
     for (const topic of ["bad", "good"]) {
       broker.createTopic(topic);
       await broker.send({ topic, body: "0" });
@@ -86,7 +89,7 @@ describe("queues that can't be opened", () => {
   let due: DueMessages;
   let timersEnabled: boolean;
   let triedCount: number;
-  /** When each message is due that was put off. */
+  /** The due time of each deferred message. */
   let waiting: number[];
 
   const store = {
@@ -113,14 +116,14 @@ describe("queues that can't be opened", () => {
     waiting = [];
   });
 
-  test("hold up others once, however many they are", () => {
+  test("block delivery only once, however many there are", () => {
     assert.throws(() => append(0), refused);
     clock.advance(10_000);
     for (let queueId = 0; queueId < 2000; queueId++) append(queueId);
     assert.equal(waiting.length, 2000);
   });
 
-  test("are tried once for all that is due, and do not have ever more stored again", () => {
+  test("are tried once for all due messages, with backoff", () => {
     assert.throws(() => append(0), refused);
     let copyCount = 0;
     for (let minute = 1; minute <= 24 * 60; minute++) {
@@ -136,7 +139,7 @@ describe("queues that can't be opened", () => {
     assert.equal(triedCount, 24 * 60 + 1);
   });
 
-  test("are told of once where others have to wait for them, because there are no timers", async () => {
+  test("are logged once if they block delivery because timers are off", async () => {
     timersEnabled = false;
     const told = await logged(() => {
       for (let second = 0; second < 60; second++) {
@@ -149,7 +152,7 @@ describe("queues that can't be opened", () => {
   });
 });
 
-test("a transaction is committed to where it is read, though its topic has fewer queues then", async () => {
+test("a commit reaches a readable queue after its topic shrinks", async () => {
   setQueues(8);
   const { queueOffset, msgId } = await send({ TRAN_MSG: "true", PGROUP: "pg" });
   setQueues(4);
@@ -158,6 +161,6 @@ test("a transaction is committed to where it is read, though its topic has fewer
     commitLogOffset: String(parseInt(msgId.slice(16), 16)),
   };
   const ended = await broker.connection.ask(broker.dispatch, { code: RequestCode.END_TRANSACTION, fields });
-  assert.equal(ended.code, 0, ended.remark);
+  assert.equal(ended.code, ResponseCode.SUCCESS, ended.remark);
   assert.deepEqual(await comeTo(), [[], [], [], ["a"], []]);
 });

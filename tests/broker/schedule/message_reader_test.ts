@@ -18,13 +18,13 @@ function readerThatFails(code: string): MessageReader {
   }, new PlaceWatch(clock, () => {}));
 }
 
-test("a message whose place can't be read for a minute is passed over", () => {
+test("a message that stays unreadable for a minute is skipped", () => {
   const reader = readerThatFails("EIO");
   for (let i = 0; i < 60; i++, clock.advance(1000)) assert.throws(() => reader.read(PLACE), { code: "EIO" });
   assert.equal(reader.read(PLACE), undefined);
 });
 
-test("a message that can't be read because too many files are open is waited for", () => {
+test("a message is never skipped because too many files are open", () => {
   const reader = readerThatFails("EMFILE");
   for (let i = 0; i < 600; i++, clock.advance(1000)) {
     assert.throws(() => reader.read(PLACE), { code: "EMFILE" });

@@ -11,7 +11,7 @@ import {
 const HANDLE = "djEgVCBicm9rZXItYSAxNzAwMDAwMDAyMDAxIDdGMDAwMDAxPz8-";
 const FIELDS = { topic: "T", brokerName: "broker-a", timeMs: 1_700_000_002_001, uniqueKey: "7F000001??>" };
 
-test("a handle is what Apache makes, and is read back", () => {
+test("a handle matches Apache's and round-trips", () => {
   assert.equal(encodeRecallHandle(FIELDS), HANDLE);
   assert.deepEqual(decodeRecallHandle(HANDLE), FIELDS);
   const padded = { ...FIELDS, uniqueKey: "7F0" };
@@ -19,7 +19,7 @@ test("a handle is what Apache makes, and is read back", () => {
   assert.deepEqual(decodeRecallHandle(encodeRecallHandle(padded)), padded);
 });
 
-test("anything else is no handle", () => {
+test("invalid handles are rejected", () => {
   const base64 = (text: string) => btoa(text);
   for (const text of ["", "*", "djE", base64("v2 T b 1 K"), base64("v1 T b 1"), `${HANDLE} `]) {
     assert.equal(decodeRecallHandle(text), undefined, text);
@@ -27,7 +27,7 @@ test("anything else is no handle", () => {
   assert.ok(Number.isNaN(decodeRecallHandle(base64("v1 T b soon K"))!.timeMs));
 });
 
-test("a message that waits has a handle that names the moment after its slot's, a retry has none", () => {
+test("a timed message's handle has its slot time plus 1 ms; a retry has no handle", () => {
   const properties = new Map([["REAL_TOPIC", "T"], ["TIMER_OUT_MS", "1700000002000"], [
     "UNIQ_KEY",
     "7F000001??>",

@@ -13,6 +13,7 @@ import { decodeTimerCheckpoint, encodeTimerCheckpoint } from "../../../src/store
 import { PendingTimers } from "../../../src/store/timer/pending_timers.ts";
 import { UnitMagic } from "../../../src/store/timer/timer_unit.ts";
 import { asBuffer } from "../../../src/protocol/message/record.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import {
   bodyOf,
   BrokerParts,
@@ -52,13 +53,13 @@ async function send(properties: Record<string, string | number>, body = "a", hea
   return await broker.send({ topic: "T", body, properties: Object.fromEntries(given), header });
 }
 
-/** Due at so many milliseconds after the start. */
+/** The due time is given in ms after the start. */
 async function sendAt(ms: number, body: string, more: Record<string, string> = {}): Promise<void> {
   const sent = await send({ TIMER_DELIVER_MS: START_MS + ms, ...more }, body);
-  assert.equal(sent.code, 0, sent.remark);
+  assert.equal(sent.code, ResponseCode.SUCCESS, sent.remark);
 }
 
-/** Lets time pass, with the event loop in between as it would be. */
+/** Advances the clock in steps, running the event loop in between. */
 async function pass(ms: number): Promise<void> {
   for (let left = ms; left > 0; left -= 100) {
     broker.clock.advance(Math.min(100, left));
@@ -66,7 +67,7 @@ async function pass(ms: number): Promise<void> {
   }
 }
 
-/** Ends the process without a word; what comes back is what the next one finds. */
+/** Simulates a crash and restarts on the files that survive. */
 async function restartAfter(end: (files: MemoryFiles) => MemoryFiles, pairs: string[] = []): Promise<void> {
   const { files, clock } = broker;
   await start({ files: end(files), clock: new ManualClock(clock.nowMs()), pairs });
@@ -77,7 +78,7 @@ function checkpointInFile() {
 }
 
 describe("a timed message", () => {
-  test("comes at the first whole second that is not before its time", async () => {
+  test("is delivered at the first whole second at or after its due time", async () => {
     await sendAt(2500, "a");
     await sendAt(2000, "b");
     await pass(1900);
@@ -100,7 +101,7 @@ describe("a timed message", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("may say its delay in seconds or milliseconds, of which the seconds count first", async () => {
+  test("takes a delay in seconds or milliseconds; seconds take precedence", async () => {
     await send({ TIMER_DELAY_MS: 1500 }, "ms");
     await send({ TIMER_DELAY_SEC: 3, TIMER_DELAY_MS: 1, TIMER_DELIVER_MS: 1 }, "s");
     await pass(1900);
@@ -111,7 +112,7 @@ describe("a timed message", () => {
     assert.deepEqual(await broker.bodies("T"), ["ms", "s"]);
   });
 
-  test("comes to the queue that it was sent to, as it was sent, and says when it waited", async () => {
+  test("reaches its original queue unchanged, with the timer properties added", async () => {
     const sent = await send(
       { TIMER_DELIVER_MS: START_MS + 1500, TAGS: "x", KEYS: "k", colour: "red", UNIQ_KEY: "K" },
       "a",
@@ -137,14 +138,14 @@ describe("a timed message", () => {
     });
   });
 
-  test("whose time is over is stored as any other", async () => {
+  test("with a time in the past is delivered immediately", async () => {
     await sendAt(0, "now");
     await send({ TIMER_DELAY_MS: -5 }, "before");
     assert.deepEqual(await broker.bodies("T"), ["now", "before"]);
     assert.equal(broker.store.maxOffset(TIMER, 0), 0);
   });
 
-  test("that has a delay level waits for that", async () => {
+  test("with a delay level uses the level", async () => {
     await sendAt(60_000, "a", { DELAY: "1" });
     assert.equal(broker.store.maxOffset(TIMER, 0), 0);
     const waiting = await broker.last("SCHEDULE_TOPIC_XXXX");
@@ -156,7 +157,7 @@ describe("a timed message", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("that comes just before its second is over keeps its place, too", async () => {
+  test("keeps its order if it arrives just before its slot ends", async () => {
     await sendAt(1500, "a");
     await pass(1900);
     await sendAt(1950, "b");
@@ -164,7 +165,7 @@ describe("a timed message", () => {
     assert.deepEqual(await broker.bodies("T"), ["a", "b"]);
   });
 
-  test("keeps its place among those of its second, however many there are", async () => {
+  test("keeps its order within a slot of any size", async () => {
     const bodies: string[] = [];
     for (let i = 0; i < 1500; i++) {
       await sendAt(2500, `${i}`);
@@ -176,7 +177,7 @@ describe("a timed message", () => {
   });
 });
 
-describe("what can't be", () => {
+describe("invalid timed messages", () => {
   for (
     const [name, properties] of [
       ["a time that is no number", { TIMER_DELIVER_MS: "soon" }],
@@ -187,7 +188,7 @@ describe("what can't be", () => {
   ) {
     test(`${name} is MESSAGE_ILLEGAL`, async () => {
       const { code, remark } = await send(properties);
-      assert.equal(code, 13);
+      assert.equal(code, ResponseCode.MESSAGE_ILLEGAL);
       assert.match(
         remark!,
         /^timer message illegal, the delay time should not be bigger than the max delay 259200000ms/,
@@ -195,7 +196,7 @@ describe("what can't be", () => {
     });
   }
 
-  test("a slot with twice as many messages as allowed refuses more", async () => {
+  test("a slot with twice as many messages as allowed rejects more", async () => {
     broker.settings = { ...broker.settings, timerSlotMaxMessages: 2 };
     for (let i = 0; i < 2; i++) await sendAt(5000, "a");
     await pass(500);
@@ -203,7 +204,7 @@ describe("what can't be", () => {
     broker.settings = { ...broker.settings, timerSlotMaxMessages: 1 };
     await pass(500);
     const { code, remark } = await send({ TIMER_DELIVER_MS: START_MS + 5000 });
-    assert.equal(code, 1);
+    assert.equal(code, ResponseCode.SYSTEM_ERROR);
     assert.match(remark!, /under flow control, max num limit is 2 or/);
     await sendAt(9000, "another second");
   });
@@ -211,13 +212,13 @@ describe("what can't be", () => {
   test("a broker without timers says so", async () => {
     broker.settings = { ...broker.settings, timersEnabled: false };
     const { code, remark } = await send({ TIMER_DELAY_SEC: 1 });
-    assert.equal(code, 1);
+    assert.equal(code, ResponseCode.SYSTEM_ERROR);
     assert.equal(remark, "accurate timer message is not enabled, timerWheelEnable is false");
   });
 });
 
-describe("a message far away", () => {
-  test("goes round until it is near enough, and comes in time", async () => {
+describe("a message beyond the roll window", () => {
+  test("is rolled and delivered on time", async () => {
     await broker.close();
     await start({
       clock: new ManualClock(START_MS),
@@ -236,7 +237,7 @@ describe("a message far away", () => {
   });
 });
 
-test("a message that waits for longer than log files are kept comes all the same", async () => {
+test("a delay longer than the log retention is still delivered", async () => {
   await broker.close();
   const hours = Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";");
   const sizes = ["mappedFileSizeCommitLog=65536", "maxMessageSize=40000"];
@@ -256,7 +257,7 @@ test("a message that waits for longer than log files are kept comes all the same
 });
 
 for (const [when, ms] of [["while", 1000], ["after", 1900]] as const) {
-  test(`a message far away comes once, though the wheel is made again ${when} it goes round`, async () => {
+  test(`a message is delivered once if the wheel is rebuilt ${when} it rolls`, async () => {
     await broker.close();
     const pairs = ["timerRollWindowSlot=6", "timerPrecisionMs=100"];
     await start({ clock: new ManualClock(START_MS), pairs });
@@ -274,18 +275,18 @@ for (const [when, ms] of [["while", 1000], ["after", 1900]] as const) {
   });
 }
 
-test("one message that is sent for two far moments comes at both", async () => {
+test("a message sent for two distant times is delivered at both", async () => {
   await broker.close();
   const pairs = ["timerRollWindowSlot=6", "timerPrecisionMs=100"];
   await start({ clock: new ManualClock(START_MS), pairs });
   broker.createTopic("T");
-  // the second one goes round in the very slot in which the first one comes back
+  // The second message rolls in the same slot in which the first returns.
   for (const ms of [750, 2350]) await sendAt(ms, "a", { UNIQ_KEY: "K" });
   await pass(3000);
   assert.deepEqual(await broker.bodies("T"), ["a", "a"]);
 });
 
-describe("taking back", () => {
+describe("a recall", () => {
   const recall = (recallHandle: string, topic = "T") =>
     broker.connection.ask(broker.dispatch, {
       code: RequestCode.RECALL_MESSAGE,
@@ -306,7 +307,7 @@ describe("taking back", () => {
       assert.deepEqual(handle, { topic: "T", brokerName: "broker-a", timeMs: START_MS + 2001 });
       await pass(500);
       const answer = await recall(first);
-      assert.equal(answer.code, 0, answer.remark);
+      assert.equal(answer.code, ResponseCode.SUCCESS, answer.remark);
       assert.equal(answer.fields?.msgId, uniqueKey);
       await pass(500);
       assert.equal(broker.timers.metrics()!.countOf("T"), 1);
@@ -316,44 +317,47 @@ describe("taking back", () => {
     });
   }
 
-  test("counts what waits rightly, though messages and wishes come twice, as after an answer that was lost", async () => {
+  test("keeps counts correct when messages and recalls are duplicated", async () => {
     const handle = await handleOf(3000, "a");
-    for (let time = 0; time < 3; time++) assert.equal((await recall(handle)).code, 0);
+    for (let time = 0; time < 3; time++) assert.equal((await recall(handle)).code, ResponseCode.SUCCESS);
     const { uniqueKey } = decodeRecallHandle(await handleOf(3000, "a"))!;
     await sendAt(3000, "a", { UNIQ_KEY: uniqueKey });
-    assert.equal((await recall(encodeRecallHandle({ ...decodeRecallHandle(handle)!, uniqueKey }))).code, 0);
+    assert.equal(
+      (await recall(encodeRecallHandle({ ...decodeRecallHandle(handle)!, uniqueKey }))).code,
+      ResponseCode.SUCCESS,
+    );
     await handleOf(3000, "b");
     await pass(5000);
     assert.deepEqual(await broker.bodies("T"), ["b"]);
     assert.equal(broker.timers.metrics()!.countOf("T"), 0);
   });
 
-  test("what is not there changes nothing", async () => {
+  test("of an unknown message changes nothing", async () => {
     await handleOf(3000, "b");
     const handle = { topic: "T", brokerName: "broker-a", timeMs: START_MS + 2001, uniqueKey: "NONE" };
-    assert.equal((await recall(encodeRecallHandle(handle))).code, 0);
+    assert.equal((await recall(encodeRecallHandle(handle))).code, ResponseCode.SUCCESS);
     await pass(5000);
     assert.deepEqual(await broker.bodies("T"), ["b"]);
     assert.equal(broker.timers.metrics()!.countOf("T"), 0);
   });
 
-  test("a message far away takes back one that goes round, too", async () => {
+  test("also cancels a rolled message", async () => {
     await broker.close();
     const pairs = ["timerRollWindowSlot=6", "timerPrecisionMs=100", "recallMessageEnable=true"];
     await start({ clock: new ManualClock(START_MS), pairs });
     broker.createTopic("T");
     const handle = await handleOf(2350, "far");
     await handleOf(2350, "other");
-    assert.equal((await recall(handle)).code, 0);
+    assert.equal((await recall(handle)).code, ResponseCode.SUCCESS);
     await pass(3000);
     assert.deepEqual(await broker.bodies("T"), ["other"]);
     assert.equal(broker.timers.metrics()!.countOf("T"), 0);
   });
 
-  test("just before the broker ends counts, though it is due before the next start", async () => {
+  test("just before shutdown applies to a message due before the next start", async () => {
     const handle = await handleOf(3000, "a");
     await handleOf(2000, "b");
-    assert.equal((await recall(handle)).code, 0);
+    assert.equal((await recall(handle)).code, ResponseCode.SUCCESS);
     const { files } = broker;
     await broker.close();
     await start({ files, clock: new ManualClock(START_MS + 10_000) });
@@ -372,9 +376,9 @@ describe("taking back", () => {
         if (index === 0) {
           for (let ms = 6000; ms < 8000; ms += 100) handles.push(await handleOf(ms, "a"));
         }
-        // half of them before it changes, the others behind
+        // Half of them before the change, the rest after it.
         const now = index === 0 ? handles.splice(0, 10) : handles.splice(0);
-        for (const handle of now) assert.equal((await recall(handle)).code, 0);
+        for (const handle of now) assert.equal((await recall(handle)).code, ResponseCode.SUCCESS);
         await pass(500);
       }
       await pass(10_000);
@@ -382,7 +386,7 @@ describe("taking back", () => {
     });
   }
 
-  test("is refused with the codes and words of Apache", async () => {
+  test("is rejected with the codes and words of Apache", async () => {
     const handle = await handleOf(3000, "a");
     const given = { topic: "T", brokerName: "broker-a", timeMs: START_MS + 2001, uniqueKey: "K" };
     const answers = async (...args: Parameters<typeof recall>) => {
@@ -415,7 +419,7 @@ describe("after a restart", () => {
     ["a power cut", (files) => files.crash(new SeededRandom(1))],
   ];
 
-  test("what waits comes at its time, and what was due meanwhile at once, in its order", async () => {
+  test("pending messages are on time, and overdue ones are delivered immediately in order", async () => {
     await sendAt(9000, "late");
     await sendAt(3000, "second");
     await sendAt(2000, "first");
@@ -431,7 +435,7 @@ describe("after a restart", () => {
   });
 
   for (const where of ["in the wheel", "in a wheel that is lost", "outside the wheel"]) {
-    test(`when the wheel has gone round, what waited ${where} and is due since comes`, async () => {
+    test(`with the wheel wrapped around, overdue messages that waited ${where} are delivered`, async () => {
       broker.settings = { ...broker.settings, timerIntakeStopped: where === "outside the wheel" };
       for (const second of [5, 5 + TIMER_SLOTS]) await sendAt(second * 1000, `${second}`);
       await pass(1500);
@@ -444,7 +448,7 @@ describe("after a restart", () => {
     });
   }
 
-  test("that was proper nothing comes twice, and nothing is put twice", async () => {
+  test("from a clean stop, nothing is delivered or enqueued twice", async () => {
     await sendAt(1500, "a");
     await sendAt(5000, "b");
     await pass(2000);
@@ -469,7 +473,7 @@ describe("after a restart", () => {
     });
   }
 
-  test("by a kill between put and flush the wheel learns of it from the timer log", async () => {
+  test("from a kill between enqueue and flush, the wheel recovers from the timer log", async () => {
     await sendAt(5000, "a");
     await sendAt(5000, "b");
     await pass(200);
@@ -490,7 +494,7 @@ describe("after a restart", () => {
     }],
   ];
   for (const [name, damage] of damages) {
-    test(`${name} what waits comes all the same, and what was delivered does not come again`, async () => {
+    test(`${name}, pending messages are delivered and delivered ones are not repeated`, async () => {
       await sendAt(1500, "a");
       for (const body of ["b", "c", "d"]) await sendAt(6000, body);
       await pass(3500);
@@ -505,7 +509,7 @@ describe("after a restart", () => {
     });
   }
 
-  test("a unit whose message is another one now does not bring that one too early", async () => {
+  test("a stale unit does not deliver another message early", async () => {
     await sendAt(3500, "soon");
     await sendAt(9500, "late");
     await pass(1500);
@@ -544,7 +548,7 @@ describe("after a restart", () => {
     });
   }
 
-  test("with the clock set back messages come at their time, and none again", async () => {
+  test("with the clock set back, messages are on time and not repeated", async () => {
     await sendAt(1500, "a");
     await sendAt(8000, "b");
     await pass(3000);
@@ -577,7 +581,7 @@ describe("after a restart", () => {
 
   for (const isRunning of [true, false]) {
     const when = isRunning ? "while it runs" : "before it starts";
-    test(`with a clock that was far ahead, and is put right ${when}, no message of then holds up others`, async () => {
+    test(`messages from a clock that was far ahead and corrected ${when} block no others`, async () => {
       const aheadMs = 3000 * TIMER_SLOTS * 1000;
       broker.clock.setBack(-aheadMs);
       await pass(1000);
@@ -598,7 +602,7 @@ describe("after a restart", () => {
       assert.deepEqual(await broker.bodies("T"), ["a", "in the same slot"]);
     });
 
-    test(`with the clock set back ${when}, and killed soon after, what was sent between comes`, async () => {
+    test(`messages sent between setting the clock back ${when} and a kill are delivered`, async () => {
       await sendAt(60_000, "a");
       await pass(63_000);
       if (isRunning) broker.clock.setBack(50_000);
@@ -618,7 +622,7 @@ describe("after a restart", () => {
     });
   }
 
-  test("the messages that wait are counted again, whatever was written of them", async () => {
+  test("pending messages are recounted regardless of the saved counts", async () => {
     await sendAt(1500, "a");
     await sendAt(60_000, "b");
     await sendAt(61_000, "c");
@@ -656,7 +660,7 @@ describe("after a restart", () => {
   });
 });
 
-test("a message that names a queue which can't be is left out, and does no harm", async () => {
+test("a message with an invalid queue id is skipped", async () => {
   const properties = { REAL_TOPIC: "T", REAL_QID: "9999999999", TIMER_OUT_MS: "1" };
   const propertyMap = new Map(Object.entries(properties));
   broker.store.append(draft(TIMER, "of another broker", { propertyMap }));
@@ -682,7 +686,7 @@ describe("a disk that fails", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("keeps a message that is due when it is first seen until it can be stored", async () => {
+  test("keeps an overdue message until it can be stored", async () => {
     broker.settings = { ...broker.settings, timerIntakeStopped: true };
     await sendAt(1500, "a");
     await pass(2500);
@@ -694,7 +698,7 @@ describe("a disk that fails", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("that can't keep the timer log is asked again", async () => {
+  test("to write the timer log is retried", async () => {
     const full = broker.files.fail({ operation: "write", code: "ENOSPC", path: /timerlog/, times: Infinity });
     await sendAt(1500, "a");
     await sendAt(9000, "b");
@@ -711,7 +715,7 @@ describe("a disk that fails", () => {
 });
 
 describe("tools and slaves", () => {
-  test("are told the checkpoint, and how many messages wait", async () => {
+  test("get the checkpoint and the pending counts", async () => {
     await sendAt(1500, "a");
     await sendAt(60_000, "b");
     await pass(5100);
@@ -726,7 +730,7 @@ describe("tools and slaves", () => {
     assert.ok(broker.files.stat("/store/config/timermetrics") !== undefined);
   });
 
-  test("timerStopDequeue holds up what is due, timerStopEnqueue what comes", async () => {
+  test("timerStopDequeue pauses delivery, timerStopEnqueue pauses intake", async () => {
     await sendAt(1500, "a");
     await pass(500);
     broker.settings = { ...broker.settings, timerDeliveryStopped: true, timerIntakeStopped: true };
@@ -740,7 +744,7 @@ describe("tools and slaves", () => {
   });
 });
 
-test("a message that belongs where an older one still waits does not keep that from being delivered", async () => {
+test("a message waiting for an occupied slot does not block that slot's delivery", async () => {
   await sendAt(5000, "a");
   await pass(500);
   broker.settings = { ...broker.settings, timerIntakeStopped: true };
@@ -755,9 +759,9 @@ test("a message that belongs where an older one still waits does not keep that f
   assert.deepEqual(await broker.bodies("T"), ["a"]);
 });
 
-/** With so many behind it the second one is read apart from the first. */
+/** With enough later messages, the two duplicates fall into different pieces. */
 for (const behindCount of [0, 255]) {
-  test(`a message that an Apache slave has put twice, as they do at times, comes once when we take its store, with ${behindCount} behind it`, async () => {
+  test(`a message enqueued twice by an Apache slave is delivered once, with ${behindCount} after it`, async () => {
     await sendAt(5000, "a");
     await sendAt(5000, "b");
     await pass(1000);
@@ -788,8 +792,8 @@ for (const behindCount of [0, 255]) {
   });
 }
 
-describe("a sector that can't be read any more", () => {
-  /** What was sent lies in files only, and nothing is taken yet. */
+describe("a bad sector", () => {
+  /** The sent messages are only on disk, and intake has not started. */
   async function reopen(): Promise<void> {
     await broker.close();
     const { files, clock } = broker;
@@ -825,7 +829,7 @@ describe("a sector that can't be read any more", () => {
   });
 
   for (const failedCount of [0, 1]) {
-    test(`of the timer log costs nothing: it is made again, after ${failedCount} tries that fail`, async () => {
+    test(`of the timer log costs nothing: it is rebuilt, after ${failedCount} failed attempts`, async () => {
       for (const body of ["a", "b", "c"]) await sendAt(5000, body);
       await pass(1000);
       await reopen();
@@ -837,7 +841,7 @@ describe("a sector that can't be read any more", () => {
       await pass(50_000);
       assert.deepEqual(await broker.bodies("T"), []);
       assert.ok(bad.hits > 0);
-      // what is written anew goes to other sectors
+      // The rebuilt log uses other sectors.
       for (let second = 0; second < 60; second++) {
         await pass(1000);
         if (broker.files.list("/store/timerlog").length === 0) bad.remove();
@@ -849,14 +853,14 @@ describe("a sector that can't be read any more", () => {
   }
 });
 
-describe("a slave in its master's place", () => {
+describe("an acting master", () => {
   const checkpointAt = (ms: number) =>
     encodeTimerCheckpoint({
       ...{ readTimeMs: START_MS + ms, logFlushPosition: 0, queueOffset: 0, masterQueueOffset: 3 },
       dataVersion: DataVersion.ZERO,
     });
 
-  /** Beside a broker whose log it has, and which delivers nothing itself. */
+  /** Shares the log of a broker that delivers nothing itself. */
   async function newSlave(): Promise<Timers> {
     await broker.timers.stop();
     const { store, files, clock, topics, durability, unreadable } = broker;
@@ -870,7 +874,7 @@ describe("a slave in its master's place", () => {
     });
   }
 
-  test("delivers what its master had not, and tells how far it has come", async () => {
+  test("delivers the messages that its master had not, and reports its progress", async () => {
     const slave = await newSlave();
     for (const [ms, body] of [[1000, "a"], [3000, "b"], [5000, "c"]] as const) await sendAt(ms, body);
     slave.copy.adoptCheckpoint(checkpointAt(2000));
@@ -894,7 +898,7 @@ describe("a slave in its master's place", () => {
     slave.close();
   });
 
-  test("begins while it copies how far its master has come, and keeps its own progress", async () => {
+  test("keeps its own progress if it starts while copying its master's", async () => {
     const slave = await newSlave();
     await sendAt(1000, "a");
     slave.copy.adoptCheckpoint(checkpointAt(0));
@@ -912,7 +916,7 @@ describe("a slave in its master's place", () => {
     slave.close();
   });
 
-  test("goes on after a restart, while its master is away still", async () => {
+  test("resumes after a restart while its master is still offline", async () => {
     const slave = await newSlave();
     for (const [ms, body] of [[1000, "a"], [3000, "b"], [5000, "c"]] as const) await sendAt(ms, body);
     slave.copy.adoptCheckpoint(checkpointAt(0));
@@ -928,7 +932,7 @@ describe("a slave in its master's place", () => {
     again.close();
   });
 
-  test("delivers nothing where its master has never said what it has delivered", async () => {
+  test("delivers nothing without a checkpoint from its master", async () => {
     const slave = await newSlave();
     await sendAt(1000, "a");
     const lines = await logged(async () => {

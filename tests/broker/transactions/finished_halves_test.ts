@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { FinishedHalves } from "../../../src/broker/transactions/finished_halves.ts";
 import { SeededRandom } from "../../harness/seeded_random.ts";
 
-test("the first open half is the one behind those that are settled without a gap", () => {
+test("the first open offset follows the contiguous settled ones", () => {
   const settled = new FinishedHalves(13);
   assert.equal(settled.first, 13);
   settled.add(15);
@@ -25,7 +25,7 @@ test("open halves are found between settled ones", () => {
   assert.equal(settled.nextOpen(78, 1000), 100);
 });
 
-test("whatever the order in which halves are settled, it agrees with a set of them", () => {
+test("behaves like a Set for any order of additions", () => {
   const random = new SeededRandom(7);
   const settled = new FinishedHalves(1000);
   const known = new Set<number>();
@@ -47,7 +47,7 @@ test("whatever the order in which halves are settled, it agrees with a set of th
   assert.equal(settled.openCount(end), openCount);
 });
 
-test("a million halves, settled one by one behind an open one, are passed at once when it is settled", () => {
+test("settling the first open offset advances past a million settled ones", () => {
   const settled = new FinishedHalves(0);
   for (let offset = 1; offset < 1_000_000; offset++) settled.add(offset);
   assert.equal(settled.first, 0);
@@ -56,7 +56,7 @@ test("a million halves, settled one by one behind an open one, are passed at onc
   assert.equal(settled.first, 1_000_000);
 });
 
-test("all before an offset, settled together, are what they would be one by one", () => {
+test("addAllBefore() equals adding each offset", () => {
   const random = new SeededRandom(11);
   for (let round = 0; round < 200; round++) {
     const first = random.between(0, 50);
@@ -77,7 +77,7 @@ test("all before an offset, settled together, are what they would be one by one"
   }
 });
 
-test("all before an offset are settled together also where many ahead of the first open one were", () => {
+test("addAllBefore() works when many later offsets are already settled", () => {
   const settled = new FinishedHalves(3);
   for (let offset = 4; offset < 10_000; offset++) settled.add(offset);
   settled.addAllBefore(20_000);

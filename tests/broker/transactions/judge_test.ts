@@ -25,16 +25,16 @@ function half(ageMs: number, properties: Record<string, string> = {}, storedAgeM
 
 const verdict = (...of: Parameters<typeof half>) => judge(half(...of), NOW_MS, SETTINGS, () => true);
 
-test("a half is asked about when it is older than the timeout", () => {
+test("a half message is checked once it is older than the timeout", () => {
   assert.equal(verdict(6000), "YOUNG");
   assert.equal(verdict(6001), "ASK");
 });
 
-test("a half without live producers waits, however often it is looked at", () => {
+test("a half message without live producers keeps waiting", () => {
   assert.equal(judge(half(3_600_000), NOW_MS, SETTINGS, () => false), "WAIT");
 });
 
-test("a half is given up after the last question, or when it is older than log files are kept", () => {
+test("a half message is given up after the last check, or after the log retention", () => {
   assert.equal(verdict(60_000, { TRANSACTION_CHECK_TIMES: "14" }), "ASK");
   assert.equal(verdict(60_000, { TRANSACTION_CHECK_TIMES: "15" }), "GIVE_UP");
   assert.equal(verdict(60_000, { TRANSACTION_CHECK_TIMES: "what" }), "ASK");
@@ -42,14 +42,14 @@ test("a half is given up after the last question, or when it is older than log f
   assert.equal(judge(half(72 * 3_600_000 + 1), NOW_MS, SETTINGS, () => false), "GIVE_UP");
 });
 
-test("every half is asked about once, whatever the maximum", () => {
+test("every half message is checked at least once", () => {
   const settings = { ...SETTINGS, transactionCheckMax: 0 };
   assert.equal(judge(half(1000), NOW_MS, settings, () => true), "YOUNG");
   assert.equal(judge(half(7000), NOW_MS, settings, () => true), "ASK");
   assert.equal(judge(half(7000, { TRANSACTION_CHECK_TIMES: "1" }), NOW_MS, settings, () => true), "GIVE_UP");
 });
 
-test("a producer may want to be asked sooner or later than others", () => {
+test("the immunity time overrides the timeout", () => {
   assert.equal(verdict(9000, { CHECK_IMMUNITY_TIME_IN_SECONDS: "10" }), "WAIT");
   assert.equal(verdict(10_001, { CHECK_IMMUNITY_TIME_IN_SECONDS: "10" }), "ASK");
   assert.equal(verdict(1001, { CHECK_IMMUNITY_TIME_IN_SECONDS: "1" }), "ASK");
@@ -59,12 +59,12 @@ test("a producer may want to be asked sooner or later than others", () => {
   }
 });
 
-test("a producer whose clock is ahead is asked as late as others", () => {
+test("a producer's fast clock does not delay checks", () => {
   assert.equal(verdict(-3_600_000, {}, 1000), "YOUNG");
   assert.equal(verdict(-3_600_000, {}, 7000), "ASK");
 });
 
-test("a producer whose clock is behind is asked as late as others, and not given up", () => {
+test("a producer's slow clock causes neither early checks nor giving up", () => {
   assert.equal(verdict(3_600_000, {}, 6000), "YOUNG");
   assert.equal(verdict(3_600_000, {}, 6001), "ASK");
   assert.equal(verdict(3_600_000, { CHECK_IMMUNITY_TIME_IN_SECONDS: "10" }, 9000), "WAIT");
@@ -72,13 +72,13 @@ test("a producer whose clock is behind is asked as late as others, and not given
   assert.equal(verdict(100 * 3_600_000, {}, 7000), "ASK");
 });
 
-test("after the clock was set back a half waits for the next round only, unless the producer wants more", () => {
+test("after the clock is set back, a half message without an immunity time waits only one round", () => {
   assert.equal(judge(half(-3_600_000), NOW_MS, SETTINGS, () => true, true), "WAIT");
   assert.equal(verdict(-3_600_000), "ASK");
   assert.equal(verdict(-3_600_000, { CHECK_IMMUNITY_TIME_IN_SECONDS: "10" }), "WAIT");
 });
 
-test("a half that waits is looked at again when its time is over, or before it has to be given up", () => {
+test("a waiting half message is revisited when its immunity time or the retention ends", () => {
   assert.equal(
     nextLookMs(half(1000, { CHECK_IMMUNITY_TIME_IN_SECONDS: "10" }), NOW_MS, SETTINGS),
     NOW_MS + 9001,
@@ -86,7 +86,7 @@ test("a half that waits is looked at again when its time is over, or before it h
   assert.equal(nextLookMs(half(7000), NOW_MS, SETTINGS), NOW_MS - 7000 + 72 * 3_600_000 + 1);
 });
 
-test("a decision is too late after the time that the producer asked for, at least the timeout", () => {
+test("a decision is too late after both the immunity time and the timeout", () => {
   const late = (ageMs: number, immunity?: string, storedAgeMs = ageMs) =>
     isTooLate(
       half(ageMs, immunity === undefined ? {} : { CHECK_IMMUNITY_TIME_IN_SECONDS: immunity }, storedAgeMs),

@@ -44,7 +44,7 @@ function settle(outcome: Outcome): void {
   for (const each of waiting.splice(0)) each(outcome);
 }
 
-test("what is settled is gathered for an interval", () => {
+test("settled offsets are batched for an interval", () => {
   log.gather(5);
   clock.advance(2000);
   log.gather(6);
@@ -54,7 +54,7 @@ test("what is settled is gathered for an interval", () => {
   assert.equal(clock.timerCount, 0);
 });
 
-test("a full list does not wait, and none is longer than it may be", () => {
+test("a full batch is written immediately and stays within the size limit", () => {
   settings.opMessageMaxBytes = 6;
   for (const offset of [1, 2, 3]) log.gather(offset);
   assert.deepEqual(stored, ["1,2,3,"]);
@@ -62,7 +62,7 @@ test("a full list does not wait, and none is longer than it may be", () => {
   assert.deepEqual(stored, ["1,2,3,", "1000000000"], "one is written, however long it is");
 });
 
-test("what the store refuses is written later, in its order", () => {
+test("rejected writes are retried in order", () => {
   isFull = true;
   log.gather(1);
   clock.advance(3000);
@@ -73,7 +73,7 @@ test("what the store refuses is written later, in its order", () => {
   assert.deepEqual(stored, ["1,2,"]);
 });
 
-test("what is lost on its way to the disk is written again", () => {
+test("a batch lost before reaching the disk is written again", () => {
   log.gather(1);
   clock.advance(3000);
   settle(REFUSED);
@@ -84,14 +84,14 @@ test("what is lost on its way to the disk is written again", () => {
   assert.deepEqual(stored.length, 2);
 });
 
-test("a stop writes what is gathered, and leaves no timer", () => {
+test("stop() writes the batch and leaves no timer", () => {
   log.gather(1);
   log.stop();
   assert.deepEqual(stored, ["1"]);
   assert.equal(clock.timerCount, 0);
 });
 
-test("without an interval each is written by itself, for every version", () => {
+test("without an interval, each offset gets its own op message", () => {
   settings.opBatchIntervalMs = 0;
   assert.equal(log.writesAtOnce, true);
   log.gather(1);
@@ -100,7 +100,7 @@ test("without an interval each is written by itself, for every version", () => {
   assert.deepEqual(stored, ["1", "2"]);
 });
 
-test("op messages have done their service when all that they name, and all before, is settled", () => {
+test("progress passes an op message once its offsets and all earlier ones are settled", () => {
   assert.equal(log.progress(0), 0);
   log.noteStored(0, [3]);
   log.noteStored(1, [1]);

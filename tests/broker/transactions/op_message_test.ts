@@ -27,7 +27,7 @@ test("both forms are read", () => {
   assert.deepEqual(read("123,0,77,"), [123, 0, 77]);
 });
 
-test("what is no offset is left out", () => {
+test("malformed items are ignored", () => {
   assert.deepEqual(read("x,-1,5,,99999999999999999999,1e3, 7,"), [5]);
   assert.deepEqual(read(""), []);
   assert.deepEqual(read(Uint8Array.of(0xff, 0xfe, 44, 49)), [1]);

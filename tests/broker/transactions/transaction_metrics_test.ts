@@ -37,19 +37,19 @@ test("open transactions are counted by topic, and kept as Apache keeps them", as
   assert.deepEqual([...open().counts()], [["A", 1], ["B", 1]]);
 });
 
-test("what Apache has written is gone on with", () => {
+test("counts continue from Apache's file", () => {
   const text = '{"dataVersion":{"counter":8,"stateVersion":0,"timestamp":1795286603959},' +
     '"transactionCount":{"Orders":{"count":3,"timeStamp":1795286603959}}}';
   files.replace(PATH, new TextEncoder().encode(text));
   assert.deepEqual([...open().counts()], [["Orders", 3]]);
 });
 
-test("a file that can't be read is no reason not to start", () => {
+test("an unreadable file does not prevent startup", () => {
   files.replace(PATH, new TextEncoder().encode("{"));
   assert.deepEqual([...open().counts()], []);
 });
 
-test("commits and rollbacks are told apart, and how long commits took", () => {
+test("commits, rollbacks and commit latency are counted", () => {
   const metrics = open();
   const bornMs = clock.nowMs();
   clock.advance(61_500);
@@ -62,7 +62,7 @@ test("commits and rollbacks are told apart, and how long commits took", () => {
   assert.deepEqual(counts, [1, 1, 2, 2, 2, 2, 2, 61, 2]);
 });
 
-test("counts that a crash has put off are corrected where that is possible", () => {
+test("drift after a crash is corrected where possible", () => {
   const metrics = open();
   metrics.add("A", -2);
   metrics.add("B", 5);
@@ -84,7 +84,7 @@ test("topics that are gone are forgotten", async () => {
   assert.equal(metrics.totals.size, 0);
 });
 
-test("nothing is written any more when persist() resolves, also where there was nothing new", async () => {
+test("no write is in flight when persist() resolves, even without changes", async () => {
   const metrics = open();
   metrics.onBegun("A");
   const first = metrics.persist();

@@ -14,6 +14,7 @@ import {
   recordsIn,
 } from "../../harness/broker_parts.ts";
 import { MessageIllegalError } from "../../../src/store/types.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { badEntry, badRecord } from "../../harness/bad_sector.ts";
 import { endlessWorks } from "../../harness/endless_works.ts";
 import { logged } from "../../harness/logged.ts";
@@ -56,7 +57,7 @@ async function sendHalf(body: string, given: Record<string, string> = {}, header
     properties: { TRAN_MSG: "true", PGROUP: "pg", ...given },
     header: { sysFlag: "4", bornTimestamp: String(broker.clock.nowMs()), ...header },
   });
-  assert.equal(answer.code, 0, answer.remark);
+  assert.equal(answer.code, ResponseCode.SUCCESS, answer.remark);
   return placeOf(answer);
 }
 
@@ -80,7 +81,7 @@ function end(sent: Sent, decision: number, given: Record<string, string> = {}): 
   return broker.connection.ask(broker.dispatch, { code: RequestCode.END_TRANSACTION, fields });
 }
 
-/** Lets time pass, with the event loop in between as it would be. */
+/** Advances the clock in steps, running the event loop in between. */
 async function pass(ms: number, stepMs = 1000): Promise<void> {
   for (let left = ms; left > 0; left -= stepMs) {
     broker.clock.advance(Math.min(stepMs, left));
@@ -88,7 +89,7 @@ async function pass(ms: number, stepMs = 1000): Promise<void> {
   }
 }
 
-/** A producer that is there to be asked. */
+/** Registers a producer to receive checks. */
 function producer(group = "pg"): MemoryConnection {
   const connection = new MemoryConnection();
   broker.clients.registerProducer(group, {
@@ -109,7 +110,7 @@ function questionsTo(connection: MemoryConnection): Question[] {
   return connection.notifications.map((notice) => {
     assert.equal(notice.code, RequestCode.CHECK_TRANSACTION_STATE);
     const fields = notice.fields!;
-    const record = decodeRecord(bodyBytes({ code: 0, body: notice.body! }));
+    const record = decodeRecord(bodyBytes({ code: ResponseCode.SUCCESS, body: notice.body! }));
     if (typeof record === "string") throw new Error(record);
     return {
       fields,
@@ -120,7 +121,7 @@ function questionsTo(connection: MemoryConnection): Question[] {
   });
 }
 
-/** Ends the process without a word; what comes back is what the next one finds. */
+/** Simulates a crash and restarts on the files that survive. */
 async function restartAfter(endOf: (files: MemoryFiles) => MemoryFiles, options: BrokerPartsOptions = {}) {
   await start({ files: endOf(broker.files), clock: broker.clock, ...options });
 }
@@ -130,14 +131,14 @@ function offsets(): { half: number; op: number } {
 }
 
 describe("a half message", () => {
-  test("waits where no consumer of its topic sees it, and says where it belongs", async () => {
+  test("is hidden from consumers and records its destination", async () => {
     const answer = await broker.send({
       topic: "T",
       body: "a",
       properties: { TRAN_MSG: "true", PGROUP: "pg", UNIQ_KEY: "K", TAGS: "x", colour: "red" },
       header: { queueId: "1", sysFlag: "5", flag: "3" },
     });
-    assert.equal(answer.code, 0, answer.remark);
+    assert.equal(answer.code, ResponseCode.SUCCESS, answer.remark);
     assert.equal(answer.fields!.transactionId, "K");
     assert.equal(answer.fields!.queueId, "1");
     assert.equal(answer.fields!.queueOffset, "0");
@@ -151,38 +152,41 @@ describe("a half message", () => {
     assert.deepEqual(await broker.bodies("T", 1), []);
   });
 
-  test("needs a group to be asked", async () => {
+  test("needs a producer group", async () => {
     const answer = await broker.send({ topic: "T", properties: { TRAN_MSG: "true" } });
-    assert.equal(answer.code, 13);
+    assert.equal(answer.code, ResponseCode.MESSAGE_ILLEGAL);
     assert.match(answer.remark!, /PGROUP/);
   });
 
-  test("is refused where transactions are not wanted", async () => {
+  test("is rejected if transactions are disabled", async () => {
     broker.settings = { ...broker.settings, rejectTransactions: true };
     const answer = await broker.send({ topic: "T", properties: { TRAN_MSG: "true", PGROUP: "pg" } });
-    assert.equal(answer.code, 16);
+    assert.equal(answer.code, ResponseCode.NO_PERMISSION);
     assert.equal(broker.store.maxOffset(HALF, 0), 0);
   });
 
-  test("can't be told by its sysFlag alone", async () => {
+  test("is rejected if only its sysFlag marks it", async () => {
     const answer = await broker.send({ topic: "T", header: { sysFlag: "4" } });
-    assert.equal(answer.code, 13);
+    assert.equal(answer.code, ResponseCode.MESSAGE_ILLEGAL);
   });
 
-  test("is not what a consumer sends back", async () => {
+  test("is not created for a consumer's retry", async () => {
     broker.createTopic("%RETRY%g");
     const answer = await broker.send({
       topic: "%RETRY%g",
       properties: { TRAN_MSG: "true", PGROUP: "pg", DELAY: "3" },
       header: { sysFlag: "8", reconsumeTimes: "1" },
     });
-    assert.equal(answer.code, 0, answer.remark);
+    assert.equal(answer.code, ResponseCode.SUCCESS, answer.remark);
     assert.equal(broker.store.maxOffset(HALF, 0), 0);
   });
 
-  test("can be sent by itself only", async () => {
+  test("can't be sent in a batch", async () => {
     const properties = { TRAN_MSG: "true", PGROUP: "pg" };
-    assert.equal((await broker.send({ topic: "T", properties, header: { batch: "true" } })).code, 13);
+    assert.equal(
+      (await broker.send({ topic: "T", properties, header: { batch: "true" } })).code,
+      ResponseCode.MESSAGE_ILLEGAL,
+    );
   });
 
   test("is counted for the topic in which it waits", async () => {
@@ -193,9 +197,9 @@ describe("a half message", () => {
 });
 
 describe("a commit", () => {
-  test("delivers the message where it belongs, as it was sent", async () => {
+  test("delivers the message unchanged to its destination", async () => {
     const sent = await sendHalf("a", { UNIQ_KEY: "K", TAGS: "x", KEYS: "k" }, { queueId: "1", flag: "3" });
-    assert.equal((await end(sent, COMMIT)).code, 0);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
     const record = await broker.last("T", 1);
     assert.equal(bodyOf(record), "a");
     assert.equal(record.flag, 3);
@@ -216,7 +220,7 @@ describe("a commit", () => {
     assert.deepEqual(recordsIn(held.response!).map(bodyOf), ["a"]);
   });
 
-  test("is noted at once, in the form that every broker reads", async () => {
+  test("writes an op message immediately, in the format that every broker reads", async () => {
     await sendHalf("a");
     await end(await sendHalf("b"), COMMIT);
     const op = await broker.last(OP);
@@ -230,26 +234,30 @@ describe("a commit", () => {
       0,
       0,
     ]);
-    assert.equal((await end(sent, COMMIT)).code, 0);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("counts once also for a half from before the start", async () => {
+  test("is applied once for a half message from before a restart", async () => {
     const [committed, rolledBack] = [await sendHalf("a"), await sendHalf("b")];
     await restartAfter((files) => files.kill());
-    for (const outcome of [COMMIT, COMMIT]) assert.equal((await end(committed, outcome)).code, 0);
-    for (const outcome of [ROLLBACK, COMMIT]) assert.equal((await end(rolledBack, outcome)).code, 0);
+    for (const outcome of [COMMIT, COMMIT]) {
+      assert.equal((await end(committed, outcome)).code, ResponseCode.SUCCESS);
+    }
+    for (const outcome of [ROLLBACK, COMMIT]) {
+      assert.equal((await end(rolledBack, outcome)).code, ResponseCode.SUCCESS);
+    }
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
   test("after a rollback delivers nothing", async () => {
     const sent = await sendHalf("a");
     await end(sent, ROLLBACK);
-    assert.equal((await end(sent, COMMIT)).code, 0);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
     assert.deepEqual(await broker.bodies("T"), []);
   });
 
-  test("of another group, or with other places, is refused", async () => {
+  test("with the wrong group or offsets is rejected", async () => {
     const sent = await sendHalf("a");
     await broker.send({ topic: "T", body: "plain" });
     const plain = await broker.last("T");
@@ -264,7 +272,7 @@ describe("a commit", () => {
       ] as const
     ) {
       const answer = await end(sent, COMMIT, given);
-      assert.equal(answer.code, 1);
+      assert.equal(answer.code, ResponseCode.SYSTEM_ERROR);
       assert.match(answer.remark!, remark);
     }
     assert.deepEqual(await broker.bodies("T"), ["plain"]);
@@ -282,26 +290,29 @@ describe("a commit", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("of a half that was lost does not decide about the one that has its place now", async () => {
+  test("of a lost half message does not affect the new one at its offset", async () => {
     const lost = await sendHalf("a", { UNIQ_KEY: "A" });
     await broker.close();
     await start();
     broker.createTopic("T");
     const sent = await sendHalf("b", { UNIQ_KEY: "B" });
     assert.deepEqual(sent, lost);
-    assert.equal((await end(lost, ROLLBACK, { msgId: "A", transactionId: "A" })).code, 1);
-    assert.equal((await end(sent, COMMIT, { msgId: "B", transactionId: "B" })).code, 0);
+    assert.equal(
+      (await end(lost, ROLLBACK, { msgId: "A", transactionId: "A" })).code,
+      ResponseCode.SYSTEM_ERROR,
+    );
+    assert.equal((await end(sent, COMMIT, { msgId: "B", transactionId: "B" })).code, ResponseCode.SUCCESS);
     assert.deepEqual(await broker.bodies("T"), ["b"]);
   });
 
-  test("counts from a client that knows no unique keys, and names the half by its place", async () => {
+  test("may identify the half message by offset message id", async () => {
     const sent = await sendHalf("a");
     const offset = Number(sent.physicalOffset);
     const msgId = offsetMessageId(broker.store.readMessage(offset)!.storeHost, offset);
-    assert.equal((await end(sent, COMMIT, { msgId, transactionId: msgId })).code, 0);
+    assert.equal((await end(sent, COMMIT, { msgId, transactionId: msgId })).code, ResponseCode.SUCCESS);
   });
 
-  test("of a message for a moment makes it wait for it, and what can't be is refused before", async () => {
+  test("of a timed message schedules it; an invalid time is rejected at send", async () => {
     const sent = await sendHalf("a", { TIMER_DELAY_SEC: "60" });
     assert.equal(broker.store.maxOffset("rmq_sys_wheel_timer", 0), 0);
     await end(sent, COMMIT);
@@ -309,15 +320,15 @@ describe("a commit", () => {
     assert.equal(propertiesOf(waiting).REAL_TOPIC, "T");
     assert.deepEqual(await broker.bodies("T"), []);
     const properties = { TRAN_MSG: "true", PGROUP: "pg", TIMER_DELAY_SEC: "99999999" };
-    assert.equal((await broker.send({ topic: "T", properties })).code, 13);
+    assert.equal((await broker.send({ topic: "T", properties })).code, ResponseCode.MESSAGE_ILLEGAL);
   });
 
-  test("that comes after the time that the producer asked for is refused, unless it was asked", async () => {
+  test("after the immunity time is rejected unless it responds to a check", async () => {
     const sent = await sendHalf("a", { CHECK_IMMUNITY_TIME_IN_SECONDS: "10" });
     await pass(10_001, 10_001);
-    assert.equal((await end(sent, COMMIT)).code, 604);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.ILLEGAL_OPERATION);
     assert.deepEqual(await broker.bodies("T"), []);
-    assert.equal((await end(sent, COMMIT, { fromTransactionCheck: "true" })).code, 0);
+    assert.equal((await end(sent, COMMIT, { fromTransactionCheck: "true" })).code, ResponseCode.SUCCESS);
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
@@ -325,15 +336,15 @@ describe("a commit", () => {
     const sent = await sendHalf("a");
     await broker.last(HALF);
     broker.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/, times: 1 });
-    assert.equal((await end(sent, COMMIT)).code, 14);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SERVICE_NOT_AVAILABLE);
     await pass(2000);
-    assert.equal((await end(sent, COMMIT)).code, 0);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
     assert.deepEqual(await broker.bodies("T"), ["a"]);
     assert.deepEqual(await broker.bodies(OP), ["0"]);
   });
 });
 
-test("a commit whose note finds no room, and takes the message with it, leaves the transaction open", async () => {
+test("a commit whose op message fails, discarding the final message, leaves the transaction open", async () => {
   await broker.close();
   await start({ pairs: ["mappedFileSizeCommitLog=4096"] });
   broker.createTopic("T");
@@ -347,19 +358,19 @@ test("a commit whose note finds no room, and takes the message with it, leaves t
   const room = 4096 - broker.store.maxPhysicalOffset % 4096 - finalBytes - opBytes;
   await broker.send({ topic: "T", body: "f".repeat(room - plainBytes) });
   const full = broker.files.fail({ operation: "create", code: "ENOSPC", path: /commitlog/ });
-  assert.equal((await end(sent, COMMIT)).code, 14);
+  assert.equal((await end(sent, COMMIT)).code, ResponseCode.SERVICE_NOT_AVAILABLE);
   assert.equal(full.hits, 1);
   await pass(2000);
   await broker.send({ topic: "T", body: "takes its place" });
   await pass(2000);
   assert.equal(broker.transactions.transactions.firstOpen, 1);
-  assert.equal((await end(sent, COMMIT)).code, 0);
+  assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
   assert.equal((await broker.bodies("T")).at(-1), "b");
 });
 
-test("a rollback delivers nothing, and is noted", async () => {
+test("a rollback delivers nothing and writes an op message", async () => {
   const sent = await sendHalf("a");
-  assert.equal((await end(sent, ROLLBACK)).code, 0);
+  assert.equal((await end(sent, ROLLBACK)).code, ResponseCode.SUCCESS);
   assert.deepEqual(await broker.bodies(OP), ["0"]);
   assert.deepEqual(await broker.bodies("T"), []);
 });
@@ -372,7 +383,7 @@ test("a producer that has not decided leaves the transaction open", async () => 
   assert.equal(broker.store.maxOffset(OP, 0), 0);
 });
 
-test("what is settled may be gathered for one message, as Apache 5 does", async () => {
+test("op messages can be batched, as in Apache 5", async () => {
   broker.settings = { ...broker.settings, opBatchIntervalMs: 3000, opMessageMaxBytes: 10 };
   for (let i = 0; i < 7; i++) await end(await sendHalf(`${i}`), i % 2 ? COMMIT : ROLLBACK);
   assert.deepEqual(await broker.bodies("T"), ["1", "3", "5"]);
@@ -381,7 +392,7 @@ test("what is settled may be gathered for one message, as Apache 5 does", async 
   assert.deepEqual(await broker.bodies(OP), ["0,1,2,3,4,", "5,6,"]);
 });
 
-test("what is gathered is written when the broker stops", async () => {
+test("batched op messages are written at shutdown", async () => {
   broker.settings = { ...broker.settings, opBatchIntervalMs: 3000, opMessageMaxBytes: 4096 };
   for (let i = 0; i < 3; i++) await end(await sendHalf(`${i}`), COMMIT);
   await broker.transactions.stop();
@@ -389,8 +400,8 @@ test("what is gathered is written when the broker stops", async () => {
   assert.deepEqual(offsets(), { half: 3, op: 1 });
 });
 
-describe("a producer that has not decided", () => {
-  test("is asked with the message and its new place, and decides by its answer", async () => {
+describe("an undecided transaction", () => {
+  test("is checked with its message and new offset, and decided by the response", async () => {
     const asked = producer();
     const sent = await sendHalf("a", { UNIQ_KEY: "K", colour: "red" }, { queueId: "1", flag: "3" });
     await pass(30_000);
@@ -413,14 +424,14 @@ describe("a producer that has not decided", () => {
     assert.equal(propertiesOf(record).PGROUP, "pg");
     assert.equal(propertiesOf(record).colour, "red");
     assert.equal(propertiesOf(record).TRANSACTION_CHECK_TIMES, "1");
-    assert.equal((await end(question, COMMIT, { fromTransactionCheck: "true" })).code, 0);
+    assert.equal((await end(question, COMMIT, { fromTransactionCheck: "true" })).code, ResponseCode.SUCCESS);
     assert.deepEqual(await broker.bodies("T", 1), ["a"]);
     await pass(120_000, 10_000);
     assert.equal(questionsTo(asked).length, 1);
     assert.deepEqual(await broker.bodies("T", 1), ["a"]);
   });
 
-  test("is not asked before the timeout", async () => {
+  test("is not checked before the timeout", async () => {
     const asked = producer();
     await pass(25_000);
     await sendHalf("a");
@@ -430,7 +441,7 @@ describe("a producer that has not decided", () => {
     assert.equal(questionsTo(asked).length, 1);
   });
 
-  test("is asked soon when a long pause between questions is made short", async () => {
+  test("is checked soon after the check interval is shortened", async () => {
     const { settings } = broker;
     broker.settings = { ...settings, transactionCheckIntervalMs: 24 * 3_600_000 };
     await pass(60_000, 10_000);
@@ -441,7 +452,7 @@ describe("a producer that has not decided", () => {
     assert.ok(questionsTo(asked).length > 0);
   });
 
-  test("is asked again at each round, and after the last question it is given up", async () => {
+  test("is checked in each round, and given up after the last check", async () => {
     broker.settings = { ...broker.settings, transactionCheckMax: 3 };
     const asked = producer();
     await sendHalf("a", { UNIQ_KEY: "K" });
@@ -460,7 +471,7 @@ describe("a producer that has not decided", () => {
     assert.deepEqual(offsets().half, broker.store.maxOffset(HALF, 0));
   });
 
-  test("may commit what was given up, once", async () => {
+  test("can be committed once after it was given up", async () => {
     broker.settings = { ...broker.settings, transactionCheckMax: 1 };
     const asked = producer();
     await sendHalf("a");
@@ -468,24 +479,27 @@ describe("a producer that has not decided", () => {
     assert.equal(broker.store.maxOffset(GIVEN_UP, 0), 1);
     const [question] = questionsTo(asked);
     for (let times = 0; times < 2; times++) {
-      assert.equal((await end(question, COMMIT, { fromTransactionCheck: "true" })).code, 0);
+      assert.equal(
+        (await end(question, COMMIT, { fromTransactionCheck: "true" })).code,
+        ResponseCode.SUCCESS,
+      );
     }
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("may decide with the first place after it was asked with another one; it is delivered once", async () => {
+  test("can be committed by its original offset after a check, and is delivered once", async () => {
     const asked = producer();
     const sent = await sendHalf("a");
     await pass(60_000, 10_000);
     assert.equal(questionsTo(asked).length, 2);
-    assert.equal((await end(sent, COMMIT)).code, 0);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
     for (const question of questionsTo(asked)) await end(question, COMMIT, { fromTransactionCheck: "true" });
     await pass(60_000, 10_000);
     assert.equal(questionsTo(asked).length, 2);
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("is asked when its own time is over, while others behind it are asked before", async () => {
+  test("is checked after its immunity time, without delaying later ones", async () => {
     const asked = producer();
     await sendHalf("later", { CHECK_IMMUNITY_TIME_IN_SECONDS: "40" });
     await sendHalf("now");
@@ -495,7 +509,7 @@ describe("a producer that has not decided", () => {
     assert.deepEqual(questionsTo(asked).map(({ record }) => bodyOf(record)).sort(), ["later", "now", "now"]);
   });
 
-  test("is asked when its own time is over, also where the half was stored anew meanwhile", async () => {
+  test("is checked after its immunity time even if it was renewed", async () => {
     const asked = producer();
     const fill = async (count: number) => {
       for (let i = 0; i < count; i++) await broker.send({ topic: "T", body: "x".repeat(20_000) });
@@ -513,7 +527,7 @@ describe("a producer that has not decided", () => {
     assert.equal(questionsTo(asked).length, 1);
   });
 
-  test("is asked after the clock was set back, also about halves of a time to come", async () => {
+  test("is checked despite a future timestamp after the clock is set back", async () => {
     const asked = producer();
     await sendHalf("of a time to come");
     broker.clock.setBack(3_600_000);
@@ -523,14 +537,14 @@ describe("a producer that has not decided", () => {
     assert.deepEqual(bodies, new Set(["of a time to come", "a"]));
   });
 
-  test("shares the questions with the others of its group", async () => {
+  test("is checked with the producers of its group in turn", async () => {
     const both = [producer(), producer()];
     for (let i = 0; i < 10; i++) await sendHalf(`${i}`);
     await pass(30_000);
     assert.deepEqual(both.map((each) => questionsTo(each).length), [5, 5]);
   });
 
-  test("that does not read is left in peace until it does", async () => {
+  test("is not checked until its congested producer reads again", async () => {
     const asked = producer();
     asked.unsentBytes = 2 << 20;
     await sendHalf("a");
@@ -541,7 +555,7 @@ describe("a producer that has not decided", () => {
     assert.equal(questionsTo(asked).length, 1);
   });
 
-  test("that does not read for long keeps neither others from being asked nor those of its own group", async () => {
+  test("of a congested producer blocks neither other groups nor other producers of its group", async () => {
     const stuck = producer("stuck");
     stuck.unsentBytes = 2 << 20;
     const other = producer("other");
@@ -560,12 +574,12 @@ describe("a producer that has not decided", () => {
     assert.equal(questionsTo(stuck).length, 50);
   });
 
-  test("and decides while it is waited for is not asked any more, and its message comes once", async () => {
+  test("that is decided during congestion is not checked, and is delivered once", async () => {
     const asked = producer();
     asked.unsentBytes = 2 << 20;
     const sent = await sendHalf("a");
     await pass(31_000);
-    assert.equal((await end(sent, COMMIT)).code, 0);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
     asked.unsentBytes = 0;
     await pass(60_000);
     assert.deepEqual(questionsTo(asked), []);
@@ -573,7 +587,7 @@ describe("a producer that has not decided", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("that is too long to be stored once more is asked about as it is, and so are others", async () => {
+  test("that is too large to renew is checked in place, and blocks no others", async () => {
     const asked = producer();
     await sendHalf("a", { long: "x" });
     const { length } = (await broker.last(HALF)).properties;
@@ -582,11 +596,11 @@ describe("a producer that has not decided", () => {
     await pass(30_000);
     assert.deepEqual(questionsTo(asked).map(({ record }) => bodyOf(record)), ["a", "a", "b"]);
     const question = questionsTo(asked).find(({ queueOffset }) => queueOffset === "1")!;
-    assert.equal((await end(question, COMMIT, { fromTransactionCheck: "true" })).code, 0);
+    assert.equal((await end(question, COMMIT, { fromTransactionCheck: "true" })).code, ResponseCode.SUCCESS);
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("that can't be stored at all any more is left where it is in the end", async () => {
+  test("that can't be stored again at all is eventually abandoned in place", async () => {
     await sendHalf("long ".repeat(10));
     await sendHalf("b");
     broker.settings = { ...broker.settings, transactionCheckMax: 1, fileReservedHours: 1 };
@@ -601,7 +615,7 @@ describe("a producer that has not decided", () => {
     assert.deepEqual(await broker.bodies(GIVEN_UP), ["b"]);
   });
 
-  test("whose storing fails while another producer is waited for is asked about later", async () => {
+  test("whose renewal fails while another producer is congested is checked later", async () => {
     const asked = producer();
     const slow = producer("slow");
     slow.unsentBytes = 2 << 20;
@@ -616,7 +630,7 @@ describe("a producer that has not decided", () => {
     assert.ok(questionsTo(slow).length > 0);
   });
 
-  test("that left while it was waited for is asked when it is back, whoever else is away", async () => {
+  test("is checked when its congested producer reconnects, even if other groups are offline", async () => {
     const slow = producer("slow");
     slow.unsentBytes = 2 << 20;
     await sendHalf("a", { PGROUP: "away" });
@@ -629,7 +643,7 @@ describe("a producer that has not decided", () => {
     assert.deepEqual([...new Set(questionsTo(back).map(({ record }) => bodyOf(record)))], ["b"]);
   });
 
-  test("is asked again about what is too long to be stored once more, whoever else is away", async () => {
+  test("that is too large to renew is checked again, even if other groups are offline", async () => {
     const asked = producer();
     await sendHalf("a", { long: "x" });
     await end({ queueOffset: "0", physicalOffset: "0" }, ROLLBACK);
@@ -640,7 +654,7 @@ describe("a producer that has not decided", () => {
     assert.deepEqual(questionsTo(asked).map(({ record }) => bodyOf(record)), ["b", "b", "b"]);
   });
 
-  test("is not asked about what the disk does not take, but later", async () => {
+  test("whose renewal the disk rejects is checked later", async () => {
     const asked = producer();
     await sendHalf("a");
     await pass(29_000);
@@ -666,7 +680,7 @@ describe("a group without live producers", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("does not keep others from being asked", async () => {
+  test("does not block checks for other groups", async () => {
     await sendHalf("a");
     const other = producer("other");
     await sendHalf("b", { PGROUP: "other" });
@@ -687,7 +701,7 @@ describe("a group without live producers", () => {
 });
 
 describe("an operator", () => {
-  test("has the producers asked once more about what was given up", async () => {
+  test("can resume checks for a transaction that was given up", async () => {
     broker.settings = { ...broker.settings, transactionCheckMax: 1 };
     const asked = producer();
     await sendHalf("a");
@@ -695,7 +709,10 @@ describe("an operator", () => {
     const { physicalOffset } = await broker.last(GIVEN_UP);
     const msgId = "0A01020300002A9F" + physicalOffset.toString(16).padStart(16, "0");
     const code = RequestCode.RESUME_CHECK_HALF_MESSAGE;
-    assert.equal((await broker.connection.ask(broker.dispatch, { code, fields: { msgId } })).code, 0);
+    assert.equal(
+      (await broker.connection.ask(broker.dispatch, { code, fields: { msgId } })).code,
+      ResponseCode.SUCCESS,
+    );
     await pass(30_000);
     const [, again] = questionsTo(asked);
     assert.equal(propertiesOf(again.record).TRANSACTION_CHECK_TIMES, "1");
@@ -709,13 +726,16 @@ describe("an operator", () => {
     const ofPlain = "0A01020300002A9F" + physicalOffset.toString(16).padStart(16, "0");
     for (const msgId of ["x", "0".repeat(32), ofPlain]) {
       const code = RequestCode.RESUME_CHECK_HALF_MESSAGE;
-      assert.equal((await broker.connection.ask(broker.dispatch, { code, fields: { msgId } })).code, 1);
+      assert.equal(
+        (await broker.connection.ask(broker.dispatch, { code, fields: { msgId } })).code,
+        ResponseCode.SYSTEM_ERROR,
+      );
     }
   });
 });
 
-describe("after the end of the process", () => {
-  test("open transactions are asked about, settled ones are not", async () => {
+describe("after a crash", () => {
+  test("open transactions are checked, settled ones are not", async () => {
     await sendHalf("open");
     await end(await sendHalf("committed"), COMMIT);
     await end(await sendHalf("rolled back"), ROLLBACK);
@@ -730,7 +750,7 @@ describe("after the end of the process", () => {
     assert.equal(questionsTo(asked).length, 1);
   });
 
-  test("what is settled is known soon, whatever else goes on in the background", async () => {
+  test("op messages are replayed promptly despite background work", async () => {
     for (let i = 0; i < 400; i++) await end(await sendHalf("committed"), COMMIT);
     await sendHalf("open");
     await broker.last(OP);
@@ -746,14 +766,14 @@ describe("after the end of the process", () => {
     const sent = await sendHalf("a");
     await broker.last(HALF);
     await restartAfter((files) => files.kill());
-    assert.equal((await end(sent, COMMIT)).code, 0);
+    assert.equal((await end(sent, COMMIT)).code, ResponseCode.SUCCESS);
     const asked = producer();
     await pass(30_000);
     assert.equal(questionsTo(asked).length, 0);
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("what was gathered and is forgotten is asked about again, and loses nothing", async () => {
+  test("transactions of a lost op batch are checked again", async () => {
     broker.settings = { ...broker.settings, opBatchIntervalMs: 3000, opMessageMaxBytes: 4096 };
     await end(await sendHalf("a"), COMMIT);
     await broker.last("T");
@@ -764,7 +784,7 @@ describe("after the end of the process", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("questions are counted on", async () => {
+  test("check counts continue", async () => {
     let asked = producer();
     await sendHalf("a");
     await pass(60_000, 10_000);
@@ -778,7 +798,7 @@ describe("after the end of the process", () => {
     );
   });
 
-  test("after a power cut no commit is forgotten whose half the group's offset has passed", async () => {
+  test("a power cut loses no commit that the saved progress has passed", async () => {
     for (let i = 0; i < 20; i++) {
       await end(await sendHalf(`${i}`), COMMIT);
       await pass(5000, 500);
@@ -796,7 +816,7 @@ describe("after the end of the process", () => {
   });
 });
 
-test("the group's offsets follow what is settled, once it is flushed", async () => {
+test("progress is committed once settled transactions are flushed", async () => {
   const first = await sendHalf("0");
   for (let i = 1; i < 5; i++) await end(await sendHalf(`${i}`), COMMIT);
   await pass(10_000);
@@ -813,11 +833,11 @@ test("under SYNC_FLUSH a commit is settled when it is on the disk", async () => 
   broker.createTopic("T");
   const sent = await sendHalf("a");
   broker.files.fail({ operation: "sync", code: "EIO", path: /commitlog/ });
-  assert.equal((await end(sent, COMMIT)).code, 14);
+  assert.equal((await end(sent, COMMIT)).code, ResponseCode.SERVICE_NOT_AVAILABLE);
   assert.equal(broker.transactions.transactions.firstOpen, 0);
 });
 
-test("under SYNC_FLUSH a commit counts that comes before the flush for which its producer did not wait", async () => {
+test("under SYNC_FLUSH a commit may arrive before its half message is flushed", async () => {
   await broker.close();
   await start({ pairs: ["flushDiskType=SYNC_FLUSH"] });
   broker.createTopic("T");
@@ -825,12 +845,12 @@ test("under SYNC_FLUSH a commit counts that comes before the flush for which its
   const sent = await sendHalf("a", { WAIT: "false" });
   const committed = end(sent, COMMIT);
   hold.release();
-  assert.deepEqual(await committed, { code: 0 });
+  assert.deepEqual(await committed, { code: ResponseCode.SUCCESS });
   assert.deepEqual(await broker.bodies("T"), ["a"]);
   assert.equal(broker.transactions.transactions.openCount, 0);
 });
 
-test("under SYNC_FLUSH a commit counts also where the flush of half and message takes longer than it is waited for", async () => {
+test("under SYNC_FLUSH a commit applies even if the flush times out", async () => {
   await broker.close();
   await start({ pairs: ["flushDiskType=SYNC_FLUSH"] });
   broker.createTopic("T");
@@ -839,7 +859,7 @@ test("under SYNC_FLUSH a commit counts also where the flush of half and message 
   const sent = await sendHalf("a", { WAIT: "false" });
   const committed = end(sent, COMMIT);
   await pass(10_000);
-  assert.deepEqual(await committed, { code: 0 });
+  assert.deepEqual(await committed, { code: ResponseCode.SUCCESS });
   hold.release();
   await pass(60_000);
   assert.deepEqual(questionsTo(asked), []);
@@ -860,9 +880,9 @@ test("thousands of halves without producers are read once", async () => {
   assert.equal(reads, 0);
 });
 
-describe("a sector that can't be read any more", () => {
+describe("a bad sector", () => {
   for (const bad of [badRecord, badEntry]) {
-    test(`of a half keeps nobody from being asked about others, and is told in the end (${bad.name})`, async () => {
+    test(`of a half message blocks no other checks, and is eventually reported (${bad.name})`, async () => {
       for (const body of ["a", "b", "c"]) await sendHalf(body);
       await broker.close();
       await start({ files: broker.files, clock: broker.clock });
@@ -891,7 +911,7 @@ describe("a sector that can't be read any more", () => {
     assert.equal(questionsTo(connection).length > 0, true);
   });
 
-  test("of an op message brings one question more, and keeps back no others", async () => {
+  test("of an op message causes one extra check and loses no others", async () => {
     const sent = await sendHalf("a");
     await sendHalf("b");
     await broker.transactions.stop();
@@ -909,7 +929,7 @@ describe("a sector that can't be read any more", () => {
   });
 });
 
-test("a thousand open halves whose log files are deleted are left out at once, and told in one line", async () => {
+test("a thousand half messages of deleted log files are skipped together, with one log line", async () => {
   broker.settings = { ...broker.settings, fileReservedHours: 1000 };
   for (let i = 0; i < 1000; i++) await sendHalf(`${i} ${"x".repeat(2000)}`);
   await broker.store.flush();

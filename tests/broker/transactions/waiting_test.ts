@@ -9,7 +9,7 @@ const place = (firstOpen: number, maxOffset: number, openCount: number) => ({
   maxPhysicalOffset: 0,
 });
 
-test("what waits is stored anew when far more than it lies behind, so that each is not for long", () => {
+test("waiting messages are renewed when far more settled ones follow them", () => {
   assert.equal(isWide(place(0, 1_000_000, 1)), false);
   assert.equal(isWide(place(0, 1_000_010, 1)), true);
   assert.equal(isWide(place(0, 5_000_000, 5_000_000)), false, "all of them wait");
@@ -17,7 +17,7 @@ test("what waits is stored anew when far more than it lies behind, so that each 
   assert.equal(isWide(place(0, 21_000_001, 5_000_000)), true);
 });
 
-test("what waits is stored anew before its log file has to go", () => {
+test("waiting messages are renewed before their log file expires", () => {
   const log = { ...place(0, 0, 0), minPhysicalOffset: 8000, maxPhysicalOffset: 16_000 };
   assert.equal(isNearStart(log, 8999), true);
   assert.equal(isNearStart(log, 9000), false);

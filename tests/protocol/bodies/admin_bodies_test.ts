@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What we answer administrators, byte for byte as an Apache broker 5.4.0 did (tests/golden/admin). */
+/** Admin responses match those of Apache 5.4.0 byte for byte (tests/golden/admin). */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -136,20 +136,20 @@ test("a master with slaves counts those that are in sync", () => {
   assert.match(body, /"inSyncSlaveNums":1,/);
 });
 
-test("positions after a reset, as an object with objects as keys", () => {
+test("offsets after a reset, as an object with objects as keys", () => {
   const { text, parsed } = golden("reset_offset");
   const offsets = queueKeyedEntries(parsed.offsetTable) as Parsed;
   assertBody(encodeResetOffset(offsets), text);
 });
 
-test("positions after a reset, as the list that clients in C++ read", () => {
+test("offsets after a reset, as the list that clients in C++ read", () => {
   assertBody(
     encodeResetOffsetForCpp([[{ brokerName: "b", queueId: 1, topic: "T" }, 7]]),
     '{"offsetTable":[{"brokerName":"b","queueId":1,"topic":"T","offset":7}]}',
   );
 });
 
-test("positions that clients tell, by client", () => {
+test("consumer offsets reported by each client", () => {
   const { text, parsed } = golden("consumer_status");
   const byClientId = new Map(
     Object.entries(parsed.consumerTable).map((

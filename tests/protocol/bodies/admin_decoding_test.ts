@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What an Apache broker 5.4.0 answered administrators (tests/golden/admin), read and written again. */
+/** Round-trips admin responses of Apache 5.4.0 (tests/golden/admin). */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -38,7 +38,7 @@ function assertSame(written: Uint8Array, body: Uint8Array): void {
 
 const bytes = (text: string) => new TextEncoder().encode(text);
 
-test("bodies that tell of queues and groups are read as they were written", () => {
+test("queue and group bodies round-trip", () => {
   const of = golden;
   assertSame(encodeTopicStats(decodeTopicStats(of("topic_stats"))), of("topic_stats"));
   const joined = (pieces: Iterable<string>) => bytes([...pieces].join(""));
@@ -63,7 +63,7 @@ test("a consumer group's clients and subscriptions are read", () => {
   assert.ok([...group.subscriptions].every(([topic, data]) => data.topic === topic));
 });
 
-test("a master tells of its slaves, a slave of its master", () => {
+test("a master reports its slaves, and a slave its master", () => {
   assert.deepEqual(decodeHaRuntimeInfo(golden("ha_status")), {
     isMaster: true,
     maxOffset: JSON.parse(new TextDecoder().decode(golden("ha_status"))).masterCommitLogMaxOffset,
@@ -90,7 +90,7 @@ test("a master tells of its slaves, a slave of its master", () => {
   assert.deepEqual(decodeHaRuntimeInfo(encodeSlaveRuntimeInfo(following)), { isMaster: false, following });
 });
 
-test("what is absent is empty or 0, as brokers of 4.9 leave things out", () => {
+test("members that 4.9 brokers omit default to empty or 0", () => {
   assert.deepEqual(decodeTopicStats(bytes('{"offsetTable":{}}')), { offsetTable: [], topicPutTps: 0 });
   const old =
     '{"offsetTable":{{"brokerName":"b","queueId":0,"topic":"T"}:{"brokerOffset":9,"consumerOffset":4}}}';

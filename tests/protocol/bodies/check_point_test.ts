@@ -25,7 +25,7 @@ const checkPoint: CheckPoint = {
 const bytes = (text: string) => new TextEncoder().encode(text);
 const text = (body: Uint8Array) => new TextDecoder().decode(body);
 
-test("a check point is the text that Apache 5.4.0 writes", () => {
+test("a checkpoint is the text that Apache 5.4.0 writes", () => {
   assert.equal(
     text(encodeCheckPoint(checkPoint)),
     '{"bm":0,"bn":"broker-a","c":"G","d":[0,1,5],"it":60000,"n":3,"pt":1700000000000,"q":2,' +
@@ -34,18 +34,18 @@ test("a check point is the text that Apache 5.4.0 writes", () => {
   assert.deepEqual(decodeCheckPoint(encodeCheckPoint(checkPoint)), checkPoint);
 });
 
-test("a check point that was stored anew counts it", () => {
+test("a checkpoint keeps its retry count", () => {
   const again = { ...checkPoint, rePutTimes: 2 };
   assert.match(text(encodeCheckPoint(again)), /"rp":"2"/);
   assert.deepEqual(decodeCheckPoint(encodeCheckPoint(again)), again);
 });
 
-test("a check point without distances has its messages one after the other", () => {
+test("a checkpoint without distances has consecutive offsets", () => {
   const body = bytes('{"c":"G","n":3,"q":0,"so":7,"t":"T","pt":1,"it":2,"bn":"b"}');
   assert.deepEqual(decodeCheckPoint(body).offsets, [7, 8, 9]);
 });
 
-test("a check point with long names is read", () => {
+test("a checkpoint with long names is read", () => {
   const long = '{"bitMap":1,"brokerName":"b","cId":"G","invisibleTime":8,"num":2,"popTime":7,"queueId":1,' +
     '"queueOffsetDiff":[0,2],"reviveOffset":0,"reviveTime":15,"startOffset":9,"topic":"T"}';
   assert.deepEqual(decodeCheckPoint(bytes(long)), {
@@ -69,14 +69,14 @@ test("acknowledgements with long names are read", () => {
   assert.deepEqual(decodeBatchAck(bytes(`{"ackOffsetList":[5,6],${long}`)), { ...names, offsets: [5, 6] });
 });
 
-test("what names no topic or group, or too many messages, is refused", () => {
+test("a missing topic or group, or too many messages, is rejected", () => {
   for (const body of ["{}", '{"t":"T"}', '{"c":"G"}', '{"t":"T","c":"G","n":33}', "x", ""]) {
     assert.throws(() => decodeCheckPoint(bytes(body)), MalformedError, body);
   }
   assert.throws(() => decodeAck(bytes("{}")), MalformedError);
 });
 
-test("a check point and its acknowledgements have the same key, another pop of the messages has not", () => {
+test("a checkpoint and its acknowledgements have the same key, another pop of the messages has not", () => {
   assert.equal(checkPointKey(checkPoint), checkPointKey(decodeAck(encodeAck(batch, 105))));
   assert.notEqual(checkPointKey(checkPoint), checkPointKey({ ...batch, popTimeMs: 1 }));
 });

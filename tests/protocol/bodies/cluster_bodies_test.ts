@@ -34,7 +34,7 @@ test("cluster information is the same after encoding and decoding", () => {
   assert.deepEqual(decodeClusterInfo(encodeClusterInfo(info)), info);
 });
 
-test("decodeClusterInfo() reads ids as Java writes them, and leaves out what is no address", () => {
+test("decodeClusterInfo() reads ids as Java writes them, and omits an invalid address", () => {
   const info = decodeClusterInfo(
     bytes('{"brokerAddrTable":{"a":{"brokerAddrs":{0:"h:1",x:"h:2",3:null}},"b":null}}'),
   );

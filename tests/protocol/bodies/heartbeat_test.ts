@@ -40,7 +40,7 @@ const FULL: Heartbeat = {
 };
 
 describe("decodeHeartbeat()", () => {
-  test("gives back what encodeHeartbeat() was given", () => {
+  test("round-trips with encodeHeartbeat()", () => {
     assert.deepEqual(decodeHeartbeat(encodeHeartbeat(FULL), NOW), FULL);
   });
 
@@ -145,7 +145,7 @@ describe("decodeHeartbeat()", () => {
     assert.deepEqual(decode(`{"producerDataSet":null,"consumerDataSet":null}`).producerGroups, []);
   });
 
-  test("refuses what can't be registered", () => {
+  test("rejects what can't be registered", () => {
     assert.throws(() => decodeHeartbeat(null, NOW), MalformedError);
     assert.throws(() => decode("[]"), MalformedError);
     assert.throws(() => decode("{{{"), MalformedError);
@@ -156,7 +156,7 @@ describe("decodeHeartbeat()", () => {
 });
 
 describe("decodeCheckClientRequest()", () => {
-  test("gives back what encodeCheckClientRequest() was given", () => {
+  test("round-trips with encodeCheckClientRequest()", () => {
     const request = { clientId: "c", group: "g", subscription: FULL.consumers[0].subscriptionDataSet[0] };
     assert.deepEqual(decodeCheckClientRequest(encodeCheckClientRequest(request), NOW), request);
   });

@@ -13,17 +13,17 @@ const bytes = (text: string) => new TextEncoder().encode(text);
 const QUEUES = [{ brokerName: "b", queueId: 3, topic: "t" }];
 
 describe("decodeLockBatch()", () => {
-  test("gives back what encodeLockBatch() was given", () => {
+  test("round-trips with encodeLockBatch()", () => {
     const batch = { consumerGroup: "g", clientId: "c", onlyThisBroker: true, queues: QUEUES };
     assert.deepEqual(decodeLockBatch(encodeLockBatch(batch)), batch);
   });
 
-  test("takes a request for nothing, even without names", () => {
+  test("accepts an empty request without names", () => {
     assert.deepEqual(decodeLockBatch(bytes("{}")).queues, []);
     assert.deepEqual(decodeLockBatch(bytes(`{"consumerGroup":"g","clientId":"c","mqSet":null}`)).queues, []);
   });
 
-  test("refuses queues for nobody, and what is no object", () => {
+  test("rejects queues without a group or client, and non-objects", () => {
     assert.throws(() => decodeLockBatch(bytes(`{"clientId":"c","mqSet":[{"topic":"t"}]}`)), MalformedError);
     assert.throws(
       () => decodeLockBatch(bytes(`{"consumerGroup":"g","mqSet":[{"topic":"t"}]}`)),

@@ -19,11 +19,11 @@ const entry = {
   },
 };
 
-test("what Apache wrote of pops in order is read", () => {
+test("reads Apache's file", () => {
   assert.deepEqual(orderTableFromJson(parseJsonObject(TEXT)), [entry]);
 });
 
-test("what we write says the same, with quoted keys", () => {
+test("writes the same content with quoted keys", () => {
   const written = stringifyJson(orderTableToJson([entry]));
   assert.equal(written, TEXT.replace(/([{,])([0-9]+):/g, '$1"$2":'));
 });
@@ -36,7 +36,7 @@ test("all 32 bits of acknowledgements are a positive number", () => {
   assert.equal(orderTableFromJson(parseJsonObject(written))[0].info.acked, -1);
 });
 
-test("a table with keys or offsets that can't be is refused", () => {
+test("invalid keys and offsets are rejected", () => {
   for (const text of ['{"table":{"T":{}}}', '{"table":{"T@g":{"0":{"o":["x"]}}}}']) {
     assert.throws(() => orderTableFromJson(parseJsonObject(text)), MalformedError, text);
   }

@@ -155,7 +155,7 @@ test("a compressed body of which the header says otherwise is read all the same"
   assert.equal(decoded.dataVersion!.counter, 1);
 });
 
-test("broken compressed bodies are refused", () => {
+test("broken compressed bodies are rejected", () => {
   const refused = (body: Uint8Array, version = 493) =>
     assert.throws(() => decodeRegisterBroker(body, true, version), MalformedError);
   refused(bytes("no zlib"));
@@ -169,7 +169,7 @@ test("broken compressed bodies are refused", () => {
   refused(compressed("{", 0, "[]", 0));
 });
 
-test("a body that would fill the memory is refused", () => {
+test("a body that would fill the memory is rejected", () => {
   const bomb = deflateSync(Buffer.alloc(65 * 1024 * 1024));
   assert.throws(() => decodeRegisterBroker(bomb, true, 493), MalformedError);
 });

@@ -81,7 +81,7 @@ describe("decodeGroupTable()", () => {
     }
   });
 
-  test("refuses tables that are none", () => {
+  test("rejects invalid tables", () => {
     assert.throws(() => decodeGroupTable(bytes(`{"subscriptionGroupTable":[]}`)), MalformedError);
     assert.throws(() => decodeGroupTable(bytes(`{"forbiddenTable":7}`)), MalformedError);
   });
@@ -93,7 +93,7 @@ describe("decodeGroupConfigList()", () => {
     assert.deepEqual(list, [groupConfig("a"), groupConfig("b")]);
   });
 
-  test("refuses a body without list", () => {
+  test("rejects a body without list", () => {
     assert.throws(() => decodeGroupConfigList(bytes("{}")), MalformedError);
   });
 });

@@ -66,13 +66,13 @@ test("decodeTopicRoute() reads unquoted ids, and the flag as releases before 4.9
   assert.equal(route.orderTopicConf, undefined);
 });
 
-test("decodeTopicRoute() takes absent and null members for empty, and leaves out what is no object", () => {
+test("decodeTopicRoute() takes absent and null members for empty, and omits an invalid object", () => {
   const route = decodeTopicRoute(bytes('{"queueDatas":[null,3],"brokerDatas":null}'));
   assert.deepEqual([route.queueDatas, route.brokerDatas, route.filterServerTable], [[], [], new Map()]);
   assert.equal(route.topicQueueMappingByBroker, undefined);
 });
 
-test("decodeTopicRoute() refuses what is no JSON object", () => {
+test("decodeTopicRoute() rejects an invalid JSON object", () => {
   assert.throws(() => decodeTopicRoute(null), MalformedError);
   assert.throws(() => decodeTopicRoute(bytes("[]")), MalformedError);
   assert.throws(() => decodeTopicRoute(bytes("{")), MalformedError);

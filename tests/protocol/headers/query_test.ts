@@ -33,7 +33,7 @@ describe("headers of queries", () => {
     );
   });
 
-  test("its answer", () => {
+  test("its response", () => {
     assert.deepEqual(
       queryMessageResponse.encode({ indexLastUpdateTimestamp: 3, indexLastUpdatePhyoffset: 4 }),
       {

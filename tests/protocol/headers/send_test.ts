@@ -65,7 +65,7 @@ describe("headers of sends", () => {
     assert.deepEqual(encodeSendV2(MEANING), V2);
   });
 
-  test("what Java leaves out has a default", () => {
+  test("what Java omits has a default", () => {
     const long = {
       bornTimestamp: "1",
       defaultTopic: "TBW102",
@@ -89,13 +89,13 @@ describe("headers of sends", () => {
     }
   });
 
-  test("encodeSendV2() leaves out the maximum of tries where there is none", () => {
+  test("encodeSendV2() omits the maximum of tries where there is none", () => {
     const fields = encodeSendV2({ ...MEANING, maxReconsumeTimes: undefined });
     assert.equal("l" in fields, false);
     assert.equal(decodeSendV2(fields).maxReconsumeTimes, undefined);
   });
 
-  test("no fields at all are refused", () => {
+  test("no fields at all are rejected", () => {
     for (const fields of [null, {}]) {
       assert.throws(() => decodeSendV1(fields), MalformedError);
       assert.throws(() => decodeSendV2(fields), MalformedError);
@@ -123,7 +123,7 @@ describe("headers of sends", () => {
     }));
   });
 
-  test("the answer has the names that Java reads", () => {
+  test("the response has the names that Java reads", () => {
     const answer = { msgId: "0A", queueId: 1, queueOffset: 5, transactionId: "K", recallHandle: "aGk=" };
     const fields = { msgId: "0A", queueId: "1", queueOffset: "5", transactionId: "K", recallHandle: "aGk=" };
     assert.deepEqual(sendResponse.encode(answer), fields);

@@ -18,7 +18,7 @@ describe("message ids", () => {
     assert.equal(offsetMessageId(v6, 1), "20010DB800000000000000000000000500002A9F0000000000000001");
   });
 
-  test("parseOffsetMessageId() reads it back, and refuses what is none", () => {
+  test("parseOffsetMessageId() reads it back, and rejects invalid ids", () => {
     const parsed = parseOffsetMessageId(offsetMessageId(LOCAL, 6_000_000_000))!;
     assert.deepEqual([...parsed.ip, parsed.port, parsed.physicalOffset], [
       127,

@@ -13,14 +13,14 @@ import { PropertyScan } from "../../../src/protocol/message/property_scan.ts";
 
 const scan = new PropertyScan(100);
 
-/** What was found, read from a plain string and from the same in JSON; undefined where it was left. */
+/** The scan result for a plain string and its JSON form; undefined if the scan declined. */
 function read(text: string) {
   const inside = Buffer.from(text);
   const isPlain = (bytes: Buffer) => scan.readPlain(bytes, 2, bytes.length - 2);
   const plain = readFrom(inside, isPlain, 2, 2 + inside.length);
   const json = Buffer.from(JSON.stringify(text).slice(1, -1));
   const fromJson = readFrom(json, (bytes) => scan.readJson(bytes, 2, bytes.length - 2));
-  // Only what is copied gets the end that it may lack.
+  // Only the copy gets a missing terminator added.
   const hasEnd = text === "" || text.endsWith("\u0002");
   assert.deepEqual(fromJson, plain && { ...plain, stored: hasEnd ? text : `${text}\u0002` });
   assert.equal(plain?.stored ?? text, text);
@@ -49,7 +49,7 @@ function readFrom(inside: Buffer, read: (bytes: Buffer) => boolean, start?: numb
 }
 
 describe("plain properties", () => {
-  test("are copied, and the places of those that count are told", () => {
+  test("are copied, and the recognized ones located", () => {
     const text = encodeProperties([
       ["UNIQ_KEY", "0A0B"],
       ["colour", "red"],
@@ -68,12 +68,12 @@ describe("plain properties", () => {
     });
   });
 
-  test("may be none", () => {
+  test("may be empty", () => {
     const nothing = { uniqueKey: "", keys: "", tags: "", mayWait: true, hasShardingKey: false };
     assert.deepEqual(read(""), { stored: "", ...nothing });
   });
 
-  test("get the end that the last one may lack", () => {
+  test("get a missing final terminator", () => {
     assert.equal(read("a\u0001b")?.stored, "a\u0001b\u0002");
   });
 
@@ -87,7 +87,7 @@ describe("plain properties", () => {
     );
   });
 
-  test("an escaped key is known by its value, but not by where it came from", () => {
+  test("an escaped key has a value but no source offset", () => {
     for (const key of [0, 3, 0x22, 0x5c].map((byte) => String.fromCharCode(byte))) {
       read(`UNIQ_KEY\u0001${key}\u0002`);
     }
@@ -97,14 +97,14 @@ describe("plain properties", () => {
     assert.equal(scan.uniqueKeySource, -1);
   });
 
-  test("more may be added behind", () => {
+  test("can be appended to", () => {
     assert.ok(read("a\u0001b\u0002"));
     scan.append(Buffer.from("c\u0001d\u0002"));
     assert.equal(scan.bytes.toString("latin1", 0, scan.length), "a\u0001b\u0002c\u0001d\u0002");
   });
 });
 
-describe("leaves to others", () => {
+describe("the scan declines", () => {
   const plain: readonly string[] = [
     Property.UNIQ_KEY,
     Property.KEYS,
@@ -113,7 +113,7 @@ describe("leaves to others", () => {
     Property.SHARDING_KEY,
   ];
   for (const name of Object.values(Property).filter((name) => !plain.includes(name))) {
-    test(`what has ${name}`, () => {
+    test(`properties with ${name}`, () => {
       assert.equal(read(`a\u0001b\u0002${name}\u00011\u0002`), undefined);
     });
   }
@@ -145,7 +145,7 @@ describe("leaves to others", () => {
   }
 });
 
-test("a string like one before it is read as if it were the first", () => {
+test("a cached layout gives the same result as a scan", () => {
   const name = fc.constantFrom("UNIQ_KEY", "KEYS", "TAGS", "WAIT", "__SHARDINGKEY", "x", "yy");
   const value = fc.constantFrom("true", "fals", "a", "b", "c d", "0A0B0C");
   const byte = fc.oneof(
@@ -180,7 +180,7 @@ test("a string like one before it is read as if it were the first", () => {
   assert.ok(taken > 50, `only ${taken} were taken`);
 });
 
-test("what is taken means the same as to those who parse it", () => {
+test("accepted properties agree with parseProperties()", () => {
   const name = fc.oneof(fc.constantFrom("UNIQ_KEY", "KEYS", "TAGS", "WAIT", "DELAY", "x"), fc.string());
   const value = fc.oneof(fc.constantFrom("true", "false", ""), fc.string({ unit: "binary-ascii" }));
   let taken = 0;

@@ -118,7 +118,7 @@ describe("record", () => {
     assert.equal((decodeRecord(bytes) as MessageRecord).topic, topic);
   });
 
-  test("frameRecord() names the defect of what is no record", () => {
+  test("frameRecord() names the defect of an invalid record", () => {
     const changed = (change: (bytes: Buffer) => void) => {
       const bytes = Buffer.from(FROM_JAVA);
       change(bytes);

@@ -25,7 +25,7 @@ const QUERY = {
   fields: { ...POSITION, setZeroIfNotFound: "false" },
 };
 
-/** A broker with a message in T, which g has consumed; its file of positions says so. */
+/** A broker with one message in T, consumed by g, and the consumer offset saved. */
 async function started() {
   const clock = new ManualClock();
   const files = new MemoryFiles();
@@ -61,7 +61,7 @@ for (
     ["group", RequestCode.DELETE_SUBSCRIPTIONGROUP, { groupName: "g", cleanOffset: "true" }],
   ] as const
 ) {
-  test(`a ${what} that is deleted and made anew begins without positions, though the broker dies`, async () => {
+  test(`a recreated ${what} has no consumer offsets, even after a crash`, async () => {
     const { ask, makeAndSend, restartAfterKill } = await started();
     await ask(code, fields);
     await makeAndSend();
@@ -72,7 +72,7 @@ for (
   });
 }
 
-test("a group that is away while its topic gets more queues begins with the first message there", async () => {
+test("a group that is offline while queues are added starts at their first message", async () => {
   const { broker, ask } = await started();
   await ask(CREATE.code, { ...CREATE.fields, readQueueNums: "3", writeQueueNums: "3" });
   await broker.ask(sendRequest({ topic: "T", header: { queueId: "2" } }));
@@ -86,7 +86,7 @@ test("a group that is away while its topic gets more queues begins with the firs
   await broker.stop();
 });
 
-test("who waits to pop from a topic that is deleted is told so, and its group has no position there", async () => {
+test("deleting a topic fails waiting pops and leaves no consumer offset", async () => {
   const { broker, ask, files } = await started();
   const fields = {
     ...{ consumerGroup: "g", topic: "T", queueId: "-1", maxMsgNums: "1", invisibleTime: "60000" },
@@ -99,7 +99,7 @@ test("who waits to pop from a topic that is deleted is told so, and its group ha
   assert.doesNotMatch(new TextDecoder().decode(files.read(TABLE)), /T@g/);
 });
 
-test("what was popped of a topic that is deleted and made anew has none of its new messages come again", async () => {
+test("old pops don't revive the messages of a recreated topic", async () => {
   const { broker, clock, ask, makeAndSend } = await started();
   const pop = async () => {
     const fields = {
@@ -154,7 +154,7 @@ async function pulling(
 
 for (const isHeld of [false, true]) {
   const who = isHeld ? "who waits for messages" : "who is busy with messages";
-  test(`${who} of a topic that is deleted and made anew begins with its first one`, async () => {
+  test(`${who} of a recreated topic starts at its first message`, async () => {
     const { broker, ask, makeAndSend } = await started();
     const pull = await pulling(broker);
     const held = isHeld ? pull("1") : undefined;
@@ -163,7 +163,7 @@ for (const isHeld of [false, true]) {
     if (held !== undefined) assert.deepEqual(await held, moved);
     await makeAndSend();
     await makeAndSend();
-    // as it does every five seconds, until it has been told, and some seconds more
+    // The client does this every five seconds, until a few seconds after it is notified.
     await ask(RequestCode.UPDATE_CONSUMER_OFFSET, { ...POSITION, commitOffset: "1" });
     assert.equal((await broker.ask(QUERY))?.fields?.offset, "0");
     if (held === undefined) assert.deepEqual(await pull("1"), moved);
@@ -178,7 +178,7 @@ for (const isHeld of [false, true]) {
   });
 }
 
-test("each client of a broadcasting group begins with the first message of a topic that is made anew", async () => {
+test("each broadcast client starts at the first message of a recreated topic", async () => {
   const { broker, ask, makeAndSend } = await started();
   const clients = [await pulling(broker, "BROADCASTING"), await pulling(broker, "BROADCASTING")];
   await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
@@ -209,7 +209,7 @@ for (const who of ["another client", "itself, which had it before,"]) {
   });
 }
 
-test("each client of a broadcasting group goes where an administrator moves it", async () => {
+test("an offset reset moves every broadcast client", async () => {
   const { broker, ask, makeAndSend } = await started();
   await makeAndSend();
   const clients = [await pulling(broker, "BROADCASTING"), await pulling(broker, "BROADCASTING")];
@@ -221,7 +221,7 @@ test("each client of a broadcasting group goes where an administrator moves it",
   await broker.stop();
 });
 
-test("a broadcasting client that connects anew after its topic was deleted begins with the first message, too", async () => {
+test("a broadcast client that reconnects after its topic was deleted starts at the first message", async () => {
   const { broker, ask, makeAndSend } = await started();
   const connection = new MemoryConnection();
   await pulling(broker, "BROADCASTING", connection);
@@ -234,7 +234,7 @@ test("a broadcasting client that connects anew after its topic was deleted begin
   await broker.stop();
 });
 
-test("what broadcasting clients are to be told is not sent to slaves for each of them", async () => {
+test("broadcast resets are not replicated per client", async () => {
   const { broker, ask } = await started();
   for (let count = 0; count < 3; count++) await pulling(broker, "BROADCASTING");
   await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
@@ -243,7 +243,7 @@ test("what broadcasting clients are to be told is not sent to slaves for each of
   await broker.stop();
 });
 
-test("positions of a deleted topic don't outlive its messages where the broker dies while it deletes them", async () => {
+test("consumer offsets don't outlive a topic's messages after a crash during deletion", async () => {
   const { files, ask, restartAfterKill } = await started();
   const positions = files.read(TABLE).slice();
   await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
@@ -255,7 +255,7 @@ test("positions of a deleted topic don't outlive its messages where the broker d
   await again.stop();
 });
 
-test("a topic whose table was lost, and which is cleaned away and made anew, begins without positions", async () => {
+test("a topic that was lost from the table, cleaned up and recreated has no consumer offsets", async () => {
   const { files, restartAfterKill } = await started();
   const left = files.kill();
   for (const name of ["topics.json", "topics.json.bak"]) left.remove(`${STORE}/config/${name}`);
@@ -270,7 +270,7 @@ test("a topic whose table was lost, and which is cleaned away and made anew, beg
   await again.stop();
 });
 
-test("a group that was moved back stays there, though the broker dies", async () => {
+test("a backward offset reset survives a crash", async () => {
   const { ask, restartAfterKill } = await started();
   const place = { topic: "T", group: "g", queueId: "0", offset: "0", isForce: "true" };
   await ask(RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, place);
@@ -279,7 +279,7 @@ test("a group that was moved back stays there, though the broker dies", async ()
   await again.stop();
 });
 
-test("a group that is made anew begins behind what came again for the former one", async () => {
+test("a recreated group skips the old group's retries", async () => {
   const { broker, ask, restartAfterKill } = await started();
   const topic = "%RETRY%g_T";
   await ask(CREATE.code, { ...CREATE.fields, topic });
