@@ -451,7 +451,7 @@ test("verify reads the tables as brokers do", async () => {
   });
   assert.deepEqual(backedUp, {
     wrongCount: 1,
-    kinds: ["CONFIG_FROM_BACKUP topics.json: topicConfigTable is no JSON object"],
+    kinds: ["CONFIG_FROM_BACKUP topics.json: topicConfigTable is not a JSON object"],
   });
   const onlyBackup = await told((config) => {
     cpSync(join(config, "topics.json"), join(config, "topics.json.bak"));
