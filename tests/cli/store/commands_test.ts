@@ -470,7 +470,7 @@ test("verify reads the tables as brokers do", async () => {
   const noOffset = await told(write("consumerOffset.json", '{"offsetTable":{"TopicA@GroupA":{0:"x"}}}'));
   assert.match(
     noOffset.kinds[0],
-    /^CONFIG_UNREADABLE consumerOffset\.json: an offset of TopicA@GroupA is no number; /,
+    /^CONFIG_UNREADABLE consumerOffset\.json: an offset of TopicA@GroupA is not a number; /,
   );
   const delayed = await told(write("delayOffset.json", '{"offsetTable":{2:6}}'));
   assert.deepEqual(delayed.kinds, [
