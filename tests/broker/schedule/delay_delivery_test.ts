@@ -390,7 +390,7 @@ describe("when delivery fails", () => {
       const lines = await logged(() => pass(4000));
       assert.deepEqual(await broker.bodies("T"), ["a", "c"]);
       assert.equal(lines.length, 1);
-      assert.match(lines[0], /delayed message 1 of level 1 .*CommitLog.* left out/);
+      assert.match(lines[0], /delayed message 1 of level 1 .*CommitLog.* skipping it/);
       await pass(5000);
       assert.equal(offsetOf(1), 3);
       const noted = JSON.parse(new TextDecoder().decode(broker.files.read("/store/rmq/unreadable.json")));

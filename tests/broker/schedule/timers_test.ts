@@ -906,7 +906,7 @@ describe("an acting master", () => {
     const tables = { clock: broker.clock, timers: slave.copy, log: { writtenOffset: 500, flush } };
     const steps = copySteps(tables as unknown as CopiedTables);
     const master = { timerCheckpoint: () => checkpointAt(5000), log: () => ({ maxOffset: 500 }) };
-    await steps.find(({ what }) => what === "progress of timed messages")!.copy(
+    await steps.find(({ what }) => what === "timer checkpoint")!.copy(
       master as unknown as MasterApi,
     );
     await pass(2000);

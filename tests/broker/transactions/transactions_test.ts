@@ -892,7 +892,7 @@ describe("a bad sector", () => {
       const asked = questionsTo(connection).map(({ record }) => bodyOf(record));
       assert.deepEqual([...new Set(asked)], ["a", "c"]);
       const lines = await logged(() => pass(700_000));
-      const end = lines.filter((line) => line.includes("left out"));
+      const end = lines.filter((line) => line.includes("skipping it"));
       assert.equal(end.length, 1, lines.join("\n"));
       assert.match(end[0], /half message 1 of a transaction can't be read/);
     });
