@@ -41,7 +41,7 @@ const ORDER: Record<string, readonly string[]> = {
   ],
   broker: [
     "broker.ts",
-    "handler_table.ts failover",
+    "handler_table.ts servers.ts failover",
     "operations.ts admin_effects.ts",
     "parts.ts",
     "ha metrics",
@@ -51,7 +51,8 @@ const ORDER: Record<string, readonly string[]> = {
     "clients offsets",
     "groups schedule admin",
     "topics registration filter stats",
-    "files durability unsupported_requests.ts call.ts ground.ts",
+    "files durability unsupported_requests.ts call.ts",
+    "ground.ts",
   ],
   cli: ["run.ts", "admin server", "process store", "command"],
 };

@@ -3,7 +3,7 @@
 import { normalTopicOf } from "../protocol/message/retry_topic.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import type { Response } from "../remoting/command.ts";
-import { type Handler, LATER } from "../remoting/request.ts";
+import type { ReturningHandler } from "../remoting/request.ts";
 import { NO_OFFSET } from "./offsets/offset_table.ts";
 import type { BrokerParts } from "./parts.ts";
 
@@ -63,7 +63,7 @@ export function removeOffsets({ offsets, pop, topics, store }: BrokerParts, grou
 /** Delays the response to some requests until their change is published or durable. */
 export function answeredWhenKept(
   { published, offsets, resets, deletedTopics }: BrokerParts,
-  handlers: [number, Handler][],
+  handlers: [number, ReturningHandler][],
 ): typeof handlers {
   const saveOffsets = async () => {
     resets.flush();
@@ -86,7 +86,6 @@ export function answeredWhenKept(
     if (keep === undefined) return [code, handler];
     return [code, (request) => {
       const outcome = handler(request);
-      if (outcome === LATER) return LATER;
       const respond = (response: Response) => keep().then(() => response);
       return outcome instanceof Promise ? outcome.then(respond) : respond(outcome);
     }];

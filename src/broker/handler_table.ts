@@ -36,8 +36,6 @@ import { adminTopicHandlers } from "./topics/admin_topic.ts";
 import { endTransactionHandlers } from "./transactions/end_transaction.ts";
 import { unsupportedRequestHandlers } from "./unsupported_requests.ts";
 
-export { type BrokerParts, runtimeInfoOf };
-
 export function brokerDispatch(parts: BrokerParts, operations = openOperations(parts)): Dispatch {
   const { brokerRole, clusterName } = parts.settings();
   const handlers = new Map<number, Handler>([

@@ -34,7 +34,7 @@ export interface Operations extends PopOperations {
   heartbeat(client: ClientIdentity, heartbeat: Heartbeat): boolean;
   /** The table of consumer offsets. It does not check that the group and the queue exist. */
   readonly offsets: Pick<ConsumerOffsets, "query" | "commit">;
-  /** The topic's route as the name servers know it. */
+  /** The topic's route as the name servers know it. Rejects if none responds. */
   route(topic: string): Promise<TopicRouteData | undefined>;
 }
 
@@ -69,7 +69,7 @@ export function openOperations(parts: BrokerParts): Operations {
     }),
     heartbeat: (client, heartbeat) => registerClient(parts, client, heartbeat),
     offsets: parts.offsets,
-    route: (topic) => parts.route!(topic),
+    route: (topic) => parts.route(topic),
   };
   return brokerRole === "SLAVE" ? slaveOperations(operations, parts) : operations;
 }
@@ -85,7 +85,7 @@ function slaveOperations(master: Operations, parts: BrokerParts): Operations {
     send: (_message, _body, _version, call) => reject(RequestCode.SEND_MESSAGE, call),
     sendBack: (_, call) => reject(RequestCode.CONSUMER_SEND_MSG_BACK, call),
     recall: (_, call) => reject(RequestCode.RECALL_MESSAGE, call),
-    endTransaction: whileActing(RequestCode.END_TRANSACTION, parts.actingHandlers[0]),
+    endTransaction: whileActing(RequestCode.END_TRANSACTION, parts.endElsewhere),
     pop: whileActing(RequestCode.POP_MESSAGE, master.pop),
     ack: whileActing(RequestCode.ACK_MESSAGE, master.ack),
     batchAck: whileActing(RequestCode.BATCH_ACK_MESSAGE, master.batchAck),

@@ -63,7 +63,7 @@ export interface BrokerParts {
   /** Whether this broker is a slave that acts as master. */
   isActing: () => boolean;
   /** How an acting master ends a transaction. */
-  actingHandlers: Operation<EndTransactionRequest, void>[];
+  endElsewhere: Operation<EndTransactionRequest, void> | undefined;
   storeHost: HostAddress;
   /** The advertised `host:port`. */
   address: () => string;
@@ -75,7 +75,7 @@ export interface BrokerParts {
   onNameServersChanged: () => void;
   /** Resolves once the name servers know the current topics. */
   published: () => Promise<void>;
-  route?: (topic: string) => Promise<TopicRouteData | undefined>;
+  route: (topic: string) => Promise<TopicRouteData | undefined>;
   clusterQueues: ClusterQueues;
   slow: SlowRequests;
 }

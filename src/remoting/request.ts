@@ -13,6 +13,9 @@ export const LATER: unique symbol = Symbol("answered later");
  */
 export type Handler = (request: Request) => Response | Promise<Response> | typeof LATER;
 
+/** A handler that never returns `LATER`, so that a wrapper knows when it has finished. */
+export type ReturningHandler = (request: Request) => Response | Promise<Response>;
+
 /** Request code to handler. */
 export type HandlerTable = ReadonlyMap<number, Handler>;
 

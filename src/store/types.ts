@@ -25,7 +25,7 @@ export interface MessageDraft {
 }
 
 /** The length field is a signed 16-bit integer. */
-export const MAX_PROPERTIES_BYTES = 32767;
+export { MAX_PROPERTIES_BYTES } from "../protocol/message/record.ts";
 
 /** A fast-path message with pre-encoded strings. The store copies it, so the object can be reused. */
 export interface EncodedMessage extends RecordFields, DescribedProperties {

@@ -59,7 +59,7 @@ test("rmq --help lists the commands, and each has its own help", async () => {
     const help = await rmq([command, "--help"]);
     assert.deepEqual([help.status, help.err], [0, ""]);
     assert.match(help.out, new RegExp(`^  rmq ${command} \\[options\\]$`, "m"));
-    assert.match(help.out, /^ +-h, --help +Print this text$/m);
+    assert.match(help.out, /^ +-h, --help +Show this help$/m);
     assert.equal((await rmq([command, "-h"])).out, help.out);
   }
 });

@@ -10,7 +10,7 @@ async function assertBatch(run: (nameServer: string) => Promise<string[]>): Prom
   try {
     const lines = await run(cluster.nameServer.address);
     assert.match(lines[0], /^SEND_OK: 100 messages in queue [0-3]$/);
-    assert.equal(lines[1], "received 100, in their order");
+    assert.equal(lines[1], "received 100, in order");
   } finally {
     await cluster.stop();
   }

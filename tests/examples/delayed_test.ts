@@ -9,9 +9,9 @@ import { runJava, runTypeScript } from "./example.ts";
 function assertAllCame(lines: readonly string[]): void {
   const came = lines.flatMap((line) => /^[0-9.]+ s: (.*)$/.exec(line)?.[1] ?? []);
   assert.deepEqual(came.sort(), [
-    ...["after two seconds", "at a moment", "at once", "level 1: after a second"],
+    ...["after two seconds", "at a fixed time", "at once", "level 1: after a second"],
   ]);
-  assert.ok(lines.includes("taken back: regretted"), lines.join("\n"));
+  assert.ok(lines.includes("recalled: regretted"), lines.join("\n"));
 }
 
 test("the TypeScript example of delayed messages does what it says", { timeout: 300_000 }, async () => {

@@ -63,7 +63,7 @@ test("a master that waits for its slave after a power cut ends on SIGTERM, and t
     await writeFile(join(store, "abort"), "1");
     for (let start = 0; start < 2; start++) {
       rmq = spawnRmq(["broker", "-n", "", ...sets.flatMap((pair) => ["--set", pair])], "rmq");
-      await rmq.waitForLine(/no answer from/);
+      await rmq.waitForLine(/waiting for slaves/);
       assert.equal(await rmq.stop(), "exit code 0", rmq.tail());
       assert.doesNotMatch(rmq.tail(), /boot success/);
     }

@@ -302,7 +302,7 @@ async function run(campaign: Campaign, random: SeededRandom) {
 }
 
 const FLUSHED = ["flushDiskType=SYNC_FLUSH"];
-const FEW = { underWayRequests: 4, underWayBodyBytes: 10_000, unsentPauseBytes: 3000 };
+const FEW = { inFlightRequests: 4, inFlightBodyBytes: 10_000, unsentPauseBytes: 3000 };
 const CAMPAIGNS: readonly Campaign[] = [
   { what: "a broker as it comes", pairs: [], limits: {}, senderCount: 4 },
   // Of several that wait either may go on first.

@@ -153,7 +153,7 @@ interopTest("a SYNC_MASTER without a slave tells so at once, and stores all the 
       const sent = await producer.send({ topic: "Alone", body: "x", queueId: 0 }).catch((error: Error) =>
         error
       );
-      if (sent instanceof Error) return assert.match(sent.message, /no queue that can be written/), false;
+      if (sent instanceof Error) return assert.match(sent.message, /no writable queue/), false;
       assert.equal(sent.status, "SLAVE_NOT_AVAILABLE");
       return sent.queueOffset >= 0 && performance.now() - startMs < 1000;
     });

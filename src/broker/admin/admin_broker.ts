@@ -12,7 +12,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { refused } from "../../protocol/response_error.ts";
-import type { Handler, Request } from "../../remoting/request.ts";
+import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { slicedJson } from "../files/text_parts.ts";
 import type { ItemStats } from "../stats/statistics.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
@@ -44,7 +44,7 @@ export interface AskedSubscription extends SubscriptionData {
   matches(tagsCode: number): boolean;
 }
 
-export function adminBrokerHandlers(options: AdminBrokerOptions): [number, Handler][] {
+export function adminBrokerHandlers(options: AdminBrokerOptions): [number, ReturningHandler][] {
   return [
     [RequestCode.GET_BROKER_RUNTIME_INFO, () => success(encodeKvTable(options.runtimeInfo()))],
     [RequestCode.VIEW_BROKER_STATS_DATA, (request) => viewStats(options, request)],

@@ -28,8 +28,6 @@ export function endElsewhere(options: EndElsewhereOptions): Operation<EndTransac
   return (end, call) => void forward(options, end).then(() => call.answer(), (error) => call.fail(error));
 }
 
-export const endElsewhereHandlers = (options: EndElsewhereOptions) => [endElsewhere(options)];
-
 /** Whether the request names a half message of its own producer group. */
 function isOfHalf({ store }: EndElsewhereOptions, end: EndTransactionRequest): boolean {
   const record = store.readMessage(end.commitLogOffset);

@@ -19,7 +19,8 @@ import {
   halfOf,
   toRenewed,
 } from "../transactions/half.ts";
-import { recordsOf, type Transactions, type TransactionStore } from "../transactions/transactions.ts";
+import { CorruptRecordError, decodeQueueRead, type QueueRead } from "../../protocol/message/records.ts";
+import type { Transactions, TransactionStore } from "../transactions/transactions.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -100,9 +101,17 @@ export class EscapeHalves {
     const refusedCounts = new Map<string, number>();
     for (let offset = transactions.nextOpen(0, end); offset < end && !this.#isStopped;) {
       const maxCount = transactions.openRun(offset, end, BATCH_COUNT);
-      const result = await store.getMessages(HALF_TOPIC, HALF_QUEUE_ID, offset, { maxCount });
+      let result: QueueRead;
+      try {
+        result = decodeQueueRead(await store.getMessages(HALF_TOPIC, HALF_QUEUE_ID, offset, { maxCount }));
+      } catch (reason) {
+        if (!(reason instanceof CorruptRecordError)) throw reason;
+        // The corrupt half message stays open for the next round; later ones are still handed over.
+        failure = { status: "rejected", reason };
+        result = { records: [], nextBeginOffset: offset + 1 };
+      }
       if (result.nextBeginOffset <= offset) return;
-      const halves = recordsOf(result).map((record) => halfOf(record)).filter((half) => half !== undefined)
+      const halves = result.records.map((record) => halfOf(record)).filter((half) => half !== undefined)
         .filter(({ realTopic }) => (refusedCounts.get(realTopic) ?? 0) < MAX_REFUSED);
       const ends = await Promise.allSettled(halves.map((half) => this.#handOver(half, transactions)));
       for (const [index, end] of ends.entries()) {

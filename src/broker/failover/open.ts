@@ -1,126 +1,140 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Puts the parts of a slave together that does its master's work. */
-import type { MessageDraft } from "../../store/types.ts";
-import type { StoredElsewhere } from "./escape_sender.ts";
-import { Transactions } from "../transactions/transactions.ts";
-import { type TransactionsOptions } from "../transactions/transactions.ts";
-import { TransactionParts } from "../transactions/open.ts";
-import type { Clock } from "../../base/clock.ts";
-import type { BrokerSettings } from "../../config/broker_settings.ts";
-import type { TopicRouteData } from "../../protocol/bodies/topic_route.ts";
-import type { RemotingClient } from "../../remoting/client.ts";
+/** Opens what a slave needs to act for its master. */
 import type { MessageStore } from "../../store/message_store.ts";
+import type { Durability } from "../durability/durability.ts";
+import type { AppendTarget } from "../durability/open.ts";
+import type { Ground } from "../ground.ts";
 import { memberIds } from "../ha/cluster_members.ts";
-import type { DelayDelivery } from "../schedule/delay_delivery.ts";
-import type { Durability, Outcome } from "../durability/durability.ts";
+import type { HaInfoOptions } from "../ha/ha_info.ts";
+import type { ReplicaSet } from "../ha/replica_set.ts";
 import type { PopConsumption } from "../pop/consumption.ts";
 import { reviveTopicOf } from "../pop/revive_log.ts";
-import type { Timers } from "../schedule/timers.ts";
-import { EscapeHalves } from "./escape_halves.ts";
+import type { NameServers } from "../registration/open.ts";
+import type { Schedule } from "../schedule/open.ts";
+import type { TransactionParts } from "../transactions/open.ts";
+import { Transactions } from "../transactions/transactions.ts";
 import { ActingMaster, type ActingService } from "./acting_master.ts";
 import { actingStore } from "./acting_store.ts";
-import { type ServiceStore } from "../durability/service_store.ts";
+import { onAnnouncement } from "./announcement.ts";
+import { endElsewhere } from "./end_elsewhere.ts";
+import { EscapeHalves } from "./escape_halves.ts";
 import { EscapeLog } from "./escape_log.ts";
 import { EscapeRoutes } from "./escape_routes.ts";
-import { isMasterAt } from "./living_master.ts";
 import { EscapeSender } from "./escape_sender.ts";
+import { isMasterAt } from "./living_master.ts";
 
-/** Where a service has its messages stored, and when they are. */
-export interface AppendTarget {
-  readonly store: ServiceStore;
-  readonly durability: Pick<Durability, "when">;
-  /** Calls back when the record that ends at an offset is as safe as a sender may expect. */
-  readonly whenStored: (endOffset: number, settle: (outcome: Outcome) => void) => void;
-  /** Where the messages go elsewhere. */
-  readonly log: EscapeLog | undefined;
+/** `log` is set if other brokers store the messages. */
+type Target = AppendTarget & { readonly log?: EscapeLog };
+
+/** Each service has its own target, so that one that must wait does not hold up the others. */
+interface AppendTargets extends Record<"delay" | "timers" | "pop", Target> {
+  /** Set on a slave that may act for its master. */
+  readonly sender?: EscapeSender;
 }
 
-/** Of a master, and of a slave that does nothing in its place. */
-export function localTarget(store: MessageStore, durability: Durability): AppendTarget {
-  const whenStored: AppendTarget["whenStored"] = (endOffset, settle) =>
-    durability.when(endOffset, true, settle);
-  return { store, durability, whenStored, log: undefined };
-}
-
-export interface EscapeOptions {
-  settings: BrokerSettings;
-  clock: Clock;
-  store: MessageStore;
-  client: RemotingClient;
-  /** Asks a name server; undefined where the topic is nowhere. */
-  route: (topic: string) => Promise<TopicRouteData | undefined>;
-}
-
-/** How a slave has messages stored by other brokers; undefined where it may not. */
-export function openEscape(
-  { settings, clock, store, client, route }: EscapeOptions,
-): { sender: EscapeSender; outlet(): AppendTarget } | undefined {
-  const { clusterName, brokerName, brokerId, brokerRole, slaveActingMaster, remoteEscape } = settings;
-  if (brokerRole !== "SLAVE" || !slaveActingMaster || !remoteEscape) return undefined;
+/** The local store, or other brokers if this is a slave that may act for its master. */
+export function appendTargets(
+  { settings, clock, client, isSlave }: Ground,
+  store: MessageStore,
+  durability: Durability,
+  route: NameServers["route"],
+): AppendTargets {
+  const { clusterName, brokerName, brokerId, slaveActingMaster, remoteEscape } = settings();
+  if (!isSlave || !slaveActingMaster || !remoteEscape) {
+    const local = localTarget(store, durability);
+    return { delay: local, timers: local, pop: local };
+  }
   const sender = new EscapeSender({
     client,
     routes: new EscapeRoutes({ clock, clusterName, brokerName, route }),
     reviveTopic: reviveTopicOf(clusterName),
     group: `InnerProducerGroup_${brokerName}_${brokerId}`,
   });
+  const remote = (): Target => {
+    const log = new EscapeLog({ clock, send: (draft) => sender.send(draft) });
+    return {
+      log,
+      store: actingStore(store, log),
+      durability: { when: (endOffset, _, settle) => log.when(endOffset, settle) },
+      whenStored: (endOffset, settle) => log.when(endOffset, settle),
+    };
+  };
+  return { sender, delay: remote(), timers: remote(), pop: remote() };
+}
+
+function localTarget(store: MessageStore, durability: Durability): AppendTarget {
+  return { store, durability, whenStored: (endOffset, settle) => durability.when(endOffset, true, settle) };
+}
+
+type ActingParts = Ground & TransactionParts & Schedule & NameServers & {
+  pop: PopConsumption;
+  replicaSet: ReplicaSet;
+};
+
+/** What depends on the broker's current role: master, slave or acting master. */
+export interface Role {
+  /** Undefined unless this is a slave that may act for its master. */
+  readonly acting: ActingMaster | undefined;
+  readonly haInfo: HaInfoOptions;
+  readonly isActive: () => boolean;
+  readonly isActing: () => boolean;
+  readonly endElsewhere: ReturnType<typeof endElsewhere> | undefined;
+}
+
+export function openRole(parts: ActingParts, targets: AppendTargets): Role {
+  const { store, clock, client, brokerName, replicaSet } = parts;
+  const { sender } = targets;
+  const halves = sender && new EscapeHalves({
+    store,
+    clock,
+    send: (draft) => sender.send(draft),
+    open: () => new Transactions({ ...parts, whenStored: localTarget(store, parts.durability).whenStored }),
+  });
+  const acting = halves && openActingMaster(parts, targets, halves);
   return {
-    sender,
-    // each service its own: what one has to wait for holds up no other
-    outlet() {
-      const log = new EscapeLog({ clock, send: (draft) => sender.send(draft) });
-      const whenStored: AppendTarget["whenStored"] = (endOffset, settle) => log.when(endOffset, settle);
-      const durability: AppendTarget["durability"] = {
-        when: (endOffset, _, settle) => log.when(endOffset, settle),
-      };
-      return { store: actingStore(store, log), durability, whenStored, log };
+    acting,
+    haInfo: {
+      own: parts.isSlave ? undefined : () => ({
+        masterHaAddress: parts.haAddress,
+        masterFlushOffset: store.flushedOffset,
+        masterAddress: parts.address(),
+      }),
+      onAnnounced: onAnnouncement({ client, brokerName, replicaSet, acting }),
     },
+    isActive: () => acting?.isActing ?? replicaSet.isActive,
+    isActing: () => acting?.isActing ?? false,
+    endElsewhere: halves &&
+      endElsewhere({ store, client, placeOf: (queueOffset) => halves.placeOf(queueOffset) }),
   };
 }
 
-export interface ActingOptions {
-  settings: BrokerSettings;
-  clock: Clock;
-  client: RemotingClient;
-  nameServers: () => readonly string[];
-  /** Whether this slave knows of no master. */
-  isFree: () => boolean;
-  /** Where the master took requests when it was last heard of. */
-  masterAddress: () => string | undefined;
-  delay: DelayDelivery;
-  timers: Timers;
-  pop: PopConsumption;
-  /** Where each of these has its messages stored. */
-  outlets: { readonly delay: AppendTarget; readonly timers: AppendTarget; readonly pop: AppendTarget };
-  halves: EscapeHalves;
-}
-
-export function openActingMaster(options: ActingOptions): ActingMaster {
-  const { settings, clock, client, nameServers, delay, timers, pop, outlets, halves } = options;
-  const { brokerId, brokerName, memberLookMs } = settings;
+function openActingMaster(parts: ActingParts, targets: AppendTargets, halves: EscapeHalves): ActingMaster {
+  const { clock, client, nameServers, delay, timers, pop, replicaSet } = parts;
+  const { brokerId, brokerName, memberLookMs } = parts.settings();
   return new ActingMaster({
     ...{ clock, brokerId, lookIntervalMs: memberLookMs },
-    // without its master's progress all that the log holds would be delivered again
-    isFree: () => delay.isKnown && options.isFree(),
+    // Without the master's progress, every delayed message in the log would be delivered again.
+    isFree: () => delay.isKnown && replicaSet.hasNoMaster,
     memberIds: () => memberIds({ client, nameServers: nameServers(), brokerName }),
     async isMasterThere() {
-      const address = options.masterAddress();
+      const { address } = replicaSet.lastMaster;
       return address !== undefined && await isMasterAt({ client, brokerName }, address);
     },
     services: [
-      withLog(delay, outlets.delay),
-      withLog(timers, outlets.timers),
+      withLog(delay, targets.delay),
+      withLog(timers, targets.timers),
       halves,
-      popService(pop, outlets.pop),
+      popService(pop, targets.pop),
     ],
   });
 }
 
-/** When the master is back, groups pop there from what they have committed. */
-function popService(pop: PopConsumption, outlet: AppendTarget): ActingService {
-  const service = withLog({ start: () => pop.start(), stop: () => pop.pause() }, outlet);
+/** When the master is back, groups pop there from their committed offsets. */
+function popService(pop: PopConsumption, target: Target): ActingService {
+  const service = withLog({ start: () => pop.start(), stop: () => pop.pause() }, target);
   return {
     start() {
-      // of requests that were answered when this had ended
+      // Drop the state of pops that finished after the last stop.
       pop.forgetAhead();
       service.start();
     },
@@ -131,8 +145,8 @@ function popService(pop: PopConsumption, outlet: AppendTarget): ActingService {
   };
 }
 
-/** A service, and the log that is open while it works. */
-function withLog(service: ActingService, { log }: AppendTarget): ActingService {
+/** Keeps the target's log open while the service runs. */
+function withLog(service: ActingService, { log }: Target): ActingService {
   return {
     start() {
       log?.open();
@@ -143,15 +157,4 @@ function withLog(service: ActingService, { log }: AppendTarget): ActingService {
       await log?.close();
     },
   };
-}
-
-/** Of a slave that stands in for its master: hands open transactions to other brokers. */
-export function openEscapeHalves(
-  parts: TransactionParts,
-  send: (draft: MessageDraft) => Promise<StoredElsewhere>,
-): EscapeHalves {
-  const { store, durability, clock } = parts;
-  const whenStored: TransactionsOptions["whenStored"] = (endOffset, settle) =>
-    durability.when(endOffset, true, settle);
-  return new EscapeHalves({ store, clock, send, open: () => new Transactions({ ...parts, whenStored }) });
 }

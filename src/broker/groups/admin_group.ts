@@ -23,7 +23,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import type { Handler, Request } from "../../remoting/request.ts";
+import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { metadataPage } from "../files/metadata_page.ts";
 import { slicedJson } from "../files/text_parts.ts";
 import { requireGroupName } from "../../protocol/topic_name.ts";
@@ -41,7 +41,7 @@ export interface AdminGroupOptions {
   metadataPageCount: () => number | undefined;
 }
 
-export function adminGroupHandlers(options: AdminGroupOptions): [number, Handler][] {
+export function adminGroupHandlers(options: AdminGroupOptions): [number, ReturningHandler][] {
   return [
     [
       RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,

@@ -26,7 +26,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import type { Handler, Request } from "../../remoting/request.ts";
+import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { slicedBody } from "../files/text_parts.ts";
 import type { MessageStore } from "../../store/message_store.ts";
@@ -52,7 +52,7 @@ export interface AdminOffsetOptions {
   getTps: (topic: string, group: string) => number;
 }
 
-export function adminOffsetHandlers(options: AdminOffsetOptions): [number, Handler][] {
+export function adminOffsetHandlers(options: AdminOffsetOptions): [number, ReturningHandler][] {
   const admin = new OffsetAdmin(options);
   return [
     [RequestCode.GET_CONSUME_STATS, (request) => admin.consumeStats(request)],

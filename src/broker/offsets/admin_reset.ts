@@ -18,7 +18,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
-import type { Handler, Request } from "../../remoting/request.ts";
+import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { ConsumerOffsets } from "./consumer_offsets.ts";
 
@@ -36,7 +36,7 @@ export interface AdminResetOptions {
   wakePulls: (topic: string) => void;
 }
 
-export function adminResetHandlers(options: AdminResetOptions): [number, Handler][] {
+export function adminResetHandlers(options: AdminResetOptions): [number, ReturningHandler][] {
   return [[RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, (request) => resetOffset(options, request)]];
 }
 

@@ -27,7 +27,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
-import type { Handler, Request } from "../../remoting/request.ts";
+import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { metadataPage } from "../files/metadata_page.ts";
 import { slicedJson } from "../files/text_parts.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
@@ -65,7 +65,7 @@ export interface AdminTopicOptions {
   metadataPageCount: () => number | undefined;
 }
 
-export function adminTopicHandlers(options: AdminTopicOptions): [number, Handler][] {
+export function adminTopicHandlers(options: AdminTopicOptions): [number, ReturningHandler][] {
   return [
     [RequestCode.UPDATE_AND_CREATE_TOPIC, (request) => updateTopic(options, request)],
     [RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, (request) => updateTopicList(options, request)],

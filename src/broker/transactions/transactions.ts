@@ -12,10 +12,9 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { Slices } from "../../base/slices.ts";
-import { decodeQueueRead, decodeRecords, type QueueRead } from "../../protocol/message/records.ts";
+import { decodeQueueRead, type QueueRead } from "../../protocol/message/records.ts";
 import {
   type Appended,
-  type GetResult,
   type MessageDraft,
   type ReadableQueues,
   type StoredHost,
@@ -409,5 +408,3 @@ export class Transactions {
     this.#options.statistics.onStored(topic, 1, appended.endOffset - appended.physicalOffset, kind);
   }
 }
-
-export const recordsOf = (result: GetResult) => decodeRecords(result.records);

@@ -40,7 +40,7 @@ const options = {
   },
   "enable-proxy": { help: "Refused: the gRPC proxy is not built" },
   ...logOptions,
-  help: { short: "h", help: "Print this text" },
+  help: { short: "h", help: "Show this help" },
 } as const;
 
 export const brokerCommand: Command = {

@@ -25,7 +25,7 @@ const options = {
   printConfigItem: { short: "p", help: "Print all keys with their values, and exit" },
   namesrvAddr: { short: "n", value: "ADDRS", help: "Ignored; accepted for compatibility with Apache" },
   ...logOptions,
-  help: { short: "h", help: "Print this text" },
+  help: { short: "h", help: "Show this help" },
 } as const;
 
 export const namesrvCommand: Command = {

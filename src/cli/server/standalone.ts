@@ -24,7 +24,7 @@ const options = {
   },
   "namesrv-port": { value: "PORT", help: "Port of the name server (default 9876)" },
   ...logOptions,
-  help: { short: "h", help: "Print this text" },
+  help: { short: "h", help: "Show this help" },
 } as const;
 
 export const standaloneCommand: Command = {

@@ -12,7 +12,7 @@ import type { Option } from "../command/args.ts";
 export const storeOptions = {
   commitlog: { value: "DIR", help: "Log directory, if not DIR/commitlog (storePathCommitLog)" },
   json: { help: "JSON instead of text" },
-  help: { short: "h", help: "Print this text" },
+  help: { short: "h", help: "Show this help" },
 } as const satisfies Record<string, Option>;
 
 export interface OpenedStore {

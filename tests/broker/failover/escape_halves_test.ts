@@ -8,6 +8,7 @@ import { hostAddress } from "../../../src/remoting/host_address.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { BrokerParts } from "../../harness/broker_parts.ts";
 import { turns } from "../../harness/until.ts";
+import { corruptBody } from "../transactions/corrupt_body.ts";
 
 const HALF = "RMQ_SYS_TRANS_HALF_TOPIC";
 const GROUP = "CID_RMQ_SYS_TRANS";
@@ -66,6 +67,17 @@ function escaping() {
   };
   return { halves, sent, world, settledUpTo, pass };
 }
+
+test("a corrupt half message stays open, and later ones are handed over", async () => {
+  for (const body of ["a", "b", "c"]) await sendHalf(body);
+  corruptBody(broker, HALF, 1);
+  const { halves, sent, settledUpTo, pass } = escaping();
+  halves.start();
+  await pass(10_000);
+  await halves.stop();
+  assert.deepEqual(sent, ["a", "c"]);
+  assert.equal(settledUpTo(), 1);
+});
 
 test("open half messages are forwarded once, finished ones never", async () => {
   await sendHalf("a");

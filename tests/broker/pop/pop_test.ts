@@ -753,7 +753,7 @@ test("a sector that can't be read keeps a group from its queue, and is told once
     for (let count = 0; count < 5; count++) assert.deepEqual(await parts.popNow(), []);
   });
   assert.equal(lines.length, 1);
-  assert.match(lines[0], /T, queue 0: the message at 0 can't be read, so G is given nothing/);
+  assert.match(lines[0], /T, queue 0: the message at 0 can't be read, which blocks the queue for G/);
   bad.remove();
   parts.parts.clock.advance(5000);
   assert.deepEqual(bodiesOf(await parts.popNow()), ["0-1", "0-2"]);

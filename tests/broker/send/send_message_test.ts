@@ -566,7 +566,7 @@ describe("unsupported kinds of messages", () => {
     await refused(
       broker.send({ topic: "T", properties: notLight }),
       ResponseCode.MESSAGE_ILLEGAL,
-      /"T2", which is no light queue/,
+      /"T2", which is not a light queue/,
     );
     await refused(
       broker.send({ topic: "T", properties: { INNER_NUM: "2" } }),

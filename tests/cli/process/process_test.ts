@@ -52,7 +52,7 @@ test("the program writes everything before it ends, and tells its status", async
     "storePathRootDir=/nowhere",
   ]);
   assert.deepEqual([refused.status, refused.out], [1, ""]);
-  assert.match(refused.err, /^--set: brokerRole=SLAVE is refused: [^\n]*\n$/);
+  assert.match(refused.err, /^--set: brokerRole=SLAVE is rejected: [^\n]*\n$/);
 });
 
 for (

@@ -23,6 +23,6 @@ test("whoever changes a key is told when it counts, and what undoes it", () =>
     mkdirSync(join(directory, "config", "broker.properties.tmp"));
     assert.match(
       change("fileReservedTime=24") ?? "",
-      /^The change counts only until the next start: .* can't be written/,
+      /^The change lasts only until the next start: .* can't be written/,
     );
   }));

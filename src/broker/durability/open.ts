@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { ReplicationMaster } from "../../replication/mod.ts";
+import type { MessageStore } from "../../store/message_store.ts";
+import type { Ground } from "../ground.ts";
+import { Durability, type Outcome } from "./durability.ts";
+import { replicaPolicy } from "./replica_policy.ts";
+import type { ServiceStore } from "./service_store.ts";
+
+/** Where a service (delays, timers, POP) appends its messages, and how it learns that they are stored. */
+export interface AppendTarget {
+  readonly store: ServiceStore;
+  readonly durability: Pick<Durability, "when">;
+  /** Calls back when the record that ends at `endOffset` is as safe as an acknowledged send. */
+  readonly whenStored: (endOffset: number, settle: (outcome: Outcome) => void) => void;
+}
+
+/** @returns `requireMembers`, if the policy has one, throws while too few slaves are in sync */
+export function openDurability(
+  { settings, clock, onStop }: Ground,
+  store: MessageStore,
+  replicas: ReplicationMaster,
+): { durability: Durability; requireMembers: (() => void) | undefined } {
+  const policy = replicaPolicy(settings());
+  const durability = new Durability({
+    ...settings(),
+    store,
+    clock,
+    replication: policy && { policy, replicas },
+  });
+  onStop(() => durability.stop());
+  return { durability, requireMembers: policy?.requireMembers && (() => policy.requireMembers!(replicas)) };
+}

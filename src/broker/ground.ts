@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What every folder of a broker is given when it opens. */
+import { lookup } from "node:dns/promises";
+import { join } from "node:path";
+import type { Clock } from "../base/clock.ts";
+import type { BrokerSettings } from "../config/broker_settings.ts";
+import { RemotingClient } from "../remoting/client.ts";
+import { formatAddress, type HostAddress } from "../remoting/connection.ts";
+import { hostAddress, preferred } from "../remoting/host_address.ts";
+import type { Files } from "../store/files/files.ts";
+
+export interface Ground {
+  /** The current settings; some change while the broker runs. */
+  readonly settings: () => BrokerSettings;
+  readonly files: Files;
+  readonly clock: Clock;
+  /** The store's `config` directory. */
+  readonly directory: string;
+  readonly isSlave: boolean;
+  /** The address that messages carry. With `listenPort=0` the port is set once the broker listens. */
+  readonly storeHost: HostAddress & { port: number };
+  /** The `host:port` that clients are given. */
+  readonly address: () => string;
+  /** For requests to name servers and other brokers. */
+  readonly client: RemotingClient;
+  /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
+  readonly onStop: (step: () => unknown) => void;
+}
+
+export async function openGround(
+  given: Pick<Ground, "settings" | "files" | "clock" | "onStop">,
+): Promise<Ground> {
+  const { advertisedHost, listenPort, storeDirectory, brokerRole } = given.settings();
+  const storeHost = await resolveHost(advertisedHost, listenPort);
+  return {
+    ...given,
+    directory: join(storeDirectory, "config"),
+    isSlave: brokerRole === "SLAVE",
+    storeHost,
+    address: () => formatAddress({ host: advertisedHost, port: storeHost.port }),
+    client: new RemotingClient({ clock: given.clock }),
+  };
+}
+
+/** Messages carry the address as bytes, so a host name is resolved once. */
+async function resolveHost(host: string, port: number): Promise<HostAddress> {
+  try {
+    return hostAddress(host, port);
+  } catch {
+    try {
+      return hostAddress(preferred(await lookup(host, { all: true })), port);
+    } catch (error) {
+      throw new Error(`brokerIP1=${host} is neither an address nor a name that resolves`, { cause: error });
+    }
+  }
+}

@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+import { EventEmitter } from "node:events";
+import { atMost } from "../../base/at_most.ts";
+import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import type { RegisterBrokerResponse } from "../../protocol/headers/register_broker.ts";
+import { formatAddress } from "../../remoting/connection.ts";
+import type { Ground } from "../ground.ts";
+import { NameServerLookup } from "./name_server_lookup.ts";
+import { type RegisteredTopics, Registration } from "./registration.ts";
+
+/** How long a silent name server may delay the start. Registration is retried afterwards. */
+const FIRST_REGISTRATION_MS = 2000;
+
+interface ChangingTopics extends RegisteredTopics {
+  onChange(listener: (changed: readonly TopicConfig[]) => void): void;
+  markOrdered(names: readonly string[]): void;
+  touch(): void;
+}
+
+/** The name servers, as the other folders use them. */
+export type NameServers = ReturnType<typeof openRegistration>;
+
+/** Prepares the registration. Nothing is sent before `register`. */
+export function openRegistration(ground: Ground, topics: ChangingTopics, haPort: number) {
+  const { settings, clock, client, onStop } = ground;
+  const { nameServerLookupUrl: url, haAdvertisedHost } = settings();
+  const haAddress = formatAddress({ host: haAdvertisedHost, port: haPort });
+  const events = new EventEmitter<{ answer: [string, RegisterBrokerResponse]; lost: [string] }>();
+  const registration = new Registration({
+    ...settings(),
+    clock,
+    topics,
+    brokerAddress: ground.address,
+    haAddress: () => haAddress,
+    nameServers: settings().nameServerAddresses,
+    brokerPermission: () => settings().brokerPermission,
+    connect: (nameServer) => client.connection(nameServer),
+    onOrderTopics: ground.isSlave ? undefined : (names) => topics.markOrdered(names),
+    onAnswer: (nameServer, answer) => events.emit("answer", nameServer, answer),
+    onLost: (nameServer) => events.emit("lost", nameServer),
+  });
+  return {
+    registration,
+    haAddress,
+    nameServerEvents: events,
+    nameServers: () => registration.nameServers.map(({ address }) => address),
+    route: (topic: string) => registration.route(topic),
+    published: () => registration.published(),
+    onPermissionChanged() {
+      topics.touch();
+      registration.registerAll();
+    },
+    onNameServersChanged() {
+      const { nameServerAddresses } = settings();
+      // An empty list would hide the broker from all clients. A look-up stays in charge until the next start.
+      if (nameServerAddresses.length > 0 && url === undefined) {
+        registration.setNameServers(nameServerAddresses);
+      }
+    },
+    async register() {
+      topics.onChange((changed) => registration.topicsChanged(changed.map(({ topicName }) => topicName)));
+      onStop(() => registration.stop());
+      await atMost(clock, FIRST_REGISTRATION_MS, registration.start());
+      if (url === undefined) return;
+      const lookup = new NameServerLookup({
+        url,
+        clock,
+        onFound: (found) => registration.setNameServers(found),
+      });
+      onStop(() => lookup.stop());
+      await lookup.start();
+    },
+  };
+}

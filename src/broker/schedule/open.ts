@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+import { join } from "node:path";
+import type { MessageDraft } from "../../store/types.ts";
+import type { AppendTarget } from "../durability/open.ts";
+import { JsonFile } from "../files/json_file.ts";
+import type { UnreadablePlaces } from "../files/unreadable_places.ts";
+import type { Ground } from "../ground.ts";
+import type { Topics } from "../topics/topics.ts";
+import { DelayDelivery } from "./delay_delivery.ts";
+import { withDelay } from "./delay_levels.ts";
+import { DueMessages, toReadQueue } from "./due_messages.ts";
+import { Timers } from "./timers.ts";
+
+export interface Schedule {
+  readonly delay: DelayDelivery;
+  readonly timers: Timers;
+  /** Redirects a delayed or timed message to the topic in which it waits. */
+  readonly asStored: (draft: MessageDraft) => MessageDraft;
+}
+
+export function openSchedule(
+  ground: Ground,
+  { topics, unreadable }: { topics: Topics; unreadable: UnreadablePlaces },
+  targets: Record<"delay" | "timers", AppendTarget>,
+): Schedule {
+  const { files, clock, settings, onStop } = ground;
+  const { storeDirectory, delayLevelsMs } = settings();
+  const due = new DueMessages({ topics, clock, settings });
+  const delay = new DelayDelivery({
+    ...settings(),
+    ...targets.delay,
+    clock,
+    unreadable,
+    append: (draft) => due.append(targets.delay.store, draft),
+    file: new JsonFile(files, clock, join(ground.directory, "delayOffset.json")),
+  });
+  onStop(() => delay.stop());
+  const timers = new Timers({
+    ...ground,
+    ...targets.timers,
+    storeDirectory,
+    unreadable,
+    hasTopic: (topic) => topics.has(topic),
+    append: (draft) => due.append(targets.timers.store, draft),
+  });
+  onStop(() => timers.close());
+  onStop(() => timers.stop());
+  const asStored = (draft: MessageDraft) =>
+    timers.draftFor(withDelay(toReadQueue(topics, draft), delayLevelsMs.length));
+  return { delay, timers, asStored };
+}

@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Opens a broker's ports. */
+import { listenProblem } from "../base/listen_problem.ts";
+import { RequestCode } from "../protocol/request_code.ts";
+import type { Dispatch } from "../remoting/dispatch.ts";
+import { RemotingServer, type RemotingServerOptions } from "../remoting/server.ts";
+import type { Ground } from "./ground.ts";
+import type { Operations } from "./operations.ts";
+import { POPS_NOT_ON_VIP_PORT } from "./pop/requests.ts";
+
+/** Clients use the "VIP" port only for sends and administration. */
+const NOT_ON_VIP_PORT = [RequestCode.PULL_MESSAGE, RequestCode.LITE_PULL_MESSAGE, ...POPS_NOT_ON_VIP_PORT];
+
+/** A server that accepts requests until it is closed. */
+export interface Listening {
+  readonly port: number;
+  close(): Promise<void>;
+}
+
+export interface ServerOptions {
+  /** Opens a remoting server; by default on a socket. */
+  listen?: (options: RemotingServerOptions) => Promise<Listening>;
+  /** Servers of other protocols. They open after recovery and close before the store. */
+  servers?: readonly ((operations: Operations) => Promise<Listening>)[];
+}
+
+export async function openServers(
+  { settings, clock, storeHost, onStop }: Ground,
+  dispatch: Dispatch,
+  operations: Operations,
+  { listen = RemotingServer.listen, servers = [] }: ServerOptions,
+): Promise<void> {
+  const { bindAddress: host, listenPort, vipListenPort, connectionMaxIdleMs: idleTimeoutMs } = settings();
+  const openPort = async (port: number, dispatch: Dispatch) => {
+    const server = await listen({ host, port, dispatch, clock, idleTimeoutMs }).catch((cause) => {
+      throw new Error(`the broker can't listen on ${host}:${port}: ${listenProblem(cause)}`, { cause });
+    });
+    onStop(() => server.close());
+    return server.port;
+  };
+  storeHost.port = await openPort(listenPort, dispatch);
+  if (vipListenPort > 0) await openPort(vipListenPort, dispatch.without(...NOT_ON_VIP_PORT));
+  for (const open of servers) {
+    const server = await open(operations);
+    onStop(() => server.close());
+  }
+}

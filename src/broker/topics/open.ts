@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Opens the store together with the topics, which tell it the kind of each queue. */
+import { totalmem } from "node:os";
+import { join } from "node:path";
+import { makeDurableDirectory } from "../../store/files/make_directory.ts";
+import type { MessageStore } from "../../store/message_store.ts";
+import type { Ground } from "../ground.ts";
+import { openStore } from "./queue_kinds.ts";
+import { refuseStaticTopics, warnOfUnknownTopics } from "./start_checks.ts";
+import { Topics } from "./topics.ts";
+
+const MAX_OPEN_FILES = 4096;
+
+/** Settings that the store reads on each use, so that an operator can change them at run time. */
+const LIVE_SETTINGS = [
+  "maxMessageBytes",
+  "fileReservedHours",
+  "deleteAtHours",
+  "diskMaxUsedPercent",
+  "diskCleanForciblyPercent",
+  "diskWarningPercent",
+  "cleanForcibly",
+] as const;
+
+/**
+ * Recovers the store. If it had crashed, a stop before `markRecovered` leaves it marked as crashed, so that
+ * the next start still asks the slaves for what was lost.
+ */
+export async function openStoreAndTopics(
+  ground: Ground,
+): Promise<{ store: MessageStore; topics: Topics; markRecovered(): void }> {
+  const { files, clock, directory, settings, onStop } = ground;
+  refuseStaticTopics(files, clock, directory);
+  const inMemoryBytes = totalmem() * settings().inMemoryPercent / 100;
+  const options = { ...settings(), files, clock, maxOpenFiles: MAX_OPEN_FILES, inMemoryBytes };
+  for (const name of LIVE_SETTINGS) Object.defineProperty(options, name, { get: () => settings()[name] });
+  const { store, topics } = await openStore(options, () => Topics.open({ ...settings(), ...ground }));
+  let isRecovered = store.directory.wasLeftCleanly;
+  onStop(() => store.close(isRecovered));
+  makeDurableDirectory(files, directory);
+  onStop(() => topics.close());
+  warnOfUnknownTopics(store.topics(), topics, join(directory, "topics.json"), ground.isSlave);
+  return { store, topics, markRecovered: () => void (isRecovered = true) };
+}
