@@ -20,7 +20,7 @@ export function forgetTopic(parts: BrokerParts, topic: string): void {
   for (const group of clients.groupsSubscribedTo(topic)) {
     const queueCount = parts.topics.get(topic)?.readQueueNums ?? 0;
     for (let queueId = 0; queueId < queueCount; queueId++) {
-      offsets.beginAnew(group, topic, queueId);
+      offsets.restartAtZero(group, topic, queueId);
       clients.move(group, topic, queueId, 0);
     }
   }

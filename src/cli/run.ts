@@ -3,7 +3,7 @@ import { messageOf } from "../base/message_of.ts";
 import { ConfigError } from "../config/config_error.ts";
 import { nearestName } from "../config/near_name.ts";
 import { FAMILIES } from "./admin/families.ts";
-import { complainOfUsage } from "./command/args.ts";
+import { reportUsageError } from "./command/args.ts";
 import { UsageError } from "../base/usage_error.ts";
 import { brokerCommand } from "./server/broker.ts";
 import type { Command, Surroundings } from "./command/command.ts";
@@ -70,7 +70,7 @@ export async function run(args: readonly string[], surroundings: Surroundings): 
   try {
     return await command.run(rest, surroundings);
   } catch (error) {
-    if (error instanceof UsageError) return complainOfUsage(name, error, surroundings);
+    if (error instanceof UsageError) return reportUsageError(name, error, surroundings);
     surroundings.complain(
       error instanceof ConfigError ? `${error.message}\n` : `rmq ${name}: ${messageOf(error)}\n`,
     );

@@ -29,7 +29,7 @@ export const SYSTEM_TOPIC_PREFIX = "rmq_sys_";
 const SYSTEM_GROUP_PREFIX = "CID_RMQ_SYS_";
 
 /** Whether a group is internal to brokers. */
-export function isOfBroker(group: string): boolean {
+export function isBrokerGroup(group: string): boolean {
   return group.startsWith(SYSTEM_GROUP_PREFIX);
 }
 
@@ -48,7 +48,7 @@ const TOOL_GROUPS: ReadonlySet<string> = new Set([
 
 /** Whether a group is reserved for brokers and tools, and so exempt from some pull restrictions. */
 export function isSystemGroup(group: string): boolean {
-  return TOOL_GROUPS.has(group) || isOfBroker(group);
+  return TOOL_GROUPS.has(group) || isBrokerGroup(group);
 }
 
 /** The fixed system topics. `Topics` adds those named after the broker or cluster. */

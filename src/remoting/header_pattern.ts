@@ -6,7 +6,7 @@
 import { wordsOf } from "../protocol/message/words.ts";
 
 /** The byte range of a value, relative to the start of the header. */
-export interface ValuePlace {
+export interface ValueRange {
   readonly start: number;
   readonly end: number;
 }
@@ -21,7 +21,7 @@ export class HeaderPattern {
    * @param header of at least four bytes
    * @param values that may differ from one header to the next
    */
-  constructor(header: Uint8Array, values: readonly ValuePlace[]) {
+  constructor(header: Uint8Array, values: readonly ValueRange[]) {
     this.#bytes = header.length;
     this.#words = wordsOf(header);
     const masks = new Uint8Array(header.length).fill(0xff);

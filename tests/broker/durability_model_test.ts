@@ -32,7 +32,7 @@ class Model {
   #onAcked = () => {};
 
   constructor(readonly flushMode: "SYNC" | "ASYNC", readonly hasSlave: boolean) {
-    const policy = { timeoutMs: SLAVE_TIMEOUT_MS, tellsAtOnce: true, slaveCount: () => 1 };
+    const policy = { timeoutMs: SLAVE_TIMEOUT_MS, failsFast: true, slaveCount: () => 1 };
     const replicas = {
       ackedBy: () => this.ackedOffset,
       inSyncCount: () => 1,

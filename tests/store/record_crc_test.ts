@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { Property } from "../../src/protocol/message/properties.ts";
-import { isRecordCrcRight } from "../../src/protocol/message/record_crc.ts";
+import { isRecordCrcValid } from "../../src/protocol/message/record_crc.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
 import { bodiesOf, draft, openStore, visible } from "../harness/store.ts";
 
@@ -21,7 +21,7 @@ test("messages and batch parts get a checksum, replacing any from the producer",
   const end = store.maxPhysicalOffset;
   for (let at = 0; at < end;) {
     const record = Buffer.from(store.readRecord(at)!);
-    assert.equal(isRecordCrcRight(record, 0, record.length), true);
+    assert.equal(isRecordCrcValid(record, 0, record.length), true);
     assert.equal(record.toString("latin1").split(Property.CRC32).length, 2);
     at += record.length;
   }

@@ -74,7 +74,12 @@ export interface OnlineGroup {
   subscription(topic: string): Subscription | undefined;
   hasConnection(connectionId: number): boolean;
   /** The offset that a broadcast client was reset to, unless it is `queueOffset`. Returned only once. */
-  tellMove(client: Connection, topic: string, queueId: number, queueOffset: number): number | undefined;
+  takeBroadcastReset(
+    client: Connection,
+    topic: string,
+    queueId: number,
+    queueOffset: number,
+  ): number | undefined;
 }
 
 /** The consumer part of a heartbeat. */
@@ -436,7 +441,12 @@ class ConsumerGroup implements OnlineGroup {
     this.#moves.set(`${queueId}@${topic}`, { offset, uninformed });
   }
 
-  tellMove(client: Connection, topic: string, queueId: number, queueOffset: number): number | undefined {
+  takeBroadcastReset(
+    client: Connection,
+    topic: string,
+    queueId: number,
+    queueOffset: number,
+  ): number | undefined {
     if (this.#moves.size === 0) return undefined;
     const move = this.#moves.get(`${queueId}@${topic}`);
     return move?.uninformed.delete(client) && move.offset !== queueOffset ? move.offset : undefined;

@@ -270,12 +270,12 @@ export class ReplicaWait {
 
   /** Each waiter is settled once. Call in log order. */
   add(waiter: Waiter<ReplicaOutcome>): void {
-    const { timeoutMs, tellsAtOnce } = this.#policy;
+    const { timeoutMs, failsFast } = this.#policy;
     const count = this.#policy.slaveCount(this.#replicas);
     if (count === 0) return waiter.settle("STORED");
     const { queue, reachedOffset } = this.#waiting.get(count) ?? this.#begin(count);
     if (waiter.endOffset <= reachedOffset) return waiter.settle("STORED");
-    if (tellsAtOnce && !this.#hasSlave.value) return waiter.settle("SLAVE_NOT_AVAILABLE");
+    if (failsFast && !this.#hasSlave.value) return waiter.settle("SLAVE_NOT_AVAILABLE");
     waiter.dueMs = this.#nowMs.value + timeoutMs;
     queue.push(waiter);
     this.#timer ??= this.#clock.after(timeoutMs, () => this.#onTimeout());

@@ -36,7 +36,7 @@ export interface ReplicaPolicy {
   /** How long a sender waits for slaves. */
   readonly timeoutMs: number;
   /** Whether to respond without waiting if no slave is in sync. */
-  readonly tellsAtOnce: boolean;
+  readonly failsFast: boolean;
   /** How many slaves must acknowledge a message stored now. */
   slaveCount(replicas: Replicas): number;
   /** @throws ResponseError if too few replicas are in sync to accept a message */
@@ -48,9 +48,9 @@ export function replicaPolicy(settings: ReplicaSettings): ReplicaPolicy | undefi
   const { inSyncReplicas, slaveTimeoutMs: timeoutMs } = settings;
   if (settings.brokerRole !== "SYNC_MASTER") return undefined;
   if (settings.slaveActingMaster) return actingMasterPolicy(settings);
-  if (inSyncReplicas === undefined) return { timeoutMs, tellsAtOnce: true, slaveCount: () => 1 };
+  if (inSyncReplicas === undefined) return { timeoutMs, failsFast: true, slaveCount: () => 1 };
   if (inSyncReplicas <= 1) return undefined;
-  return { timeoutMs, tellsAtOnce: false, slaveCount: () => inSyncReplicas - 1 };
+  return { timeoutMs, failsFast: false, slaveCount: () => inSyncReplicas - 1 };
 }
 
 /** Rejects sends without a quorum. `autoInSyncReplicas` lowers the quorum while replicas are missing. */
@@ -62,7 +62,7 @@ function actingMasterPolicy(settings: ReplicaSettings): ReplicaPolicy {
   };
   return {
     timeoutMs,
-    tellsAtOnce: false,
+    failsFast: false,
     slaveCount: (replicas) => Math.max(0, membersNeeded(replicas) - 1),
     requireMembers: (replicas) => {
       if (membersNeeded(replicas) > 1 + replicas.inSyncCount()) {

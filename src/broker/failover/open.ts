@@ -135,12 +135,12 @@ function popService(pop: PopConsumption, target: Target): ActingService {
   return {
     start() {
       // Drop the state of pops that finished after the last stop.
-      pop.forgetAhead();
+      pop.dropUncommitted();
       service.start();
     },
     async stop() {
       await service.stop();
-      pop.forgetAhead();
+      pop.dropUncommitted();
     },
   };
 }

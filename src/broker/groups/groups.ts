@@ -22,7 +22,7 @@ import {
 import type { Files } from "../../store/files/files.ts";
 import { alterAttributes, GROUP_ATTRIBUTES } from "../topics/attributes.ts";
 import { JsonFile } from "../files/json_file.ts";
-import { groupNameProblem, isLightName, isOfBroker } from "../../protocol/topic_name.ts";
+import { groupNameProblem, isBrokerGroup, isLightName } from "../../protocol/topic_name.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -200,7 +200,7 @@ export class Groups {
   #autoCreate(group: string): GroupConfig | undefined {
     const { settings, maxAutoCreated = MAX_AUTO_CREATED } = this.#options;
     const { autoCreateGroup, createSystemGroups } = settings();
-    if (!autoCreateGroup && !(createSystemGroups && isOfBroker(group))) return undefined;
+    if (!autoCreateGroup && !(createSystemGroups && isBrokerGroup(group))) return undefined;
     if (groupNameProblem(group) !== undefined) return undefined;
     if (this.#groups.size >= maxAutoCreated) {
       logger.warn(

@@ -17,7 +17,7 @@ import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import { Groups } from "../groups/groups.ts";
 import type { JsonFile } from "../files/json_file.ts";
 import type { MissingLogNote } from "./replica_files.ts";
-import { isOfBroker } from "../../protocol/topic_name.ts";
+import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import { hasSameBeginning } from "./log_comparison.ts";
 import {
   type AskedSlave,
@@ -314,7 +314,7 @@ async function takeTables(options: MasterReturnOptions, slave: AskedSlave): Prom
     groups.flush();
   }
   // The slave may go offline before `takeOffsets`. Groups would then look new and start at the queue's end.
-  offsets.takeFurther(parseOffsets(await api.consumerOffsets()), ({ group }) => !isOfBroker(group));
+  offsets.adoptHigher(parseOffsets(await api.consumerOffsets()), ({ group }) => !isBrokerGroup(group));
   await offsets.flush();
   const { dataVersion, offsetTable } = await api.delayOffsets();
   delayFile.write({ dataVersion, offsetTable });

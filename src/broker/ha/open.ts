@@ -31,7 +31,7 @@ export async function reconcileTables(
   if (ground.isSlave) return;
   const settings = ground.settings();
   await catchUpWithSlaves({ ...ground, ...tables, ...options, settings });
-  await tables.deletedTopics.goOnHere();
+  await tables.deletedTopics.clampToLog();
   // A crash may have brought back queues of deleted topics, and consumer offsets in them.
   await clampOffsets(tables);
   beginAsMaster(ground.files, ground.clock, settings, tables.knownSlaves);

@@ -124,12 +124,12 @@ export class ReplicaSet {
       makeTopic: (topic) => this.#makeTopic(topic),
     });
     store.onArrival((topic) => {
-      if (!topics.has(topic)) slave.unknownTopicCame(topic);
+      if (!topics.has(topic)) slave.onUnknownTopic(topic);
     });
     store.onQueueRestart(({ topic, queueId, lastPhysicalEnd }) => {
       // If the master has reported the deletion, its consumer offsets arrived with it.
       const isReported = (options.deletedTopics.ends.get(topic) ?? -1) >= lastPhysicalEnd;
-      if (!isReported) options.offsets.goBackIn(topic, queueId);
+      if (!isReported) options.offsets.rewindQueue(topic, queueId);
     });
   }
 

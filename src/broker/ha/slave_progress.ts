@@ -23,7 +23,7 @@ import { REVIVE_GROUP } from "../pop/revive_log.ts";
 import { missingQueueStarts } from "../slave/queue_numbers.ts";
 import type { CopiedTimers } from "../schedule/copied_timers.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
-import { isOfBroker } from "../../protocol/topic_name.ts";
+import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import type { Topics } from "../topics/topics.ts";
 import { HALF_QUEUE_ID, HALF_TOPIC, TRANSACTION_GROUP } from "../transactions/half.ts";
 import { type ComparedStore, isSameAt } from "./log_comparison.ts";
@@ -185,7 +185,7 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
   const { api, address, log } = slave;
   const object = await api.consumerOffsets();
   const version = DataVersion.fromJson(object.dataVersion);
-  offsets.countOnFrom(version);
+  offsets.advanceVersionPast(version);
   const isGone = ({ group, topic, queueId }: CommittedOffset) =>
     resets.has(group, topic, queueId) && offsets.query(group, topic, queueId) < 0;
   const isWanted = (position: CommittedOffset) => {
@@ -200,7 +200,7 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
     store.startQueueAt(topic, queueId, nextOffset);
   }
   for (const { group, topic, queueId, offset } of positions) {
-    if (isOfBroker(group) || !topics.has(topic)) continue;
+    if (isBrokerGroup(group) || !topics.has(topic)) continue;
     if (offset <= 0 || store.maxOffset(topic, queueId) > 0) continue;
     // The queue's next offset is unknown, but the group must not look new and start at the end.
     if (offsets.query(group, topic, queueId) < 0) offsets.commit(group, topic, queueId, 0);
@@ -210,7 +210,7 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
   for (const position of positions) {
     const { group, topic, queueId, offset } = position;
     if (offset <= offsets.query(group, topic, queueId) || !isWanted(position)) continue;
-    if (!isOfBroker(group)) {
+    if (!isBrokerGroup(group)) {
       ofConsumers.push(position);
       continue;
     }
@@ -220,7 +220,7 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
     if (await isSameBefore(store, api, topic, queueId, nextOffset)) table.push(position);
   }
   table.push(...await inSameLog(store, slave, ofConsumers));
-  const count = offsets.takeFurther(table, isWanted);
+  const count = offsets.adoptHigher(table, isWanted);
   await offsets.flush();
   if (count > 0) logger.info("adopted {count} consumer offsets from slave {address}", { count, address });
 }

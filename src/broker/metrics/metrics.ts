@@ -16,7 +16,7 @@ import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Timers } from "../schedule/timers.ts";
-import { isOfBroker } from "../../protocol/topic_name.ts";
+import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import type { Topics } from "../topics/topics.ts";
 import { brokerMetrics, connectionMetrics, storeMetrics } from "./broker.ts";
 import { exporterMetrics } from "./exporter.ts";
@@ -76,14 +76,14 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
       otherMasterCount: options.otherMasterCount,
     }),
     ...trafficMetrics(statistics, (topic) => topics.isSystemTopic(topic)),
-    ...connectionMetrics(clients, isOfBroker),
+    ...connectionMetrics(clients, isBrokerGroup),
     ...lagMetrics({
       store,
       offsets,
       nowMs,
       readQueueCount,
       groups: () => options.isCopy() ? [] : clients.consumerGroups(),
-      isSystem: isOfBroker,
+      isSystem: isBrokerGroup,
     }),
     ...requests.families,
     ...storeMetrics(store, nowMs),

@@ -6,7 +6,7 @@ import {
   consumeStatsListPieces,
   consumeStatsPieces,
   type ConsumeStatsSource,
-  type GroupPosition,
+  type GroupQueueOffsets,
 } from "../../protocol/bodies/consume_stats.ts";
 import { encodeConsumeTimeSpans, type QueueTimeSpan } from "../../protocol/bodies/consume_time_span.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
@@ -95,7 +95,7 @@ class OffsetAdmin {
   allConsumeStats(request: Request): Promise<Response> {
     const { isOrder } = brokerConsumeStatsRequest.decode(request.fields);
     const sums = { totalDiff: 0, totalInflightDiff: 0 };
-    const add = ({ brokerOffset, consumerOffset, pullOffset }: GroupPosition) => {
+    const add = ({ brokerOffset, consumerOffset, pullOffset }: GroupQueueOffsets) => {
       sums.totalDiff += brokerOffset - consumerOffset;
       sums.totalInflightDiff += pullOffset - consumerOffset;
     };
@@ -160,7 +160,7 @@ class OffsetAdmin {
   *#consumeStatsByTopic(
     group: string,
     isOrder: boolean,
-    onPosition: (position: GroupPosition) => void,
+    onPosition: (position: GroupQueueOffsets) => void,
   ): Iterable<ConsumeStatsSource> {
     for (const topic of this.#options.offsets.topicsOf(group)) {
       const config = this.#options.topics.get(topic);
@@ -175,8 +175,8 @@ class OffsetAdmin {
   *#positions(
     group: string,
     queueCounts: ReadonlyMap<string, number>,
-    onPosition?: (position: GroupPosition) => void,
-  ): Iterable<[MessageQueue, GroupPosition]> {
+    onPosition?: (position: GroupQueueOffsets) => void,
+  ): Iterable<[MessageQueue, GroupQueueOffsets]> {
     for (const [topic, queueCount] of queueCounts) {
       for (let queueId = 0; queueId < queueCount; queueId++) {
         const position = this.#position(group, topic, queueId);
@@ -186,7 +186,7 @@ class OffsetAdmin {
     }
   }
 
-  #position(group: string, topic: string, queueId: number): GroupPosition {
+  #position(group: string, topic: string, queueId: number): GroupQueueOffsets {
     const { queues, offsets } = this.#options;
     const consumerOffset = Math.max(0, offsets.query(group, topic, queueId));
     const lastTimestamp = consumerOffset > 0

@@ -115,7 +115,7 @@ export class ConsumerOffsets {
   }
 
   /** Advances a returning master's version past its slave's. */
-  countOnFrom(version: DataVersion): void {
+  advanceVersionPast(version: DataVersion): void {
     if (version.compare(this.#dataVersion) <= 0) return;
     this.#dataVersion = version;
     this.#isChanged = true;
@@ -186,7 +186,7 @@ export class ConsumerOffsets {
   }
 
   /** Sends the next client that pulls to offset 0, because the queue it knew was deleted. */
-  beginAnew(group: string, topic: string, queueId: number): void {
+  restartAtZero(group: string, topic: string, queueId: number): void {
     this.#setReset(group, topic, queueId, 0);
   }
 
@@ -212,7 +212,7 @@ export class ConsumerOffsets {
    * other client that pulls gets it too, unless already at that offset.
    * @param connectionId undefined for a held pull, which predates the reset
    */
-  tellReset(
+  resetForPull(
     group: string,
     topic: string,
     queueId: number,
@@ -251,7 +251,7 @@ export class ConsumerOffsets {
    * Slave only: rewinds all groups in a queue that the master has recreated. Until the next copy of the
    * table, the old queue's offsets would make groups skip new messages.
    */
-  goBackIn(topic: string, queueId: number): void {
+  rewindQueue(topic: string, queueId: number): void {
     for (const group of this.groupsOf(topic)) {
       if (this.query(group, topic, queueId) > 0) this.#committed.set(group, topic, queueId, 0);
     }
@@ -350,7 +350,7 @@ export class ConsumerOffsets {
    * On a returning master, adopts those of a slave's offsets that are ahead and pass `isWanted`.
    * @returns the number of offsets changed
    */
-  takeFurther(table: readonly CommittedOffset[], isWanted: (offset: CommittedOffset) => boolean): number {
+  adoptHigher(table: readonly CommittedOffset[], isWanted: (offset: CommittedOffset) => boolean): number {
     let count = 0;
     for (const item of table) {
       const { group, topic, queueId, offset } = item;
@@ -367,7 +367,7 @@ export class ConsumerOffsets {
   }
 
   /** Slave only: whether any offset was copied or loaded, rather than committed here in this run. */
-  get hasMasters(): boolean {
+  get hasCopiedOffsets(): boolean {
     for (const { group, topic, queueId } of positionsOf(this.#committed)) {
       if (this.#slaveCommits?.has(group, topic, queueId) === false) return true;
     }

@@ -111,11 +111,11 @@ export function* positionsOf(table: OffsetTable): Iterable<CommittedOffset> {
 
 /** @throws MalformedError on any invalid entry, since the rest of the file can't be trusted either */
 export function parseOffsets(object: JsonObject): CommittedOffset[] {
-  return [...positionsIn(object)];
+  return [...iterateOffsets(object)];
 }
 
 /** Like `parseOffsets`, but lazy. @throws MalformedError */
-export function* positionsIn(object: JsonObject): Iterable<CommittedOffset> {
+export function* iterateOffsets(object: JsonObject): Iterable<CommittedOffset> {
   const table = storedTable(object, "offsetTable");
   for (const key of Object.keys(table)) {
     const { topic, group } = partsOf(key);

@@ -188,9 +188,9 @@ export class PopConsumption {
   }
 
   /** Drops uncommitted progress when another broker takes over. All checkpoints must be stored or lost. */
-  forgetAhead(): void {
+  dropUncommitted(): void {
     this.buffer.clear();
-    this.positions.forgetAhead();
+    this.positions.dropUncommitted();
   }
 
   /** Wakes requests waiting on a queue. A retry queue also wakes those waiting on its original topic. */

@@ -155,7 +155,7 @@ export class PopPositions {
   }
 
   /** Drops all uncommitted progress, for when another broker takes over. */
-  forgetAhead(): void {
+  dropUncommitted(): void {
     this.#forget(() => true);
     this.#steps = [];
     this.#head = 0;

@@ -29,7 +29,12 @@ export interface PullingGroup {
   readonly isActive: boolean;
   subscription(topic: string): Wanted | undefined;
   hasConnection(connectionId: number): boolean;
-  tellMove(client: Connection, topic: string, queueId: number, queueOffset: number): number | undefined;
+  takeBroadcastReset(
+    client: Connection,
+    topic: string,
+    queueId: number,
+    queueOffset: number,
+  ): number | undefined;
 }
 
 export interface PullOptions {
@@ -44,7 +49,7 @@ export interface PullOptions {
   parseSubscription: (topic: string, expression: string | undefined, type: string | undefined) => Wanted;
   /** The filter of a subscription. @throws ResponseError SUBSCRIPTION_PARSE_FAILED */
   filterOf: (group: string, topic: string, subscription: Wanted) => MessageFilter | undefined;
-  offsets: Pick<ConsumerOffsets, "commit" | "notePulled" | "tellReset">;
+  offsets: Pick<ConsumerOffsets, "commit" | "notePulled" | "resetForPull">;
   hold: { hold(pull: HeldPull): void; readonly count: number };
   /** Whether this broker serves reads now, and which broker the client should read next. */
   rules: Pick<ReadRules, "requireReadable" | "suggestedBroker" | "leavesOffset">;
@@ -181,8 +186,8 @@ class Pull implements HeldPull {
       this.#filter = this.#options.filterOf(consumerGroup, topic, this.#subscription());
       const group = this.#options.online(consumerGroup);
       const id = this.#hasWaited ? undefined : this.connection.id;
-      const reset = this.#options.offsets.tellReset(consumerGroup, topic, queueId, queueOffset, id) ??
-        group?.tellMove(this.connection, topic, queueId, queueOffset);
+      const reset = this.#options.offsets.resetForPull(consumerGroup, topic, queueId, queueOffset, id) ??
+        group?.takeBroadcastReset(this.connection, topic, queueId, queueOffset);
       if (reset !== undefined) return this.#answerReset(config, reset);
       // Commit before the read: the offset may be reset while the read waits for the disk.
       if (!this.#hasWaited && (this.#header.sysFlag & PullSysFlag.COMMIT_OFFSET) !== 0) {

@@ -18,9 +18,9 @@ import { isPeerError } from "./peer_error.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import {
   type CommittedOffset,
+  iterateOffsets,
   NO_OFFSET,
   parseOffsets,
-  positionsIn,
   tableOf,
 } from "../offsets/offset_table.ts";
 import { type DelayDelivery, levelOffsets } from "../schedule/delay_delivery.ts";
@@ -31,7 +31,7 @@ import type { OffsetResets } from "../offsets/offset_resets.ts";
 import type { RequestModes } from "../clients/request_modes.ts";
 import type { TimersCopy } from "../schedule/timers.ts";
 import { DeferredTable, type HeldLog } from "./deferred_table.ts";
-import { isOfBroker } from "../../protocol/topic_name.ts";
+import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import type { Topics } from "../topics/topics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -255,12 +255,12 @@ async function copyOffsets(
 ): Promise<void> {
   const object = await master.consumerOffsets();
   const table: CommittedOffset[] = [];
-  await eachSliced(clock, positionsIn(object), (position) => table.push(position));
+  await eachSliced(clock, iterateOffsets(object), (position) => table.push(position));
   offsets.adoptResets(parseOffsets({ offsetTable: object.pendingResets ?? {} }));
   const version = DataVersion.fromJson(object.dataVersion);
   // A deletion increments the version, whereas a lost table restarts at 0.
   const isLost = table.length === 0 && version.counter <= offsets.dataVersion.counter;
-  if (isLost && offsets.hasMasters) throw new EmptyMasterError("consumer offsets");
+  if (isLost && offsets.hasCopiedOffsets) throw new EmptyMasterError("consumer offsets");
   const newest = { table, version };
   const held = await positions.acceptWhenCaughtUp(newest, (await master.log()).maxOffset);
   const taken = await handOver(master, offsets, table, version);
@@ -286,7 +286,7 @@ function capOffsets(
   return table.flatMap((position) => {
     const { group, topic, queueId } = position;
     const known = Math.max(offsets.query(group, topic, queueId), heldOffsets.get(group, topic, queueId));
-    if (known === NO_OFFSET) return isOfBroker(group) ? [] : [position];
+    if (known === NO_OFFSET) return isBrokerGroup(group) ? [] : [position];
     return [{ ...position, offset: Math.min(position.offset, known) }];
   });
 }

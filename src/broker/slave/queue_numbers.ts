@@ -7,7 +7,7 @@ import type { MasterApi } from "../../client/master_api.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { CommittedOffset } from "../offsets/offset_table.ts";
-import { isOfBroker } from "../../protocol/topic_name.ts";
+import { isBrokerGroup } from "../../protocol/topic_name.ts";
 
 export type NumberedStore = Pick<MessageStore, "minPhysicalOffset" | "maxOffset" | "startQueueAt">;
 
@@ -29,7 +29,7 @@ export async function missingQueueStarts(
   const numbers = new Map<string, QueueStart>();
   for (const { group, topic, queueId, offset } of positions) {
     const isKnown = offset <= 0 || store.maxOffset(topic, queueId) > 0 || numbers.has(`${queueId}@${topic}`);
-    if (isKnown || isOfBroker(group) || !topics.has(topic)) continue;
+    if (isKnown || isBrokerGroup(group) || !topics.has(topic)) continue;
     const nextOffset = await other.maxOffset(topic, queueId).catch((error) => {
       if (!(error instanceof ResponseError)) throw error;
       return 0; // The topic was deleted there.

@@ -129,7 +129,7 @@ export class Slave {
   }
 
   /** Call when a replicated message belongs to a topic that is not in the table. */
-  unknownTopicCame(topic: string): void {
+  onUnknownTopic(topic: string): void {
     if (this.#unknownTopics.has(topic) || this.#deletedTopics.has(topic)) return;
     this.#unknownTopics.set(topic, 0);
     if (this.isFollowing) this.#copySoon();

@@ -74,7 +74,7 @@ export class DeletedTopics {
    * messages never count as deleted.
    * @throws ResponseError if the write fails
    */
-  async goOnHere(): Promise<void> {
+  async clampToLog(): Promise<void> {
     const { maxPhysicalOffset } = this.#store;
     for (const [topic, end] of this.#ends) {
       if (end <= maxPhysicalOffset) continue;

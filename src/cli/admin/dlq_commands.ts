@@ -12,7 +12,7 @@ import { brokersOf, type Cluster } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions, groupOperand, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
 import { membershipOf } from "../../client/admin/group_facts.ts";
-import { sentenceOf } from "../../client/admin/sentences.ts";
+import { describeError } from "../../client/admin/sentences.ts";
 import { matcher } from "../../client/admin/names.ts";
 import { oneTopic, topicFacts, UnknownTopicError } from "../../client/admin/topic_facts.ts";
 import { countsOf } from "./topic_list.ts";
@@ -112,7 +112,7 @@ const resend = adminCommand({
           });
           resent.push({ messageId, newMessageId: sent.messageId, topic });
         } catch (error) {
-          failed.push({ messageId, error: sentenceOf(error) });
+          failed.push({ messageId, error: describeError(error) });
         }
       }
     } finally {

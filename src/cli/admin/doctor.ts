@@ -5,7 +5,7 @@ import { counted, wrap } from "../command/text.ts";
 import { adminCommand } from "./command.ts";
 import { clusterChecks } from "./doctor_cluster.ts";
 import { machineChecks } from "./doctor_machine.ts";
-import { sentenceOf } from "../../client/admin/sentences.ts";
+import { describeError } from "../../client/admin/sentences.ts";
 
 const COLOURS = { ok: "green", warning: "yellow", problem: "red" } as const;
 
@@ -38,7 +38,7 @@ export const doctorCommand = adminCommand({
       checks.push({
         check: "configuration",
         state: "problem",
-        finding: sentenceOf(error),
+        finding: describeError(error),
         advice: "The broker will not start with this configuration.",
       });
     }

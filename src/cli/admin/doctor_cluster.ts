@@ -8,7 +8,7 @@ import { COMMON_TOPIC } from "./broker_drain.ts";
 import { ALMOST_FULL_DISK, brokerState, FULL_DISK, shortVersion } from "../../client/admin/broker_state.ts";
 import { AllFailedError, type Broker, type Cluster, memberName } from "../../client/admin/cluster.ts";
 import type { Check } from "./doctor_machine.ts";
-import { sentenceOf } from "../../client/admin/sentences.ts";
+import { describeError } from "../../client/admin/sentences.ts";
 import { byName } from "../../client/admin/names.ts";
 
 /** More clock skew than this distorts delays and searches by time. */
@@ -21,7 +21,7 @@ export async function clusterChecks(cluster: Cluster): Promise<Check[]> {
   try {
     brokers = await cluster.brokers();
   } catch (error) {
-    return [...checks, { check: "brokers", state: "warning", finding: sentenceOf(error) }];
+    return [...checks, { check: "brokers", state: "warning", finding: describeError(error) }];
   }
   return [
     ...checks,

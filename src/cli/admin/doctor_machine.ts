@@ -12,7 +12,7 @@ import { processOf } from "../process/running.ts";
 import { formatBytes } from "../command/text.ts";
 import { VERSION } from "../command/version.ts";
 
-import { sentenceOf } from "../../client/admin/sentences.ts";
+import { describeError } from "../../client/admin/sentences.ts";
 
 /** Each connection and each open store file takes a descriptor. */
 const ENOUGH_DESCRIPTORS = 65_535;
@@ -202,7 +202,7 @@ function clockCheck(): Check {
       runningNames().some((name) => daemons.test(name));
     if (isKept) return { check, state: "ok", finding };
   } catch (error) {
-    return { check, state: "ok", finding: `${finding} (${sentenceOf(error)})` };
+    return { check, state: "ok", finding: `${finding} (${describeError(error)})` };
   }
   const advice =
     "No time daemon found (chronyd, ntpd, systemd-timesyncd). Delays and expiry need an accurate clock.";

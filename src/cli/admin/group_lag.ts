@@ -2,7 +2,7 @@
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { allConsumeStats, consumeStats } from "../../client/admin/offsets.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
-import type { GroupPosition } from "../../protocol/bodies/consume_stats.ts";
+import type { GroupQueueOffsets } from "../../protocol/bodies/consume_stats.ts";
 import { counted, formatAge, formatDuration, formatRate } from "../command/text.ts";
 import { type BrokerChoice, brokersOf, type Cluster, inParallel } from "../../client/admin/cluster.ts";
 import type { Table } from "../command/columns.ts";
@@ -115,7 +115,7 @@ export function behindCell(ms: number | undefined) {
   return ms !== undefined && ms >= HIGHLIGHT_MS ? { text, colour: "yellow" } as const : text;
 }
 
-type QueueProgress = readonly [MessageQueue, GroupPosition];
+type QueueProgress = readonly [MessageQueue, GroupQueueOffsets];
 
 async function oneGroupOnly({ cluster, given, operands, out }: Context<typeof options>): Promise<void> {
   const [group] = operands;

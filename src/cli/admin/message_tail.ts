@@ -7,8 +7,8 @@ import { UsageError } from "../../base/usage_error.ts";
 import { type Broker, type Cluster, inParallel } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions, type Context, numberOption, topicOperand } from "./command.ts";
 import { MESSAGE_JSON, messageJson, messageLine } from "./message_text.ts";
-import { ReaderGoneError } from "../command/output.ts";
-import { sentenceOf } from "../../client/admin/sentences.ts";
+import { OutputClosedError } from "../command/output.ts";
+import { describeError } from "../../client/admin/sentences.ts";
 import { oneTopic } from "../../client/admin/topic_facts.ts";
 import { timeRange } from "../command/time_range.ts";
 
@@ -221,13 +221,13 @@ async function follow(
       } catch (error) {
         // Stopping closes the connections, which fails pending pulls.
         if (isStopped) return;
-        if (error instanceof ReaderGoneError) {
+        if (error instanceof OutputClosedError) {
           isStopped = true;
           throw error;
         }
         if (!complained.has(source.broker.address)) {
           surroundings.complain(
-            `rmq message tail: ${source.broker.name}: ${sentenceOf(error)}; trying again\n`,
+            `rmq message tail: ${source.broker.name}: ${describeError(error)}; trying again\n`,
           );
         }
         complained.add(source.broker.address);

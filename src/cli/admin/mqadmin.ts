@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq admin NAME …`: translates a command line of Apache's mqadmin to the equivalent rmq command. */
 import { Alias, AliasGiven } from "./mqadmin_aliases.ts";
-import { complainOfUsage, type Option, type Options, parseCommandLine } from "../command/args.ts";
+import { type Option, type Options, parseCommandLine, reportUsageError } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
@@ -46,7 +46,7 @@ export async function runMqadmin(args: readonly string[], surroundings: Surround
     );
   } catch (error) {
     if (!(error instanceof UsageError)) throw error;
-    return complainOfUsage(`admin ${alias.name}`, error, surroundings);
+    return reportUsageError(`admin ${alias.name}`, error, surroundings);
   }
 }
 

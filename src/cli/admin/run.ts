@@ -2,7 +2,7 @@
 /** Runs an admin command: parses its arguments, reports errors and returns the exit status. */
 import { nearestName } from "../../config/near_name.ts";
 import { isHostAndPort } from "../../config/kinds.ts";
-import { complainOfUsage } from "../command/args.ts";
+import { reportUsageError } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
@@ -11,8 +11,8 @@ import { AllFailedError, Cluster, type Failure } from "../../client/admin/cluste
 import { type AdminCommand, DEFAULT_NAME_SERVERS, type Family } from "./command.ts";
 import { credentialsOf } from "../command/credentials.ts";
 import { commandHelp, familyHelp } from "./help.ts";
-import { Output, ReaderGoneError } from "../command/output.ts";
-import { sentenceOf } from "../../client/admin/sentences.ts";
+import { Output, OutputClosedError } from "../command/output.ts";
+import { describeError } from "../../client/admin/sentences.ts";
 
 const DEFAULT_TIMEOUT_MS = 5000;
 
@@ -74,13 +74,13 @@ export async function runCommand(
     reportFailures(cluster.failures, path, surroundings);
     return status === 0 && cluster.failures.length > 0 ? 1 : status;
   } catch (error) {
-    if (error instanceof ReaderGoneError) return 0;
+    if (error instanceof OutputClosedError) return 0;
     if (error instanceof AllFailedError) {
       reportFailures(cluster!.failures, path, surroundings);
       return 1;
     }
-    if (error instanceof UsageError) return complainOfUsage(path, error, surroundings);
-    complain(`rmq ${path}: ${sentenceOf(error)}\n`);
+    if (error instanceof UsageError) return reportUsageError(path, error, surroundings);
+    complain(`rmq ${path}: ${describeError(error)}\n`);
     return 1;
   } finally {
     cluster?.close();

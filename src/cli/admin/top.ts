@@ -4,7 +4,7 @@ import { UsageError } from "../../base/usage_error.ts";
 import { parseDuration } from "../command/time_text.ts";
 import { AllFailedError } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions, type Context } from "./command.ts";
-import { sentenceOf } from "../../client/admin/sentences.ts";
+import { describeError } from "../../client/admin/sentences.ts";
 import { TopScreen, type View } from "./top_screen.ts";
 import { type Snapshot, takeSnapshot, type TopRates, topRates } from "../../client/admin/snapshot.ts";
 
@@ -142,7 +142,7 @@ async function live(context: Context<typeof options>, intervalMs: number): Promi
         problem = undefined;
       } catch (error) {
         // Keep the last data on screen: the cluster may recover. Unreachable servers are in `failures`.
-        problem = error instanceof AllFailedError ? undefined : sentenceOf(error);
+        problem = error instanceof AllFailedError ? undefined : describeError(error);
       }
     }
   } finally {

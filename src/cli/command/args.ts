@@ -5,7 +5,7 @@ import { parseArgs } from "node:util";
 import { nearestName } from "../../config/near_name.ts";
 
 /** Prints a usage error with a pointer to `--help`. @returns the exit status */
-export function complainOfUsage(
+export function reportUsageError(
   path: string,
   { message }: UsageError,
   { complain }: { complain(text: string): void },

@@ -5,8 +5,8 @@ import type { Surroundings } from "./command.ts";
 import { layOut, type Table } from "./columns.ts";
 
 /** The output pipe was closed (`| head`). The command stops and succeeds. */
-export class ReaderGoneError extends Error {
-  override name = "ReaderGoneError";
+export class OutputClosedError extends Error {
+  override name = "OutputClosedError";
 }
 
 /** A command's output, as text or JSON. */
@@ -48,11 +48,11 @@ export class Output {
     );
   }
 
-  /** @throws ReaderGoneError */
+  /** @throws OutputClosedError */
   async write(data: string | Uint8Array): Promise<void> {
     const { printOut, print } = this.#surroundings;
     if (printOut === undefined) print(typeof data === "string" ? data : new TextDecoder().decode(data));
-    else if (!await printOut(data)) throw new ReaderGoneError("the output pipe is closed");
+    else if (!await printOut(data)) throw new OutputClosedError("the output pipe is closed");
   }
 
   /** Colours the text if the terminal allows it. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { UsageError } from "../../base/usage_error.ts";
-import { complainOfUsage } from "../command/args.ts";
+import { reportUsageError } from "../command/args.ts";
 import type { Command } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 
@@ -48,7 +48,7 @@ File sizes are detected, so no configuration is needed. docs/store-tool.md shows
     if (command !== undefined) {
       return await (await command.load()).run(rest, surroundings).catch((error) => {
         if (!(error instanceof UsageError)) throw error;
-        return complainOfUsage(`store ${name}`, error, surroundings);
+        return reportUsageError(`store ${name}`, error, surroundings);
       });
     }
     const names = COMMANDS.map((one) => one.name).join(", ");

@@ -9,7 +9,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import type { Credentials } from "../../remoting/signature.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import { sentenceOf } from "./sentences.ts";
+import { describeError } from "./sentences.ts";
 import { byName } from "./names.ts";
 
 /** A broker as registered with the name servers. */
@@ -191,7 +191,7 @@ export class Cluster {
     try {
       return await call();
     } catch (error) {
-      this.#add({ peer: broker.name, address: broker.address, error: sentenceOf(error) });
+      this.#add({ peer: broker.name, address: broker.address, error: describeError(error) });
       return undefined;
     }
   }
@@ -221,7 +221,7 @@ export class Cluster {
       } catch (error) {
         // A usage error is not the peer's failure.
         if (error instanceof UsageError) throw error;
-        return { failure: { ...describe(peer), error: sentenceOf(error) } };
+        return { failure: { ...describe(peer), error: describeError(error) } };
       }
     });
     const answers: Answers<P, T> = [];

@@ -2,7 +2,7 @@
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { groupConfigs, onlineGroup } from "./groups.ts";
 import type { ClientConnection, OnlineGroup } from "../../protocol/bodies/client_connections.ts";
-import type { GroupPosition } from "../../protocol/bodies/consume_stats.ts";
+import type { GroupQueueOffsets } from "../../protocol/bodies/consume_stats.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { type Broker, type BrokerChoice, type Cluster, inParallel } from "./cluster.ts";
 import { byName } from "./names.ts";
@@ -94,7 +94,7 @@ export interface Lag {
 
 export const NO_LAG: Lag = { lag: 0, inFlight: 0, lastConsumedMs: 0 };
 
-export function lagOf(position: GroupPosition): Lag {
+export function lagOf(position: GroupQueueOffsets): Lag {
   const { brokerOffset, consumerOffset, pullOffset, lastTimestamp } = position;
   return {
     lag: Math.max(0, brokerOffset - consumerOffset),

@@ -8,7 +8,7 @@ import { printable } from "../../base/printable.ts";
 const AUTH_FAILURE = /access ?key|signature|authentica|username|user\b.* not (found|exist)/i;
 
 /** An error as one sentence for an operator. */
-export function sentenceOf(error: unknown): string {
+export function describeError(error: unknown): string {
   if (error instanceof ResponseError) {
     if (error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
       return "request not supported: the server is too old or lacks this feature";

@@ -4,7 +4,7 @@ import { asArray, asInteger, asNumber, asObject, asText } from "./json_fields.ts
 import { type MessageQueue, messageQueueToJson, queueKeyedEntries } from "./message_queue.ts";
 
 /** A group's progress in one queue. [RMQ OffsetWrapper] */
-export interface GroupPosition {
+export interface GroupQueueOffsets {
   readonly brokerOffset: number;
   readonly consumerOffset: number;
   /** When the last consumed message was stored, 0 if that is not known. */
@@ -16,7 +16,7 @@ export interface GroupPosition {
 /** A group's progress in all its queues. [RMQ ConsumeStats] */
 export interface ConsumeStats {
   readonly consumeTps: number;
-  readonly offsetTable: readonly (readonly [MessageQueue, GroupPosition])[];
+  readonly offsetTable: readonly (readonly [MessageQueue, GroupQueueOffsets])[];
 }
 
 /** The progress of all groups of a broker, by topic. [RMQ ConsumeStatsList] */
@@ -30,7 +30,7 @@ export interface ConsumeStatsList {
 /** Input for encoding; entries may be generated lazily. */
 export interface ConsumeStatsSource {
   readonly consumeTps: number;
-  readonly offsetTable: Iterable<readonly [MessageQueue, GroupPosition]>;
+  readonly offsetTable: Iterable<readonly [MessageQueue, GroupQueueOffsets]>;
 }
 
 /** The totals are read after `groups` has been iterated. */

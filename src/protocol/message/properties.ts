@@ -157,7 +157,7 @@ export interface DescribedProperties {
 }
 
 /** An empty description, to be filled in. */
-export function nothingDescribed(): DescribedProperties {
+export function emptyDescribedProperties(): DescribedProperties {
   return {
     properties: new Uint8Array(0),
     propertiesStart: 0,

@@ -39,7 +39,7 @@ export function writeRecordCrc(target: Buffer, at: number, totalBytes: number, c
 }
 
 /** Whether a record's checksum is correct; undefined if it has none. */
-export function isRecordCrcRight(bytes: Buffer, at: number, totalBytes: number): boolean | undefined {
+export function isRecordCrcValid(bytes: Buffer, at: number, totalBytes: number): boolean | undefined {
   const itemAt = at + totalBytes - CRC_ITEM_BYTES;
   if (itemAt < at || bytes.toString("latin1", itemAt, itemAt + START.length) !== START) return undefined;
   let stored = 0;

@@ -8,7 +8,7 @@ import { setImmediate } from "node:timers/promises";
 import { tagsCodeOf } from "../../protocol/message/java_string.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
-import { isRecordCrcRight } from "../../protocol/message/record_crc.ts";
+import { isRecordCrcValid } from "../../protocol/message/record_crc.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { furtherQueues, isLightQueue, type QueueTarget } from "../dispatch/light_queues.ts";
 import { SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
@@ -237,7 +237,7 @@ class Verification implements LogVisitor {
     const raw = bytes.subarray(propertiesAt, propertiesAt + propertiesBytes);
     const defect = propertiesDefect(properties, raw);
     if (defect !== undefined) add(`its properties can't be read: ${defect}`);
-    if (isRecordCrcRight(bytes, at, frame.totalBytes) === false) {
+    if (isRecordCrcValid(bytes, at, frame.totalBytes) === false) {
       const what = "the record does not match its checksum (property __CRC32#)";
       this.#addAt("RECORD_PROPERTIES_CRC", physicalOffset, what);
     }

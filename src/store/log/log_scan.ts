@@ -8,7 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { BLANK_BYTES, frameRecord, type RecordFrame } from "../../protocol/message/record.ts";
-import { isRecordCrcRight } from "../../protocol/message/record_crc.ts";
+import { isRecordCrcValid } from "../../protocol/message/record_crc.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
 import { HEAD_BYTES, plausibleLength } from "./record_head.ts";
 
@@ -106,7 +106,7 @@ export function scanLog(
       if (frame.storeTimestampMs > mayBeTornAfterMs && isTorn(frame, bytes, offset - fileStart)) {
         return ended(physicalOffset, "TORN");
       }
-      if (options.requireRecordCrc && isRecordCrcRight(bytes, at, frame.totalBytes) !== true) {
+      if (options.requireRecordCrc && isRecordCrcValid(bytes, at, frame.totalBytes) !== true) {
         return ended(physicalOffset, "RECORD_CRC");
       }
       onRecord(frame, bytes);

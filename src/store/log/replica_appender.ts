@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { isText } from "../../base/ascii.ts";
 import { javaHashOfAscii, topicHashOf } from "../../protocol/message/java_string.ts";
-import { nothingDescribed, Property, PropertyText } from "../../protocol/message/properties.ts";
+import { emptyDescribedProperties, Property, PropertyText } from "../../protocol/message/properties.ts";
 import { PropertyScan } from "../../protocol/message/property_scan.ts";
 import { BLANK_BYTES, frameRecord, MAGIC_BLANK, type RecordFrame } from "../../protocol/message/record.ts";
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
@@ -60,7 +60,7 @@ export class ReplicaAppender {
   #topic = "";
   #topicBytes = Buffer.alloc(0);
   readonly #properties = new PropertyScan(0, SPECIAL);
-  readonly #described = nothingDescribed();
+  readonly #described = emptyDescribedProperties();
   readonly #entered: Entered[] = [];
 
   constructor(options: ReplicaAppenderOptions) {

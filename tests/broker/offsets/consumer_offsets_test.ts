@@ -117,7 +117,7 @@ describe("ConsumerOffsets", () => {
   test("override a pending reset when cloned", () => {
     const { offsets } = setUp();
     offsets.commit("from", "t", 0, 5);
-    offsets.beginAnew("to", "t", 0);
+    offsets.restartAtZero("to", "t", 0);
     offsets.clone("from", "to", "t");
     assert.equal(offsets.pendingReset("to", "t", 0), undefined);
   });
@@ -148,10 +148,10 @@ describe("ConsumerOffsets", () => {
     const { offsets } = setUp();
     for (let count = 0; count < 2; count++) {
       offsets.reset("g", "t", 0, 4);
-      assert.equal(offsets.tellReset("g", "t", 0, 9, 1), 4);
+      assert.equal(offsets.resetForPull("g", "t", 0, 9, 1), 4);
       assert.equal(offsets.pendingReset("g", "t", 0), 4);
     }
-    assert.equal(offsets.tellReset("g", "t", 0, 4, 1), undefined);
+    assert.equal(offsets.resetForPull("g", "t", 0, 4, 1), undefined);
     assert.equal(offsets.pendingReset("g", "t", 0), undefined);
   });
 });

@@ -187,7 +187,7 @@ describe("UPDATE_CONSUMER_OFFSET", () => {
     await update({ commitOffset: "2" });
     await update();
     assert.equal(offsets.query("g", "t", 0), 2, "it had been there by chance");
-    assert.equal(offsets.tellReset("g", "t", 0, 9, 1), 2);
+    assert.equal(offsets.resetForPull("g", "t", 0, 9, 1), 2);
     await update();
     assert.equal(offsets.query("g", "t", 0), 2);
     await update({ commitOffset: "2" });

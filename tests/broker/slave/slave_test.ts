@@ -140,9 +140,9 @@ test("a recreated topic is created locally when the master fails", async () => {
   slave.start();
   slave.answered("n1", MASTER);
   await become("FOLLOWING");
-  slave.unknownTopicCame("T");
+  slave.onUnknownTopic("T");
   await advance(5000);
-  slave.unknownTopicCame("T");
+  slave.onUnknownTopic("T");
   await become("SEEKING");
   assert.deepEqual(made, ["T"]);
   await slave.stop();
@@ -152,10 +152,10 @@ test("a message for a new topic triggers a metadata copy", async () => {
   const { slave, become, advance, copies } = newSlave(new Set(["T"]));
   slave.start();
   slave.answered("n1", MASTER);
-  slave.unknownTopicCame("T");
+  slave.onUnknownTopic("T");
   await become("FOLLOWING");
   const before = copies();
-  slave.unknownTopicCame("U");
+  slave.onUnknownTopic("U");
   await advance(100);
   assert.ok(copies() > before);
   await slave.stop();
@@ -167,7 +167,7 @@ test("deleted topics don't trigger repeated copies", async () => {
   slave.answered("n1", MASTER);
   await become("FOLLOWING");
   for (let message = 0; message < 50; message++) {
-    slave.unknownTopicCame("deleted");
+    slave.onUnknownTopic("deleted");
     await advance(50);
   }
   assert.ok(copies() <= 1 + 2, `${copies()} copies`);
@@ -181,11 +181,11 @@ test("a topic that was not copied yet is created when the master fails", async (
   slave.start();
   slave.answered("n1", MASTER);
   await become("FOLLOWING");
-  slave.unknownTopicCame("T");
+  slave.onUnknownTopic("T");
   assert.deepEqual(made, []);
   await become("SEEKING");
   assert.deepEqual(made, ["T"]);
-  slave.unknownTopicCame("U");
+  slave.onUnknownTopic("U");
   assert.deepEqual(made, ["T", "U"]);
   await slave.stop();
 });
@@ -196,7 +196,7 @@ test("a failed copy does not mark a topic as deleted", async () => {
   slave.answered("n1", MASTER);
   await become("FOLLOWING");
   failing.now = true;
-  slave.unknownTopicCame("new");
+  slave.onUnknownTopic("new");
   await advance(9_000);
   assert.ok(copies() >= 2 && copies() <= 4, `${copies()} copies`);
   await become("SEEKING");

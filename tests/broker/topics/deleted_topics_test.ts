@@ -59,7 +59,7 @@ test("new messages never count as deleted, even after the log has shrunk", async
   before.note("T");
   before.flush();
   store.maxPhysicalOffset = store.writtenOffset = 800;
-  await open().goOnHere();
+  await open().clampToLog();
   assert.deepEqual(forgotten, [["T", 800]]);
   assert.deepEqual([...open().ends], [["T", 800]]);
 });

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { brokerState, shortVersion } from "../../../src/client/admin/broker_state.ts";
 import { changeText, chosenSettings, parseSettings } from "../../../src/cli/command/settings.ts";
-import { sentenceOf } from "../../../src/client/admin/sentences.ts";
+import { describeError } from "../../../src/client/admin/sentences.ts";
 import { byName, latestRate, matcher } from "../../../src/client/admin/names.ts";
 import { formatAge, formatDuration, formatRate } from "../../../src/cli/command/text.ts";
 import { kindOfTopic } from "../../../src/client/admin/topic_facts.ts";
@@ -63,15 +63,17 @@ test("settings are parsed verbatim and written as Java properties", () => {
 
 test("a response error is described with its code", () => {
   assert.equal(
-    sentenceOf(new ResponseError(ResponseCode.TOPIC_NOT_EXIST, " no topic\n")),
+    describeError(new ResponseError(ResponseCode.TOPIC_NOT_EXIST, " no topic\n")),
     "no topic (TOPIC_NOT_EXIST, code 17)",
   );
-  assert.equal(sentenceOf(new ResponseError(4711, "")), "no reason given (code 4711)");
+  assert.equal(describeError(new ResponseError(4711, "")), "no reason given (code 4711)");
   assert.match(
-    sentenceOf(new ResponseError(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, " request type 9 not supported")),
+    describeError(
+      new ResponseError(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, " request type 9 not supported"),
+    ),
     /request not supported/,
   );
-  assert.equal(sentenceOf(new Error("plain")), "plain");
+  assert.equal(describeError(new Error("plain")), "plain");
 });
 
 test("topics are classified as user, retry, dlq or system", () => {

@@ -4,8 +4,8 @@ import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
 import fc from "fast-check";
 import {
+  emptyDescribedProperties,
   encodeProperties,
-  nothingDescribed,
   parseProperties,
   Property,
 } from "../../../src/protocol/message/properties.ts";
@@ -30,7 +30,7 @@ function read(text: string) {
 function readFrom(inside: Buffer, read: (bytes: Buffer) => boolean, start?: number, end?: number) {
   const source = Buffer.concat([Buffer.from('""'), inside, Buffer.from('""')]);
   if (!read(source)) return undefined;
-  const found = nothingDescribed();
+  const found = emptyDescribedProperties();
   scan.describe(found, start, end);
   const part = (start: number, end: number) => Buffer.from(found.properties).toString("latin1", start, end);
   const uniqueKey = part(found.uniqueKeyStart, found.uniqueKeyEnd);
@@ -165,7 +165,7 @@ test("a cached layout gives the same result as a scan", () => {
         for (const [at, byte] of changes) if (index + 2 + at < next.length - 3) next[index + 2 + at] = byte;
         const found = (scan: PropertyScan) => {
           if (!scan.readPlain(next, index + 2, next.length - 3)) return undefined;
-          const described = nothingDescribed();
+          const described = emptyDescribedProperties();
           scan.describe(described);
           const { uniqueKeySource, mayWait, hasShardingKey } = scan;
           return { ...described, uniqueKeySource, mayWait, hasShardingKey };

@@ -9,7 +9,7 @@ import {
   type RecordFields,
   writeRecord,
 } from "../../../src/protocol/message/record.ts";
-import { isRecordCrcRight } from "../../../src/protocol/message/record_crc.ts";
+import { isRecordCrcValid } from "../../../src/protocol/message/record_crc.ts";
 
 const HOST = { ip: Uint8Array.of(127, 0, 0, 1), port: 10911 };
 
@@ -35,7 +35,7 @@ test("the checksum is the last property, its digits backwards, over all before i
     assert.equal(digits, crc32(bytes.subarray(0, totalBytes - 20)) & 0x7fffffff);
     const before = record.properties.slice(0, -20);
     assert.equal(before, properties === "a\u00011" ? `${properties}\u0002` : properties);
-    assert.equal(isRecordCrcRight(bytes, 0, totalBytes), true);
+    assert.equal(isRecordCrcValid(bytes, 0, totalBytes), true);
   }
 });
 
@@ -44,13 +44,13 @@ test("no changed bit of a record goes unseen", () => {
   for (let bit = 0; bit < totalBytes * 8; bit++) {
     const at = 3 + (bit >> 3);
     bytes[at] ^= 1 << (bit & 7);
-    assert.notEqual(isRecordCrcRight(bytes, 3, totalBytes), true, `bit ${bit}`);
+    assert.notEqual(isRecordCrcValid(bytes, 3, totalBytes), true, `bit ${bit}`);
     bytes[at] ^= 1 << (bit & 7);
   }
-  assert.equal(isRecordCrcRight(bytes, 3, totalBytes), true);
+  assert.equal(isRecordCrcValid(bytes, 3, totalBytes), true);
 });
 
 test("a record without the item has none, however short it is", () => {
-  assert.equal(isRecordCrcRight(Buffer.alloc(100), 0, 100), undefined);
-  assert.equal(isRecordCrcRight(Buffer.alloc(10), 0, 10), undefined);
+  assert.equal(isRecordCrcValid(Buffer.alloc(100), 0, 100), undefined);
+  assert.equal(isRecordCrcValid(Buffer.alloc(10), 0, 10), undefined);
 });

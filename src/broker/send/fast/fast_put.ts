@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { TurnValue } from "../../../base/turn_value.ts";
 import type { Fields } from "../../../protocol/header.ts";
-import { nothingDescribed } from "../../../protocol/message/properties.ts";
+import { emptyDescribedProperties } from "../../../protocol/message/properties.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import type { ByteWriter } from "../../../remoting/byte_writer.ts";
 import { type Command, SerializeType } from "../../../remoting/command.ts";
@@ -194,6 +194,6 @@ function blankMessage(storeHost: EncodedMessage["storeHost"]): EncodedMessage {
     body: none,
     bodyStart: 0,
     bodyEnd: 0,
-    ...nothingDescribed(),
+    ...emptyDescribedProperties(),
   };
 }

@@ -9,7 +9,7 @@ import { naturalIn } from "../../../base/ascii.ts";
 import { isWorthATry } from "../../../base/retries.ts";
 import type { PropertyScan } from "../../../protocol/message/property_scan.ts";
 import type { FastRequest } from "../../../remoting/fast_path.ts";
-import { HeaderPattern, type ValuePlace } from "../../../remoting/header_pattern.ts";
+import { HeaderPattern, type ValueRange } from "../../../remoting/header_pattern.ts";
 import type { JsonHeaderScan } from "../../../remoting/json_header_scan.ts";
 import type { EncodedMessage } from "../../../store/types.ts";
 import type { MessageKind } from "../../stats/statistics.ts";
@@ -77,17 +77,17 @@ function slotOf({ view, headerStart, headerEnd }: FastRequest): number {
   return (hash ^ hash >>> 16) & SLOTS - 1;
 }
 
-interface CopiedValue extends ValuePlace {
+interface CopiedValue extends ValueRange {
   /** The value's offset in the properties. */
   readonly to: number;
 }
 
 class RecentSend {
   readonly #pattern: HeaderPattern;
-  readonly #queueId: ValuePlace;
-  readonly #born: ValuePlace;
-  readonly #opaque: ValuePlace;
-  readonly #key: ValuePlace;
+  readonly #queueId: ValueRange;
+  readonly #born: ValueRange;
+  readonly #opaque: ValueRange;
+  readonly #key: ValueRange;
   /** The keys and the tags. */
   readonly #others: CopiedValue[] = [];
   readonly #knownTopic: EncodedMessage["knownTopic"];
@@ -181,7 +181,7 @@ class RecentSend {
   }
 }
 
-function valueAt(bytes: Buffer, headerStart: number, { start, end }: ValuePlace): number {
+function valueAt(bytes: Buffer, headerStart: number, { start, end }: ValueRange): number {
   return naturalIn(bytes, headerStart + start, headerStart + end);
 }
 

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
 import { SendField } from "../../../../src/broker/send/fast/fast_header.ts";
 import { RecentSends, type SendDetails } from "../../../../src/broker/send/fast/recent_sends.ts";
-import { nothingDescribed } from "../../../../src/protocol/message/properties.ts";
+import { emptyDescribedProperties } from "../../../../src/protocol/message/properties.ts";
 import { PropertyScan } from "../../../../src/protocol/message/property_scan.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import type { FastRequest } from "../../../../src/remoting/fast_path.ts";
@@ -34,7 +34,7 @@ function blank(): EncodedMessage {
       reconsumeTimes: 0,
       preparedTransactionOffset: 0,
     },
-    ...nothingDescribed(),
+    ...emptyDescribedProperties(),
   };
 }
 
