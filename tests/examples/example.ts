@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs the programs in `examples/` as their readers do, against a broker of the test's own. */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -21,8 +21,8 @@ export async function runTypeScript(name: string, ...args: string[]): Promise<st
 export async function runJava(name: string, ...args: string[]): Promise<string[]> {
   const home = await mkdtemp(join(tmpdir(), "rmq-example-"));
   try {
-    const classes = join(home, "classes");
-    await compileJava("5.4.0", [join(examples, "java", `${name}.java`)], classes);
+    const sources = (await readdir(join(examples, "java"))).filter((file) => file.endsWith(".java"));
+    const classes = await compileJava("5.4.0", sources.map((file) => join(examples, "java", file)));
     // consumers look for new queues every 20 seconds otherwise
     const systemProperties = { "rocketmq.client.rebalance.waitInterval": "1000" };
     return await linesOf(await startJava("5.4.0", name, args, { name, home, classes, systemProperties }));

@@ -5,7 +5,8 @@
  * The jars are fetched once with Maven and kept in `${APACHE_ROCKETMQ_CACHE:-$HOME/.cache/apache-rocketmq}/VERSION`; a
  * directory is whole when it holds `.complete`.
  */
-import { existsSync } from "node:fs";
+import { createHash } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm, writeFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { delimiter, join } from "node:path";
@@ -17,6 +18,10 @@ export type ApacheVersion = "5.4.0" | "4.9.7";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
 const cache = process.env.APACHE_ROCKETMQ_CACHE ?? join(homedir(), ".cache", "apache-rocketmq");
+const compiled = join(here, "..", "..", "node_modules", ".cache", "java-classes");
+
+/** The fixed target keeps cached classes usable after a change of JDK. */
+const JAVAC_OPTIONS = ["-source", "17", "-target", "17", "-nowarn", "-encoding", "UTF-8", "-proc:none"];
 
 /** Heap for the servers and drivers, and a JIT that favours a short life: most of these processes live for seconds. */
 const SMALL = [
@@ -25,6 +30,8 @@ const SMALL = [
   "-XX:MaxDirectMemorySize=512m",
   "-XX:+UseSerialGC",
   "-XX:TieredStopAtLevel=1",
+  "-XX:+UnlockDiagnosticVMOptions",
+  "-XX:-BytecodeVerificationRemote",
 ];
 
 /** Keeps JVMs from files in /tmp that one that is killed leaves behind. */
@@ -97,27 +104,28 @@ export async function startJava(
   );
 }
 
-/** Compiles every `.java` file of the given directories against a version's class path. */
-export async function compileJava(
-  version: ApacheVersion,
-  files: readonly string[],
-  target: string,
-): Promise<void> {
-  const args = [
-    "-nowarn",
-    "-encoding",
-    "UTF-8",
-    "-XDuseUnsharedTable=true",
-    "-proc:none",
-    "-d",
-    target,
-    "-cp",
-    classPath(version),
-    ...files,
-  ];
-  await runToEnd("javac", [`-J${NO_TRACES}`, "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", ...args], {
-    name: "javac",
-  });
+/**
+ * Compiles Java files against a version's class path. The result is cached under a hash of the sources.
+ * @returns the directory of the classes
+ */
+export async function compileJava(version: ApacheVersion, files: readonly string[]): Promise<string> {
+  const hash = createHash("sha256");
+  for (const file of files.toSorted()) hash.update(readFileSync(file));
+  const target = join(compiled, `${version}-${hash.digest("hex").slice(0, 16)}`);
+  if (existsSync(target)) return target;
+  await mkdir(compiled, { recursive: true });
+  const directory = await mkdtemp(`${target}-`);
+  try {
+    const jvm = [...SMALL, NO_TRACES].map((option) => `-J${option}`);
+    const args = [...jvm, ...JAVAC_OPTIONS, "-d", directory, "-cp", classPath(version), ...files];
+    await runToEnd("javac", args, { name: "javac" });
+    await rename(directory, target).catch((error) => {
+      if (!existsSync(target)) throw error; // otherwise another test file finished first
+    });
+    return target;
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
 }
 
 /** Starts Apache's name server and waits for its boot line. */

@@ -81,8 +81,7 @@ export class Driver {
     workspace: Workspace,
     systemProperties?: Record<string, string>,
   ): Promise<Driver> {
-    const classes = await workspace.directory(`classes-${version}`);
-    await compileJava(version, await sources(version), classes);
+    const classes = await compileDriver(version);
     const home = await workspace.directory(`driver-${version}`);
     const child = await startJava(version, "interop.Driver", [], {
       name: `driver-${version}`,
@@ -192,11 +191,12 @@ export class Driver {
   }
 }
 
-async function sources(version: ApacheVersion): Promise<string[]> {
+/** @returns the directory of the compiled driver and scenarios */
+export async function compileDriver(version: ApacheVersion): Promise<string> {
   const directories = version.startsWith("5.") ? ["java", join("java", "v5")] : ["java"];
   const files = await Promise.all(directories.map(async (directory) => {
     const path = join(here, directory, "interop");
     return (await readdir(path)).filter((name) => name.endsWith(".java")).map((name) => join(path, name));
   }));
-  return files.flat();
+  return await compileJava(version, files.flat());
 }

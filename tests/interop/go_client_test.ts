@@ -27,7 +27,9 @@ const SCENARIOS: Record<string, string> = {
 async function startWorld() {
   const workspace = await Workspace.create();
   const client = join(workspace.path, "client");
-  await runToEnd("go", ["build", "-o", client, "."], { name: "go", cwd: SOURCE });
+  // No optimization, debug data or cgo: a new machine also has to compile the standard library.
+  const build = ["build", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", "-o", client, "."];
+  await runToEnd("go", build, { name: "go", cwd: SOURCE, env: { CGO_ENABLED: "0" } });
   const nameServer = await startNameServer(underTest, workspace);
   const site = await newBrokerSite(workspace, {
     name: "broker-go",

@@ -125,6 +125,14 @@ const COMMON_PROPERTIES = {
   messageDelayLevel: "1s 3s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s",
 };
 
+/** With the default values, an idle Apache 5.x broker takes more than a whole core. */
+const APACHE_PROPERTIES = {
+  // Its flush thread spins until the first interval has passed.
+  transactionMetricFlushInterval: 300,
+  // Each flush compares the whole 37 MB timer wheel byte by byte. A clean stop always flushes.
+  timerFlushIntervalMs: 20_000,
+};
+
 export async function newBrokerSite(workspace: Workspace, options: BrokerSiteOptions): Promise<BrokerSite> {
   const storePath = await workspace.directory(`store-${options.name}`);
   const port = await freeBrokerPort();
@@ -146,8 +154,8 @@ export async function newBrokerSite(workspace: Workspace, options: BrokerSiteOpt
 export async function startBroker(make: Make, site: BrokerSite, workspace: Workspace): Promise<Child> {
   const home = await workspace.directory(`${make}-${site.name}`);
   const file = join(home, "broker.properties");
-  await writeFile(file, formatProperties(site.properties));
   const version = apacheVersionOf(make);
+  await writeFile(file, formatProperties({ ...(version && APACHE_PROPERTIES), ...site.properties }));
   if (version) return startApacheBroker(version, file, home);
   return startRmq(["broker", "-c", file], { name: `rmq-broker-${site.name}`, port: site.port });
 }

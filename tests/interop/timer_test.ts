@@ -60,7 +60,12 @@ async function newDirectory(name: string): Promise<Directory> {
     name,
     cluster: "ClusterT",
     namesrv: started.nameServer.address,
-    properties: { recallMessageEnable: true, mappedFileSizeTimerLog: 52 * 4 + 16 },
+    // Apache is killed here, so it flushes its timers at the default interval.
+    properties: {
+      recallMessageEnable: true,
+      mappedFileSizeTimerLog: 52 * 4 + 16,
+      timerFlushIntervalMs: 1000,
+    },
   });
   return new Directory(started, site);
 }

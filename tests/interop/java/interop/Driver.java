@@ -21,6 +21,9 @@ import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.stream.Collectors;
+import org.apache.commons.lang3.reflect.FieldUtils;
+import org.apache.rocketmq.client.impl.MQClientManager;
+import org.apache.rocketmq.client.impl.factory.MQClientInstance;
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
 /**
@@ -40,10 +43,8 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
 public final class Driver {
     private static final PrintStream LINES = System.out;
     private static final ExecutorService THREADS = Executors.newCachedThreadPool();
-    private static final ThreadGroup ADMIN_THREADS = new ThreadGroup("admin");
-    /** One thread, as mqadmin's commands share static state; what they start is in the same group. */
-    private static final ExecutorService ADMIN = Executors.newSingleThreadExecutor(
-        command -> new Thread(ADMIN_THREADS, command, "admin"));
+    /** One thread, because mqadmin's commands share static state. */
+    private static final ExecutorService ADMIN = Executors.newSingleThreadExecutor();
     private static final Map<String, Run> RUNS = new ConcurrentHashMap<>();
     private static final ThreadLocal<OutputStream> CAPTURE = new ThreadLocal<>();
 
@@ -55,7 +56,7 @@ public final class Driver {
             boolean done = runScenario("0", args[0], parse(Arrays.asList(args).subList(1, args.length)));
             System.exit(done ? 0 : 1);
         }
-        hurryAdminShutdowns();
+        hurryShutdowns();
         print("0", "READY", Map.of());
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = input.readLine(); line != null; line = input.readLine()) {
@@ -78,34 +79,22 @@ public final class Driver {
     }
 
     /**
-     * A 5.x client that shuts down waits for its event thread, which sleeps up to three seconds in its queue; an
-     * interrupt makes it look again. Only mqadmin's own clients are hurried: another one's thread might be working.
+     * A 5.x client that shuts down waits for its event thread, which sleeps up to three seconds on its queue. This
+     * interrupts event threads that have been told to stop, and no others.
      */
-    private static void hurryAdminShutdowns() {
-        Thread thread = new Thread(() -> {
+    private static void hurryShutdowns() throws ReflectiveOperationException {
+        Map<?, ?> clients = (Map<?, ?>) FieldUtils.readField(MQClientManager.getInstance(), "factoryTable", true);
+        THREADS.submit(() -> {
             while (true) {
-                Thread[] threads = new Thread[64];
-                int count = ADMIN_THREADS.enumerate(threads);
-                boolean shutsDown = false;
-                for (int i = 0; i < count; i++) shutsDown |= isIn(threads[i], "ServiceThread", "shutdown");
-                for (int i = 0; i < count && shutsDown; i++) {
-                    boolean sleeps = isIn(threads[i], "LinkedBlockingQueue", "poll");
-                    if (sleeps && threads[i].getName().startsWith("NettyEventExecutor")) threads[i].interrupt();
+                for (Object client : clients.values()) {
+                    Object remoting = ((MQClientInstance) client).getMQClientAPIImpl().getRemotingClient();
+                    Object events = FieldUtils.readField(remoting, "nettyEventExecutor", true);
+                    if (!(Boolean) FieldUtils.readField(events, "stopped", true)) continue;
+                    if (FieldUtils.readField(events, "thread", true) instanceof Thread thread) thread.interrupt();
                 }
-                try {
-                    Thread.sleep(50);
-                } catch (InterruptedException e) {
-                    return;
-                }
+                Thread.sleep(50);
             }
-        }, "hurry-admin-shutdowns");
-        thread.setDaemon(true);
-        thread.start();
-    }
-
-    private static boolean isIn(Thread thread, String simpleClassName, String method) {
-        return Arrays.stream(thread.getStackTrace())
-            .anyMatch(frame -> frame.getClassName().endsWith('.' + simpleClassName) && frame.getMethodName().equals(method));
+        });
     }
 
     private static boolean runScenario(String id, String name, Map<String, String> args) {
