@@ -11,7 +11,7 @@ import process from "node:process";
 import type { Counts } from "./campaign.ts";
 
 const TESTS = ["tests/store/power_cut_test.ts", "tests/fault/"];
-const ARGS = ["test", "-A", "--preload=./tests/harness/uncaught.ts", ...TESTS];
+const ARGS = ["test", "-A", "--no-check", "--preload=./tests/harness/uncaught.ts", ...TESTS];
 
 async function main(): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), "rmq-fault-"));

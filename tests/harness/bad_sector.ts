@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Sectors of a store on memory files that can't be read any more, until the fault is removed. */
+/** Makes sectors of an in-memory store unreadable until the fault is removed. */
 import type { MessageStore } from "../../src/store/message_store.ts";
 import type { Fault, MemoryFiles } from "./memory_files.ts";
 
@@ -10,7 +10,7 @@ interface Reader {
 
 const ENTRY_BYTES = 20;
 
-/** Some bytes in the middle of a message. What is in the store's memory can be read still: open it anew before. */
+/** Affects the middle of a message. Reopen the store first: cached bytes stay readable. */
 export function badRecord(
   { files, store }: Reader,
   topic: string,

@@ -23,7 +23,7 @@ import { freeBrokerPort } from "../interop/ports.ts";
 import { type Sending, sendRequest } from "./broker_parts.ts";
 import { eventually } from "./until.ts";
 
-/** A member of a broker set: where it lives, and the broker while it runs. */
+/** A member of a broker set: its directory and port, and its broker while running. */
 export class Member {
   broker: RunningBroker | undefined;
   readonly #pairs: readonly string[];
@@ -44,7 +44,7 @@ export class Member {
     return `127.0.0.1:${this.port}`;
   }
 
-  /** @param more added to its configuration, this time */
+  /** @param more extra configuration for this start only */
   async start(options: { givesUpSlaveLog?: boolean } = {}, ...more: string[]): Promise<void> {
     const { configuration } = loadBrokerConfiguration({
       overriding: [sourceOfPairs("test", [...this.#pairs, ...more])],
@@ -63,7 +63,7 @@ export class Member {
     await broker?.stop();
   }
 
-  /** Its store is gone: a new disk. */
+  /** Deletes the store, as if the disk had been replaced. */
   loseStore(): void {
     rmSync(this.store, { recursive: true, force: true });
   }
@@ -83,27 +83,27 @@ export class Member {
     if (code !== 0) throw new Error(remark ?? `code ${code}`);
   }
 
-  /** End of its log. */
+  /** End offset of the commit log. */
   async logEnd(): Promise<number> {
     return (await this.api.log()).maxOffset;
   }
 }
 
-/** A name server, a master and its slave in one process, over real sockets; nothing runs at first but the name server. */
+/** A name server, a master and a slave in one process, on real sockets. Only the name server is started. */
 export interface BrokerSet {
   readonly nameServer: NameServer;
   readonly master: Member;
   readonly slave: Member;
   readonly directory: string;
-  /** A further member of the cluster, which does not run yet. @param pairs that differ from the others' */
+  /** Adds a member without starting it. @param pairs overrides of the shared configuration */
   member(name: string, ...pairs: string[]): Promise<Member>;
   /** Resolves when the slave has all of the master's log. */
   caughtUp(): Promise<void>;
-  /** A pull that does not wait, with its own subscription to everything. */
+  /** Pulls without long polling, subscribed to all tags. */
   pull(member: Member, group: string, topic: string, queueOffset: number, queueId?: number): Promise<Command>;
-  /** A message to queue 0, sent to this very broker. */
+  /** Sends a message directly to queue 0 of this broker. */
   send(member: Member, topic: string, sending?: Partial<Sending>): Promise<Command>;
-  /** What HA status each tells. */
+  /** The HA status that a member reports. */
   haStatus(member: Member): Promise<Record<string, any>>;
   stop(): Promise<void>;
 }
@@ -191,7 +191,7 @@ export async function newBrokerSet(...pairs: string[]): Promise<BrokerSet> {
   };
 }
 
-/** Where a group stands in the first queue of a topic; -1 where it has no position. */
+/** A group's consumer offset in the first queue of a topic, or -1 if it has none. */
 export async function positionAt(member: Member, topic: string, group: string): Promise<number> {
   const positions = parseOffsets(await member.api.consumerOffsets());
   return positions.find((one) => one.group === group && one.topic === topic && one.queueId === 0)?.offset ??

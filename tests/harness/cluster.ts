@@ -11,7 +11,7 @@ import { sourceOfPairs } from "../../src/config/sources.ts";
 import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
 import { freePort } from "../interop/ports.ts";
 
-/** A name server and a broker in this process, on ports of their own, with a store that goes when they do. */
+/** A name server and a broker in this process, on free ports. Stopping them removes the store. */
 export interface TestCluster {
   readonly nameServer: NameServer;
   readonly broker: RunningBroker;

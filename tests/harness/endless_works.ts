@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { nextTurn } from "../../src/base/slices.ts";
 
-/** Has so many background works go on for ever, each in its turn. @returns what ends them */
+/** Starts background jobs that take turns and never finish. @returns a function that stops them */
 export function endlessWorks(count: number): () => void {
   let isOver = false;
   const work = async () => {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { configure, type LogLevel, type LogRecord, reset } from "@logtape/logtape";
 
-/** What is logged from `lowestLevel` on while `run` runs; it can ask what was so far. */
+/** Collects log records of `lowestLevel` and above during `run`, which can read them as they arrive. */
 export async function logged(
   run: (soFar: () => string[]) => unknown,
   lowestLevel: LogLevel = "warning",

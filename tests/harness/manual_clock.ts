@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock, Timer } from "../../src/base/clock.ts";
 
-/** A clock that stands still until a test moves it; due callbacks run inside `advance`, in order of their time. */
+/** A clock that only the test moves. Due callbacks run inside `advance`, earliest first. */
 export class ManualClock implements Clock {
   #nowMs: number;
   #startMs: number;
@@ -50,12 +50,12 @@ export class ManualClock implements Clock {
     this.#nowMs = endMs;
   }
 
-  /** Somebody sets the time of day back; timers and the monotonic clock go on. */
+  /** Sets the wall clock back. Timers and the monotonic clock are unaffected. */
   setBack(ms: number): void {
     this.#setBackMs += ms;
   }
 
-  /** Time passes while the process can't look at its timers: those that are due are late. */
+  /** Advances time without running timers, as in a stalled process. */
   holdUp(ms: number): void {
     this.#nowMs += ms;
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The whole broker as `startBroker` puts it together, on a disk in memory and with a clock moved by hand. Only sockets
- * are missing: requests are handed to the dispatch that a server would get.
+ * The whole broker, as `startBroker` assembles it, with an in-memory disk and a manual clock. There are no
+ * sockets: requests go straight to the broker's dispatch function.
  */
 import { setImmediate } from "node:timers";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
@@ -20,7 +20,7 @@ import type { MemoryFiles } from "./memory_files.ts";
 
 export const STORE = "/store";
 
-/** A network in which nobody else is. */
+/** A network without other hosts. */
 const NO_SLAVES: Network = {
   connect: () => Promise.reject(new Error("nobody is there")),
   listen: (_host, port) => Promise.resolve({ port, close: () => Promise.resolve() }),
@@ -59,7 +59,7 @@ export class MemoryBroker {
   #clock: ManualClock;
   #connection = new MemoryConnection();
 
-  /** @returns undefined when the process has ended on the way @throws what `startBroker` throws while it lives */
+  /** @returns undefined if the process dies during startup @throws earlier errors of `startBroker` */
   static async start(
     config: MemoryBrokerConfig,
     files: MemoryFiles,
@@ -73,7 +73,7 @@ export class MemoryBroker {
       files,
       clock,
       listen: (options) => {
-        // the first port serves everything, the second one less
+        // only the first port serves all request codes
         dispatch ??= options.dispatch;
         return Promise.resolve({ port: options.port, close: () => Promise.resolve() });
       },
@@ -92,13 +92,13 @@ export class MemoryBroker {
     this.#clock = clock;
   }
 
-  /** The answer, if it comes while the process lives. @param connection of another client than all others */
+  /** The response, unless the process dies first. @param connection to act as a separate client */
   async ask(request: IncomingRequest, connection = this.#connection): Promise<Response | undefined> {
     const response = await connection.ask(this.#dispatch, request);
     return this.#files.isDead ? undefined : response;
   }
 
-  /** The same for a request that is answered within a few turns, or not at all as its process is dead. */
+  /** For requests that are answered within a few event loop turns, unless the process is dead. */
   async askSoon(request: IncomingRequest): Promise<Response | undefined> {
     let response: Response | undefined;
     void this.ask(request).then((given) => response = given);
@@ -108,14 +108,14 @@ export class MemoryBroker {
     return response;
   }
 
-  /** Stops in order, unless the process ends before. @throws what `stop` throws while it lives */
+  /** Stops cleanly, unless the process dies first. @throws earlier errors of `stop` */
   async stop(): Promise<void> {
     const outcome = await endOf(this.#running.stop(), this.#files, () => this.#clock.advance(10));
     if (outcome instanceof Error && !this.#files.isDead) throw outcome;
   }
 }
 
-/** What a promise comes to, an error included; undefined when the process ends first. */
+/** Settles like the promise, or resolves to undefined if the process dies first. */
 async function endOf<T>(
   work: Promise<T>,
   files: MemoryFiles,
@@ -134,7 +134,7 @@ export function turnEnds(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** A store on this disk, for those who only look at it. */
+/** Opens the store on this disk for inspection. */
 export function memoryReader(files: MemoryFiles): StoreReader {
   return {
     list: (directory: string) => files.list(directory),

@@ -22,7 +22,7 @@ import type { FastPeer, ReadBytes } from "../../src/remoting/fast_path.ts";
 let lastId = 0;
 let lastOpaque = 0;
 
-/** What a test says of a request that comes in; the rest is as a Java client of today would send it. */
+/** An incoming request. Omitted values default to those of a current Java client. */
 export interface IncomingRequest {
   code: number;
   fields?: Command["fields"];
@@ -42,38 +42,38 @@ export interface PendingCall {
 }
 
 export interface MemoryConnectionOptions {
-  /** `ip:port` of the peer; every connection has its own port unless told. */
+  /** `ip:port` of the peer. By default each connection has its own port. */
   remote?: string;
   local?: string;
-  /** Ends calls to the peer after their timeout; without it they wait for ever. */
+  /** Times out calls to the peer. Without it they wait forever. */
   clock?: Clock;
   /** Answers calls to the peer at once; undefined leaves the call in `calls`. */
   onRequest?: (request: OutgoingRequest) => Response | undefined;
 }
 
-/** A connection without sockets: what handlers send is kept, what a peer would send is up to the test. */
+/** A connection without a socket. It records what handlers send; the test plays the peer. */
 export class MemoryConnection implements FastPeer {
   readonly id = ++lastId;
   readonly remote: HostAddress;
   readonly local: HostAddress;
-  /** Everything answered, in order. */
+  /** All responses, in order. */
   readonly responses: { request: Command; response: Response }[] = [];
   /** Everything sent by `notify`, in order. */
   readonly notifications: OutgoingRequest[] = [];
-  /** Calls to the peer that wait for an answer, oldest first. */
+  /** Calls to the peer that await a response, oldest first. */
   readonly calls: PendingCall[] = [];
-  /** Requests answered or released, out of those that came in by `ask` and `tell`. */
+  /** How many requests from `ask` and `tell` have been answered or released. */
   releasedCount = 0;
-  /** Requests that went a fast path. */
+  /** How many requests took a fast path. */
   shortCount = 0;
-  /** A test may say that the peer does not read. */
+  /** Set by a test to simulate a peer that is not reading. */
   unsentBytes = 0;
   #closed = false;
   #closeListeners: (() => void)[] = [];
   #waiters = new Map<Command, (response: Response) => void>();
-  /** Requests that went a fast path, by their opaque. */
+  /** Requests that took a fast path, by opaque. */
   readonly #short = new Map<number, Request>();
-  /** What is served the fast path now. */
+  /** The request that is on the fast path now. */
   #frame: Buffer = Buffer.alloc(0);
   readonly #writer = new ByteWriter();
   readonly #options: MemoryConnectionOptions;
@@ -88,7 +88,7 @@ export class MemoryConnection implements FastPeer {
     return this.#closed;
   }
 
-  /** Sends a request through `target` and resolves with its answer, whenever it comes; errors come as codes. */
+  /** Sends a request through `target` and resolves with its response. Errors become response codes. */
   ask(target: Handler | HandlerTable | Dispatch, incoming: IncomingRequest): Promise<Response> {
     const request = this.incoming(incoming);
     return new Promise<Response>((resolve) => {
@@ -120,7 +120,7 @@ export class MemoryConnection implements FastPeer {
     return new Request(command, this, () => this.releasedCount++);
   }
 
-  /** As a socket does, but that only JSON is spoken here. */
+  /** Behaves like a socket connection, but supports only JSON headers. */
   #serveFast(target: Handler | HandlerTable | Dispatch, request: Request): boolean {
     const { command } = request;
     if (!(target instanceof Dispatch) || command.flag !== 0 || command.fields === null) return false;
@@ -215,7 +215,7 @@ export class MemoryConnection implements FastPeer {
   }
 }
 
-/** All body bytes of a response in one piece; empty where it has none. */
+/** The body of a response as one array; empty if it has none. */
 export function bodyBytes(response: Response): Uint8Array {
   const { body } = response;
   if (body === undefined) return new Uint8Array(0);

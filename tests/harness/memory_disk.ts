@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The platters of `MemoryFiles`: what a power cut may leave of files and directories.
+ * The durability model of `MemoryFiles`: what a power cut may leave of files and directories.
  *
- * Of each sector the disk holds any version written since the last sync, of one independent of another.
+ * Each sector independently holds any version written since the last sync.
  * Sizes of files and names in a directory change in the order of the calls, since file systems keep a journal
  * of them: the disk has the changes up to some point, one for all sizes, one for each directory (a file that
  * is there may still have no size, as on btrfs). A rename is one change.
@@ -39,7 +39,7 @@ class Versioned<T> {
     this.#doubtful = [];
   }
 
-  /** It failed: the kernel holds its pages for clean, and no later sync writes them again. */
+  /** A sync failed: the kernel marks the pages clean, and no later sync writes them again. */
   doubt(sequence: number): void {
     this.#doubtful.push(...this.#takeUpTo(sequence));
   }
@@ -67,7 +67,7 @@ export interface Counter {
   value: number;
 }
 
-/** Content of a file, of which only pages that were written cost memory. */
+/** The content of a file. Only written pages take memory. */
 export class MemoryInode {
   readonly kind = "file";
   modifiedMs: number;
@@ -175,7 +175,7 @@ export class MemoryInode {
     this.#unsyncedSize.add(this.#sequence, sizeBytes);
   }
 
-  /** Makes a change, and notes each sector that it touches as it was before and is after. */
+  /** Applies a change and records the old and new version of each sector that it touches. */
   #changeSectors(position: number, bytes: number, change: () => void): void {
     const first = Math.floor(position / this.#sectorBytes);
     const last = Math.floor((position + bytes - 1) / this.#sectorBytes);
@@ -208,7 +208,7 @@ function pageOf(position: number): number {
 
 export type MemoryNode = MemoryInode | MemoryDirectory;
 
-/** Names that one call changed, all of them or none after a power cut. */
+/** Directory entries changed by one call. A power cut keeps all or none of them. */
 type NameChange = { directory: MemoryDirectory; name: string; node: MemoryNode | undefined }[];
 
 export class MemoryDirectory {
@@ -232,16 +232,16 @@ export class MemoryDirectory {
     this.beginSync()();
   }
 
-  /** @returns what ends it: the changes up to now are durable then */
+  /** @returns a function that completes the sync, making the changes so far durable */
   beginSync(): () => void {
     const last = this.#unsynced.at(-1);
     return () => this.#commit(last === undefined ? 0 : this.#unsynced.indexOf(last) + 1);
   }
 
-  /** Leaves what a power cut after `counter` changes would, here and below. */
+  /** Applies a power cut after `counter` changes to this directory and its descendants. */
   crash(random: SeededRandom, counter: Counter): void {
     this.#commitSome(random);
-    // The journal runs behind by little or by much.
+    // The journal may lag a little or a lot.
     const behind = Math.floor(counter.value * random.next() ** 4);
     this.#dropRest(random, counter.value - behind);
   }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A disk in memory, with the faults that a real one has. `kill` ends the process that uses it (what was
- * written stays), `crash` cuts the power (what was not synced may be lost or torn). Both give what the next
- * process finds; the object they were called on is of the dead one: its calls throw, its syncs never end.
+ * An in-memory disk with realistic faults. `kill` ends the process that uses it (written data stays);
+ * `crash` cuts the power (unsynced data may be lost or torn). Both return the files for the next process.
+ * The old object belongs to the dead process: its calls throw and its syncs never complete.
  */
 import { dirname, join, posix } from "node:path";
 import { setImmediate } from "node:timers";
@@ -28,48 +28,48 @@ export interface FaultRule {
   code: "EIO" | "ENOSPC" | "EMFILE" | "EACCES" | "EROFS" | "EDQUOT";
   /** Only for paths that match. */
   path?: RegExp;
-  /** Reads of a file only where they touch these bytes, as where a sector is bad. */
+  /** Fails only reads that touch these bytes, like a bad sector. */
   range?: { from: number; end: number };
-  /** Calls let through before; 0 unless told. */
+  /** How many calls succeed first. Default: 0. */
   skip?: number;
-  /** Calls that fail, one unless told. */
+  /** How many calls fail. Default: 1. */
   times?: number;
-  /** Of a write: bytes that are written before it fails; none unless told. */
+  /** Bytes that a write stores before it fails. Default: 0. */
   writtenBytes?: number;
 }
 
 export interface Fault {
-  /** Calls that failed by it. */
+  /** How many calls this fault has failed. */
   readonly hits: number;
   /** Lets calls through again. */
   remove(): void;
 }
 
-/** Syncs under way that do not end by themselves. */
+/** Syncs that are blocked until the test releases them. */
 export interface SyncHold {
-  /** Syncs that wait now. */
+  /** How many syncs are blocked. */
   readonly waitingCount: number;
-  /** Lets them, and later ones, end. */
+  /** Unblocks current and future syncs. */
   release(): void;
 }
 
 export interface MemoryFilesOptions {
-  /** What the disk writes in one go; smaller ones tear records in more places. A divisor of 4096. */
+  /** The atomic write size, a divisor of 4096. Smaller sectors tear records in more places. */
   sectorBytes?: number;
-  /** Of the whole disk; no end unless told. */
+  /** Capacity of the disk. Default: unlimited. */
   capacityBytes?: number;
   nowMs?: () => number;
-  /** Turns of the event loop that a sync takes; one unless told. */
+  /** Event loop turns that a sync takes. Default: 1. */
   syncTurns?: () => number;
 }
 
-/** What outlives processes. */
+/** State that outlives a process. */
 interface Disk {
   root: MemoryDirectory;
   counter: Counter;
 }
 
-/** Says `space` of a disk without an end. */
+/** The size that `space` reports for an unlimited disk. */
 const UNBOUNDED_BYTES = 2 ** 50;
 
 export class MemoryFileError extends Error {
@@ -102,7 +102,7 @@ export class MemoryFiles implements Files {
     this.#disk = disk ?? { root: new MemoryDirectory(this.#nowMs()), counter: { value: 0 } };
   }
 
-  // What tests do
+  // Controls for tests
 
   /** Files that are open now; a test that ends with any has found a leak. */
   get openPaths(): string[] {
@@ -114,7 +114,7 @@ export class MemoryFiles implements Files {
     return this.#changeCount;
   }
 
-  /** The process ends when it comes to this change (counted from 0), which is not made. */
+  /** Kills the process just before this change (counted from 0). */
   dieAt(change: number): void {
     this.#diesAt = change;
   }
@@ -164,13 +164,13 @@ export class MemoryFiles implements Files {
     return new MemoryFiles({ ...options, capacityBytes }, this.#disk);
   }
 
-  /** Cuts the power: of what was not synced, `random` decides what is left. */
+  /** Cuts the power. `random` decides which unsynced changes survive. */
   crash(random: SeededRandom): MemoryFiles {
     this.#disk.root.crash(random, this.#disk.counter);
     return this.kill();
   }
 
-  /** Changes bytes as a failing disk would: behind everyone's back, and durably. */
+  /** Corrupts bytes silently and durably, like a failing disk. */
   damage(path: string, position: number, bytes: Uint8Array): void {
     const inode = this.#file("damage", path);
     inode.write(bytes, position, inode.modifiedMs);
@@ -233,7 +233,7 @@ export class MemoryFiles implements Files {
     return this.#handle(path, inode);
   }
 
-  /** First there is an empty file, as on a disk. */
+  /** Creates an empty file first, as a real file system does. */
   async createAsync(path: string, sizeBytes: number): Promise<void> {
     await turnEnds();
     const file = this.create(path, 0);
@@ -353,7 +353,7 @@ export class MemoryFiles implements Files {
     return { totalBytes: this.capacityBytes, freeBytes, usableBytes: freeBytes };
   }
 
-  // What open files need
+  // Used by open files
 
   /** @internal */
   readFrom(file: MemoryFile, target: Uint8Array, position: number): number {
@@ -389,7 +389,7 @@ export class MemoryFiles implements Files {
     this.#endSync(file, file.inode.sequence, this.#beginSync(file));
   }
 
-  /** @internal Begins now; what is written later is not in it. */
+  /** @internal The sync covers only what has been written so far. */
   async sync(file: MemoryFile): Promise<void> {
     this.#checkAlive();
     const { sequence } = file.inode;
@@ -419,7 +419,7 @@ export class MemoryFiles implements Files {
     }
   }
 
-  /** Of a call that changes something: may throw by a fault, or end the process. */
+  /** Precedes each change. May throw an injected fault or kill the process. */
   #begin(operation: Operation, path: string): void {
     this.#fault(operation, path);
     this.#countChange();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The faults of the disk in memory; what it has in common with the real one is in tests/contract. */
+/** Fault injection of the in-memory disk. tests/contract covers what it shares with a real disk. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { StoreFile } from "../../src/store/files/files.ts";
@@ -23,7 +23,7 @@ function durableFile(files: MemoryFiles, sizeBytes: number): StoreFile {
   return file;
 }
 
-/** What many power cuts in the same state leave, as text, each once. */
+/** The distinct outcomes, as text, of many power cuts in the same state. */
 function outcomes(prepare: (files: MemoryFiles) => unknown, look: (files: MemoryFiles) => string): string[] {
   const found = new Set<string>();
   for (let seed = 0; seed < 200; seed++) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A network in memory for byte pipes, driven step by step from a seed: it delays, cuts streams anywhere, loses
- * connections so that both, one or none of the ends is told, and keeps hosts apart. Within one direction bytes keep
+ * An in-memory network of byte pipes, stepped from a seed. It delays bytes, splits streams anywhere, drops
+ * connections (notifying both ends, one or neither) and partitions hosts. In each direction bytes keep
  * their order, as in TCP.
  */
 import { Buffer } from "node:buffer";
@@ -9,18 +9,18 @@ import type { BytePipe, Network, PipeListener, PipeServer } from "../../src/repl
 import type { ManualClock } from "./manual_clock.ts";
 import type { SeededRandom } from "./seeded_random.ts";
 
-/** What a sender's kernel takes of a direction before the receiver has read it. */
+/** How many unread bytes the sender's kernel buffers per direction. */
 const WINDOW_BYTES = 16 << 10;
 
-/** One end's bytes on their way to the other. */
+/** Bytes in flight in one direction. */
 class Direction {
   readonly from: MemoryPipe;
   readonly to: MemoryPipe;
-  /** Handed over, but not taken by the kernel. */
+  /** Written, but not yet accepted by the kernel. */
   readonly offered: { bytes: Buffer; onTaken: () => void }[] = [];
   #taken: Buffer[] = [];
   #takenBytes = 0;
-  /** The sender has closed: what was taken still comes, then the end. */
+  /** The sender has closed. Buffered bytes are delivered before the end of the stream. */
   hasEnd = false;
 
   constructor(from: MemoryPipe, to: MemoryPipe) {
@@ -58,7 +58,7 @@ class Direction {
     this.#taken = count < all.length ? [Buffer.from(all.subarray(count))] : [];
     this.#takenBytes = all.length - count;
     this.to.receives(bytes);
-    // Whoever keeps bytes that it may not keep finds something else in them.
+    // Overwrite the buffer, to expose receivers that keep a reference to it.
     bytes.fill(0xee);
   }
 }
@@ -104,7 +104,7 @@ class MemoryPipe implements BytePipe {
     this.ends("closed here");
   }
 
-  /** Its host has died: nobody is told, and it says nothing more. */
+  /** The host has died: this end goes silent without notifying its peer. */
   vanish(): void {
     this.isOpen = false;
     this.outgoing.offered.length = 0;
@@ -131,7 +131,7 @@ interface Server {
 interface Link {
   ends: readonly [MemoryPipe, MemoryPipe];
   directions: readonly [Direction, Direction];
-  /** What is sent is lost, and nobody is told. */
+  /** Sent bytes are dropped silently. */
   isBlackHole: boolean;
 }
 
@@ -161,7 +161,7 @@ export class MemoryNetwork {
     return this.#links.length;
   }
 
-  /** Moves some bytes of some connection. @returns false where nothing can move */
+  /** Delivers some bytes of a random connection. @returns false if nothing can be delivered */
   step(): boolean {
     this.#links = this.#links.filter(({ ends, directions, isBlackHole }) =>
       ends.some((end) => end.isOpen) &&
@@ -174,7 +174,7 @@ export class MemoryNetwork {
     return true;
   }
 
-  /** Keeps two hosts apart: what is under way waits, and new connections are not answered. */
+  /** Partitions two hosts: bytes in flight wait, and connection attempts hang. */
   separate(a: string, b: string): void {
     this.#apart.add(pairOf(a, b));
   }
@@ -187,7 +187,7 @@ export class MemoryNetwork {
     return this.#apart.has(pairOf(a, b));
   }
 
-  /** Breaks some connection: both ends are told, one, or none. */
+  /** Drops a random connection, notifying both ends, one or neither. */
   breakSome(): string | undefined {
     const open = this.#links.filter(({ isBlackHole }) => !isBlackHole);
     if (open.length === 0) return undefined;
@@ -200,7 +200,7 @@ export class MemoryNetwork {
     return `${one.host}-${other.host}, ${told} of them told`;
   }
 
-  /** A host dies; with `isSilent` its peers are not told. */
+  /** Kills a host. With `isSilent` its peers are not notified. */
   kill(host: string, isSilent: boolean): void {
     for (const [address, server] of this.#servers) if (server.host === host) this.#servers.delete(address);
     for (const link of this.#links) {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What Prometheus sees of a broker, read by a parser of its format that is not ours. */
+/** Scrapes a broker's metrics and reads them with an independent parser of the Prometheus format. */
 import assert from "node:assert/strict";
 import parsePrometheus from "parse-prometheus-text-format";
 import type { TestCluster } from "./cluster.ts";
@@ -28,7 +28,7 @@ export function sample(metrics: Map<string, Metric>, name: string, labels: Recor
   return found[0];
 }
 
-/** The page as soon as it is right; whatever it is after ten seconds. */
+/** Scrapes until the page meets the condition, or returns the last page after ten seconds. */
 export async function pageWhen(
   cluster: TestCluster,
   isRight: (metrics: Map<string, Metric>) => boolean,
@@ -38,7 +38,7 @@ export async function pageWhen(
     try {
       return isRight(metrics);
     } catch {
-      return false; // a sample that it wants is not there yet
+      return false; // a required sample is still missing
     }
   };
   for (;;) {

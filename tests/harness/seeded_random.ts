@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Random numbers that a seed repeats (mulberry32). */
+/** Reproducible random numbers (mulberry32). */
 export class SeededRandom {
   #state: number;
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { ManualClock } from "./manual_clock.ts";
 
-/** A clock by which everything takes long: a millisecond passes whenever it is looked at. */
+/** A clock that advances one millisecond each time it is read. */
 export class SlowClock extends ManualClock {
   override monotonicMs(): number {
     this.holdUp(1);

@@ -10,8 +10,8 @@ interface Waiting {
 }
 
 /**
- * The part of a `Socket` that a connection uses, with a kernel that takes as many bytes as it is told. It looks at bytes
- * only then: who has used their memory again meanwhile has sent something else.
+ * The part of a `Socket` that a connection uses. The test decides how many bytes the kernel accepts. Bytes
+ * are copied only then, which exposes a sender that reuses its buffer too early.
  */
 export class SlowSocket extends EventEmitter {
   readonly remoteAddress = "127.0.0.1";
@@ -19,7 +19,7 @@ export class SlowSocket extends EventEmitter {
   readonly localPort = 10911;
   isPaused = false;
   hasEnded = false;
-  /** Of all that was written. */
+  /** Total over all writes. */
   takenBytes = 0;
   #room = Infinity;
   readonly #waiting: Waiting[] = [];
@@ -37,12 +37,12 @@ export class SlowSocket extends EventEmitter {
     return this.#waiting.reduce((bytes, { piece, taken }) => bytes + piece.length - taken, 0);
   }
 
-  /** What the peer has got since it was last asked. */
+  /** The bytes that the peer has received since the last call. */
   received(): Buffer {
     return Buffer.concat(this.#received.splice(0));
   }
 
-  /** From now on the kernel takes so many bytes, and no more. */
+  /** Sets how many more bytes the kernel accepts. */
   setRoom(bytes: number): void {
     this.#room = bytes;
     this.#take();

@@ -12,7 +12,7 @@ import { decodeRecord, type MessageRecord } from "../../src/protocol/message/rec
 
 const HOST = { ip: Uint8Array.of(127, 0, 0, 1), port: 10911 };
 
-/** A store with small files, flushing and cleaning only when asked, so that tests reach every corner quickly. */
+/** Small files, with flushing and cleanup only on request, so that tests reach edge cases quickly. */
 export function storeOptions(directory: string, given: Partial<StoreOptions> = {}): StoreOptions {
   return {
     files: diskFiles,
@@ -59,7 +59,7 @@ export function storeOptions(directory: string, given: Partial<StoreOptions> = {
   };
 }
 
-/** A directory that goes when `remove` is called. */
+/** A temporary directory, deleted by `remove`. */
 export function temporaryDirectory(): { path: string; remove(): void } {
   const path = mkdtempSync(join(tmpdir(), "rmq-store-"));
   return { path, remove: () => rmSync(path, { recursive: true, force: true }) };
@@ -69,14 +69,14 @@ export function openStore(directory: string, given: Partial<StoreOptions> = {}):
   return MessageStore.open(storeOptions(directory, given));
 }
 
-/** What is in `directory` now, as a process that dies now would leave it, in a directory of its own. */
+/** Copies `directory` as a process that is killed now would leave it. */
 export function snapshot(directory: string): { path: string; remove(): void } {
   const copy = temporaryDirectory();
   cpSync(directory, copy.path, { recursive: true });
   return copy;
 }
 
-/** A message to append; its body says what is asked. */
+/** A message to append, with the given body. */
 export function draft(
   topic: string,
   body: string,
@@ -118,7 +118,7 @@ export async function visible(store: MessageStore): Promise<void> {
   }
 }
 
-/** The messages of an answer, decoded. */
+/** The decoded messages of a read result. */
 export function recordsOf(result: GetResult): MessageRecord[] {
   const records: MessageRecord[] = [];
   for (const bytes of result.records) {

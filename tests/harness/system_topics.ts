@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { SystemTopicOptions } from "../../src/broker/topics/system_topics.ts";
 
-/** What tells a table of topics which ones a broker has by itself, as RocketMQ's defaults have it. */
+/** The settings that determine a broker's system topics, with RocketMQ's defaults. */
 export const SYSTEM_TOPICS = {
   clusterName: "DefaultCluster",
   brokerName: "broker-a",

@@ -2,25 +2,25 @@
 import { Buffer } from "node:buffer";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 
-/** What the proxy does to bytes. */
+/** The faults that the proxy injects. */
 export interface Weather {
-  /** What comes is passed on so much later; with `pieceBytes`, each piece after the one before it. */
+  /** Forwarding delay. With `pieceBytes`, the delay between pieces. */
   delayMs?: number;
-  /** Pieces are no longer than this; otherwise as they come. */
+  /** Maximum size of a piece. By default chunks are forwarded whole. */
   pieceBytes?: number;
-  /** A connection breaks after so many bytes in either direction. */
+  /** Drops a connection after this many bytes in either direction. */
   cutAfterBytes?: number;
-  /** Nothing passes any more, and nobody is told. */
+  /** Silently stops forwarding. */
   isHalfOpen?: boolean;
 }
 
-/** Stands between two peers that speak TCP, and treats what they say as bad networks do. */
+/** A TCP proxy that simulates a bad network. */
 export class TcpProxy {
   weather: Weather = {};
   #server: Server;
   #target: { host: string; port: number };
   #sockets = new Set<Socket>();
-  /** Connections that came, all in all. */
+  /** Total number of accepted connections. */
   connectionCount = 0;
 
   static async listen(target: { host: string; port: number }): Promise<TcpProxy> {
@@ -43,7 +43,7 @@ export class TcpProxy {
     return this.#sockets.size / 2;
   }
 
-  /** Breaks all connections; new ones may come. */
+  /** Drops all connections, and keeps accepting new ones. */
   cut(): void {
     for (const socket of [...this.#sockets]) socket.destroy();
   }
@@ -73,7 +73,7 @@ export class TcpProxy {
     let last: Promise<unknown> = Promise.resolve();
     from.on("data", (bytes: Uint8Array) => {
       const whole = Buffer.from(bytes);
-      // Who is paused is read from piece by piece: what is only late must not be late by all that came before, too.
+      // A paused socket is read chunk by chunk. A plain delay must not accumulate over earlier chunks.
       if (this.weather.pieceBytes !== undefined) from.pause();
       const cameMs = performance.now();
       const step = this.weather.pieceBytes ?? whole.length;

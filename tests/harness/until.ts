@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { setImmediate, setTimeout } from "node:timers/promises";
 
-/** What takes milliseconds may take many seconds on a busy machine; that it never comes is known late enough. */
+/** Generous, because a step of milliseconds can take many seconds on a busy machine. */
 const PATIENCE_MS = 60_000;
 
 /** Waits until `condition` holds. @throws Error when it does not within `timeoutMs` */
@@ -24,7 +24,7 @@ export async function settled(value: () => unknown, quietMs = 100): Promise<void
   }
 }
 
-/** The same for a condition that has to ask; asked again 20 ms after each answer. */
+/** Like `until`, for an asynchronous condition. Polls every 20 ms. */
 export async function eventually(condition: () => Promise<boolean>, timeoutMs = PATIENCE_MS): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   while (!await condition()) {
@@ -33,7 +33,7 @@ export async function eventually(condition: () => Promise<boolean>, timeoutMs = 
   }
 }
 
-/** Lets the event loop go round so many times. */
+/** Waits for `count` turns of the event loop. */
 export async function turns(count: number): Promise<void> {
   for (; count > 0; count--) await setImmediate();
 }

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * How the test files share their servers: what a file needs is started by whichever test runs first, the last test of
- * the file ends it, and tests that cannot run here are skipped by name.
- *
- * Hooks are not used for that: one runtime gives them five seconds, the other runs top-level ones per test.
+ * Tests of one file share their servers: the first test to run starts them and the last test stops them.
+ * Hooks can't do this: one runtime limits them to five seconds, the other runs top-level hooks per test.
  */
 import process from "node:process";
 import { test } from "node:test";
@@ -12,11 +10,15 @@ import { apacheVersionOf, underTest } from "./servers.ts";
 
 export const VERSIONS: readonly ApacheVersion[] = ["5.4.0", "4.9.7"];
 
-/** Scenarios give up before; this one is for a start that never ends. */
+/** Catches a startup that hangs; scenarios have a shorter limit of their own. */
 const TIMEOUT_MS = 600_000;
 
+const runsNone = process.env.RMQ_INTEROP === "none";
+
 const missing = new Map(
-  await Promise.all(VERSIONS.map(async (version) => [version, await apacheMissing(version)] as const)),
+  runsNone
+    ? []
+    : await Promise.all(VERSIONS.map(async (version) => [version, await apacheMissing(version)] as const)),
 );
 
 for (const [version, reason] of missing) {
@@ -32,7 +34,7 @@ export interface NeedsOptions {
   readonly isLong?: boolean;
 }
 
-/** Whether everything is to run: `deno task interop`, and what every change must pass, say so. */
+/** Whether long tests run too, as in `deno task interop` and `.ci/run`. */
 export const runsAll = process.env.RMQ_INTEROP === "all" || process.env.RMQ_LONG === "1";
 
 /** A named test that is skipped, with the reason, where its peers are absent. */
@@ -42,7 +44,8 @@ export function interopTest(name: string, options: NeedsOptions, run: () => Prom
 }
 
 function whySkipped(options: NeedsOptions): string | undefined {
-  // what 4.9.7 alone is needed for is mostly shown with 5.4.0, too
+  if (runsNone) return "RMQ_INTEROP=none leaves out Java";
+  // Tests that need only 4.9.7 mostly repeat those of 5.4.0.
   const isLong = options.isLong || (options.needs.length === 1 && options.needs[0] === "4.9.7");
   if (isLong && !runsAll) return "it takes long: RMQ_INTEROP=all runs it";
   if (options.onlyRmq && underTest !== "rmq") return `an expectation of rmq; the server is ${underTest}`;
@@ -53,9 +56,9 @@ function whySkipped(options: NeedsOptions): string | undefined {
   return undefined;
 }
 
-/** The versions whose jars are here. */
+/** The client versions to start: those whose jars are present and whose tests are not skipped. */
 export function presentVersions(): ApacheVersion[] {
-  return VERSIONS.filter((version) => !missing.get(version));
+  return VERSIONS.filter((version) => !missing.get(version) && (runsAll || version !== "4.9.7"));
 }
 
 /** Starts something at the first call and gives the same one to every caller. */

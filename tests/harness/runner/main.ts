@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * The test runner: `deno task test [--bun] [--quick] [FILE or FOLDER]…`. The runtimes' own runners give each
+ * file a core, although the slow files mostly wait. This one overlaps them, with a process for each file.
+ */
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { availableParallelism } from "node:os";
+import { dirname } from "node:path";
+import process from "node:process";
+import { parseArgs } from "node:util";
+import { apacheMissing } from "../../interop/apache.ts";
+import { compileDriver } from "../../interop/driver.ts";
+import { findJobs, type Job, quickJobs, schedule } from "./plan.ts";
+import { type Counts, countTests } from "./summary.ts";
+
+const BUN = "bun@1.4.5";
+const JOB_TIMEOUT_MS = 12 * 60_000;
+/** The files whose Java tests run with RMQ_INTEROP=smoke. */
+const SMOKE = /^tests\/interop\/(clients|kinds|transactions)_test\.ts$/;
+
+const { values: options, positionals } = parseArgs({
+  options: { bun: { type: "boolean" }, quick: { type: "boolean" } },
+  allowPositionals: true,
+});
+const interop = options.quick ? "none" : process.env.RMQ_INTEROP ?? "";
+const [runtime, ...testArgs] = options.bun
+  ? [bunPath(), "test", "--timeout=120000"]
+  : [process.execPath, "test", "-A", "--no-check", "--preload=./tests/harness/uncaught.ts"];
+/** Each job is a process group, so that the servers of a crashed test can be killed with it. */
+const groups = new Set<number>();
+
+function bunPath(): string {
+  return execFileSync("npx", ["-y", BUN, "--print", "process.execPath"], { encoding: "utf8" }).trim();
+}
+
+function killGroup(pid: number): void {
+  try {
+    process.kill(-pid, "SIGKILL");
+  } catch {
+    // The group is already empty.
+  }
+}
+
+function nameOf({ files }: Job): string {
+  return files.length > 1 ? `${dirname(files[0])}/` : files[0];
+}
+
+function describe({ passed, failed, skipped }: Counts, startMs: number): string {
+  const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
+  return `${passed} passed, ${failed} failed, ${skipped} skipped (${seconds} s)`;
+}
+
+/** Prints one line for the job, after its whole output if it failed. */
+async function runJob(job: Job): Promise<Counts> {
+  const startMs = performance.now();
+  const level = interop === "smoke" && !SMOKE.test(job.files[0]) ? "none" : interop;
+  const child = spawn(runtime, [...testArgs, ...job.files.map((file) => `./${file}`)], {
+    env: { ...process.env, NO_COLOR: "1", RMQ_INTEROP: level },
+    stdio: ["ignore", "pipe", "pipe"],
+    detached: true,
+  });
+  const pid = child.pid!;
+  groups.add(pid);
+  let output = "";
+  for (const pipe of [child.stdout, child.stderr]) {
+    pipe.setEncoding("utf8").on("data", (text) => output += text);
+  }
+  const timer = setTimeout(() => {
+    output += `\nkilled after ${JOB_TIMEOUT_MS} ms`;
+    killGroup(pid);
+  }, JOB_TIMEOUT_MS);
+  child.once("exit", () => killGroup(pid));
+  const [status] = await once(child, "close");
+  clearTimeout(timer);
+  groups.delete(pid);
+  const counts = countTests(output, status);
+  if (counts.failed > 0) console.log(output);
+  console.log(`${counts.failed > 0 ? "FAILED" : "ok"} ${nameOf(job)}: ${describe(counts, startMs)}`);
+  return counts;
+}
+
+/** Downloads and compiles once what the first test files would otherwise each prepare. */
+async function prepareJava(): Promise<void> {
+  for (const version of ["5.4.0", "4.9.7"] as const) {
+    const reason = await apacheMissing(version);
+    if (reason) console.log(`tests that need Apache RocketMQ ${version} are skipped: ${reason}`);
+    else await compileDriver(version);
+  }
+}
+
+function usageError(message: string): never {
+  console.error(message);
+  process.exit(2);
+}
+
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => process.exit(1));
+process.on("exit", () => groups.forEach(killGroup));
+
+const paths = positionals.length > 0 ? positionals : ["tests"];
+for (const path of paths) if (!existsSync(path)) usageError(`no such file or folder: ${path}`);
+const jobs = options.quick ? quickJobs(findJobs(paths)) : findJobs(paths);
+if (jobs.length === 0) usageError(`no *_test.ts files to run in ${paths.join(", ")}`);
+if (interop !== "none" && jobs.some((job) => job.kind === "interop")) await prepareJava();
+
+const results = new Map<Job, Counts>();
+const failedJobs = () => jobs.filter((job) => results.get(job)!.failed > 0);
+const cores = Number(process.env.RMQ_TEST_CORES) || Math.min(availableParallelism(), 8);
+await schedule(jobs, cores, async (job) => void results.set(job, await runJob(job)));
+
+// Stock clients have fixed timeouts, which a busy machine can exceed. No other test gets a second try.
+if (jobs.length > 1 && failedJobs().every((job) => job.kind === "interop")) {
+  for (const job of failedJobs()) {
+    console.log(`retrying alone: ${nameOf(job)}`);
+    results.set(job, await runJob(job));
+  }
+}
+
+const sum = (key: keyof Counts) => [...results.values()].reduce((total, counts) => total + counts[key], 0);
+console.log();
+for (const job of failedJobs()) console.log(`FAILED ${nameOf(job)}`);
+console.log(describe({ passed: sum("passed"), failed: sum("failed"), skipped: sum("skipped") }, 0));
+process.exit(sum("failed") === 0 ? 0 : 1);
