@@ -11,15 +11,31 @@ const SRC = fileURLToPath(new URL("../src", import.meta.url));
 /** Besides itself and `base`. */
 const MAY_IMPORT: Record<string, readonly string[]> = {
   main: ["cli"],
-  cli: ["config", "namesrv", "broker", "store", "client", "http", "remoting", "protocol"],
-  broker: ["client", "remoting", "store", "replication", "filter", "http", "protocol"],
-  namesrv: ["remoting", "http", "protocol"],
+  cli: [
+    "access",
+    "console",
+    "grpc",
+    "config",
+    "namesrv",
+    "broker",
+    "store",
+    "client",
+    "http",
+    "remoting",
+    "protocol",
+  ],
+  console: ["access", "client", "http", "protocol"],
+  grpc: ["broker/operations.ts", "broker/call.ts", "access", "http2", "remoting/connection.ts", "protocol"],
+  broker: ["access", "client", "remoting", "store", "replication", "filter", "http", "protocol"],
+  namesrv: ["access", "remoting", "protocol"],
+  access: ["remoting", "protocol"],
   client: ["remoting", "protocol"],
   remoting: ["protocol"],
   store: ["protocol/message"],
   filter: ["protocol/message"],
   replication: [],
   http: [],
+  http2: [],
   config: [],
   protocol: [],
   base: [],
@@ -61,7 +77,7 @@ const ORDER: Record<string, readonly string[]> = {
 const SETTINGS = /^config\/(broker|name_server)_settings\.ts$/;
 
 function sourceFiles(): string[] {
-  return readdirSync(SRC, { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".ts"));
+  return readdirSync(SRC, { recursive: true, encoding: "utf8" }).filter((path) => /\.tsx?$/.test(path));
 }
 
 interface Import {
@@ -92,7 +108,7 @@ test("folders import only what ARCHITECTURE.md allows", () => {
   const wrong = imports().filter(({ from, to, isType }) => {
     const folder = folderOf(from);
     const isAllowed = [folder, "base", ...MAY_IMPORT[folder]].some((allowed) =>
-      folderOf(to) === allowed || to.startsWith(`${allowed}/`)
+      to === allowed || to.startsWith(`${allowed}/`)
     );
     return !isAllowed && !(isType && SETTINGS.test(to));
   });
