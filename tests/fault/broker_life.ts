@@ -5,6 +5,7 @@
  * seed.
  */
 import assert from "node:assert/strict";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { readTables } from "../../src/cli/store/tables.ts";
 import { decodeBatch, encodeBatch } from "../../src/protocol/batch_body.ts";
 import { parseOffsetMessageId } from "../../src/protocol/message/message_id.ts";
@@ -427,7 +428,7 @@ export class BrokerLife {
       defaultTopic: "TBW102",
       readQueueNums: String(queueCount),
       writeQueueNums: String(queueCount),
-      perm: "6",
+      perm: String(Perm.READ | Perm.WRITE),
       topicFilterType: "SINGLE_TAG",
       topicSysFlag: "0",
       order: "false",
@@ -808,5 +809,5 @@ function idOf(record: MessageRecord): number {
 
 // deno-lint-ignore no-explicit-any
 function jsonOf(body: Response["body"]): any {
-  return JSON.parse(new TextDecoder().decode(bodyBytes({ code: 0, body })));
+  return JSON.parse(new TextDecoder().decode(bodyBytes({ code: ResponseCode.SUCCESS, body })));
 }

@@ -318,7 +318,8 @@ class DamagedStore {
   async #logEnd(): Promise<number> {
     const { body } = await this.#ask({ code: RequestCode.GET_BROKER_RUNTIME_INFO });
     return Number(
-      JSON.parse(new TextDecoder().decode(bodyBytes({ code: 0, body }))).table.commitLogMaxOffset,
+      JSON.parse(new TextDecoder().decode(bodyBytes({ code: ResponseCode.SUCCESS, body }))).table
+        .commitLogMaxOffset,
     );
   }
 

@@ -10,6 +10,7 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
@@ -159,7 +160,7 @@ class Day {
       defaultTopic: "TBW102",
       readQueueNums: "1",
       writeQueueNums: "1",
-      perm: "6",
+      perm: String(Perm.READ | Perm.WRITE),
       topicFilterType: "SINGLE_TAG",
       topicSysFlag: "0",
       order: "false",

@@ -14,6 +14,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { offsetResponse } from "../../src/protocol/headers/offset.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
@@ -128,7 +129,7 @@ class Life {
         defaultTopic: "TBW102",
         readQueueNums: "1",
         writeQueueNums: "1",
-        perm: "6",
+        perm: String(Perm.READ | Perm.WRITE),
         topicFilterType: "SINGLE_TAG",
         topicSysFlag: "0",
         order: "false",

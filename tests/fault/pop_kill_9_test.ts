@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { until } from "../harness/until.ts";
@@ -60,7 +61,7 @@ class Load {
         const { messages } = await requests.pop(TOPIC, GROUP, { pollTime: "500" });
         for (const message of messages) {
           const { code, remark } = await requests.ack(message, GROUP);
-          assert.equal(code, 0, remark ?? "");
+          assert.equal(code, ResponseCode.SUCCESS, remark ?? "");
           this.consumed.add(message.body);
         }
       }

@@ -8,6 +8,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { bodiesOf, messagesOf, PopParts, type PoppedMessage, type Popping } from "../broker/pop/parts.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
@@ -136,7 +137,7 @@ class PopLife {
     const files = this.#files;
     const header = { queueId: isOrdered ? "0" : String(random.between(0, QUEUES - 1)) };
     void this.#broker.parts.send({ topic: isOrdered ? ORDERED : TOPIC, body, header }).then(({ code }) => {
-      if (code === 0 && !files.isDead) this.#sent.add(body);
+      if (code === ResponseCode.SUCCESS && !files.isDead) this.#sent.add(body);
     });
   }
 
@@ -199,7 +200,7 @@ class PopLife {
     this.#consumed.add(message.body);
     const files = this.#files;
     void this.#broker.ack(message, group).then(({ code }) => {
-      if (code !== 0 || files.isDead) return;
+      if (code !== ResponseCode.SUCCESS || files.isDead) return;
       this.#tell(`acknowledged ${message.body}`);
       if (this.#clock.nowMs() < endMs) this.#settled.add(message.body);
     });
@@ -220,7 +221,7 @@ class PopLife {
       },
       offsets: messages.map(({ queueOffset }) => queueOffset),
     }]).then(({ code }) => {
-      if (code !== 0 || files.isDead || this.#clock.nowMs() >= endMs) return;
+      if (code !== ResponseCode.SUCCESS || files.isDead || this.#clock.nowMs() >= endMs) return;
       for (const { body } of messages) this.#settled.add(body);
     });
   }

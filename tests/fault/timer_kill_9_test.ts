@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { encodeSendV2 } from "../../src/protocol/headers/send.ts";
 import { createUniqueKey } from "../../src/protocol/message/message_id.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
@@ -55,7 +56,7 @@ async function sendUntilGone(address: string, random: SeededRandom, due: Map<str
       const body = new TextEncoder().encode(`${key} ${dueMs}`);
       const request = { code: RequestCode.SEND_MESSAGE_V2, fields, body };
       const answer = await client.request(address, request, 10_000);
-      assert.equal(answer.code, 0, String(answer.remark));
+      assert.equal(answer.code, ResponseCode.SUCCESS, String(answer.remark));
       due.set(key, dueMs);
     }
   };

@@ -7,6 +7,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { parseProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { recordsOf } from "../harness/store.ts";
@@ -166,7 +167,7 @@ class TimerLife {
     const files = this.#files;
     const properties = { TIMER_DELIVER_MS: String(dueMs) };
     void this.#broker.send({ topic: TOPIC, body, properties }).then(({ code, fields }) => {
-      if (code !== 0 || files.isDead) return;
+      if (code !== ResponseCode.SUCCESS || files.isDead) return;
       this.#tell(`sent ${body.slice(0, 6)} for ${dueMs}`);
       sent.isAcknowledged = true;
       this.counts.acknowledged++;

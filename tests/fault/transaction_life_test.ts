@@ -8,6 +8,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { decodeRecord } from "../../src/protocol/message/record.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
@@ -92,7 +93,7 @@ class TransactionLife implements SeededRun {
       properties: { TRAN_MSG: "true", PGROUP: "pg" },
       header: { sysFlag: "4", bornTimestamp: String(this.#clock.nowMs()) },
     }).then(({ code, fields }: Response) => {
-      if (code !== 0) return;
+      if (code !== ResponseCode.SUCCESS) return;
       half.isAcknowledged = true;
       half.place = {
         queueOffset: fields!.queueOffset,
@@ -143,7 +144,7 @@ class TransactionLife implements SeededRun {
   #answer(answers: number): void {
     for (const { code, fields, body } of this.#producer?.notifications.splice(0) ?? []) {
       assert.equal(code, RequestCode.CHECK_TRANSACTION_STATE);
-      const record = decodeRecord(bodyBytes({ code: 0, body: body! }));
+      const record = decodeRecord(bodyBytes({ code: ResponseCode.SUCCESS, body: body! }));
       assert.ok(typeof record === "object");
       const half = this.#halves[Number(bodyOf(record))];
       half.place = { queueOffset: fields!.tranStateTableOffset, physicalOffset: fields!.commitLogOffset };

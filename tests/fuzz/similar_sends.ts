@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Senders whose messages differ a little from one to the next, as those of applications do. */
 import { Buffer } from "node:buffer";
+import { RequestCode } from "../../src/protocol/request_code.ts";
 import { encodeBatch } from "../../src/protocol/batch_body.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import type { SeededRandom } from "../harness/seeded_random.ts";
@@ -64,8 +65,8 @@ export class Sender {
     if (random.next() < 0.05) fields.i = fields.i.slice(0, -1);
     this.#note(id, properties, fields.h);
     const body = Buffer.alloc(random.next() < 0.1 ? random.between(8, 40_000) : random.between(8, 400), id);
-    if (kind < 0.2) return this.#frame(10, longNames(fields), body, [id]);
-    return this.#frame(310, fields, body, [id]);
+    if (kind < 0.2) return this.#frame(RequestCode.SEND_MESSAGE, longNames(fields), body, [id]);
+    return this.#frame(RequestCode.SEND_MESSAGE_V2, fields, body, [id]);
   }
 
   #changeOne(fields: Record<string, string>, properties: Record<string, string>): void {
@@ -134,12 +135,17 @@ export class Sender {
       };
     });
     const fields = { ...this.#fields, i: "WAIT\u0001true\u0002", m: "true" };
-    return this.#frame(random.next() < 0.8 ? 320 : 310, fields, encodeBatch(parts), ids);
+    return this.#frame(
+      random.next() < 0.8 ? RequestCode.SEND_BATCH_MESSAGE : RequestCode.SEND_MESSAGE_V2,
+      fields,
+      encodeBatch(parts),
+      ids,
+    );
   }
 
   #pull(): Buffer {
     const { random, topics } = this;
-    return this.#frame(11, {
+    return this.#frame(RequestCode.PULL_MESSAGE, {
       consumerGroup: "g",
       topic: topics[random.between(0, topics.length - 1)],
       queueId: `${random.between(0, 3)}`,

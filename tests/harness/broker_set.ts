@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { systemClock } from "../../src/base/system_clock.ts";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
 import { parseOffsets } from "../../src/broker/offsets/offset_table.ts";
@@ -80,7 +81,7 @@ export class Member {
     const body = encodeGroupConfig(groupConfig(group));
     const request = { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body };
     const { code, remark } = await this.#client.request(this.address, request, 3000);
-    if (code !== 0) throw new Error(remark ?? `code ${code}`);
+    if (code !== ResponseCode.SUCCESS) throw new Error(remark ?? `code ${code}`);
   }
 
   /** End offset of the commit log. */

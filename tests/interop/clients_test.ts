@@ -4,6 +4,7 @@
  * at once, each with a topic and a group of its own; then the broker is restarted for what must survive that.
  */
 import assert from "node:assert/strict";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { ApacheVersion } from "./apache.ts";
 import type { Child } from "./child.ts";
 import { Driver, type Result } from "./driver.ts";
@@ -439,7 +440,7 @@ const CASES: Case[] = [
     scenario: "SqlFilter",
     check(result) {
       assert.equal(result.all("REFUSED").length, 1);
-      assert.equal(result.all("REFUSED")[0].code, "1");
+      assert.equal(result.all("REFUSED")[0].code, String(ResponseCode.SYSTEM_ERROR));
       assert.match(result.all("REFUSED")[0].remark, /filter/i);
       assert.deepEqual(result.all("RECV"), []);
     },

@@ -9,6 +9,7 @@ import assert from "node:assert/strict";
 import { mkdir, readFile, rm, rmdir, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import type { ApacheVersion } from "./apache.ts";
 import type { Child } from "./child.ts";
 import { Driver, type Held } from "./driver.ts";
@@ -83,7 +84,13 @@ async function startCluster(make: Make, driver: Driver, workspace: Workspace): P
 async function filesFor(workspace: Workspace): Promise<string> {
   const directory = await workspace.directory("files");
   await mkdir(directory, { recursive: true });
-  const topic = { topicName: "Listed", readQueueNums: 3, writeQueueNums: 3, perm: 6, attributes: {} };
+  const topic = {
+    topicName: "Listed",
+    readQueueNums: 3,
+    writeQueueNums: 3,
+    perm: Perm.READ | Perm.WRITE,
+    attributes: {},
+  };
   await writeFile(join(directory, "topics.json"), JSON.stringify([topic]));
   const group = { groupName: "ListedGroup", retryMaxTimes: 3 };
   await writeFile(join(directory, "groups.json"), JSON.stringify([group]));

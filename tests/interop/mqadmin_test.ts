@@ -8,6 +8,7 @@
 import assert from "node:assert/strict";
 import { readdir, rm, rmdir } from "node:fs/promises";
 import { join } from "node:path";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import type { ApacheVersion } from "./apache.ts";
 import type { Child } from "./child.ts";
 import { Driver, type Result } from "./driver.ts";
@@ -482,9 +483,9 @@ const CHECKS: Check[] = [
           `${what} write perm of broker\\[${BROKER}\\] in name server\\[${nameServer.address}\\] OK, (\\d+)`,
         );
       assert.ok(Number(said("wipe").exec(session.output("wipeWritePerm"))?.[1]) > 5);
-      assert.equal(session.route("routeWithoutWrite").queueDatas[0].perm, 4);
+      assert.equal(session.route("routeWithoutWrite").queueDatas[0].perm, Perm.READ);
       assert.ok(Number(said("add").exec(session.output("addWritePerm"))?.[1]) > 5);
-      assert.equal(session.route("routeWithWrite").queueDatas[0].perm, 6);
+      assert.equal(session.route("routeWithWrite").queueDatas[0].perm, Perm.READ | Perm.WRITE);
     },
   },
   {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Single requests of POP consumption to a broker of either make, and what it answers. */
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { encodeBatchAckRequest } from "../../src/protocol/bodies/batch_ack.ts";
 import type { Fields } from "../../src/protocol/header.ts";
 import { encodeProperties, parseProperties } from "../../src/protocol/message/properties.ts";
@@ -56,7 +57,7 @@ export class PopRequests {
         ...{ a: "p", b: topic, c: "TBW102", d: "1", e: "0", f: "0", g: String(Date.now()), h: "0" },
         ...{ i: encodeProperties(Object.entries(properties)), j: "0", k: "false", m: "false" },
       }, new TextEncoder().encode(body));
-      if (answer.code !== 0) throw new Error(`${topic}: ${answer.code} ${answer.remark}`);
+      if (answer.code !== ResponseCode.SUCCESS) throw new Error(`${topic}: ${answer.code} ${answer.remark}`);
     }
   }
 

@@ -6,6 +6,8 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { eventually } from "../harness/until.ts";
 import type { Child } from "./child.ts";
@@ -77,9 +79,14 @@ async function createTopic(requests: PopRequests, topic: string, queueCount = 1)
       readQueueNums: String(queueCount),
       writeQueueNums: String(queueCount),
     },
-    ...{ perm: "6", topicFilterType: "SINGLE_TAG", topicSysFlag: "0", order: "false" },
+    ...{
+      perm: String(Perm.READ | Perm.WRITE),
+      topicFilterType: "SINGLE_TAG",
+      topicSysFlag: "0",
+      order: "false",
+    },
   });
-  assert.equal(code, 0, remark ?? "");
+  assert.equal(code, ResponseCode.SUCCESS, remark ?? "");
 }
 
 const bodies = (messages: readonly { body: string }[]) => messages.map(({ body }) => body);
@@ -201,7 +208,7 @@ function shown({ code, remark, fields, messages }: PopAnswer): unknown {
 }
 
 function brief({ code, fields }: { code: number; fields: Record<string, string> | null }): unknown {
-  return { code, fields: code === 0 ? sorted(Object.keys(fields ?? {})) : [] };
+  return { code, fields: code === ResponseCode.SUCCESS ? sorted(Object.keys(fields ?? {})) : [] };
 }
 
 /** One request after the other; each answer under the name of what was asked. */
@@ -356,15 +363,20 @@ async function runExchange({ from, to, end }: typeof exchanges[number]): Promise
     await before.send("Ordered", ["o0", "o1"]);
     const popped = await before.pop("T", "G", { maxMsgNums: "6", invisibleTime: "12000" });
     assert.equal(popped.messages.length, 6);
-    for (const index of [0, 2]) assert.equal((await before.ack(popped.messages[index], "G")).code, 0);
-    assert.equal((await before.batchAck([popped.messages[4]], "G")).code, 0);
-    assert.equal((await before.changeInvisibleTime(popped.messages[5], "G", 14_000)).code, 0);
+    for (const index of [0, 2]) {
+      assert.equal((await before.ack(popped.messages[index], "G")).code, ResponseCode.SUCCESS);
+    }
+    assert.equal((await before.batchAck([popped.messages[4]], "G")).code, ResponseCode.SUCCESS);
+    assert.equal(
+      (await before.changeInvisibleTime(popped.messages[5], "G", 14_000)).code,
+      ResponseCode.SUCCESS,
+    );
     const ordered = await before.pop("Ordered", "O", {
       order: "true",
       maxMsgNums: "2",
       invisibleTime: "8000",
     });
-    assert.equal((await before.ack(ordered.messages[0], "O")).code, 0);
+    assert.equal((await before.ack(ordered.messages[0], "O")).code, ResponseCode.SUCCESS);
     // what a kill takes is what was written at intervals: offsets and batches in order, which come again then
     if (end === "kill") await place.kill();
     else await place.stop();

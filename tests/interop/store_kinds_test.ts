@@ -9,6 +9,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { readdirSync, readFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { parseOffsets } from "../../src/broker/offsets/offset_table.ts";
 import { run } from "../../src/cli/run.ts";
 import { MasterApi } from "../../src/client/master_api.ts";
@@ -186,7 +187,7 @@ async function sendOverV6(site: BrokerSite, topic: string): Promise<void> {
       const body = new TextEncoder().encode(`v6 ${count}`);
       const request = { code: RequestCode.SEND_MESSAGE_V2, fields, body };
       const { code, remark } = await client.request(`[::1]:${site.port}`, request, 10_000);
-      assert.equal(code, 0, remark ?? "");
+      assert.equal(code, ResponseCode.SUCCESS, remark ?? "");
     }
   } finally {
     client.close();
