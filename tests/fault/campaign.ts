@@ -12,18 +12,18 @@ export type Counts = Record<string, number>;
 
 /** What runs under one seed. */
 export interface SeededRun {
-  /** What happened, line by line, for whoever repeats a failure. */
+  /** The steps of the run, for debugging a failure. */
   readonly story: readonly string[];
   readonly counts: Readonly<Counts>;
   run(): Promise<void>;
 }
 
 export interface SeedOptions {
-  /** Of the test, for the command that repeats a failure. */
+  /** The test file, for the command that reproduces a failure. */
   readonly file: string;
   /** A part of the test's name that no other test of the file has. */
   readonly filter: string;
-  /** So many, unless `SEEDS` says otherwise. */
+  /** Number of seeds, unless `SEEDS` overrides it. */
   readonly seeds: number;
 }
 
@@ -56,7 +56,7 @@ export async function eachSeed(
   return totals;
 }
 
-/** Tells the campaign what a test has tried; nothing is told where none is under way. */
+/** Adds a test's counts to the campaign's report, if a campaign is running. */
 export function report(what: string, counts: Readonly<Counts>): void {
   const path = process.env.RMQ_FAULT_REPORT;
   if (path !== undefined) appendFileSync(path, `${JSON.stringify({ what, counts })}\n`);

@@ -107,7 +107,7 @@ describe("readFrame()", () => {
     );
   });
 
-  test("refuses any JSON with a FrameError or makes the best of it", () => {
+  test("decodes arbitrary JSON or rejects it with a FrameError", () => {
     fc.assert(
       fc.property(
         fc.json({ maxDepth: 4 }),
@@ -126,7 +126,7 @@ describe("readFrame()", () => {
     }));
   });
 
-  test("refuses any bytes with a FrameError or makes the best of them", () => {
+  test("decodes arbitrary bytes or rejects them with a FrameError", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 3 }), fc.uint8Array({ maxLength: 200 }), (type, header) => {
         readAny(makeFrame(type, header, new Uint8Array(0)));

@@ -310,7 +310,7 @@ const CAMPAIGNS: readonly Campaign[] = [
   { what: "each flushed, until the power is cut", pairs: FLUSHED, limits: {}, senderCount: 4 },
 ];
 for (const campaign of CAMPAIGNS) {
-  test(`what is sent is stored and answered as on the ordinary way: ${campaign.what}`, async () => {
+  test(`the fast path stores and answers sends like the ordinary path: ${campaign.what}`, async () => {
     const seed = Number(process.env.RMQ_SEED ?? Math.floor(Math.random() * 0x7fffffff));
     try {
       await run(campaign, new SeededRandom(seed));

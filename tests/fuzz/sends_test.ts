@@ -324,7 +324,7 @@ const campaigns: [string, string[]][] = [
   ["one that writes checksums", ["enabledAppendPropCRC=true"]],
 ];
 for (const [what, pairs] of campaigns) {
-  test(`sends with anything changed end alike on both ways, and leave no trace where they aren't taken: ${what}`, async () => {
+  test(`mutated sends have the same result on both paths, and rejected ones leave no trace: ${what}`, async () => {
     const seed = Math.floor(Math.random() * 0x7fffffff);
     const shortCount = await campaign(seed, pairs);
     assert.ok(shortCount > ROUNDS / 20, `seed ${seed}: only ${shortCount} went a fast path`);

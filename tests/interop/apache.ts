@@ -23,7 +23,7 @@ const compiled = join(here, "..", "..", "node_modules", ".cache", "java-classes"
 /** The fixed target keeps cached classes usable after a change of JDK. */
 const JAVAC_OPTIONS = ["-source", "17", "-target", "17", "-nowarn", "-encoding", "UTF-8", "-proc:none"];
 
-/** Heap for the servers and drivers, and a JIT that favours a short life: most of these processes live for seconds. */
+/** A small heap and fast startup: most of these JVMs live for seconds. */
 const SMALL = [
   "-Xms256m",
   "-Xmx512m",
@@ -34,7 +34,7 @@ const SMALL = [
   "-XX:-BytecodeVerificationRemote",
 ];
 
-/** Keeps JVMs from files in /tmp that one that is killed leaves behind. */
+/** A killed JVM would leave its performance data file behind. */
 const NO_TRACES = "-XX:-UsePerfData";
 
 /** What Apache's start scripts open to its store and to Netty. */
@@ -73,20 +73,20 @@ export async function startJava(
     home: string;
     classes?: string;
     systemProperties?: Record<string, string>;
-    /** Options of the JVM itself, instead of those for a small and short life. */
+    /** JVM options that replace the defaults for short-lived processes. */
     jvm?: readonly string[];
   },
 ): Promise<Child> {
   await writeHome(options.home);
   const path = options.classes ? `${options.classes}${delimiter}${classPath(version)}` : classPath(version);
   const properties = {
-    // Whatever the locale of this machine: test data is in any script.
+    // Test data is Unicode, regardless of the machine's locale.
     "file.encoding": "UTF-8",
     "stdout.encoding": "UTF-8",
     "user.home": options.home,
     "java.io.tmpdir": options.home, // native libraries and keys that a killed JVM leaves behind
     "rmq.logback.configurationFile": join(options.home, "conf", "quiet.xml"),
-    // Servers make up keys for it when they start: seconds of work, whose number is a matter of luck.
+    // With TLS, servers spend seconds generating keys at startup.
     "tls.server.mode": "disabled",
     "rocketmq.client.logRoot": join(options.home, "logs"),
     ...options.systemProperties,
@@ -97,7 +97,7 @@ export async function startJava(
     [...(options.jvm ?? SMALL), NO_TRACES, ...OPENS, ...defines, "-cp", path, mainClass, ...args],
     {
       name: options.name,
-      // Some tools leave files where they are.
+      // Some tools write to their working directory.
       cwd: options.home,
       env: { ROCKETMQ_HOME: options.home },
     },
@@ -151,7 +151,7 @@ async function booted(child: Child, line: RegExp): Promise<Child> {
     await child.waitForLine(line);
     return child;
   } catch (error) {
-    await child.kill(); // nobody else knows of it
+    await child.kill(); // the caller has no handle to it
     throw error;
   }
 }

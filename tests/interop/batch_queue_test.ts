@@ -261,7 +261,7 @@ for (const make of masters) {
 }
 
 interopTest(
-  "the servers of batch queues end when they are told to",
+  "the servers stop on SIGTERM",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     const started = await world.started();

@@ -6,7 +6,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import process from "node:process";
 
-/** Runs a synchronous clean-up when the tests are over, however they went. Each runtime tells of it in its own way. */
+/** Runs a synchronous cleanup when the tests end. The runtimes signal this with different events. */
 export function atExit(cleanUp: () => void): void {
   process.on("exit", cleanUp);
   globalThis.addEventListener?.("unload", cleanUp);

@@ -140,7 +140,7 @@ const CASES: Case[] = [
     },
   },
   {
-    name: "a tag filter delivers what it names, and nothing of equal hash code",
+    name: "a tag filter delivers its tags, and no other tag with the same hash code",
     scenario: "TagFilter",
     check(result) {
       const bodies = unique(result.all("RECV").map((fields) => `${fields.msgId} ${fields.body}`));
@@ -293,7 +293,7 @@ const CASES: Case[] = [
     },
   },
   {
-    name: "a message with a delay level is delivered when its time has come, as it was",
+    name: "a message with a delay level is delivered unchanged when it is due",
     scenario: "DelayLevel",
     check(result) {
       const after = (level: number) => Number(result.all("DELIVERY", { level: String(level) })[0].afterMs);
@@ -453,7 +453,7 @@ const CASES: Case[] = [
     check: assertShared,
   },
   {
-    name: "messages for any moment come then, in their order, unless they are taken back",
+    name: "timed messages are delivered when due, in order, unless they are recalled",
     scenario: "Timer",
     only5x: true,
     check(result) {
@@ -680,7 +680,7 @@ for (const version of VERSIONS) {
   });
 }
 
-interopTest("the clients' servers end when they are told to", { needs: VERSIONS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS }, async () => {
   const started = await world.started();
   if (!started) return;
   for (const { driver } of started.sessions.values()) await driver.stop();

@@ -68,7 +68,10 @@ interopTest(
   },
 );
 
-interopTest("and goes on at Apache as if nothing had been", { needs: ["5.4.0"], isLong: true }, async () => {
+interopTest("the compacted topic still works when Apache reopens the store", {
+  needs: ["5.4.0"],
+  isLong: true,
+}, async () => {
   const [, , { sent, read }] = await TURNS.get();
   assert.equal(sent.failure, undefined);
   assert.deepEqual(read, ["0", "1", "2", "3"]);

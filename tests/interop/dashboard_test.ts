@@ -213,7 +213,7 @@ interopTest(
 );
 
 interopTest(
-  "the servers behind the Dashboard's calls end when they are told to",
+  "the servers stop on SIGTERM",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     const started = await world.started();

@@ -99,7 +99,7 @@ export class Driver {
     return this.#command("RUN", [scenario, ...words]);
   }
 
-  /** Starts a scenario that goes on, at some point, only when it is released. */
+  /** Starts a scenario that pauses midway until it is released. */
   hold(scenario: string, args: Record<string, string | number>): Held {
     const id = String(this.#nextId + 1);
     const result = this.run(scenario, args);
@@ -124,7 +124,7 @@ export class Driver {
     return result.all("OUTPUT")[0]?.text ?? "";
   }
 
-  /** Repeats a command until it prints the text: much is known a moment later. @returns all that it printed */
+  /** Repeats a command until its output matches. @returns that output */
   async adminUntil(text: RegExp, ...args: string[]): Promise<string> {
     const endMs = performance.now() + PATIENCE_MS;
     for (;;) {
@@ -141,7 +141,7 @@ export class Driver {
     return this.#child.stop();
   }
 
-  /** `kill -9`: its clients say nothing. */
+  /** `kill -9`: the clients don't unregister. */
   kill(): Promise<string> {
     return this.#child.kill();
   }

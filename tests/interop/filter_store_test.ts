@@ -40,7 +40,7 @@ const received = (result: Result) => {
 };
 
 interopTest(
-  "extended entries and groups' filters go from one make to the other",
+  "extended entries and consumer filters carry over between Apache and rmq",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     const workspace = await Workspace.create();

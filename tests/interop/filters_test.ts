@@ -132,7 +132,7 @@ const session = async (version: ApacheVersion) => (await world.get()).sessions.g
 for (const version of VERSIONS) {
   for (const item of CASES) {
     interopTest(
-      `client ${version}: ${item.expression} gives what it says, before and after the broker was killed`,
+      `client ${version}: ${item.expression} selects the matching messages, before and after a broker kill`,
       { needs: [version] },
       async () => {
         const result = await (await session(version)).filtered.get(item.name)!;
@@ -159,7 +159,7 @@ for (const version of VERSIONS) {
   }
 
   interopTest(
-    `client ${version}: a consumer that pulls is given what its expression says`,
+    `client ${version}: a pull consumer receives the messages that match its expression`,
     { needs: [version] },
     async () => {
       const { pulled } = await session(version);
@@ -185,7 +185,7 @@ for (const version of VERSIONS) {
   );
 }
 
-interopTest("the filters' servers end when they are told to", { needs: VERSIONS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS }, async () => {
   const started = await world.started();
   if (!started) return;
   for (const { driver } of started.sessions.values()) await driver.stop();

@@ -62,7 +62,7 @@ for (const [name, what] of Object.entries(SCENARIOS)) {
   });
 }
 
-test("the servers of the client in Go end when they are told to", options, async () => {
+test("the servers stop on SIGTERM", options, async () => {
   const started = await world.started();
   if (!started) return;
   await started.scenarios.ended;

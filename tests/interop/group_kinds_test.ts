@@ -109,7 +109,7 @@ function assertQueueOrder(result: Result): void {
 // ---- POP and pull in one group, priorities
 
 interopTest(
-  "a 4.9.7 client pulls for a group that is to pop, and a 5.4.0 client that pops goes on where it was",
+  "a 4.9.7 client pulls for a group in pop mode, and a 5.4.0 client pops from its offset",
   { needs: VERSIONS, isLong: true },
   async () => {
     const { namesrv, sites, drivers, create } = await world.get();
@@ -192,7 +192,7 @@ for (const [dies, takes] of whyShort === undefined ? [["5.4.0", "4.9.7"], ["4.9.
   );
 }
 
-interopTest("the groups' servers end when they are told to", { needs: VERSIONS, isLong: true }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS, isLong: true }, async () => {
   const started = await world.started();
   if (!started) return;
   for (const driver of started.drivers) await driver.stop();

@@ -89,7 +89,7 @@ for (const version of VERSIONS) {
     assert.deepEqual(batch.ids.split(","), found.map(({ msgId }) => msgId));
   });
 
-  interopTest(`client ${version}: compressed bodies come as they were`, { needs: [version] }, async () => {
+  interopTest(`client ${version}: compressed bodies arrive unchanged`, { needs: [version] }, async () => {
     const result = await resultOf(version);
     const sent = result.all("SENT").filter(({ body }) => / bytes, crc /.test(body));
     assert.equal(sent.length, version.startsWith("5.") ? 4 : 1);
@@ -101,7 +101,7 @@ for (const version of VERSIONS) {
   });
 
   interopTest(
-    `client ${version}: every reserved property comes as it was given`,
+    `client ${version}: every reserved property arrives unchanged`,
     { needs: [version] },
     async () => {
       const result = await resultOf(version);
@@ -143,7 +143,7 @@ interopTest(
   },
 );
 
-interopTest("the kinds' servers end when they are told to", { needs: VERSIONS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS }, async () => {
   const started = await world.started();
   if (!started) return;
   for (const driver of started.drivers) await driver.stop();

@@ -269,7 +269,7 @@ for (const step of STEPS_497) {
 }
 
 interopTest(
-  "the servers of the compared makes end when they are told to",
+  "the servers stop on SIGTERM",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     const started = await world.started();

@@ -580,7 +580,7 @@ for (const version of VERSIONS) {
   }
 }
 
-interopTest("mqadmin's servers end when they are told to", { needs: VERSIONS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS }, async () => {
   const started = await world.started();
   if (!started) return;
   for (const { driver } of started.sessions.values()) await driver.stop();

@@ -71,9 +71,13 @@ async function assertKnows(started: World, nameServer: string, brokers: readonly
 }
 
 for (const [nameServer] of NAME_SERVERS) {
-  interopTest(`brokers of all makes register with name server ${nameServer}`, { needs: NEEDS }, async () => {
-    await assertKnows(await world.get(), nameServer, BROKERS.map(([name]) => name));
-  });
+  interopTest(
+    `Apache and rmq brokers register with name server ${nameServer}`,
+    { needs: NEEDS },
+    async () => {
+      await assertKnows(await world.get(), nameServer, BROKERS.map(([name]) => name));
+    },
+  );
 }
 
 for (const [nameServer] of NAME_SERVERS) {
@@ -164,7 +168,7 @@ interopTest("a killed broker is forgotten when its connections break", { needs: 
   for (const name of ["second", "apache-5.4.0", "apache-4.9.7"]) await assertKnows(started, name, []);
 });
 
-interopTest("the name servers and brokers end when they are told to", { needs: NEEDS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: NEEDS }, async () => {
   const started = await world.started();
   if (!started) return;
   await started.driver.stop();

@@ -405,7 +405,7 @@ async function runExchange({ from, to, end }: typeof exchanges[number]): Promise
 for (const { name, from, to, end } of exchanges) {
   const isWithApache = from === APACHE || to === APACHE;
   interopTest(
-    `POP: a directory ${name}: what was not acknowledged comes again`,
+    `POP: a directory ${name}: unacknowledged messages are redelivered`,
     { needs: isWithApache ? ["5.4.0"] : [] },
     async () => {
       if (isWithApache) startAll();
@@ -425,7 +425,7 @@ function startAll(): void {
   }
 }
 
-interopTest("the POP tests' servers end when they are told to", { needs: [] }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: [] }, async () => {
   const started = await world.started();
   if (!started) return;
   await Promise.allSettled([pushRun, scripts, ...exchanged.values()].map((run) => run.started()));

@@ -29,7 +29,7 @@ export function freeBrokerPort(): Promise<number> {
   return freePort([-2, 0, 1]);
 }
 
-/** Keeps a port from others until this process ends, whether its server runs or not. */
+/** Reserves a port until this process exits, even while its server is down. */
 function claim(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createSocket("udp4");

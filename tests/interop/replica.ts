@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A master and its slave, each of any make, for the tests of replication. */
+/** A master and its slave, each either Apache or `rmq`, for replication tests. */
 import { cp, readdir, readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { MasterApi } from "../../src/client/master_api.ts";
@@ -39,12 +39,12 @@ export class Replica {
     this.#child = undefined;
   }
 
-  /** Keeps the store as it is now; it must not run. */
+  /** Takes a snapshot of the store. The broker must be stopped. */
   async keepStore(): Promise<void> {
     await cp(this.site.storePath, `${this.site.storePath}.kept`, { recursive: true });
   }
 
-  /** Puts it back as it was kept: what came since is lost, as in a power cut. */
+  /** Restores the snapshot, losing all later writes. */
   async bringStoreBack(): Promise<void> {
     await rm(this.site.storePath, { recursive: true });
     await rename(`${this.site.storePath}.kept`, this.site.storePath);
@@ -72,7 +72,7 @@ export interface Pair {
   readonly master: Replica;
   readonly slave: Replica;
   readonly client: RemotingClient;
-  /** Resolves when the slave has as much of a log as the master. */
+  /** Resolves when the slave has caught up. */
   caughtUp(): Promise<void>;
   stop(): Promise<void>;
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Name servers and brokers of either make behind one face, so that every scenario can be run against `rmq` and against
+ * One interface to name servers and brokers, so that every scenario can run against `rmq` and against
  * the real Apache RocketMQ. INTEROP_SERVER (`rmq` or `apache-5.4.0`) says which one is under test.
  */
 import { rmSync } from "node:fs";
@@ -70,7 +70,7 @@ export interface NameServer {
   readonly child: Child;
 }
 
-/** @param more keys beside the common ones */
+/** @param more additional configuration keys */
 export async function startNameServer(
   make: Make,
   workspace: Workspace,
@@ -93,7 +93,7 @@ export async function startNameServer(
   return { make, address: `127.0.0.1:${port}`, child };
 }
 
-/** Where a broker lives and how it is configured; it can be started several times, by different makes. */
+/** A broker's directory, port and configuration. Apache and `rmq` can be started on it in turn. */
 export interface BrokerSite {
   readonly name: string;
   readonly port: number;
@@ -120,7 +120,7 @@ const COMMON_PROPERTIES = {
   mappedFileSizeConsumeQueue: 20 * 1000,
   maxHashSlotNum: 1000,
   maxIndexNum: 4000,
-  // Apache refuses what has waited 200 ms, which a cold JVM on a busy machine does to the first bursts.
+  // Apache rejects sends that have waited 200 ms, which is common for a cold JVM on a busy machine.
   waitTimeMillsInSendQueue: 10_000,
   messageDelayLevel: "1s 3s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s",
 };
@@ -150,7 +150,7 @@ export async function newBrokerSite(workspace: Workspace, options: BrokerSiteOpt
   return { name: options.name, port, address: `127.0.0.1:${port}`, storePath, properties };
 }
 
-/** Starts a broker of this make at a site and waits until it serves. */
+/** Starts an Apache or `rmq` broker at a site and waits until it is ready. */
 export async function startBroker(make: Make, site: BrokerSite, workspace: Workspace): Promise<Child> {
   const home = await workspace.directory(`${make}-${site.name}`);
   const file = join(home, "broker.properties");

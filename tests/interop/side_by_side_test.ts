@@ -115,7 +115,7 @@ const sides = lazily(async () => {
 
 const NEEDS = { needs: ["5.4.0"], isLong: true } as const;
 
-interopTest("timed and transactional messages come from this broker as from Apache's", NEEDS, async () => {
+interopTest("rmq and Apache deliver timed and transactional messages alike", NEEDS, async () => {
   const { ours, theirs } = await sides.get();
   assert.deepEqual(ours.seen.map(({ body }) => body), [
     ...["committed", "delay", "level", "moment", "past", "seconds"],
@@ -124,7 +124,7 @@ interopTest("timed and transactional messages come from this broker as from Apac
   assert.deepEqual(ours.seen.map(comparable), theirs.seen.map(comparable));
 });
 
-interopTest("no timed message comes before its moment, from either", NEEDS, async () => {
+interopTest("neither broker delivers a timed message early", NEEDS, async () => {
   const { ours, theirs } = await sides.get();
   for (const { seen } of [ours, theirs]) {
     const timed = seen.filter(({ lateMs }) => lateMs !== undefined);
@@ -133,7 +133,7 @@ interopTest("no timed message comes before its moment, from either", NEEDS, asyn
   }
 });
 
-interopTest("what Prometheus is told of them has Apache's names and labels", NEEDS, async () => {
+interopTest("timer and transaction metrics have Apache's names and labels", NEEDS, async () => {
   const { ours, theirs } = await sides.get();
   const missing = [...theirs.metrics].filter((name) => !ours.metrics.has(name));
   assert.deepEqual(missing, []);

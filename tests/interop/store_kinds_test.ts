@@ -285,7 +285,7 @@ function comparable(command: string, printed: string): string[] {
   return lines.filter((line) => !/Message Body Path|message body path/i.test(line)).sort();
 }
 
-interopTest("the servers of all kinds end when they are told to", { needs: VERSIONS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS }, async () => {
   const started = await world.started();
   if (!started) return;
   await Promise.allSettled([...chains.values()].map((chain) => chain.started()));

@@ -350,7 +350,7 @@ interopTest(
   },
 );
 
-interopTest("the store tests' servers end when they are told to", { needs: VERSIONS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS }, async () => {
   const started = await world.started();
   if (!started) return;
   await oursOnlyChain.started()?.catch(() => {});

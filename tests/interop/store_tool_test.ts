@@ -155,7 +155,7 @@ for (const version of VERSIONS) {
 }
 
 interopTest(
-  "the store tool's servers end when they are told to",
+  "the servers stop on SIGTERM",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     const started = await world.started();

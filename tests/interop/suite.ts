@@ -44,7 +44,7 @@ export function interopTest(name: string, options: NeedsOptions, run: () => Prom
 }
 
 function whySkipped(options: NeedsOptions): string | undefined {
-  if (runsNone) return "RMQ_INTEROP=none leaves out Java";
+  if (runsNone && options.needs.length > 0) return "RMQ_INTEROP=none leaves out Java";
   // Tests that need only 4.9.7 mostly repeat those of 5.4.0.
   const isLong = options.isLong || (options.needs.length === 1 && options.needs[0] === "4.9.7");
   if (isLong && !runsAll) return "it takes long: RMQ_INTEROP=all runs it";

@@ -109,7 +109,7 @@ const KINDS: readonly Kind[] = [
   },
   {
     kind: "trace",
-    name: "sends leave their traces, and answers say that they may, and where they come from",
+    name: "sends are traced, and responses carry the trace flag and the region",
     check(result) {
       assert.deepEqual(unique(result.column("VALUE", "value", { name: "traceOn" })), ["true"]);
       assert.deepEqual(unique(result.column("VALUE", "value", { name: "region" })), ["here"]);
@@ -201,7 +201,7 @@ for (const version of VERSIONS) {
 }
 
 interopTest(
-  "the servers that were killed end when they are told to",
+  "the servers stop on SIGTERM",
   { needs: VERSIONS, onlyRmq: true, isLong: true },
   async () => {
     const started = await world.started();

@@ -130,7 +130,7 @@ function assertNotEarly(result: Result): void {
 const namesOf = (result: Result) => [...new Set(result.column("CAME", "name"))].sort();
 
 interopTest(
-  "timers of Apache 5.4.0: what waits comes when we have its directory",
+  "timers of Apache 5.4.0: rmq delivers the pending messages in Apache's store",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     startAll();
@@ -151,7 +151,7 @@ interopTest(
 );
 
 interopTest(
-  "timers of Apache 5.4.0: all come once at least, but those taken back, though it was killed",
+  "timers of Apache 5.4.0: after a kill, all but the recalled messages arrive at least once",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     startAll();
@@ -165,7 +165,7 @@ interopTest(
 );
 
 interopTest(
-  "timers of ours: they come from Apache 5.4.0 after we were killed twice",
+  "timers of rmq: Apache 5.4.0 delivers them after rmq was killed twice",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     startAll();
@@ -180,7 +180,7 @@ interopTest(
 );
 
 interopTest(
-  "the timer tests' servers end when they are told to",
+  "the servers stop on SIGTERM",
   { needs: ["5.4.0"], isLong: true },
   async () => {
     const started = await world.started();

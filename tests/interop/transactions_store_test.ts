@@ -91,7 +91,7 @@ for (const version of VERSIONS) {
 }
 
 interopTest(
-  "the servers of handed over transactions end when they are told to",
+  "the servers stop on SIGTERM",
   { needs: VERSIONS, isLong: true },
   async () => {
     const started = await world.started();

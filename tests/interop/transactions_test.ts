@@ -126,7 +126,7 @@ for (const version of VERSIONS) {
   );
 
   livedTest(
-    "a producer that has not decided is asked with its message, and decides by its answer",
+    "a transaction check carries the half message, and the producer's response decides it",
     ({ outcomes }) => {
       const asked = outcomes.all("CHECKED");
       assert.deepEqual(
@@ -150,7 +150,7 @@ for (const version of VERSIONS) {
   });
 
   livedTest(
-    "a transaction that was given up is asked about again when an operator wants it",
+    "an operator can resume the checks of an abandoned transaction",
     ({ resumed }) => {
       assert.equal(resumed.failure, undefined);
       const [{ body, topic, realTopic, times }] = resumed.all("GIVEN_UP");
@@ -218,7 +218,7 @@ for (const version of VERSIONS) {
   });
 }
 
-interopTest("the servers of transactions end when they are told to", { needs: VERSIONS }, async () => {
+interopTest("the servers stop on SIGTERM", { needs: VERSIONS }, async () => {
   const started = await world.started();
   if (!started) return;
   for (const driver of started.drivers.values()) await driver.stop();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What most test files share: a name server, drivers of Java clients, and brokers that come and go on directories. */
+/** Common setup: a name server, drivers of Java clients, and brokers that take turns on a store. */
 import type { ApacheVersion } from "./apache.ts";
 import { Driver } from "./driver.ts";
 import {
@@ -13,7 +13,7 @@ import {
 } from "./servers.ts";
 import { presentVersions } from "./suite.ts";
 
-/** System properties with which consumers look for their share every second. */
+/** System properties that make consumers rebalance every second. */
 export const HURRY = { "rocketmq.client.rebalance.waitInterval": "1000" };
 
 /** One driver, of 5.4.0. */
@@ -32,7 +32,7 @@ export async function startWorld(nameServerMake: Make = underTest): Promise<Worl
   return { workspace, driver, nameServer };
 }
 
-/** A driver of each version that is here. */
+/** One driver per client version. */
 export interface WorldOfAll {
   readonly workspace: Workspace;
   readonly nameServer: NameServer;
@@ -48,7 +48,7 @@ export async function startWorldOfAll(systemProperties?: Record<string, string>)
   return { workspace, nameServer, drivers: new Map(drivers.map((driver) => [driver.version, driver])) };
 }
 
-/** Runs a broker of this make on a directory while `use` works with it; `end` says how it goes away. */
+/** Runs a broker at a site during `use`, then stops or kills it. */
 export async function withBroker<T>(
   { workspace, driver, nameServer }: World,
   make: Make,
@@ -58,7 +58,7 @@ export async function withBroker<T>(
 ): Promise<T> {
   const broker = await startBroker(make, site, workspace);
   try {
-    // The topic named like the broker tells that name servers know it.
+    // A route for the broker's own topic shows that it has registered.
     await driver.mustRun("AwaitQueues", { namesrv: nameServer.address, topic: site.name, count: 1 });
     const result = await use();
     await (end === "stop" ? broker.stop() : broker.kill());
