@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Access control as the server of any protocol sees it. */
+import type { Action, ResourceType } from "../protocol/bodies/users.ts";
+import { isRetryTopic, RETRY_PREFIX } from "../protocol/message/retry_topic.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import { ResponseError } from "../protocol/response_error.ts";
+import type { HostAddress } from "../remoting/connection.ts";
+
+/** A right that a request needs. */
+export interface Need {
+  readonly type: ResourceType;
+  readonly name: string;
+  /** Alternatives: one is enough. */
+  readonly actions: readonly Action[];
+}
+
+/** The sender of a request, as the request states it. */
+export interface Caller {
+  /** Undefined if the request is not signed. */
+  readonly username: string | undefined;
+  readonly source: HostAddress;
+  /** The name in white lists and the audit log: a request code in decimal, or a full gRPC message name. */
+  readonly request: string;
+  /** Whether the request was signed with `secret`. Must compare in constant time. */
+  isSignedWith(secret: string): boolean;
+}
+
+export interface Access {
+  /** False if every request passes. It may change while the server runs. */
+  readonly isEnabled: boolean;
+  /**
+   * Authenticates the caller, then authorizes every need. Refusals are counted and logged.
+   * @param needs called only after authentication
+   * @throws AccessDenied
+   */
+  check(caller: Caller, needs: () => readonly Need[]): void;
+}
+
+export class AccessDenied extends ResponseError {
+  constructor(
+    readonly stage: "authentication" | "authorization",
+    remark: string,
+    code: number = ResponseCode.NO_PERMISSION,
+  ) {
+    super(code, remark);
+  }
+}
+
+/** Lets every request pass. */
+export const OPEN_ACCESS: Access = { isEnabled: false, check() {} };
+
+/** A retry topic stands for its group, and sending to it is part of consuming. */
+export function onTopic(name: string, ...actions: Action[]): Need {
+  if (!isRetryTopic(name)) return { type: "Topic", name, actions };
+  return onGroup(name.slice(RETRY_PREFIX.length), ...actions.map((one) => one === "Pub" ? "Sub" : one));
+}
+
+export function onGroup(name: string, ...actions: Action[]): Need {
+  return { type: "Group", name, actions };
+}
+
+export function onCluster(name: string, ...actions: Action[]): Need {
+  return { type: "Cluster", name, actions };
+}
