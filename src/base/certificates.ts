@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A server's side of TLS: its certificate, reloaded while it runs, and its rules for clients. */
+import { getLogger } from "@logtape/logtape";
+import type { TlsOptions, TLSSocket } from "node:tls";
+import { CertificateFiles, type CertificatePaths, expiryMs } from "./certificate_files.ts";
+import type { Clock, Timer } from "./clock.ts";
+import { distrust } from "./runtime/peer_certificate.ts";
+import { selfSigned } from "./self_signed.ts";
+import { policyBreach, policyOptions, type TlsPolicy } from "./tls_policy.ts";
+
+const logger = getLogger(["rmq", "tls"]);
+
+export const RELOAD_INTERVAL_MS = 1000;
+
+/** Without `certPath` the server presents a self-signed certificate. */
+export interface ServerTls extends CertificatePaths, TlsPolicy {
+  /** Serve plain connections only, both kinds (the default), or TLS only. */
+  readonly mode?: "disabled" | "permissive" | "enforcing" | undefined;
+  /** Whether clients are asked for a certificate; by default not. */
+  readonly clientAuth?: "none" | "optional" | "require" | undefined;
+  /** False accepts any client certificate. */
+  readonly verifiesClients?: boolean | undefined;
+}
+
+/** Made when first needed, and shared by all ports. */
+let madeUp: { key: string; cert: string } | undefined;
+
+export class ServerCertificates {
+  readonly #tls: ServerTls;
+  readonly #files: CertificateFiles;
+  readonly #timer: Timer | undefined;
+
+  /** Calls `onChange` after the files were reloaded. @throws Error that names the unusable file */
+  constructor(tls: ServerTls, clock: Clock, onChange: () => void) {
+    this.#tls = tls;
+    this.#files = new CertificateFiles(tls);
+    const paths = [tls.certPath, tls.trustCertPath].filter(Boolean).join(" and ");
+    if (paths === "") return;
+    if (this.expiryMs < clock.nowMs()) logger.warn("{path} has expired; replace it", { path: tls.certPath });
+    this.#timer = clock.every(RELOAD_INTERVAL_MS, () => {
+      if (!this.#files.refresh()) return;
+      onChange();
+      logger.info("reloaded {paths}", { paths });
+    });
+  }
+
+  /** When the server's chain expires; Infinity if it is self-signed. */
+  get expiryMs(): number {
+    return expiryMs(this.#files.current.own);
+  }
+
+  /** Options for `tls.createServer`. They reject no client: ask `refusal` after the handshake. */
+  options(): TlsOptions {
+    const { pem } = this.#files.current;
+    return {
+      ...pem.cert === undefined ? madeUp ??= selfSigned() : {},
+      ...pem,
+      ...policyOptions(this.#tls),
+      requestCert: (this.#tls.clientAuth ?? "none") !== "none",
+      rejectUnauthorized: false,
+    };
+  }
+
+  /** Why a client that has finished its handshake must not be served, if so. */
+  refusal(socket: TLSSocket): string | undefined {
+    return policyBreach(this.#tls, socket) ?? this.#certificateProblem(socket);
+  }
+
+  #certificateProblem(socket: TLSSocket): string | undefined {
+    const { clientAuth = "none", verifiesClients = true } = this.#tls;
+    if (clientAuth === "none") return undefined;
+    if (socket.getPeerCertificate()?.raw === undefined) {
+      return clientAuth === "require" ? "a client certificate is required" : undefined;
+    }
+    const reason = verifiesClients ? distrust(socket, this.#files.current.trusted) : undefined;
+    return reason && `its certificate is not trusted (${reason})`;
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+}

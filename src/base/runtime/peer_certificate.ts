@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Decides whether the peer of a finished TLS handshake is trusted. */
+import { X509Certificate } from "node:crypto";
+import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
+
+const MAX_CHAIN_LENGTH = 8;
+const VERSION_TAG = 0xa0;
+
+/** Why the peer's certificate is not accepted, if so. Without `trusted`, the public authorities count. */
+export function distrust(socket: TLSSocket, trusted: readonly X509Certificate[]): string | undefined {
+  const verdict = socket.authorized ? undefined : String(socket.authorizationError ?? "not verified");
+  if (process.versions.deno === undefined) return verdict;
+  const chain = chainOf(socket);
+  if (chain.length > 0 && isVersion1(chain[0].raw)) return "Deno can't verify X.509 version 1 certificates";
+  if (verdict !== undefined || trusted.length === 0) return verdict;
+  // Deno reports a resumed session as authorized even if it began under other authorities.
+  return leadsTo(trusted, chain) ? undefined : "not issued by a trusted authority";
+}
+
+function chainOf(socket: TLSSocket): X509Certificate[] {
+  const chain: X509Certificate[] = [];
+  let link: DetailedPeerCertificate | undefined = socket.getPeerCertificate(true);
+  while (link?.raw !== undefined && chain.length < MAX_CHAIN_LENGTH) {
+    chain.push(new X509Certificate(link.raw));
+    link = link.issuerCertificate === link ? undefined : link.issuerCertificate;
+  }
+  return chain;
+}
+
+function leadsTo(trusted: readonly X509Certificate[], [first, ...rest]: X509Certificate[]): boolean {
+  if (first === undefined) return false;
+  if (Date.now() < Date.parse(first.validFrom) || Date.now() > Date.parse(first.validTo)) return false;
+  const isIssuer = (issuer: X509Certificate) => first.checkIssued(issuer) && first.verify(issuer.publicKey);
+  if (trusted.some((authority) => authority.raw.equals(first.raw) || isIssuer(authority))) return true;
+  return rest.length > 0 && rest[0].ca && isIssuer(rest[0]) && leadsTo(trusted, rest);
+}
+
+/** Later versions begin with a version field, inside two nested DER sequences. */
+function isVersion1(der: Uint8Array): boolean {
+  const inside = (at: number) => at + 2 + (der[at + 1] < 0x80 ? 0 : der[at + 1] & 0x7f);
+  return der[inside(inside(0))] !== VERSION_TAG;
+}

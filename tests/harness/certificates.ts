@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A certificate authority for tests, run by the `openssl` command. */
+import { execFileSync } from "node:child_process";
+import { appendFileSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+
+export interface Issued {
+  certPath: string;
+  keyPath: string;
+}
+
+export function openssl(...args: string[]): void {
+  execFileSync("openssl", args, { stdio: "pipe" });
+}
+
+const EC_KEY = ["ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"];
+
+export class Authority {
+  /** The file to trust. */
+  readonly certPath: string;
+  readonly keyPath: string;
+
+  /** With `parent` it is an intermediate authority, which appends its certificate to those it issues. */
+  constructor(readonly directory: string, name = "ca", readonly parent?: Authority) {
+    const args = ["-days", "3650", "-newkey", ...EC_KEY, "-addext", "basicConstraints=critical,CA:TRUE"];
+    ({ certPath: this.certPath, keyPath: this.keyPath } = this.#make(name, parent, args));
+  }
+
+  /** Writes `name.pem` and `name.key`, for a server or a client. */
+  issue(name: string, { days = 365, names = "DNS:localhost,IP:127.0.0.1", isRsa = false } = {}): Issued {
+    const key = isRsa ? ["rsa:2048"] : EC_KEY;
+    const args = ["-days", String(days), "-newkey", ...key, "-addext", `subjectAltName=${names}`];
+    const issued = this.#make(name, this, args);
+    if (this.parent) appendFileSync(issued.certPath, readFileSync(this.certPath));
+    return issued;
+  }
+
+  #make(name: string, issuer: Authority | undefined, args: string[]): Issued {
+    const [certPath, keyPath] = ["pem", "key"].map((ending) => join(this.directory, `${name}.${ending}`));
+    openssl(
+      ...["req", "-config", "/dev/null", "-x509", "-nodes", "-subj", `/CN=${name}`, ...args],
+      ...["-out", certPath, "-keyout", keyPath],
+      ...issuer ? ["-CA", issuer.certPath, "-CAkey", issuer.keyPath] : [],
+    );
+    return { certPath, keyPath };
+  }
+}
