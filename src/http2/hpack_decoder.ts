@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { Buffer } from "node:buffer";
+import { hpackError, limitError } from "./errors.ts";
+import { Field } from "./field.ts";
+import { HpackTable } from "./hpack_table.ts";
+import { decodeHuffman } from "./huffman.ts";
+
+// The first set bit says what follows. The bits below it begin an integer.
+const INDEXED = 0x80;
+const ADDED_LITERAL = 0x40;
+const SIZE_UPDATE = 0x20;
+const NEVER_INDEXED = 0x10;
+const HUFFMAN = 0x80;
+const MAX_INTEGER_BITS = 28;
+
+/** Decodes the header blocks of one connection, which must all pass through it in order (RFC 7541). */
+export class HpackDecoder {
+  readonly #table = new HpackTable();
+  readonly #maxHeaderBytes: number;
+  #at = 0;
+  #end = 0;
+
+  constructor(maxHeaderBytes: number) {
+    this.#maxHeaderBytes = maxHeaderBytes;
+  }
+
+  /** @throws ConnectionError */
+  decode(bytes: Buffer, start: number, end: number): Field[] {
+    this.#at = start;
+    this.#end = end;
+    while (this.#at < end && (bytes[this.#at] & (INDEXED | ADDED_LITERAL | SIZE_UPDATE)) === SIZE_UPDATE) {
+      this.#table.resize(this.#integer(bytes, SIZE_UPDATE - 1));
+    }
+    const fields: Field[] = [];
+    for (let byteCount = 0; this.#at < end;) {
+      const field = this.#field(bytes);
+      byteCount += field.byteCount;
+      if (byteCount > this.#maxHeaderBytes) throw limitError(`headers exceed ${this.#maxHeaderBytes} bytes`);
+      fields.push(field);
+    }
+    return fields;
+  }
+
+  #field(bytes: Buffer): Field {
+    const first = bytes[this.#at];
+    if (first & INDEXED) return this.#table.at(this.#integer(bytes, INDEXED - 1));
+    if (first & ADDED_LITERAL) {
+      const field = this.#literal(bytes, ADDED_LITERAL - 1);
+      this.#table.add(field);
+      return field;
+    }
+    if (first & SIZE_UPDATE) throw hpackError("a table size update follows a header");
+    return this.#literal(bytes, NEVER_INDEXED - 1);
+  }
+
+  #literal(bytes: Buffer, indexMask: number): Field {
+    const index = this.#integer(bytes, indexMask);
+    if (index === 0) return new Field(this.#string(bytes), this.#string(bytes));
+    const { name, role } = this.#table.at(index);
+    return new Field(name, this.#string(bytes), role);
+  }
+
+  #string(bytes: Buffer): string {
+    const isHuffman = bytes[this.#at] & HUFFMAN;
+    const start = this.#advance(this.#integer(bytes, HUFFMAN - 1));
+    return isHuffman ? decodeHuffman(bytes, start, this.#at) : bytes.toString("latin1", start, this.#at);
+  }
+
+  #integer(bytes: Buffer, mask: number): number {
+    let value = bytes[this.#advance(1)] & mask;
+    if (value < mask) return value;
+    for (let shift = 0; shift < MAX_INTEGER_BITS; shift += 7) {
+      const byte = bytes[this.#advance(1)];
+      value += (byte & 0x7f) << shift;
+      if (byte < 0x80) return value;
+    }
+    throw hpackError("an integer in a header block is too large");
+  }
+
+  /** Returns the position before the step. */
+  #advance(byteCount: number): number {
+    const start = this.#at;
+    if ((this.#at += byteCount) > this.#end) throw hpackError("a header block is truncated");
+    return start;
+  }
+}
