@@ -35,7 +35,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   filter: ["protocol/message"],
   replication: [],
   http: [],
-  http2: [],
+  http2: ["remoting/byte_writer.ts"],
   config: [],
   protocol: [],
   base: [],
