@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-import { brokerConfig, updateBrokerConfig } from "../../client/admin/brokers.ts";
+import { brokerConfig } from "../../client/admin/brokers.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { identityOf, memberName } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions } from "./command.ts";
-import { changeText, chosenSettings, parseSettings, requireKeys, settingLines } from "../command/settings.ts";
+import { chosenSettings, parseChanges, requireKeys, settingLines } from "../command/settings.ts";
+import { parseSettings } from "../../client/admin/settings_text.ts";
+import { applySettings, previewSettings } from "../../client/admin/broker_changes.ts";
 
 const get = adminCommand({
   name: "config get",
@@ -57,17 +59,10 @@ const set = adminCommand({
     if (given.cluster === undefined && given.broker === undefined) {
       throw new UsageError("--broker or --cluster is required.");
     }
-    const text = changeText(operands);
-    const keys = operands.map((pair) => pair.slice(0, pair.indexOf("=")));
-    const all = await cluster.brokers(given);
-    const isAddress = all.some(({ address }) => address === given.broker);
-    const chosen = given.slaves || isAddress ? all : await cluster.mastersToChange(given);
-    const answers = await cluster.each(chosen, async (broker) => {
-      const known = parseSettings(await brokerConfig(broker));
-      const unknown = keys.filter((key) => !known.has(key));
-      if (unknown.length > 0) throw new Error(`unknown key ${unknown.join(", ")}; nothing was changed`);
-      return await updateBrokerConfig(broker, text);
-    });
+    const answers = await applySettings(
+      cluster,
+      await previewSettings(cluster, parseChanges(operands), given),
+    );
     if (out.isJson) {
       const brokers = answers.map(([broker, remark]) => ({ ...identityOf(broker), remark: remark || null }));
       return await out.json({ brokers, failures: cluster.failures });

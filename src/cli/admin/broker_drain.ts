@@ -1,25 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-import { setTimeout } from "node:timers/promises";
-import { onlineGroup, producers } from "../../client/admin/groups.ts";
-import { allConsumeStats } from "../../client/admin/offsets.ts";
-import { runtimeInfo } from "../../client/admin/brokers.ts";
-import { INNER_PRODUCER } from "../../client/heartbeats.ts";
-import { isWritable } from "../../protocol/bodies/topic_config.ts";
-import { ResponseCode } from "../../protocol/response_code.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
 import { counted } from "../command/text.ts";
-import { parseDuration } from "../command/time_text.ts";
+import { parseDuration } from "../../base/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import { brokerState } from "../../client/admin/broker_state.ts";
-import type { Broker, Cluster } from "../../client/admin/cluster.ts";
+import type { Broker } from "../../client/admin/cluster.ts";
 import { adminCommand, type Context, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
-import { lagOf } from "../../client/admin/group_facts.ts";
-
-const POLL_MS = 1000;
-
-/** Clients refresh routes every 30 seconds, and may send to a drained broker until then. */
-const OLD_ROUTES_MS = 35_000;
+import {
+  applyDrain,
+  applyResume,
+  previewDrain,
+  previewResume,
+  untilEmpty,
+} from "../../client/admin/broker_drain.ts";
 
 const drainOptions = {
   ...yesOption,
@@ -53,16 +45,16 @@ export const drainCommand = adminCommand({
 async function drain(context: Context<typeof drainOptions>): Promise<number> {
   const { cluster, given, operands, out, surroundings } = context;
   const waitMs = waitTime(given["wait-time"]);
-  const [master] = await cluster.masters({ broker: operands[0] });
+  const master = await previewDrain(cluster, operands[0]);
   await confirm(surroundings, given.yes, `Redirect all producers away from ${master.name}`);
-  const answers = await cluster.eachNameServer((nameServer) => nameServer.wipeWritePerm(master.name));
+  const answers = await applyDrain(cluster, master);
   const isWaiting = given.wait || given["wait-time"] !== undefined;
   if (!out.isJson) {
     for (const [address, topics] of answers) {
       await out.line(`${address}: ${counted(topics, "topic")} of ${master.name} can no longer be written.`);
     }
   }
-  const isEmpty = isWaiting ? await untilEmpty(context, master, waitMs) : null;
+  const isEmpty = isWaiting ? await waitWithProgress(context, master, waitMs) : null;
   if (out.isJson) {
     const nameServers = answers.map(([address, topics]) => ({ address, topics }));
     await out.json({ broker: master.name, nameServers, isEmpty, failures: cluster.failures });
@@ -78,78 +70,19 @@ function waitTime(text: string | undefined): number {
   return ms;
 }
 
-/** A topic that is writable on every broker, so its route shows which brokers are drained. */
-export const COMMON_TOPIC = "SELF_TEST_TOPIC";
-
-/** @throws Error if a name server lists the broker as writable again */
-export async function requireDrained(cluster: Cluster, brokerName: string): Promise<void> {
-  const answers = await cluster.eachNameServer((nameServer) => nameServer.topicRoute(COMMON_TOPIC));
-  for (const [address, route] of answers) {
-    const queues = route?.queueDatas.find((one) => one.brokerName === brokerName);
-    if (queues === undefined || !isWritable(queues.perm)) continue;
-    throw new Error(
-      `${address} lists ${brokerName} as writable again: one of them restarted or reconnected, or the ` +
-        "broker was resumed. Drain it again.",
-    );
-  }
-}
-
-/**
- * @returns false on timeout or interrupt
- * @throws Error if the broker has become writable again
- */
-async function untilEmpty(
+function waitWithProgress(
   { cluster, surroundings }: Context<typeof drainOptions>,
   master: Broker,
   waitMs: number,
 ): Promise<boolean> {
-  const drainedMs = performance.now();
-  const endMs = drainedMs + waitMs;
-  let isStopped = false;
-  void surroundings.stopRequested.then(() => isStopped = true);
-  let logEnd = -1;
-  try {
-    for (;;) {
-      const { logMaxOffset } = brokerState(await runtimeInfo(master));
-      const lag = await onlineLag(master);
-      const isQuiet = logMaxOffset === logEnd;
-      const mayComeMore = performance.now() < drainedMs + OLD_ROUTES_MS && await hasProducers(master);
-      if (lag === 0 && isQuiet && !mayComeMore) {
-        await requireDrained(cluster, master.name);
-        return true;
-      }
+  return untilEmpty(cluster, master, {
+    waitMs,
+    stopRequested: surroundings.stopRequested,
+    onProgress({ lag, isQuiet, mayComeMore }) {
       const incoming = !isQuiet ? "some coming in" : mayComeMore ? "more may come in" : "none coming in";
-      surroundings.showProgress?.(`${master.name}: ${lag} messages to consume, ${incoming}`);
-      logEnd = logMaxOffset;
-      if (isStopped || performance.now() >= endMs) return false;
-      await setTimeout(Math.min(POLL_MS, Math.max(1, endMs - performance.now())));
-    }
-  } finally {
-    surroundings.showProgress?.("");
-  }
-}
-
-/** Ignores the Java client's internal producer. Assumes true for brokers before 4.9.4, which cannot say. */
-async function hasProducers(master: Broker): Promise<boolean> {
-  try {
-    return [...(await producers(master)).keys()].some((group) => group !== INNER_PRODUCER);
-  } catch (error) {
-    const isUnknown = error instanceof ResponseError &&
-      error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED;
-    if (isUnknown) return true;
-    throw error;
-  }
-}
-
-/** The total lag of online groups. Offline groups would never catch up. */
-async function onlineLag(master: Broker): Promise<number> {
-  let total = 0;
-  for (const [group, byTopic] of (await allConsumeStats(master)).groups) {
-    const positions = byTopic.flatMap(({ offsetTable }) => offsetTable.map(([, position]) => position));
-    const lag = positions.reduce((sum, position) => sum + lagOf(position).lag, 0);
-    if (lag > 0 && await onlineGroup(master, group) !== undefined) total += lag;
-  }
-  return total;
+      surroundings.showProgress?.(`${master.name}: ${counted(lag, "message")} to consume, ${incoming}`);
+    },
+  }).finally(() => surroundings.showProgress?.(""));
 }
 
 export const resumeCommand = adminCommand({
@@ -159,8 +92,9 @@ export const resumeCommand = adminCommand({
   examples: [["broker resume broker-a", "Producers return within 30 seconds"]],
   json: `{"broker", "nameServers": [{"address", "topics"}], "failures"}`,
   async run({ cluster, operands, out }) {
-    const [{ name }] = await cluster.brokers({ broker: operands[0] });
-    const answers = await cluster.eachNameServer((nameServer) => nameServer.addWritePerm(name));
+    const broker = await previewResume(cluster, operands[0]);
+    const { name } = broker;
+    const answers = await applyResume(cluster, broker);
     if (out.isJson) {
       const nameServers = answers.map(([address, topics]) => ({ address, topics }));
       return await out.json({ broker: name, nameServers, failures: cluster.failures });

@@ -135,12 +135,12 @@ export function pairOption(option: string, text: string): [string, string] {
 }
 
 /** Parses an integer within bounds. @throws UsageError */
-export function numberOption(
+export function numberOption<F extends number | undefined>(
   option: string,
   text: string | undefined,
-  fallback: number,
+  fallback: F,
   { min = 0, max = Number.MAX_SAFE_INTEGER } = {},
-): number {
+): number | F {
   if (text === undefined) return fallback;
   const value = Number(text);
   if (!/^-?[0-9]+$/.test(text) || !(value >= min && value <= max)) {

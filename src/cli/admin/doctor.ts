@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-import { Check } from "./doctor_machine.ts";
+import { Check, machineChecks } from "./doctor_machine.ts";
 import { loadBrokerConfiguration } from "../../config/broker_config.ts";
 import { counted, wrap } from "../command/text.ts";
 import { adminCommand } from "./command.ts";
-import { clusterChecks } from "./doctor_cluster.ts";
-import { machineChecks } from "./doctor_machine.ts";
+import { clusterChecks } from "../../client/admin/cluster_checks.ts";
 import { describeError } from "../../client/admin/sentences.ts";
+import { describeClusterFinding } from "../../client/admin/cluster_findings.ts";
 
 const COLOURS = { ok: "green", warning: "yellow", problem: "red" } as const;
 
@@ -42,7 +42,10 @@ export const doctorCommand = adminCommand({
         advice: "The broker will not start with this configuration.",
       });
     }
-    if (!given.local) checks.push(...await clusterChecks(cluster));
+    for (const one of given.local ? [] : await clusterChecks(cluster)) {
+      const { subject, ...text } = describeClusterFinding(one, "en");
+      checks.push({ check: subject, state: one.state, ...text });
+    }
     const problems = checks.filter(({ state }) => state === "problem").length;
     const warnings = checks.filter(({ state }) => state === "warning").length;
     // Failures are already reported as checks.

@@ -1,12 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-import { deleteGroup, groupConfigs, putGroup, setRequestMode } from "../../client/admin/groups.ts";
-import { deleteTopic } from "../../client/admin/topics.ts";
-import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
-import { dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
-import { type Given } from "../command/args.ts";
+import type { Given } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { counted, listed } from "../command/text.ts";
-import { brokerNames, brokersOf, requireMasters } from "../../client/admin/cluster.ts";
+import { brokerNames } from "../../client/admin/cluster.ts";
 import {
   adminCommand,
   brokerOptions,
@@ -16,9 +12,19 @@ import {
   yesOption,
 } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
-import { membershipOf, oneGroup } from "../../client/admin/group_facts.ts";
 import { configJson } from "./group_show.ts";
-import { oneTopic } from "../../client/admin/topic_facts.ts";
+import { createdText } from "./created_text.ts";
+import {
+  applyGroupChange,
+  applyGroupDelete,
+  applyGroupMode,
+  type GroupSettings,
+  previewGroupCreate,
+  previewGroupDelete,
+  previewGroupMode,
+  previewGroupUpdate,
+} from "../../client/admin/group_changes.ts";
+import { MAX_QUEUES } from "../../client/admin/topic_changes.ts";
 
 const settingOptions = {
   retries: { short: "r", value: "N", help: "Retries before a message is dead-lettered (default 16)" },
@@ -26,6 +32,10 @@ const settingOptions = {
   consume: { value: "on|off", help: "Allow the group to consume (default on)" },
   broadcast: { value: "on|off", help: "Allow broadcast consumption (default on)" },
   orderly: { value: "on|off", help: "Make 5.x clients consume in order (default off)" },
+  "from-min": { value: "on|off", help: "Apache's consumeFromMinEnable (default on)" },
+  notify: { value: "on|off", help: "Tell consumers at once when a member joins or leaves (default on)" },
+  "broker-id": { value: "ID", help: "Broker ID that consumers read from (default 0, the master)" },
+  "slow-broker-id": { value: "ID", help: "Broker ID that lagging consumers read from (default 1)" },
 } as const;
 
 const RESULT = `{"group", "brokers": [{"cluster", "broker", "consumeEnable", "consumeBroadcastEnable",
@@ -47,23 +57,12 @@ const create = adminCommand({
   json: RESULT,
   async run({ cluster, given, operands, out }) {
     const [group] = operands;
-    const config = requestedConfig(given, groupConfig(group));
-    const brokers = await cluster.mastersToChange(given);
-    if (!given.replace) {
-      const known = (await cluster.each(brokers, groupConfigs)).filter(([, configs]) => configs.has(group));
-      if (known.length > 0) {
-        throw new Error(
-          `${group} already exists on ${listed(brokerNames(known))}. Use \`rmq group ` +
-            "update`, or pass --replace.",
-        );
-      }
-    }
-    const made = await cluster.each(brokers, (broker) => putGroup(broker, config));
+    const change = await previewGroupCreate(cluster, group, settingsOf(given), given);
+    const made = await applyGroupChange(cluster, change);
     if (out.isJson) {
-      const json = made.map(([broker]) => configJson([broker, config]));
-      return await out.json({ group, brokers: json, failures: cluster.failures });
+      return await out.json({ group, brokers: made.map(configJson), failures: cluster.failures });
     }
-    await out.line(`Created ${group} on ${listed(brokerNames(made))}.`);
+    await out.line(createdText(group, change.brokers, made));
   },
 });
 
@@ -78,18 +77,9 @@ const update = adminCommand({
   ],
   json: RESULT,
   async run({ cluster, given, operands, out }) {
-    const { group, configs } = await oneGroup(cluster, operands[0], given);
-    requireMasters(brokersOf(configs));
-    const byBroker = new Map(configs.map(([broker, config]) => [broker.name, config]));
-    const changed = await cluster.each(brokersOf(configs), async (broker) => {
-      // The request carries attribute changes, so an empty map keeps them all.
-      const config = {
-        ...requestedConfig(given, byBroker.get(broker.name)!),
-        attributes: new Map<string, string>(),
-      };
-      await putGroup(broker, config);
-      return config;
-    });
+    const [group] = operands;
+    const change = await previewGroupUpdate(cluster, group, settingsOf(given), given);
+    const changed = await applyGroupChange(cluster, change);
     if (out.isJson) {
       return await out.json({ group, brokers: changed.map(configJson), failures: cluster.failures });
     }
@@ -114,24 +104,17 @@ const remove = adminCommand({
   json: `{"deleted": [{"group", "brokers": [names]}], "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const deleted = [];
-    for (const name of operands) {
-      const { group, configs } = await oneGroup(cluster, name, given);
-      const brokers = brokersOf(configs);
-      requireMasters(brokers);
-      const { members } = await membershipOf(cluster, brokers, group);
+    for (const group of operands) {
+      const deletion = await previewGroupDelete(cluster, group, {
+        cluster: given.cluster,
+        keepsOffsets: given["keep-offsets"],
+        deletesDeadLetters: given.dlq,
+      });
+      const { brokers, members } = deletion;
       const online = members.length === 0 ? "" : ` (${counted(members.length, "consumer")} connected)`;
       const question = `Delete the group ${group}${online} on ${listed(brokers.map((one) => one.name))}`;
       await confirm(surroundings, given.yes, question);
-      const topics = [retryTopicOf(group), ...given.dlq ? [dlqTopicOf(group)] : []];
-      const done = await cluster.each(brokers, async (broker) => {
-        await deleteGroup(broker, group, !given["keep-offsets"]);
-        for (const topic of topics) await deleteTopic(broker, topic);
-      });
-      for (const clusterName of new Set(done.map(([broker]) => broker.cluster))) {
-        for (const topic of topics) {
-          await cluster.eachNameServer((nameServer) => nameServer.deleteTopic(topic, clusterName));
-        }
-      }
+      const done = await applyGroupDelete(cluster, deletion);
       deleted.push({ group, brokers: brokerNames(done) });
       if (!out.isJson) await out.line(`Deleted ${group} on ${listed(brokerNames(done))}.`);
     }
@@ -156,39 +139,43 @@ const mode = adminCommand({
     if (word !== "pop" && word !== "pull") throw new UsageError(`expected pop or pull, got "${word}".`);
     const mode = word === "pop" ? "POP" : "PULL";
     const popShareQueueNum = numberOption("--share", given.share, 0);
-    await oneGroup(cluster, group, given);
-    const { configs } = await oneTopic(cluster, topic, given);
-    requireMasters(brokersOf(configs));
-    const done = await cluster.each(brokersOf(configs), (broker) => {
-      return setRequestMode(broker, { consumerGroup: group, topic, mode, popShareQueueNum });
-    });
-    const brokers = brokerNames(done);
+    const change = await previewGroupMode(
+      cluster,
+      { consumerGroup: group, topic, mode, popShareQueueNum },
+      given,
+    );
+    const brokers = brokerNames(await applyGroupMode(cluster, change));
     if (out.isJson) return await out.json({ group, topic, mode, brokers, failures: cluster.failures });
     await out.line(`${group} will ${word} ${topic} on ${listed(brokers)}.`);
   },
 });
 
-/** Applies the options to `base`. @throws UsageError */
-function requestedConfig(given: Given<typeof settingOptions>, base: GroupConfig): GroupConfig {
-  const bounds = { min: 0, max: 0x7fffffff };
+/** @throws UsageError */
+function settingsOf(given: Given<typeof settingOptions>): GroupSettings {
+  const bounds = { max: 0x7fffffff };
   return {
-    ...base,
-    retryMaxTimes: numberOption("--retries", given.retries, base.retryMaxTimes, bounds),
-    retryQueueNums: numberOption("--retry-queues", given["retry-queues"], base.retryQueueNums, {
-      min: 0,
-      max: 65_536,
-    }),
-    consumeEnable: onOff("--consume", given.consume, base.consumeEnable),
-    consumeBroadcastEnable: onOff("--broadcast", given.broadcast, base.consumeBroadcastEnable),
-    consumeMessageOrderly: onOff("--orderly", given.orderly, base.consumeMessageOrderly),
+    retryMaxTimes: numberOption("--retries", given.retries, undefined, bounds),
+    retryQueueNums: numberOption("--retry-queues", given["retry-queues"], undefined, { max: MAX_QUEUES }),
+    consumeEnable: onOff("--consume", given.consume),
+    consumeBroadcastEnable: onOff("--broadcast", given.broadcast),
+    consumeMessageOrderly: onOff("--orderly", given.orderly),
+    consumeFromMinEnable: onOff("--from-min", given["from-min"]),
+    notifyConsumerIdsChangedEnable: onOff("--notify", given.notify),
+    brokerId: numberOption("--broker-id", given["broker-id"], undefined, bounds),
+    whichBrokerWhenConsumeSlowly: numberOption(
+      "--slow-broker-id",
+      given["slow-broker-id"],
+      undefined,
+      bounds,
+    ),
   };
 }
 
-function onOff(option: string, text: string | undefined, fallback: boolean): boolean {
-  if (text === undefined) return fallback;
-  const value = ({ on: true, true: true, off: false, false: false } as Record<string, boolean>)[text];
-  if (value === undefined) throw new UsageError(`${option} takes on or off, not ${text}.`);
-  return value;
+function onOff(option: string, text: string | undefined): boolean | undefined {
+  if (text === undefined) return undefined;
+  if (/^(on|true)$/i.test(text)) return true;
+  if (/^(off|false)$/i.test(text)) return false;
+  throw new UsageError(`${option} takes on or off, not ${text}.`);
 }
 
 export const groupChangeCommands = [create, update, remove, mode];

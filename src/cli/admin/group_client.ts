@@ -1,14 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-import { brokersOf } from "../../client/admin/cluster.ts";
-import { consumerRunningInfo } from "../../client/admin/groups.ts";
-import { ResponseCode } from "../../protocol/response_code.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
 import type { ConsumerRunningInfo } from "../../protocol/bodies/consumer_running_info.ts";
 import { adminCommand, brokerOptions, type Context, groupOperand } from "./command.ts";
-import { membershipOf, oneGroup } from "../../client/admin/group_facts.ts";
 import { printable } from "../../base/printable.ts";
 import { byQueue } from "../../client/admin/names.ts";
 import { formatAge, formatRate } from "../command/text.ts";
+import { memberStatus } from "../../client/admin/group_client.ts";
 
 const options = {
   ...brokerOptions,
@@ -34,47 +30,11 @@ export const groupClientCommand = adminCommand({
   async run(context) {
     const { cluster, given, operands, out } = context;
     const [group, wanted] = operands;
-    const { configs } = await oneGroup(cluster, group, given);
-    const brokers = brokersOf(configs);
-    const { members } = await membershipOf(cluster, brokers, group);
-    const member = wanted === undefined && members.length === 1
-      ? members[0]
-      : members.find(({ clientId }) => clientId === wanted);
-    if (member === undefined) {
-      throw new Error(whyNoMember(group, wanted, members.map(({ clientId }) => clientId)));
-    }
-    const broker = brokers.find(({ name }) => name === member.brokers[0])!;
-    const info = await consumerRunningInfo(broker, group, member.clientId, given.threads)
-      .catch((error) => {
-        throw asClientError(error, member.clientId);
-      });
-    if (out.isJson) {
-      return await out.json({
-        group,
-        clientId: member.clientId,
-        ...factsOf(info),
-        failures: cluster.failures,
-      });
-    }
-    await show(context, member.clientId, info);
+    const { clientId, info } = await memberStatus(cluster, group, wanted, given);
+    if (out.isJson) return await out.json({ group, clientId, ...factsOf(info), failures: cluster.failures });
+    await show(context, clientId, info);
   },
 });
-
-/** A relayed "not supported" comes from the client, not from the broker. */
-function asClientError(error: unknown, clientId: string): unknown {
-  if (!(error instanceof ResponseError) || error.code !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
-    return error;
-  }
-  return new Error(`${clientId} is connected, but its library does not report status.`, { cause: error });
-}
-
-function whyNoMember(group: string, wanted: string | undefined, ids: readonly string[]): string {
-  if (ids.length === 0) return `no consumer of ${group} is connected.`;
-  const which = wanted === undefined
-    ? `${group} has several consumers`
-    : `${group} has no consumer ${wanted}`;
-  return `${which}; specify one of ${ids.join(", ")}.`;
-}
 
 function factsOf({ properties, queues, statuses, jstack }: ConsumerRunningInfo) {
   return {

@@ -1,22 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import { isSystemGroup } from "../../protocol/topic_name.ts";
-import { allConsumeStats, consumeStats } from "../../client/admin/offsets.ts";
-import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
-import type { GroupQueueOffsets } from "../../protocol/bodies/consume_stats.ts";
 import { counted, formatAge, formatDuration, formatRate } from "../command/text.ts";
-import { type BrokerChoice, brokersOf, type Cluster, inParallel } from "../../client/admin/cluster.ts";
+import { inParallel } from "../../client/admin/cluster.ts";
 import type { Table } from "../command/columns.ts";
 import { adminCommand, brokerOptions, type Context } from "./command.ts";
-import {
-  addLag,
-  behindMs,
-  type Lag,
-  lagOf,
-  membershipOf,
-  NO_LAG,
-  oneGroup,
-} from "../../client/admin/group_facts.ts";
-import { byName, byQueue } from "../../client/admin/names.ts";
+import { behindMs, lagOf, membershipOf } from "../../client/admin/group_facts.ts";
+import { groupProgress, lagOfAll, type QueueProgress } from "../../client/admin/group_progress.ts";
 
 const options = {
   ...brokerOptions,
@@ -47,32 +36,6 @@ with GROUP:
   "inFlight", "lastConsumedMs"}], "failures"}`,
   run: (context) => context.operands.length === 0 ? allGroups(context) : oneGroupOnly(context),
 });
-
-/** A group's lag summed over its topics. */
-interface GroupLag extends Lag {
-  readonly group: string;
-  readonly outPerSecond: number;
-}
-
-/** The lag of every group that has consumer offsets, largest first. */
-async function lagOfAll(cluster: Cluster, choice: BrokerChoice) {
-  const brokers = await cluster.readers(choice);
-  const lags = new Map<string, GroupLag>();
-  for (const [, list] of await cluster.each(brokers, allConsumeStats)) {
-    for (const [group, byTopic] of list.groups) {
-      const known = lags.get(group) ?? { group, outPerSecond: 0, ...NO_LAG };
-      let lag: Lag = known;
-      let outPerSecond = known.outPerSecond;
-      for (const stats of byTopic) {
-        outPerSecond += stats.consumeTps;
-        for (const [, offsets] of stats.offsetTable) lag = addLag(lag, { ...lagOf(offsets), inFlight: 0 });
-      }
-      lags.set(group, { ...lag, group, outPerSecond });
-    }
-  }
-  const sorted = [...lags.values()].sort((a, b) => b.lag - a.lag || byName(a.group, b.group));
-  return { brokers, lags: sorted };
-}
 
 async function allGroups({ cluster, given, out }: Context<typeof options>): Promise<void> {
   const { brokers, lags } = await lagOfAll(cluster, given);
@@ -115,20 +78,9 @@ export function behindCell(ms: number | undefined) {
   return ms !== undefined && ms >= HIGHLIGHT_MS ? { text, colour: "yellow" } as const : text;
 }
 
-type QueueProgress = readonly [MessageQueue, GroupQueueOffsets];
-
 async function oneGroupOnly({ cluster, given, operands, out }: Context<typeof options>): Promise<void> {
   const [group] = operands;
-  const { configs } = await oneGroup(cluster, group, given);
-  const answers = await cluster.each(brokersOf(configs), (broker) => consumeStats(broker, group));
-  const outPerSecond = answers.reduce((sum, [, { consumeTps }]) => sum + consumeTps, 0);
-  const queues: QueueProgress[] = answers.flatMap(([, { offsetTable }]) => [...offsetTable])
-    .sort(byQueue);
-  const topics = new Map<string, Lag>();
-  for (const [{ topic }, offsets] of queues) {
-    topics.set(topic, addLag(topics.get(topic) ?? NO_LAG, lagOf(offsets)));
-  }
-  const total = [...topics.values()].reduce(addLag, NO_LAG);
+  const { queues, topics, total, outPerSecond } = await groupProgress(cluster, group, given);
   const nowMs = Date.now();
   if (out.isJson) {
     return await out.json({

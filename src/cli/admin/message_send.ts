@@ -1,17 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import { readFileSync } from "node:fs";
-import { runtimeInfo } from "../../client/admin/brokers.ts";
 import type { OutgoingMessage } from "../../client/outgoing_message.ts";
 import { Producer, type SendResult } from "../../client/producer.ts";
-import { isWritable } from "../../protocol/bodies/topic_config.ts";
-import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
-import { parseDuration, parseTime } from "../command/time_text.ts";
+import { parseDuration, parseTime } from "../../base/time_text.ts";
 import { counted } from "../command/text.ts";
-import { shortVersion } from "../../client/admin/broker_state.ts";
-import type { Broker, Cluster } from "../../client/admin/cluster.ts";
 import { adminCommand, numberOption, pairOption, topicOperand } from "./command.ts";
+import { previewSend } from "../../client/admin/message_sending.ts";
 
 const options = {
   key: { short: "k", value: "KEY", multiple: true, help: "Key to find the message by; may be repeated" },
@@ -53,12 +49,7 @@ export const messageSendCommand = adminCommand({
       ...deliveryTime(given.delay, given.at),
       queueId: given.queue === undefined ? undefined : numberOption("--queue", given.queue, 0),
     };
-    // Fails early, with a clearer error than a send, if the cluster is unreachable.
-    const masters = await cluster.masters();
-    await requireRoute(cluster, topic, message.queueId);
-    if (message.delayMs !== undefined || message.deliverAtMs !== undefined) {
-      await requireTimers(cluster, masters);
-    }
+    await previewSend(cluster, message);
     const producer = new Producer(cluster.producerOptions);
     let isStopped = false;
     void surroundings.stopRequested.then(() => isStopped = true);
@@ -136,36 +127,6 @@ function deliveryTime(delay: string | undefined, at: string | undefined) {
   if (delay === undefined) return {};
   const delayMs = parseDuration(delay);
   return delayMs === undefined ? { delayLevel: numberOption("--delay", delay, 0, { min: 1 }) } : { delayMs };
-}
-
-/** Keeps a send from auto-creating a mistyped topic. @throws Error */
-async function requireRoute(cluster: Cluster, topic: string, queueId = 0): Promise<void> {
-  const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));
-  if (route === undefined) {
-    throw new Error(`topic ${topic} does not exist. Create it with \`rmq topic create\`.`);
-  }
-  const { queueDatas, brokerDatas } = route;
-  const masters = brokerDatas.filter(({ brokerAddrs }) => brokerAddrs.has(MASTER_ID));
-  const names = new Set(masters.map(({ brokerName }) => brokerName));
-  const writable = queueDatas.filter(({ perm, brokerName }) => isWritable(perm) && names.has(brokerName));
-  if (writable.some(({ writeQueueNums }) => queueId < writeQueueNums)) return;
-  if (writable.length > 0) throw new Error(`${topic} has no writable queue ${queueId}.`);
-  throw new Error(
-    `topic ${topic} has no writable queue: it is read-only, or its brokers are drained or have no ` +
-      `master. See \`rmq topic route ${topic}\`.`,
-  );
-}
-
-/** Apache 4.9 would deliver a timed message immediately. */
-async function requireTimers(cluster: Cluster, masters: readonly Broker[]): Promise<void> {
-  for (const [{ name }, info] of await cluster.each(masters, runtimeInfo)) {
-    const version = info.get("brokerVersionDesc") ?? "";
-    if (version.startsWith("V4_")) {
-      throw new Error(
-        `${name} runs version ${shortVersion(version)}, which supports only delay levels; use --delay LEVEL.`,
-      );
-    }
-  }
 }
 
 function resultJson({ brokerName, ...result }: SendResult) {

@@ -3,7 +3,7 @@
 import type { ReceivedMessage } from "../../client/received_message.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import { Property } from "../../protocol/message/properties.ts";
-import { formatHost, readBody } from "../command/message_body.ts";
+import { formatHost, readBody } from "../../client/admin/message_body.ts";
 import { asWord, formatTime } from "../command/text.ts";
 import { cutTo } from "../command/columns.ts";
 import { printable } from "../../base/printable.ts";

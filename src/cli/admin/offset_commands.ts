@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-import { cloneOffsets, consumeStats } from "../../client/admin/offsets.ts";
-import { brokerNames, brokersOf, requireMasters } from "../../client/admin/cluster.ts";
+import { brokerNames } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions, groupOperand, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
-import { membershipOf, oneGroup } from "../../client/admin/group_facts.ts";
 import { queueJson, queueTable } from "./group_lag.ts";
 import { offsetResetCommand } from "./offset_reset.ts";
-import { byQueue } from "../../client/admin/names.ts";
 import { listed } from "../command/text.ts";
+import { groupProgress } from "../../client/admin/group_progress.ts";
+import { applyOffsetClone, previewOffsetClone } from "../../client/admin/offset_changes.ts";
 
 const show = adminCommand({
   name: "show",
@@ -22,10 +21,8 @@ const show = adminCommand({
     `{"group", "queues": [{"topic", "broker", "queueId", "brokerOffset", "consumerOffset", "lag", "inFlight",
   "lastConsumedMs"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
-    const { group, configs } = await oneGroup(cluster, operands[0], given);
-    const brokers = brokersOf(configs);
-    const answers = await cluster.each(brokers, (broker) => consumeStats(broker, group, operands[1]));
-    const queues = answers.flatMap(([, { offsetTable }]) => [...offsetTable]).sort(byQueue);
+    const [group, topic] = operands;
+    const { queues } = await groupProgress(cluster, group, { ...given, topic });
     if (out.isJson) {
       return await out.json({ group, queues: queues.map(queueJson), failures: cluster.failures });
     }
@@ -51,21 +48,13 @@ const clone = adminCommand({
   json: `{"from", "to", "topic", "brokers": [names], "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const [from, to, topic] = operands;
-    const { configs } = await oneGroup(cluster, from, given);
-    const masters = brokersOf(configs);
-    requireMasters(masters);
-    const { members } = await membershipOf(cluster, masters, to);
-    if (members.length > 0) {
-      const clients = listed(members.map(({ clientId }) => clientId));
-      throw new Error(`${to} has consumers (${clients}) that would overwrite the offsets; stop them first.`);
-    }
+    const plan = await previewOffsetClone(cluster, { from, to, topic }, given);
     await confirm(
       surroundings,
       given.yes,
       `Copy the offsets of ${from} in ${topic ?? "all topics"} to ${to}`,
     );
-    const done = await cluster.each(masters, (broker) => cloneOffsets(broker, { from, to, topic }));
-    const brokers = brokerNames(done);
+    const brokers = brokerNames(await applyOffsetClone(cluster, plan));
     if (out.isJson) {
       return await out.json({ from, to, topic: topic ?? null, brokers, failures: cluster.failures });
     }

@@ -6,7 +6,7 @@ import { reportUsageError } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
-import { parseDuration } from "../command/time_text.ts";
+import { parseDuration } from "../../base/time_text.ts";
 import { AllFailedError, Cluster, type Failure } from "../../client/admin/cluster.ts";
 import { type AdminCommand, DEFAULT_NAME_SERVERS, type Family } from "./command.ts";
 import { credentialsOf } from "../command/credentials.ts";

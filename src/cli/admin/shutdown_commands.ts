@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 import { basename, dirname, join, resolve } from "node:path";
 import { readdirSync } from "node:fs";
-import process from "node:process";
 import { setTimeout } from "node:timers/promises";
 import { loadBrokerConfiguration } from "../../config/broker_config.ts";
 import { loadNameServerConfiguration } from "../../config/name_server_config.ts";
-import { type Options } from "../command/args.ts";
+import type { Options } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { nameServerRunDirectory, processOf } from "../process/running.ts";
-import { parseDuration } from "../command/time_text.ts";
+import { parseDuration } from "../../base/time_text.ts";
 import { adminCommand, type Context, numberOption } from "./command.ts";
+import process from "node:process";
 
 const DEFAULT_WAIT_MS = 60_000;
 const POLL_MS = 50;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { setTimeout } from "node:timers/promises";
 import { UsageError } from "../../base/usage_error.ts";
-import { parseDuration } from "../command/time_text.ts";
+import { parseDuration } from "../../base/time_text.ts";
 import { AllFailedError } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions, type Context } from "./command.ts";
 import { describeError } from "../../client/admin/sentences.ts";

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-import { topicStats } from "../../client/admin/topics.ts";
-import type { TopicStatsTable } from "../../protocol/bodies/topic_stats.ts";
-import { brokerNames, type Cluster, inParallel } from "../../client/admin/cluster.ts";
+import { brokerNames } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions } from "./command.ts";
 import { formatAge, formatRate, listed } from "../command/text.ts";
 import { matcher } from "../../client/admin/names.ts";
-import { agreed, configJson, permsOf, type TopicFacts, topicFacts } from "../../client/admin/topic_facts.ts";
+import { agreed, configJson, permsOf, topicFacts } from "../../client/admin/topic_facts.ts";
+import { countTopics } from "../../client/admin/topic_counts.ts";
 
 export const topicListCommand = adminCommand({
   name: "list",
@@ -30,7 +29,7 @@ export const topicListCommand = adminCommand({
     const isWanted = matcher(operands[0]);
     const topics = (await topicFacts(cluster, given))
       .filter(({ topic, kind }) => isWanted(topic) && (given.all || kind === "user"));
-    const counts = given.long ? await countAll(cluster, topics) : undefined;
+    const counts = given.long ? await countTopics(cluster, topics) : undefined;
     if (out.isJson) {
       const json = topics.map((facts) => ({
         topic: facts.topic,
@@ -76,43 +75,3 @@ export const topicListCommand = adminCommand({
     });
   },
 });
-
-export interface TopicCounts {
-  readonly messages: number;
-  /** As reported by brokers; Apache 4.9 does not report it. */
-  readonly inPerSecond: number;
-  /** 0 if there are no messages. */
-  readonly lastMessageMs: number;
-}
-
-async function countAll(cluster: Cluster, topics: readonly TopicFacts[]): Promise<Map<string, TopicCounts>> {
-  const pairs = topics.flatMap(({ topic, configs }) => configs.map(([broker]) => ({ topic, broker })));
-  const tables = await inParallel(pairs, async ({ topic, broker }) => {
-    return [topic, await cluster.attempt(broker, () => topicStats(broker, topic))] as const;
-  });
-  const counts = new Map<string, TopicCounts>();
-  for (const [topic, table] of tables) {
-    if (table === undefined) continue;
-    counts.set(topic, added(counts.get(topic), countsOf(table)));
-  }
-  return counts;
-}
-
-export function countsOf({ offsetTable, topicPutTps }: TopicStatsTable): TopicCounts {
-  let messages = 0;
-  let lastMessageMs = 0;
-  for (const [, { minOffset, maxOffset, lastUpdateTimestamp }] of offsetTable) {
-    messages += maxOffset - minOffset;
-    lastMessageMs = Math.max(lastMessageMs, lastUpdateTimestamp);
-  }
-  return { messages, inPerSecond: topicPutTps, lastMessageMs };
-}
-
-function added(known: TopicCounts | undefined, more: TopicCounts): TopicCounts {
-  if (known === undefined) return more;
-  return {
-    messages: known.messages + more.messages,
-    inPerSecond: known.inPerSecond + more.inPerSecond,
-    lastMessageMs: Math.max(known.lastMessageMs, more.lastMessageMs),
-  };
-}

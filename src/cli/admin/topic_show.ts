@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-import { brokersOf } from "../../client/admin/cluster.ts";
-import { groupsOfTopic, topicStats } from "../../client/admin/topics.ts";
 import { counted, formatAge, formatRate, listed } from "../command/text.ts";
 import { adminCommand, brokerOptions, topicOperand } from "./command.ts";
 import { byName } from "../../client/admin/names.ts";
 import { configJson, oneTopic, shortPerm } from "../../client/admin/topic_facts.ts";
-import { countsOf } from "./topic_list.ts";
+import { topicGroups, topicQueues } from "../../client/admin/topic_counts.ts";
 
 const show = adminCommand({
   name: "show",
@@ -18,9 +16,7 @@ const show = adminCommand({
  "failures"}`,
   async run({ cluster, given, operands, out }) {
     const facts = await oneTopic(cluster, operands[0], given);
-    const brokers = brokersOf(facts.configs);
-    const consumers = await cluster.each(brokers, (broker) => groupsOfTopic(broker, facts.topic));
-    const groups = [...new Set(consumers.flatMap(([, names]) => names))].sort(byName);
+    const groups = await topicGroups(cluster, facts);
     if (out.isJson) {
       const { topic, kind, messageType } = facts;
       const json = { topic, kind, messageType, groups, brokers: facts.configs.map(configJson) };
@@ -102,27 +98,8 @@ const stats = adminCommand({
   json: `{"topic", "messages", "inPerSecond", "lastMessageMs",
  "queues": [{"broker", "queueId", "minOffset", "maxOffset", "lastMessageMs"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
-    const { topic, configs } = await oneTopic(cluster, operands[0], given);
-    const answers = await cluster.each(brokersOf(configs), (broker) => topicStats(broker, topic));
-    const totals = { messages: 0, inPerSecond: 0, lastMessageMs: 0 };
-    const queues = [];
-    for (const [broker, table] of answers) {
-      if (table === undefined) continue;
-      const counts = countsOf(table);
-      totals.messages += counts.messages;
-      totals.inPerSecond += counts.inPerSecond;
-      totals.lastMessageMs = Math.max(totals.lastMessageMs, counts.lastMessageMs);
-      for (const [{ queueId }, { minOffset, maxOffset, lastUpdateTimestamp }] of table.offsetTable) {
-        queues.push({
-          broker: broker.name,
-          queueId,
-          minOffset,
-          maxOffset,
-          lastMessageMs: lastUpdateTimestamp,
-        });
-      }
-    }
-    queues.sort((a, b) => byName(a.broker, b.broker) || a.queueId - b.queueId);
+    const [topic] = operands;
+    const { queues, ...totals } = await topicQueues(cluster, await oneTopic(cluster, topic, given));
     if (out.isJson) return await out.json({ topic, ...totals, queues, failures: cluster.failures });
     const nowMs = Date.now();
     await out.table({

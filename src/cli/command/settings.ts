@@ -3,16 +3,7 @@
 import { nearestName } from "../../config/near_name.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { matcher } from "../../client/admin/names.ts";
-
-/** `key=value` lines. Values are taken as they are: brokers do not escape them. */
-export function parseSettings(text: string): Map<string, string> {
-  const settings = new Map<string, string>();
-  for (const line of text.split("\n")) {
-    const equals = line.indexOf("=");
-    if (equals > 0) settings.set(line.slice(0, equals), line.slice(equals + 1));
-  }
-  return settings;
-}
+import { settingsText } from "../../client/admin/settings_text.ts";
 
 /** The settings that match `keys` (names or patterns); all if `keys` is empty. */
 export function chosenSettings(
@@ -48,16 +39,14 @@ export function requireKeys(
 
 /** Converts `KEY=VALUE` operands to Java properties text. @throws UsageError */
 export function changeText(pairs: readonly string[]): string {
-  return pairs.map((pair) => {
-    const equals = pair.indexOf("=");
-    if (equals <= 0) throw new UsageError(`expected KEY=VALUE, got "${pair}".`);
-    return `${pair.slice(0, equals)}=${escapeValue(pair.slice(equals + 1))}\n`;
-  }).join("");
+  return settingsText(parseChanges(pairs));
 }
 
-/** Escapes a value for `java.util.Properties`. */
-function escapeValue(value: string): string {
-  return value.replaceAll("\\", "\\\\").replace(/^ /, "\\ ").replace(/[^\x20-\x7e]/g, (char) => {
-    return `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  });
+/** Parses `KEY=VALUE` operands. @throws UsageError */
+export function parseChanges(pairs: readonly string[]): Map<string, string> {
+  return new Map(pairs.map((pair) => {
+    const equals = pair.indexOf("=");
+    if (equals <= 0) throw new UsageError(`expected KEY=VALUE, got "${pair}".`);
+    return [pair.slice(0, equals), pair.slice(equals + 1)];
+  }));
 }

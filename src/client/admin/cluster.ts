@@ -66,12 +66,25 @@ export class Cluster {
   #current = 0;
   readonly #timeoutMs: number;
   #info: Promise<ClusterInfo> | undefined;
+  readonly #options: ClusterOptions;
+  readonly #isView: boolean;
 
-  constructor({ nameServers, timeoutMs, credentials }: ClusterOptions) {
+  /** @param shared the connections of another `Cluster`; see `asking` */
+  constructor(options: ClusterOptions, shared?: RemotingClient) {
+    const { nameServers, timeoutMs, credentials } = options;
     this.nameServers = nameServers.split(";").map((item) => item.trim()).filter((item) => item !== "");
     this.#timeoutMs = timeoutMs;
     this.#credentials = credentials;
-    this.#client = new RemotingClient({ connectTimeoutMs: Math.min(3000, timeoutMs), credentials });
+    this.#options = options;
+    this.#isView = shared !== undefined;
+    this.#client = shared ?? new RemotingClient({ connectTimeoutMs: Math.min(3000, timeoutMs), credentials });
+  }
+
+  /** A view for one of several concurrent tasks. It shares connections, but not `failures` or the cache. */
+  asking(): Cluster {
+    const view = new Cluster(this.#options, this.#client);
+    view.#current = this.#current;
+    return view;
   }
 
   /** Calls the first name server that responds. @throws NoNameServerError */
@@ -158,6 +171,16 @@ export class Cluster {
     return brokers.filter(({ name, id }) => !brokers.some((other) => other.name === name && other.id < id));
   }
 
+  /** The names of the selected broker groups of which only slaves are registered. */
+  async masterless(choice: BrokerChoice = {}): Promise<string[]> {
+    const chosen = await this.readers(choice);
+    if (chosen.every(({ id }) => id === MASTER_ID)) return [];
+    const { brokerAddrTable } = await this.info();
+    return chosen.map(({ name }) => name).filter((name) =>
+      !brokerAddrTable.get(name)?.brokerAddrs.has(MASTER_ID)
+    );
+  }
+
   /**
    * The masters to apply a change to. Broker groups without a master are recorded in `failures`.
    * @throws Error if there are several clusters and none is selected
@@ -207,7 +230,7 @@ export class Cluster {
   }
 
   close(): void {
-    this.#client.close();
+    if (!this.#isView) this.#client.close();
   }
 
   async #each<P, T>(
@@ -312,10 +335,11 @@ export function identityOf({ cluster, name, id, address }: Broker) {
 }
 
 /** @throws Error if any of the brokers is a slave, since only masters accept changes */
-export function requireMasters(brokers: readonly Broker[]): void {
+export function requireMasters(brokers: readonly Broker[], { isClusterWide = false } = {}): void {
   const slaves = brokers.filter(({ id }) => id !== MASTER_ID);
   if (slaves.length === 0) return;
   const names = [...new Set(slaves.map(({ name }) => name))];
   const others = slaves.length < brokers.length ? " Use --broker to change the others." : "";
-  throw new Error(`cannot change ${names.join(", ")}: the master is offline.${others}`);
+  const advice = isClusterWide ? " Try again when it is back." : others;
+  throw new Error(`cannot change ${names.join(", ")}: the master is offline.${advice}`);
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { after, before, describe, test } from "node:test";
 import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
-import { requireDrained } from "../../../src/cli/admin/broker_drain.ts";
+import { requireDrained } from "../../../src/client/admin/broker_drain.ts";
 import { replicationRows } from "../../../src/cli/admin/broker_replication.ts";
 import { Cluster } from "../../../src/client/admin/cluster.ts";
 import { Producer } from "../../../src/client/producer.ts";

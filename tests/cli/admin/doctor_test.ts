@@ -3,6 +3,9 @@ import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { Cluster } from "../../../src/client/admin/cluster.ts";
+import { clusterChecks } from "../../../src/client/admin/cluster_checks.ts";
+import { describeClusterFinding } from "../../../src/client/admin/cluster_findings.ts";
 import { newBrokerSet } from "../../harness/broker_set.ts";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { Rmq } from "./rmq.ts";
@@ -106,7 +109,7 @@ describe("rmq doctor", () => {
   });
 });
 
-test("a slave that does not follow its master is a problem", async () => {
+test("a slave that does not follow its master is a problem, unless one of them just started", async () => {
   const { master, slave, ...set } = await newBrokerSet();
   const rmq = new Rmq(set.nameServer.address);
   const followed = async () => {
@@ -126,8 +129,16 @@ test("a slave that does not follow its master is a problem", async () => {
     master.loseStore();
     await master.start();
     await slave.start();
-    const found = await followed();
-    assert.deepEqual([found?.state, found?.finding], ["problem", "only 0 of 1 replicating"]);
+    const young = await followed();
+    assert.equal(young?.state, "warning");
+    assert.match(young.finding, /^0 of 1 replicating; just started, check again in \d+ s$/);
+    const view = new Cluster({ nameServers: set.nameServer.address, timeoutMs: 5000 });
+    const later = await clusterChecks(view, { connectGraceMs: 0 }).finally(() => view.close());
+    const found = later.find(({ code }) => code === "slavesMissing")!;
+    assert.deepEqual([found.state, describeClusterFinding(found, "en").finding], [
+      "problem",
+      "only 0 of 1 replicating",
+    ]);
   } finally {
     await set.stop();
   }

@@ -71,7 +71,7 @@ describe("rmq group and rmq producer", () => {
       await rmq.fails("group", "create", "billing"),
       /billing already exists on broker-a\. Use/,
     );
-    assert.equal(await rmq.ok("group", "create", "billing", "--replace"), "Created billing on broker-a.\n");
+    assert.equal(await rmq.ok("group", "create", "billing", "--replace"), "Replaced billing on broker-a.\n");
     assert.equal((await rmq.json("group", "show", "billing")).brokers[0].retryMaxTimes, 16);
   });
 

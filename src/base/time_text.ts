@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Parses times and durations on the command line. */
+/** Parses times and durations that people type. */
 
 const DATE = /^\d{4}-\d{2}-\d{2}$/;
 const TIME_OF_DAY = /^\d{2}:\d{2}(:\d{2}(\.\d{1,3})?)?$/;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseDuration, parseMoment, parseTime } from "../../../src/cli/command/time_text.ts";
+import { parseDuration, parseMoment, parseTime } from "../../src/base/time_text.ts";
 
 test("durations are numbers with units", () => {
   assert.deepEqual(

@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What the cluster checks can find. Codes and the names of values are stable. */
+import { catalog, type Finding } from "./findings.ts";
+
+const NAME_SERVER = ["name server {address}", "NameServer {address}"] as const;
+const BROKER = ["broker {broker}", "Broker {broker}"] as const;
+const SLAVES = ["slaves of {broker}", "{broker} 的从节点"] as const;
+const UNREACHABLE = ["{error}", "请求失败：{error}"] as const;
+const SYNCHRONIZE = [
+  "Synchronize all clocks with chronyd or ntpd.",
+  "请用 chronyd 或 ntpd 同步所有时钟。",
+] as const;
+const DISK = {
+  subject: BROKER,
+  finding: ["disk is {percent}% full", "磁盘已用 {percent}%"],
+  advice: [
+    "Free disk space, or lower fileReservedTime and run `rmq broker clean log`.",
+    "请释放磁盘空间，或调低 fileReservedTime 后运行 `rmq broker clean log`。",
+  ],
+} as const;
+
+const KINDS = {
+  nameServerOk: {
+    state: "ok",
+    subject: NAME_SERVER,
+    finding: [
+      "responded in {tookMs} ms, {count} {count|broker|brokers} registered",
+      "{tookMs} 毫秒内响应，已注册 {count} 个 Broker",
+    ],
+  },
+  nameServerUnreachable: {
+    state: "problem",
+    subject: NAME_SERVER,
+    finding: UNREACHABLE,
+    advice: [
+      "Start the name server, or set its address with -n or NAMESRV_ADDR.",
+      "请启动 NameServer，或用 -n 或 NAMESRV_ADDR 指定地址。",
+    ],
+  },
+  nameServersDiffer: {
+    state: "problem",
+    subject: ["name servers", "NameServer"],
+    finding: ["registered brokers differ: {registered}", "已注册的 Broker 不一致：{registered}"],
+    advice: [
+      "List all name servers in each broker's namesrvAddr. After a restart, allow 30 seconds.",
+      "请在每个 Broker 的 namesrvAddr 中列出全部 NameServer。重启后请等待 30 秒。",
+    ],
+  },
+  noBrokers: {
+    state: "warning",
+    subject: ["brokers", "Broker"],
+    finding: ["{error}", "未找到 Broker：{error}"],
+  },
+  brokerOk: {
+    state: "ok",
+    subject: BROKER,
+    finding: ["{address}, version {version}, disk {disk}", "{address}，版本 {version}，磁盘 {disk}"],
+  },
+  brokerUnreachable: {
+    state: "problem",
+    subject: BROKER,
+    finding: UNREACHABLE,
+    advice: [
+      "The broker advertises {address} to clients. Check brokerIP1 and that the port is open.",
+      "该 Broker 向客户端公布的地址是 {address}。请检查 brokerIP1 以及端口是否开放。",
+    ],
+  },
+  mixedVersions: {
+    state: "warning",
+    subject: ["versions", "版本"],
+    finding: ["mixed broker versions: {versions}", "Broker 版本不一致：{versions}"],
+  },
+  brokerDiskFilling: { state: "warning", ...DISK },
+  brokerDiskFull: { state: "problem", ...DISK },
+  clockAhead: {
+    state: "warning",
+    subject: BROKER,
+    finding: ["clock is {seconds} s ahead of this machine", "时钟比本机快 {seconds} 秒"],
+    advice: SYNCHRONIZE,
+  },
+  clockBehind: {
+    state: "warning",
+    subject: BROKER,
+    finding: ["clock is {seconds} s behind this machine", "时钟比本机慢 {seconds} 秒"],
+    advice: SYNCHRONIZE,
+  },
+  putsFailed: {
+    state: "warning",
+    subject: BROKER,
+    finding: [
+      "{count} {count|message|messages} could not be stored since startup",
+      "启动以来有 {count} 条消息存储失败",
+    ],
+    advice: ["See the broker's log for the cause.", "原因请查看 Broker 日志。"],
+  },
+  drained: {
+    state: "warning",
+    subject: BROKER,
+    finding: [
+      "drained: name servers route no producers to it",
+      "已摘除写流量：NameServer 不再把生产者路由到该节点",
+    ],
+    advice: [
+      "Run `rmq broker resume {broker}`, and check that brokerPermission allows writes.",
+      "请运行 `rmq broker resume {broker}`，并确认 brokerPermission 允许写入。",
+    ],
+  },
+  slavesConnecting: {
+    state: "warning",
+    subject: SLAVES,
+    finding: [
+      "{following} of {running} replicating; just started, check again in {seconds} s",
+      "{running} 个中有 {following} 个在复制；刚刚启动，请在 {seconds} 秒后再次检查",
+    ],
+  },
+  slavesMissing: {
+    state: "problem",
+    subject: SLAVES,
+    finding: ["only {following} of {running} replicating", "{running} 个中只有 {following} 个在复制"],
+    advice: [
+      "Run `rmq broker replication` to find the missing slave, then see its log.",
+      "请运行 `rmq broker replication` 找出缺失的从节点，再查看其日志。",
+    ],
+  },
+  noMaster: {
+    state: "problem",
+    subject: BROKER,
+    finding: ["no master is registered, so it accepts no messages", "没有已注册的主节点，无法接收消息"],
+    advice: ["Restart the master.", "请重启主节点。"],
+  },
+} as const;
+
+export type ClusterFinding = Finding<keyof typeof KINDS>;
+
+const findings = catalog(KINDS);
+export const clusterFinding = findings.found;
+export const describeClusterFinding = findings.describe;

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What changes to topics and to groups have in common. */
+import { type Answers, type Broker, type BrokerChoice, brokerNames } from "./cluster.ts";
+
+/** A planned change on one broker. */
+export interface ConfigChange<C> {
+  readonly broker: Broker;
+  /** Undefined if the topic or group is new on this broker. */
+  readonly before: C | undefined;
+  readonly after: C;
+}
+
+export interface CreateChoice extends BrokerChoice {
+  /** Overwrite an existing topic or group. */
+  readonly replace?: boolean;
+}
+
+/** @throws Error if any broker has a configuration */
+export function requireNew(kind: "topic" | "group", name: string, configs: Answers<Broker, unknown>): void {
+  const names = brokerNames(configs.filter(([, config]) => config !== undefined));
+  if (names.length === 0) return;
+  throw new Error(
+    `${name} already exists on ${names.join(",")}. Use \`rmq ${kind} update\`, or pass --replace.`,
+  );
+}

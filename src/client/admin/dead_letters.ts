@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Lists and resends dead letters. */
+import { type BrokerChoice, Cluster } from "./cluster.ts";
+import { membershipOf } from "./group_facts.ts";
+import { plainBody } from "./message_body.ts";
+import { pull } from "./messages.ts";
+import { matcher } from "./names.ts";
+import { describeError } from "./sentences.ts";
+import { countTopics } from "./topic_counts.ts";
+import { oneTopic, topicFacts, UnknownTopicError } from "./topic_facts.ts";
+import { Producer } from "../producer.ts";
+import type { ReceivedMessage } from "../received_message.ts";
+import { Property } from "../../protocol/message/properties.ts";
+import { DLQ_PREFIX, dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+
+/** The groups that have a dead-letter topic, sorted by name. */
+export async function deadLetterGroups(
+  cluster: Cluster,
+  choice: BrokerChoice & { pattern?: string | undefined },
+) {
+  const isWanted = matcher(choice.pattern);
+  const groupOf = (topic: string) => topic.slice(DLQ_PREFIX.length);
+  const topics = (await topicFacts(cluster, choice)).filter(({ topic, kind }) =>
+    kind === "dlq" && isWanted(groupOf(topic))
+  );
+  return [...await countTopics(cluster, topics)].map(([topic, { messages, lastMessageMs }]) => {
+    return { group: groupOf(topic), topic, messages, lastMessageMs };
+  });
+}
+
+/** Without IDs and times, selects all dead letters of the group. */
+export interface ResendRequest {
+  readonly group: string;
+  readonly ids?: readonly string[];
+  readonly fromMs?: number | undefined;
+  readonly toMs?: number | undefined;
+  /** Send to the original topic, and thus to all of its groups. */
+  readonly isToTopic?: boolean;
+}
+
+export interface Resend {
+  readonly group: string;
+  readonly letters: readonly ReceivedMessage[];
+  readonly isToTopic: boolean;
+}
+
+/** @throws Error if nothing matches, or the group would not receive the copies */
+export async function previewResend(
+  cluster: Cluster,
+  { group, ids = [], fromMs = 0, toMs = Infinity, isToTopic = false }: ResendRequest,
+): Promise<Resend> {
+  const isSelected = (message: ReceivedMessage) =>
+    (ids.length === 0 || ids.includes(message.messageId) || ids.includes(originalIdOf(message))) &&
+    message.storeTimestampMs >= fromMs && message.storeTimestampMs < toMs;
+  const letters = await readTopic(cluster, dlqTopicOf(group), isSelected);
+  if (letters.length === 0) throw new Error(`${group} has no matching dead letters.`);
+  if (!isToTopic) await requireRetryTopic(cluster, group);
+  return { group, letters, isToTopic };
+}
+
+export async function applyResend(cluster: Cluster, { group, letters, isToTopic }: Resend) {
+  const producer = new Producer(cluster.producerOptions);
+  const resent = [];
+  const failed = [];
+  try {
+    for (const letter of letters) {
+      const messageId = letter.messageId;
+      const topic = isToTopic ? letter.properties.get(Property.RETRY_TOPIC) : retryTopicOf(group);
+      const body = plainBody(letter);
+      try {
+        if (topic === undefined) throw new Error("the original topic is unknown");
+        if (body === undefined) throw new Error("cannot decompress the message body");
+        const sent = await producer.send({
+          topic,
+          body,
+          tags: letter.tags,
+          keys: letter.properties.get(Property.KEYS),
+          properties: propertiesOf(letter, isToTopic),
+        });
+        resent.push({ messageId, newMessageId: sent.messageId, topic });
+      } catch (error) {
+        failed.push({ messageId, error: describeError(error) });
+      }
+    }
+  } finally {
+    producer.stop();
+  }
+  return { resent, failed };
+}
+
+async function requireRetryTopic(cluster: Cluster, group: string): Promise<void> {
+  const topic = retryTopicOf(group);
+  if (await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic)) === undefined) {
+    throw new Error(
+      `${group} has no retry topic because no consumer has connected yet. Start one, or use --to-topic.`,
+    );
+  }
+  const { online } = await membershipOf(cluster, await cluster.readers(), group);
+  if (online === undefined || online.subscriptions.has(topic)) return;
+  throw new Error(
+    `the consumers of ${group} do not read ${topic} (pop consumers never do); use --to-topic.`,
+  );
+}
+
+function originalIdOf(message: ReceivedMessage): string {
+  return message.properties.get(Property.ORIGIN_MESSAGE_ID) ?? "";
+}
+
+/** Properties that a send sets again, or that describe the earlier delivery. */
+const DROPPED_PROPERTIES: ReadonlySet<string> = new Set([
+  Property.UNIQ_KEY,
+  Property.WAIT,
+  Property.KEYS,
+  Property.TAGS,
+  Property.CLUSTER,
+  Property.MSG_REGION,
+  Property.TRACE_ON,
+  Property.DELAY,
+  Property.REAL_TOPIC,
+  Property.REAL_QUEUE_ID,
+  Property.POP_CK,
+  Property.TRANSACTION_PREPARED,
+  Property.TIMER_DELAY_SEC,
+  Property.TIMER_DELAY_MS,
+  Property.TIMER_DELIVER_MS,
+  Property.TIMER_OUT_MS,
+  "RECONSUME_TIME",
+  "MAX_RECONSUME_TIMES",
+  "1ST_POP_TIME",
+  "MIN_OFFSET",
+  "MAX_OFFSET",
+  "CONSUME_START_TIME",
+]);
+
+/** The user's properties, plus the original topic and message ID. */
+function propertiesOf(letter: ReceivedMessage, isToTopic: boolean): Record<string, string> {
+  const properties = Object.fromEntries(
+    [...letter.properties].filter(([name]) => !DROPPED_PROPERTIES.has(name)),
+  );
+  properties[Property.ORIGIN_MESSAGE_ID] ??= letter.messageId;
+  if (isToTopic) delete properties[Property.RETRY_TOPIC];
+  return properties;
+}
+
+/** The matching messages of a topic, sorted by store time. */
+async function readTopic(
+  cluster: Cluster,
+  topic: string,
+  isSelected: (message: ReceivedMessage) => boolean,
+): Promise<ReceivedMessage[]> {
+  const { configs } = await oneTopic(cluster, topic, {}).catch((error) => {
+    if (!(error instanceof UnknownTopicError)) throw error;
+    throw new Error(`${topic.slice(DLQ_PREFIX.length)} has no dead letters.`);
+  });
+  const messages: ReceivedMessage[] = [];
+  for (const [broker, { readQueueNums }] of configs) {
+    for (let queueId = 0; queueId < readQueueNums; queueId++) {
+      await cluster.attempt(broker, async () => {
+        let offset = 0;
+        for (;;) {
+          const pulled = await pull(broker, { topic, queueId, offset, maxCount: 32 });
+          messages.push(...pulled.messages.filter(isSelected));
+          const isAtEnd = pulled.nextOffset >= pulled.maxOffset && pulled.messages.length === 0;
+          if (isAtEnd || pulled.nextOffset === offset) break;
+          offset = pulled.nextOffset;
+        }
+      });
+    }
+  }
+  return messages.sort((a, b) => a.storeTimestampMs - b.storeTimestampMs);
+}

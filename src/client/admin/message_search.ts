@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Finds messages in a cluster by ID, key or queue offset. */
+import { UsageError } from "../../base/usage_error.ts";
+import { type Broker, type BrokerChoice, brokerNames, brokersOf, Cluster } from "./cluster.ts";
+import { ALL_TIME, findMessages, pull, viewMessage } from "./messages.ts";
+import { oneTopic } from "./topic_facts.ts";
+import type { ReceivedMessage } from "../received_message.ts";
+import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
+
+export type Found = readonly [broker: string, message: ReceivedMessage];
+
+/** The default limit per broker. */
+export const MAX_FOUND = 64;
+
+/** @param id a message ID, which requires `topic`, or an offset message ID */
+export async function messageById(
+  cluster: Cluster,
+  id: string,
+  topic?: string,
+  choice: BrokerChoice = {},
+): Promise<Found | undefined> {
+  if (topic !== undefined) {
+    const { configs } = await oneTopic(cluster, topic, choice);
+    const query = { topic, key: id, isUniqueKey: true, maxCount: 1, ...ALL_TIME };
+    const answers = await cluster.each(brokersOf(configs), (broker) => findMessages(broker, query));
+    for (const [broker, messages] of answers) {
+      if (messages.length > 0) return [broker.name, messages[0]];
+    }
+  }
+  const place = parseOffsetMessageId(id);
+  if (place === undefined) return undefined;
+  const address = `${place.ip.join(".")}:${place.port}`;
+  // If no broker has this address, the ID is a unique key.
+  const broker = (await cluster.brokers(choice)).find((one) => one.address === address);
+  if (broker === undefined) return undefined;
+  const message = await viewMessage(broker, topic, place.physicalOffset);
+  return message && [broker.name, message];
+}
+
+export interface SearchLimits {
+  /** Per broker. */
+  readonly maxCount?: number | undefined;
+  readonly fromMs?: number | undefined;
+  readonly toMs?: number | undefined;
+}
+
+/** The messages with a key or, if there are none, with that message ID. Oldest first. */
+export async function messagesByKey(
+  cluster: Cluster,
+  query: SearchLimits & { topic: string; key: string },
+  choice: BrokerChoice,
+): Promise<Found[]> {
+  const { topic, key, maxCount = MAX_FOUND, fromMs = ALL_TIME.fromMs, toMs = ALL_TIME.toMs } = query;
+  const brokers = brokersOf((await oneTopic(cluster, topic, choice)).configs);
+  const search = (isUniqueKey: boolean) =>
+    cluster.each(
+      brokers,
+      (broker) => findMessages(broker, { topic, key, isUniqueKey, maxCount, fromMs, toMs }),
+    );
+  const found = foundIn(await search(false));
+  return found.length > 0 ? found : foundIn(await search(true));
+}
+
+function foundIn(answers: readonly (readonly [Broker, ReceivedMessage[]])[]): Found[] {
+  return answers.flatMap(([broker, messages]) => messages.map((message): Found => [broker.name, message]))
+    .sort(([, a], [, b]) => a.storeTimestampMs - b.storeTimestampMs);
+}
+
+/** @throws Error if there is no such message, or `choice` leaves several brokers */
+export async function messageAt(
+  cluster: Cluster,
+  { topic, queueId, offset }: { topic: string; queueId: number; offset: number },
+  choice: BrokerChoice,
+): Promise<Found> {
+  const { configs } = await oneTopic(cluster, topic, choice);
+  if (configs.length > 1) {
+    const names = brokerNames(configs).join(", ");
+    throw new UsageError(`${topic} is on several brokers (${names}); select one with --broker.`);
+  }
+  const [[broker]] = configs;
+  const pulled = await pull(broker, { topic, queueId, offset, maxCount: 1 });
+  const message = pulled.messages.find(({ queueOffset }) => queueOffset === offset);
+  if (message === undefined) {
+    const { minOffset, maxOffset } = pulled;
+    throw new Error(
+      `queue ${queueId} of ${topic} on ${broker.name} has no message at ${offset}; ` +
+        (maxOffset > minOffset ? `it has ${minOffset} to ${maxOffset - 1}.` : "it is empty."),
+    );
+  }
+  return [broker.name, message];
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Sends and recalls messages for an operator. */
+import { Buffer } from "node:buffer";
+import { UsageError } from "../../base/usage_error.ts";
+import { shortVersion } from "./broker_state.ts";
+import { runtimeInfo } from "./brokers.ts";
+import { type Broker, Cluster } from "./cluster.ts";
+import type { OutgoingMessage } from "../outgoing_message.ts";
+import { Producer, type SendResult } from "../producer.ts";
+import { isWritable } from "../../protocol/bodies/topic_config.ts";
+import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
+
+/** @throws Error if the message cannot be delivered as requested */
+export async function previewSend<M extends Omit<OutgoingMessage, "body">>(
+  cluster: Cluster,
+  message: M,
+): Promise<M> {
+  // Fails early, with a clearer error than a send, if the cluster is unreachable.
+  const masters = await cluster.masters();
+  await requireRoute(cluster, message.topic, message.queueId);
+  if (message.delayMs !== undefined || message.deliverAtMs !== undefined) {
+    await requireTimers(cluster, masters);
+  }
+  return message;
+}
+
+export function applySend(cluster: Cluster, message: OutgoingMessage): Promise<SendResult> {
+  return withProducer(cluster, (producer) => producer.send(message));
+}
+
+async function withProducer<T>(cluster: Cluster, use: (producer: Producer) => Promise<T>): Promise<T> {
+  const producer = new Producer(cluster.producerOptions);
+  try {
+    return await use(producer);
+  } finally {
+    producer.stop();
+  }
+}
+
+/** Keeps a send from auto-creating a mistyped topic. @throws Error */
+async function requireRoute(cluster: Cluster, topic: string, queueId = 0): Promise<void> {
+  const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));
+  if (route === undefined) {
+    throw new Error(`topic ${topic} does not exist. Create it with \`rmq topic create\`.`);
+  }
+  const { queueDatas, brokerDatas } = route;
+  const masters = brokerDatas.filter(({ brokerAddrs }) => brokerAddrs.has(MASTER_ID));
+  const names = new Set(masters.map(({ brokerName }) => brokerName));
+  const writable = queueDatas.filter(({ perm, brokerName }) => isWritable(perm) && names.has(brokerName));
+  if (writable.some(({ writeQueueNums }) => queueId < writeQueueNums)) return;
+  if (writable.length > 0) throw new Error(`${topic} has no writable queue ${queueId}.`);
+  throw new Error(
+    `topic ${topic} has no writable queue: it is read-only, or its brokers are drained or have no ` +
+      `master. See \`rmq topic route ${topic}\`.`,
+  );
+}
+
+/** Apache 4.9 would deliver a timed message immediately. */
+async function requireTimers(cluster: Cluster, masters: readonly Broker[]): Promise<void> {
+  for (const [{ name }, info] of await cluster.each(masters, runtimeInfo)) {
+    const version = info.get("brokerVersionDesc") ?? "";
+    if (version.startsWith("V4_")) {
+      throw new Error(
+        `${name} runs version ${shortVersion(version)}, which supports only delay levels; use --delay LEVEL.`,
+      );
+    }
+  }
+}
+
+export interface Recall {
+  readonly topic: string;
+  readonly broker: string;
+  readonly handle: string;
+}
+
+export async function previewRecall(cluster: Cluster, topic: string, handle: string): Promise<Recall> {
+  const broker = brokerOf(handle);
+  await cluster.info();
+  return { topic, broker, handle };
+}
+
+export async function applyRecall(cluster: Cluster, { topic, broker, handle }: Recall): Promise<void> {
+  await withProducer(
+    cluster,
+    (producer) => producer.recall(topic, { brokerName: broker, recallHandle: handle }),
+  );
+}
+
+/** A handle is `v1 TOPIC BROKER TIME ID` in Base64. [RMQ RecallMessageHandle] */
+function brokerOf(handle: string): string {
+  const [version, , broker] = Buffer.from(handle, "base64url").toString().split(" ");
+  if (version !== "v1" || !broker) throw new UsageError(`invalid recall handle "${handle}".`);
+  return broker;
+}
