@@ -2,6 +2,7 @@
 /** Decides whether the peer of a finished TLS handshake is trusted. */
 import { X509Certificate } from "node:crypto";
 import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
+import { runtimeName } from "./name.ts";
 
 const MAX_CHAIN_LENGTH = 8;
 const VERSION_TAG = 0xa0;
@@ -9,7 +10,7 @@ const VERSION_TAG = 0xa0;
 /** Why the peer's certificate is not accepted, if so. Without `trusted`, the public authorities count. */
 export function distrust(socket: TLSSocket, trusted: readonly X509Certificate[]): string | undefined {
   const verdict = socket.authorized ? undefined : String(socket.authorizationError ?? "not verified");
-  if (process.versions.deno === undefined) return verdict;
+  if (runtimeName !== "deno") return verdict;
   const chain = chainOf(socket);
   if (chain.length > 0 && isVersion1(chain[0].raw)) return "Deno can't verify X.509 version 1 certificates";
   if (verdict !== undefined || trusted.length === 0) return verdict;

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The databases were written by RocksDB itself: tests/golden/RocksDbFiles.java. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { readRocksDb } from "../../src/base/rocksdb/mod.ts";
+import { temporaryDirectory } from "../harness/store.ts";
+
+const ARCHIVE = fileURLToPath(new URL("../golden/rocksdb.tar.gz", import.meta.url));
+
+function withDatabase(name: string, use: (directory: string, newest: (name: RegExp) => string) => void) {
+  const { path, remove } = temporaryDirectory();
+  const directory = join(path, name);
+  try {
+    execFileSync("tar", ["xzf", ARCHIVE, "-C", path, name]);
+    use(
+      directory,
+      (pattern) => join(directory, readdirSync(directory).sort().findLast((n) => pattern.test(n))!),
+    );
+  } finally {
+    remove();
+  }
+}
+
+test("the newest write of each key wins, across tables and the log", () => {
+  const expected = new Map(
+    Array.from({ length: 300 }, (_, i) => [`user${i}`, `the first value of user ${i}`]),
+  );
+  for (const key of ["user0", "user1", "user3"]) expected.delete(key);
+  expected.set("user2", "flushed").set("user4", "logged").set("用户", "").set("long", "x".repeat(70_000));
+  withDatabase("mixed", (directory) => {
+    writeFileSync(join(directory, "999999.sst"), "left by an unfinished compaction");
+    assert.deepEqual(new Map([...readRocksDb(directory)].map(([key, value]) => [key, `${value}`])), expected);
+  });
+});
+
+test("a write that a crash cut short is left out", () => {
+  withDatabase("mixed", (directory, newest) => {
+    truncateSync(newest(/log$/), statSync(newest(/log$/)).size - 1);
+    const values = readRocksDb(directory);
+    assert.deepEqual([values.has("long"), `${values.get("user4")}`], [false, "logged"]);
+  });
+});
+
+test("a damaged or missing file is named", () => {
+  for (const kind of [/sst$/, /log$/, /^MANIFEST/]) {
+    withDatabase("mixed", (directory, newest) => {
+      const bytes = readFileSync(newest(kind));
+      bytes[2] ^= 1;
+      writeFileSync(newest(kind), bytes);
+      const message = `can't read the RocksDB file ${newest(kind)}: wrong checksum at byte 0`;
+      assert.throws(() => readRocksDb(directory), { message });
+    });
+  }
+  withDatabase("mixed", (directory, newest) => {
+    rmSync(newest(/sst$/));
+    assert.throws(() => readRocksDb(directory), /\.sst: ENOENT/);
+  });
+});
+
+test("features that are not supported are refused by name", () => {
+  withDatabase("lz4", (directory) => assert.throws(() => readRocksDb(directory), /compression type 4/));
+  withDatabase("range", (directory) => assert.throws(() => readRocksDb(directory), /range deletions/));
+});
