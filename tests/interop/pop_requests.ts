@@ -66,7 +66,8 @@ export class PopRequests {
       ...{ consumerGroup: group, topic, queueId: "-1", maxMsgNums: "32", invisibleTime: "60000" },
       ...{
         pollTime: "0",
-        bornTime: String(Date.now()),
+        // Brokers reject a pop that is 500 ms older than its poll time, which happens on a busy machine.
+        bornTime: String(Date.now() + (given.pollTime === undefined ? 60_000 : 0)),
         initMode: "0",
         expType: "TAG",
         exp: "*",

@@ -45,7 +45,8 @@ async function use(make: Make): Promise<Side> {
   });
   const broker = await startBroker(make, site, workspace);
   const nameServers = nameServer.address;
-  const producer = new Producer({ nameServers, group: "sides" });
+  // A retry after a timeout would store a message twice.
+  const producer = new Producer({ nameServers, group: "sides", timeoutMs: 30_000 });
   const seen: Seen[] = [];
   const consumer = new Consumer({
     ...{ nameServers, group: "readers", subscriptions: { [TOPIC]: "*" }, from: "first" },

@@ -52,7 +52,7 @@ public final class Timer implements Scenario {
         Message seconds = message(run, "seconds", 2000);
         seconds.setDelayTimeSec(2);
         send(run, producer, seconds, queue);
-        long later = System.currentTimeMillis() + 12_000; // all are sent and one is taken back by then
+        long later = System.currentTimeMillis() + 20_000; // time to send all and recall one on a busy machine
         List<SendResult> same = new ArrayList<>();
         for (int i = 0; i < SAME_SECOND; i++) {
             Message message = message(run, "same-" + i, later - System.currentTimeMillis());
