@@ -102,6 +102,8 @@ async function chain(): Promise<Turn[]> {
       if (turn === 0) batch = sent[2].fields as typeof batch;
       const left = await look(ROUND_MESSAGES * (turn + 1));
       const isKilled = turn === 1 || turn === 2;
+      // Queues are written in the background, and the comparison needs some units on disk.
+      if (isKilled) await eventually(async () => unitsOf(site, topic).length > 0);
       await (isKilled ? broker.kill() : broker.stop());
       turns.push({ found, sent, left, units: unitsOf(site, topic), dump: await dump(site) });
     } finally {
@@ -179,7 +181,7 @@ chainTest("units and records of the others stay as they are, and new ones look a
   const { units: all, dump: log } = turns[turns.length - 1];
   assert.equal(all.length, ROUND_UNITS * turns.length);
   for (const { units, dump } of turns) {
-    // who was killed had not written all of them
+    // A killed broker may not have written all units.
     assert.ok(units.length > 0);
     assert.deepEqual(all.slice(0, units.length), units);
     assert.deepEqual(log.slice(0, dump.length), dump);
