@@ -1,7 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import type { Server } from "node:net";
+import { loadBacklogSetter } from "./runtime/backlog.ts";
+import { readSystemFile } from "./system_file.ts";
+
+/** After a restart all clients return at once, and each one beyond the backlog waits a second. */
+const DEFAULT_BACKLOG = 4096;
+
+interface ListenOptions {
+  host: string;
+  port: number;
+  backlog?: number;
+}
 
 /** Strips the brackets of an IPv6 address. Apache writes them even when no port follows. */
 export function withoutBrackets(host: string): string {
@@ -14,7 +24,7 @@ export function withoutBrackets(host: string): string {
  */
 export async function listenOn(
   server: Server,
-  options: { host: string; port: number; backlog?: number },
+  options: ListenOptions,
 ): Promise<void> {
   if (options.host === "0.0.0.0" && isDualStack()) {
     try {
@@ -27,17 +37,18 @@ export async function listenOn(
   await listenAt(server, options);
 }
 
-async function listenAt(server: Server, options: { host: string; port: number }): Promise<void> {
+async function listenAt(
+  server: Server,
+  { host, port, backlog = DEFAULT_BACKLOG }: ListenOptions,
+): Promise<void> {
+  const setBacklog = await loadBacklogSetter();
   const listening = once(server, "listening");
-  server.listen(options);
+  server.listen({ host, port, backlog });
   await listening;
+  setBacklog?.(server, backlog);
 }
 
 /** Whether an IPv6 socket accepts IPv4 connections. The file is missing if the kernel has no IPv6. */
 function isDualStack(): boolean {
-  try {
-    return readFileSync("/proc/sys/net/ipv6/bindv6only", "latin1").trim() === "0";
-  } catch {
-    return false;
-  }
+  return readSystemFile("/proc/sys/net/ipv6/bindv6only") === "0";
 }

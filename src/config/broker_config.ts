@@ -18,6 +18,7 @@ const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
     keys: keysOf([nameServerArea, nameServerFileArea, nameServerLookupArea]),
   },
   fileKey: "brokerConfigPath",
+  dataKeys: ["storePathRootDir", "storePathCommitLog"],
   unchangeable: ["brokerConfigPath", "configBlackList", "rocketmqHome"],
   contradiction: roleContradiction,
   toSettings: brokerSettings,

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { Buffer, isUtf8 } from "node:buffer";
 import * as fs from "node:fs";
 import { replaceFile } from "../base/replace_file.ts";
 import { ConfigError } from "./config_error.ts";
@@ -16,7 +17,8 @@ import type { Source } from "./resolve.ts";
 export function readConfigFile(path: string): Source {
   const text = textOfBytes(withoutByteOrderMark(path, readBytes(path)));
   try {
-    return { name: path, entries: parseProperties(text) };
+    const entries = parseProperties(text.replace(/[^\r\n]+/g, (line) => withPlainKey(decodeLine(line))));
+    return { name: path, entries, isInFile: true, javaEntries: parseProperties(text) };
   } catch (error) {
     if (!(error instanceof PropertiesSyntaxError)) throw error;
     const problem = { place: `${path}:${error.line}`, key: undefined, message: `${error.message}.` };
@@ -24,11 +26,26 @@ export function readConfigFile(path: string): Source {
   }
 }
 
+/** UTF-8 if valid, else ISO-8859-1. Decided per line, so that a comment in GBK can't change a value. */
+function decodeLine(latin1: string): string {
+  const bytes = Buffer.from(latin1, "latin1");
+  return isUtf8(bytes) ? bytes.toString("utf8") : latin1;
+}
+
+/** Web pages put unusual spaces around a key, and Chinese input methods a full-width sign after it. */
+function withPlainKey(line: string): string {
+  return line.replace(
+    /^[\s\p{Cf}]*[\w.]*[\s\p{Cf}]*[＝：＃]?/u,
+    (start) => start.replace(/[\s\p{Cf}]/gu, " ").normalize("NFKC"),
+  );
+}
+
 /** Windows editors write a BOM, which would become part of the first key. @throws ConfigError for UTF-16 */
 function withoutByteOrderMark(path: string, bytes: Uint8Array): Uint8Array {
   const [first, second, third] = bytes;
   if (first === 0xef && second === 0xbb && third === 0xbf) return bytes.subarray(3);
-  const isUtf16 = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
+  const isUtf16 = (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff) ||
+    (first === 0) !== (second === 0);
   if (!isUtf16) return bytes;
   const message = `The configuration file ${path} is UTF-16 text: save it as UTF-8 or ASCII.`;
   throw new ConfigError([{ place: undefined, key: undefined, message }]);

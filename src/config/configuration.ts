@@ -55,6 +55,11 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     return this.#shown.warnings;
   }
 
+  /** Whether any source sets the key, as opposed to its default. */
+  isSet(name: string): boolean {
+    return this.#options.sources.some(({ entries }) => entries.some(({ key }) => key === name));
+  }
+
   /** Every key with its text, in the documentation's order, unknown ones last. */
   get entries(): ReadonlyMap<string, string> {
     return this.#shown.texts;
@@ -126,7 +131,8 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
 
   #resolve(changes: ReadonlyMap<string, string>): Resolved<K> {
     const { role, sources, machine } = this.#options;
-    const change = { name: "request", entries: [...changes].map(([key, value]) => ({ key, value })) };
+    const entries = [...changes].map(([key, value]) => ({ key, value }));
+    const change = { name: "request", entries, isInFile: true };
     return resolve(role, [...sources, change], machine);
   }
 

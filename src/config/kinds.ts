@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import * as v from "valibot";
+import { isHost, splitAddresses } from "../base/addresses.ts";
 import { withoutBrackets } from "../base/hosts.ts";
 
 /** The type of a key: validates its text and converts it to a value. */
@@ -8,12 +9,14 @@ export interface Kind<T> {
   readonly unit: string;
   /** Completes the error message "… must be". */
   readonly allowed: string;
+  /** White space and semicolons inside the text may be separators. */
+  readonly isList?: boolean;
   readonly schema: v.GenericSchema<string, T>;
 }
 
 const INT_MAX = 2 ** 31 - 1;
 
-/** Case-insensitive. Java reads any other text, even `true `, as false; here it is an error. */
+/** Case-insensitive. Java reads any other text as false; here it is an error. */
 export function flag(): Kind<boolean> {
   return kind("true or false", "true or false", (text) => {
     if (/^true$/i.test(text)) return true;
@@ -75,30 +78,51 @@ export function decimal(unit: string): Kind<number> {
 }
 
 export function text(unit = "text"): Kind<string> {
-  return trimmed(unit, "text", (value) => value);
+  return kind(unit, "text", (value) => value);
 }
 
 /** Text that is not empty. */
 export function name(unit = "text"): Kind<string> {
-  return trimmed(unit, "text that is not empty", (value) => value === "" ? undefined : value);
+  return kind(unit, "text that is not empty", (value) => value === "" ? undefined : value);
 }
 
 export const path = (): Kind<string> => name("path");
 
 /** An IP address or host name. IPv6 may be in brackets, as Apache writes it. */
 export function host(): Kind<string> {
-  return trimmed("address", "text that is not empty", (value) => withoutBrackets(value) || undefined);
+  return kind("address", HOST_ALLOWED, readHost);
+}
+
+/** Like `host`, but may be empty. */
+export function optionalHost(): Kind<string> {
+  return kind("address", HOST_ALLOWED, (value) => value && readHost(value));
+}
+
+/** A host, with or without a port. */
+export function authority(): Kind<string> {
+  return kind(
+    "address",
+    "a host or host:port",
+    (value) => isHost(value) || isHostAndPort(value) ? value : undefined,
+  );
+}
+
+const HOST_ALLOWED = "one complete IP address or host name, without a port";
+
+function readHost(value: string): string | undefined {
+  const host = withoutBrackets(value);
+  return isHost(host) ? host : undefined;
 }
 
 /** Case-sensitive. */
 export function oneOf<const W extends string>(...words: W[]): Kind<W> {
-  return trimmed(words.join(", "), listOfWords(words), (value) => words.find((word) => word === value));
+  return kind(words.join(", "), listOfWords(words), (value) => words.find((word) => word === value));
 }
 
 export function nameServers(): Kind<readonly string[]> {
   const allowed = "host:port items separated by ;, such as 10.0.0.1:9876;10.0.0.2:9876";
-  return trimmed("addresses", allowed, (value) => {
-    const items = splitList(value, ";");
+  return list("addresses", allowed, (value) => {
+    const items = splitAddresses(value);
     return items.every(isHostAndPort) ? items : undefined;
   });
 }
@@ -106,12 +130,13 @@ export function nameServers(): Kind<readonly string[]> {
 /** An IPv6 host must be in brackets. */
 export function isHostAndPort(item: string): boolean {
   const match = /^(\[[0-9a-fA-F:.%]+\]|[^\s:,;/]+):([0-9]{1,5})$/.exec(item);
-  return match !== null && Number(match[2]) >= 1 && Number(match[2]) <= 65535;
+  return match !== null && readHost(match[1]) !== undefined && Number(match[2]) >= 1 &&
+    Number(match[2]) <= 65535;
 }
 
 export function hoursOfDay(): Kind<readonly number[]> {
-  return trimmed("hours of the day", "hours from 00 to 23 separated by ;, such as 04 or 04;16", (value) => {
-    const items = splitList(value, ";");
+  return list("hours of the day", "hours from 00 to 23 separated by ;, such as 04 or 04;16", (value) => {
+    const items = splitList(value, ITEM_SEPARATOR);
     const valid = items.length > 0 && items.every((item) => /^[0-9]{1,2}$/.test(item) && Number(item) <= 23);
     return valid ? items.map(Number) : undefined;
   });
@@ -121,8 +146,8 @@ const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600
 
 /** Delays such as `1s 5m 2h 1d`, for the levels 1, 2, …; as milliseconds. */
 export function delayLevels(): Kind<readonly number[]> {
-  return trimmed("delays", "delays such as 1s, 5m, 2h or 1d with one blank between them", (value) => {
-    const items = value.split(" ").map((item) => /^([0-9]{1,9})([smhd])$/.exec(item));
+  return list("delays", "delays such as 1s, 5m, 2h or 1d separated by blanks", (value) => {
+    const items = value.split(/\s+/).map((item) => /^([0-9]{1,9})([smhd])$/.exec(item));
     return items.every((item) => item !== null)
       ? items.map((item) => Number(item![1]) * UNIT_MS[item![2]])
       : undefined;
@@ -130,12 +155,12 @@ export function delayLevels(): Kind<readonly number[]> {
 }
 
 export const nameList = (): Kind<readonly string[]> =>
-  trimmed("names", "names separated by ;", (value) => splitList(value, ";"));
+  list("names", "names separated by ;", (value) => splitList(value, ITEM_SEPARATOR));
 
 /** Metric labels. */
 export function labels(): Kind<Readonly<Record<string, string>>> {
   const allowed = "name:value items separated by commas, names of letters, digits and _";
-  return trimmed("key:value,…", allowed, (value) => {
+  return kind("key:value,…", allowed, (value) => {
     const pairs = splitList(value, ",").map((item) => /^([a-zA-Z_][a-zA-Z0-9_]*):(.*)$/.exec(item));
     return pairs.every((pair) => pair !== null)
       ? Object.fromEntries(pairs.map((pair) => [pair[1], pair[2].trim()]))
@@ -143,13 +168,14 @@ export function labels(): Kind<Readonly<Record<string, string>>> {
   });
 }
 
-function splitList(value: string, separator: string): string[] {
+const ITEM_SEPARATOR = /[;,\s]/;
+
+function splitList(value: string, separator: string | RegExp): string[] {
   return value.split(separator).map((item) => item.trim()).filter((item) => item !== "");
 }
 
-/** Text kinds ignore surrounding whitespace, as in Java. */
-function trimmed<T>(unit: string, allowed: string, read: (text: string) => T | undefined): Kind<T> {
-  return kind(unit, allowed, (text) => read(text.trim()));
+function list<T>(unit: string, allowed: string, read: (text: string) => T | undefined): Kind<T> {
+  return { ...kind(unit, allowed, read), isList: true };
 }
 
 /** `read` returns undefined for invalid text. */
@@ -157,18 +183,13 @@ function kind<T>(unit: string, allowed: string, read: (text: string) => T | unde
   const schema = v.pipe(
     v.string(),
     v.rawTransform(({ dataset, addIssue, NEVER }) => {
-      const value = read(dataset.value);
+      const value = read(dataset.value.trim());
       if (value !== undefined) return value;
-      addIssue({ message: `must be ${allowed}${blankHint(dataset.value, read)}` });
+      addIssue({ message: `must be ${allowed}` });
       return NEVER;
     }),
   );
   return { unit, allowed, schema };
-}
-
-/** Trailing whitespace is invisible, so mention it when it is the only problem. */
-function blankHint(text: string, read: (text: string) => unknown): string {
-  return text !== text.trim() && read(text.trim()) !== undefined ? ", without blanks around it" : "";
 }
 
 function listOfWords(words: readonly string[]): string {

@@ -11,6 +11,7 @@ const nameServerRole: Role<typeof nameServerRoleKeys, NameServerSettings> = {
   keys: nameServerRoleKeys,
   foreign: { title: "brokers", keys: brokerKeys },
   fileKey: "configStorePath",
+  dataKeys: ["kvConfigPath"],
   unchangeable: ["configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome"],
   toSettings: nameServerSettings,
 };

@@ -1,15 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 import * as v from "valibot";
+import { printable } from "../base/printable.ts";
 import { ConfigError, type ConfigProblem } from "./config_error.ts";
+import { type Given, textFinder, textsOf, winners } from "./given.ts";
 import type { Key, KeyTable, ValuesOf } from "./key.ts";
 import type { Machine } from "./machine.ts";
-import { nearestName } from "./near_name.ts";
+import { strayData } from "./stray_data.ts";
+import { typingMistake } from "./typed_value.ts";
+import { inOtherHome, misleading, unknownWarning, withoutEffect } from "./warnings.ts";
 
 /** A source of keys, such as a file or `--set`. */
 export interface Source {
   /** Shown in errors and warnings. */
   readonly name: string;
   readonly entries: readonly { readonly key: string; readonly value: string; readonly line?: number }[];
+  /** The entries come from a file, or will be saved to one. */
+  readonly isInFile?: boolean;
+  /** The same file as Java reads it. */
+  readonly javaEntries?: Source["entries"];
 }
 
 /** How a broker or a name server is configured. */
@@ -21,6 +29,8 @@ export interface Role<K extends KeyTable, S = unknown> {
   readonly foreign: { readonly title: string; readonly keys: KeyTable };
   /** The key that reports the path of the configuration file. */
   readonly fileKey: string;
+  /** The keys that say where the server's data is, the main one first. */
+  readonly dataKeys: readonly string[];
   /** Keys that can't be changed over the network, whatever `configBlackList` says. */
   readonly unchangeable: readonly string[];
   /** Finds values that are valid alone but conflict with each other. */
@@ -49,13 +59,21 @@ export function resolve<K extends KeyTable>(
   const given = winners(sources);
   const texts = textsOf(role.keys, given, machine);
   const { values, problems } = checkedValues(role, texts, given);
+  problems.push(...abandonedData(role, given, problems, machine));
   if (problems.length > 0) throw new ConfigError(problems);
 
   const unknown = [...given.keys()].filter((name) => !Object.hasOwn(role.keys, name));
   for (const name of unknown) texts.set(name, given.get(name)!.value);
   const warnings = [
+    ...sources.filter(({ javaEntries, entries }) => javaEntries && entries.length === 0)
+      .map(({ name }) =>
+        `${name} sets no keys, so the defaults apply; ${role.dataKeys[0]} is ${texts.get(role.dataKeys[0])}.`
+      ),
+    ...inOtherHome(role, given, machine),
     ...misleading(role.keys, given),
-    ...unknown.map((name) => unknownWarning(role, name, given.get(name)!)),
+    ...unknown.map((name) =>
+      unknownWarning(role, name, given.get(name)!.place, texts.get("storePathRootDir"))
+    ),
     ...withoutEffect(role.keys, values, texts, given, machine),
   ];
   return { values: values as ValuesOf<K>, texts, warnings };
@@ -71,60 +89,6 @@ export function textOfKey(
   return textFinder(keys, winners(sources), machine)(name);
 }
 
-interface Given {
-  value: string;
-  place: string;
-  /** Index among the entries of all sources. */
-  position: number;
-  /** An earlier line of the same file that sets a different value. */
-  hiddenLine?: number | undefined;
-}
-
-function winners(sources: readonly Source[]): Map<string, Given> {
-  const given = new Map<string, Given>();
-  let position = 0;
-  for (const { name, entries } of sources) {
-    for (const { key, value, line } of entries) {
-      const place = line === undefined ? name : `${name}:${line}`;
-      const hidden = entries.find((other) => other.key === key && other.value !== value);
-      given.set(key, { value, place, position: position++, hiddenLine: hidden?.line });
-    }
-  }
-  return given;
-}
-
-/** Warns about entries that are valid but probably mistakes. */
-function misleading(keys: KeyTable, given: ReadonlyMap<string, Given>): string[] {
-  return [...given].flatMap(([name, { value, place, hiddenLine }]) => {
-    const warnings = [];
-    if (hiddenLine !== undefined) {
-      warnings.push(`${place}: ${name} overrides a different value on line ${hiddenLine}.`);
-    }
-    const [, variable] = /^\s*(~|\$\w+|\$\{[^}/]+\})(?:\/|$)/.exec(value) ?? [];
-    if (variable !== undefined && Object.hasOwn(keys, name) && keys[name].kind.unit === "path") {
-      warnings.push(`${place}: ${name}=${value}: ${variable} is not expanded; use the full path.`);
-    }
-    return warnings;
-  });
-}
-
-function textFinder(keys: KeyTable, given: ReadonlyMap<string, Given>, machine: Machine) {
-  return function textOf(name: string): string | undefined {
-    const fallback = keys[name]?.fallback;
-    return given.get(name)?.value ?? (typeof fallback === "object" ? fallback.of(machine, textOf) : fallback);
-  };
-}
-
-function textsOf(keys: KeyTable, given: ReadonlyMap<string, Given>, machine: Machine): Map<string, string> {
-  const textOf = textFinder(keys, given, machine);
-  const texts = new Map<string, string>();
-  for (const name of Object.keys(keys)) {
-    const text = textOf(name);
-    if (text !== undefined) texts.set(name, text);
-  }
-  return texts;
-}
-
 function checkedValues<K extends KeyTable>(
   { keys, contradiction }: Role<K>,
   texts: ReadonlyMap<string, string>,
@@ -132,10 +96,16 @@ function checkedValues<K extends KeyTable>(
 ) {
   const problems: ConfigProblem[] = [];
   const complain = (name: string, what: string) => {
+    if (problems.some(({ key }) => key === name)) return;
     const place = given.get(name)?.place ?? placeOfDefault(keys[name]);
-    problems.push({ place, key: name, message: `${name}=${texts.get(name)} ${what}.` });
+    const entry = keys[name].secret ? name : `${name}=${printable(texts.get(name) ?? "")}`;
+    problems.push({ place, key: name, message: `${entry} ${what}.` });
   };
   const position = ({ key }: ConfigProblem) => given.get(key!)?.position ?? -1;
+  for (const [name, { value, isInFile }] of given) {
+    const mistake = Object.hasOwn(keys, name) ? typingMistake(keys[name], value, isInFile) : undefined;
+    if (mistake !== undefined) complain(name, `is rejected: ${mistake}`);
+  }
   const result = v.safeParse(schemaOf(keys), Object.fromEntries(texts));
   for (const issue of result.issues ?? []) complain(String(issue.path![0].key), issue.message);
   const broken = new Set(problems.map(({ key }) => key));
@@ -150,6 +120,29 @@ function checkedValues<K extends KeyTable>(
   return { values, problems: problems.sort((a, b) => position(a) - position(b)) };
 }
 
+/** A server must not start empty beside its data, neither now nor after a rejected path is corrected. */
+function abandonedData(
+  { keys, dataKeys }: Role<KeyTable>,
+  given: ReadonlyMap<string, Given>,
+  problems: readonly ConfigProblem[],
+  machine: Machine,
+): ConfigProblem[] {
+  return dataKeys.filter((key) => given.has(key)).flatMap((key) => {
+    const { value, javaValue, place } = given.get(key)!;
+    const others = new Map([...given].filter(([name]) => name !== key));
+    const isRejected = problems.some((problem) => problem.key === key);
+    const path = strayData(
+      javaValue ?? textFinder(keys, others, machine)(key)!,
+      isRejected ? undefined : value,
+    );
+    if (path === undefined) return [];
+    const message =
+      `${key}: there is data in "${printable(path)}", where Apache RocketMQ's reading of this line ` +
+      `puts it. Move the data to ${isRejected ? "the corrected path" : value} before you start.`;
+    return [{ place, key, message }];
+  });
+}
+
 /** Only a computed default can be invalid, such as one from the environment. */
 function placeOfDefault({ fallback }: Key): string {
   return typeof fallback === "object" ? `default (${fallback.words})` : "default";
@@ -159,33 +152,4 @@ function schemaOf(keys: KeyTable) {
   return v.object(
     Object.fromEntries(Object.entries(keys).map(([name, { kind }]) => [name, v.optional(kind.schema)])),
   );
-}
-
-function unknownWarning(role: Role<KeyTable>, name: string, { place }: Given): string {
-  if (Object.hasOwn(role.foreign.keys, name)) {
-    return `${place}: ${name} is a key of ${role.foreign.title}; ${role.title} ignore it.`;
-  }
-  const near = nearestName(name, Object.keys(role.keys));
-  return `${place}: ${name} is not a known key${near === undefined ? "" : `; did you mean ${near}?`}`;
-}
-
-/** One warning that names every ignored key set to a non-default value. */
-function withoutEffect(
-  keys: KeyTable,
-  values: Readonly<Record<string, unknown>>,
-  texts: ReadonlyMap<string, string>,
-  given: ReadonlyMap<string, Given>,
-  machine: Machine,
-): string[] {
-  const defaults = textsOf(keys, new Map(), machine);
-  const isDefault = (name: string) => {
-    const text = defaults.get(name);
-    if (text === undefined) return false;
-    const standard = v.safeParse(keys[name].kind.schema, text);
-    return standard.success && JSON.stringify(standard.output) === JSON.stringify(values[name]);
-  };
-  const named = Object.entries(keys)
-    .filter(([name, key]) => key.support === "ignored" && given.has(name) && !isDefault(name))
-    .map(([name, key]) => (key.secret ? name : `${name}=${texts.get(name)}`));
-  return named.length === 0 ? [] : [`These keys have no effect in rmq: ${named.join(", ")}.`];
 }

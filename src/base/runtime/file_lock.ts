@@ -48,8 +48,7 @@ interface Abi {
   unlocked: number;
   getLock: number;
   setLock: number;
-  /** Undefined if the platform's public headers lack OFD locks. */
-  setLockOfOpenFile: number | undefined;
+  setLockOfOpenFile: number;
 }
 
 const LINUX: Abi = {
@@ -65,6 +64,7 @@ const LINUX: Abi = {
   setLockOfOpenFile: 37,
 };
 
+/** [XNU bsd/sys/fcntl.h] */
 const MACOS: Abi = {
   structBytes: 24,
   typeAt: 20,
@@ -75,7 +75,7 @@ const MACOS: Abi = {
   unlocked: 2,
   getLock: 7,
   setLock: 8,
-  setLockOfOpenFile: undefined,
+  setLockOfOpenFile: 90,
 };
 
 /**
@@ -162,7 +162,7 @@ async function takeWhenFree(
 function take(fcntl: Fcntl, descriptor: number, directory: string): void {
   const abi = abiOfPlatform();
   const call = (command: number, byte: number) => callFcntl(fcntl, abi, descriptor, command, byte);
-  if (abi.setLockOfOpenFile !== undefined && call(abi.setLockOfOpenFile, JAVA_BYTE) !== undefined) {
+  if (call(abi.setLockOfOpenFile, JAVA_BYTE) !== undefined) {
     call(abi.setLock, PID_BYTE);
     return;
   }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/** System calls that `node:fs` lacks, through each runtime's FFI: `fcntl` for record locks, and `syncfs`. */
+/** System calls that the `node:` modules lack, through each runtime's FFI. */
+import { createRequire } from "node:module";
 import process from "node:process";
 import { runtimeName } from "./name.ts";
 
@@ -18,39 +19,49 @@ const LIBRARIES: Record<string, readonly string[]> = {
  */
 const idleArguments = process.platform === "darwin" && process.arch === "arm64" ? 6 : 0;
 
+type Parameter = "i32" | "u64" | "buffer";
+/** A C function that returns an `int`. */
+type CFunction = (...values: unknown[]) => number;
+
 let fcntl: Promise<Fcntl> | undefined;
 
-/** Loads `fcntl` from the C library. @throws if no known C library is found */
+/** Loads `fcntl` from the C library. @throws if the C library can't be called */
 export function loadFcntl(): Promise<Fcntl> {
-  fcntl ??= load();
-  return fcntl;
+  const idle = Array<Parameter>(idleArguments).fill("u64");
+  const zeros = idle.map(() => 0n);
+  return fcntl ??= load("fcntl", ["i32", "i32", ...idle, "buffer"])
+    .then((call): Fcntl => (descriptor, command, lock) => call(descriptor, command, ...zeros, lock));
 }
 
 /** Loads `syncfs(descriptor)`, which returns 0, or -1 on a write error. @throws if missing, as on macOS */
 export function loadSyncfs(): Promise<(descriptor: number) => number> {
-  return loadWith(async (name) => {
-    if (runtimeName === "deno") {
-      return Deno.dlopen(name, { syncfs: { parameters: ["i32"], result: "i32" } }).symbols.syncfs;
-    }
-    const module = "bun:ffi";
-    const { dlopen } = await import(module);
-    return dlopen(name, { syncfs: { args: ["i32"], returns: "i32" } }).symbols.syncfs;
-  });
+  return load("syncfs", ["i32"]);
 }
 
-function load(): Promise<Fcntl> {
-  return loadWith((name) => runtimeName === "deno" ? openOnDeno(name) : openOnBun(name));
+let listen: Promise<CFunction> | undefined;
+
+/** Loads `listen(descriptor, backlog)`. @throws if the C library can't be called */
+export function loadListen(): Promise<(descriptor: number, backlog: number) => number> {
+  return listen ??= load("listen", ["i32", "i32"]);
 }
 
-async function loadWith<T>(open: (library: string) => T | Promise<T>): Promise<T> {
-  const names = LIBRARIES[process.platform];
-  if (names === undefined) {
-    throw new Error(`files can't be locked on ${process.platform} yet, only on Linux and macOS`);
-  }
+/** @throws Error that names the alternatives, on a system where a broker can't lock its store */
+export function requireBrokerPlatform(platform: string = process.platform): void {
+  if (platform in LIBRARIES) return;
+  throw new Error(
+    platform === "win32"
+      ? "a broker does not run on Windows itself: start it in WSL 2 or in a container (docs/install.md)"
+      : `a broker runs on Linux and macOS, not on ${platform}: start it in a container or a virtual machine`,
+  );
+}
+
+async function load(name: string, parameters: Parameter[]): Promise<CFunction> {
+  requireBrokerPlatform();
+  const bind = await { deno: denoBinder, bun: bunBinder, node: nodeBinder }[runtimeName]();
   const errors: unknown[] = [];
-  for (const name of names) {
+  for (const library of LIBRARIES[process.platform]) {
     try {
-      return await open(name);
+      return bind(library, name, parameters);
     } catch (error) {
       errors.push(error);
     }
@@ -58,22 +69,35 @@ async function loadWith<T>(open: (library: string) => T | Promise<T>): Promise<T
   throw new AggregateError(errors, `the C library can't be called: ${errors.map(String).join("; ")}`);
 }
 
-function openOnDeno(name: string): Fcntl {
-  const idle = Array<"u64">(idleArguments).fill("u64");
-  const library = Deno.dlopen(name, {
-    fcntl: { parameters: ["i32", "i32", ...idle, "buffer"], result: "i32" },
-  });
-  const call = library.symbols.fcntl as (...values: unknown[]) => number;
-  const zeros = idle.map(() => 0n);
-  return (descriptor, command, lock) => call(descriptor, command, ...zeros, lock);
+type Binder = (library: string, name: string, parameters: Parameter[]) => CFunction;
+
+function denoBinder(): Binder {
+  return (library, name, parameters) =>
+    Deno.dlopen(library, { call: { name, parameters, result: "i32" } }).symbols.call as CFunction;
 }
 
-async function openOnBun(name: string): Promise<Fcntl> {
+async function bunBinder(): Promise<Binder> {
   // A variable keeps Deno's type checker from resolving the module.
   const module = "bun:ffi";
   const { dlopen } = await import(module);
-  const idle = Array<"u64">(idleArguments).fill("u64");
-  const { symbols } = dlopen(name, { fcntl: { args: ["i32", "i32", ...idle, "ptr"], returns: "i32" } });
-  const zeros = idle.map(() => 0n);
-  return (descriptor, command, lock) => symbols.fcntl(descriptor, command, ...zeros, lock);
+  return (library, name, parameters) => {
+    const args = parameters.map((type) => type === "buffer" ? "ptr" : type);
+    return dlopen(library, { [name]: { args, returns: "i32" } }).symbols[name];
+  };
+}
+
+/** Node.js has no FFI of its own. The npm package brings Koffi as an optional dependency. */
+function nodeBinder(): Binder {
+  const types = { i32: "int", u64: "uint64_t", buffer: "void *" };
+  try {
+    const koffi = createRequire(import.meta.url)("koffi");
+    return (library, name, parameters) =>
+      koffi.load(library).func(name, "int", parameters.map((type) => types[type]));
+  } catch (cause) {
+    throw new Error(
+      "on Node.js, locking a store needs the optional package koffi, which can't be loaded: " +
+        "run `npm install --include=optional`, or use Bun, Deno or the rmq executable",
+      { cause },
+    );
+  }
 }

@@ -4,6 +4,7 @@
  * one line of `host:port` items separated by `;`. [RMQ DefaultTopAddressing]
  */
 import { getLogger } from "@logtape/logtape";
+import { splitAddresses } from "../../base/addresses.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { parseAddress } from "../../remoting/host_address.ts";
 
@@ -59,11 +60,10 @@ export class NameServerLookup {
 
 /** Fetches the list once. Rejects if the response is not a list of addresses. */
 export async function nameServersAt(url: string): Promise<string[]> {
-  const answer = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
-  const text = await answer.text();
-  if (answer.status !== 200) throw new Error(`HTTP status ${answer.status}`);
-  const line = text.slice(0, MAX_ANSWER_LENGTH).trim().split(/[\r\n]/)[0];
-  const addresses = line.split(";").map((item) => item.trim()).filter((item) => item !== "");
+  // Loaded on demand: few brokers need an HTTP client.
+  const { directGet } = await import("../../base/direct_get.ts");
+  const text = await directGet(new URL(url), MAX_ANSWER_LENGTH, AbortSignal.timeout(TIMEOUT_MS));
+  const addresses = splitAddresses(text.trim().split(/[\r\n]/)[0]);
   if (addresses.length === 0) throw new Error("the response is empty");
   for (const address of addresses) parseAddress(address);
   return addresses;

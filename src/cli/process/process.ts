@@ -2,6 +2,7 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { createInterface } from "node:readline";
+import { isUnderNohup } from "../../base/runtime/nohup.ts";
 import type { Surroundings, Terminal } from "../command/command.ts";
 import { usualLogDirectory } from "./logging.ts";
 import { notifyReady } from "./systemd.ts";
@@ -52,6 +53,8 @@ export function processSurroundings(): ProcessSurroundings {
 
 function stopRequest(): Promise<void> {
   return new Promise((resolve) => {
+    // As in a JVM. A closing terminal never counts as the second signal.
+    process.on("SIGHUP", isUnderNohup() ? () => {} : () => resolve());
     let requestedMs: number | undefined;
     for (const signal of SIGNALS) {
       process.on(signal, () => {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, ignored, ignoredKey, key } from "../key.ts";
-import { count, flag, int, labels, long, ms, oneOf, port, text } from "../kinds.ts";
+import { count, flag, int, labels, long, ms, oneOf, optionalHost, port, text } from "../kinds.ts";
 
 export const observationArea = area("Counters and metrics", {
   ...ignored(`
@@ -19,7 +19,7 @@ export const observationArea = area("Counters and metrics", {
   }).doc("DISABLE (0), PROM (2) to serve Prometheus, or LOG (3) to write broker_metrics.log."),
   metricsPromExporterPort: key(port(), 5557)
     .doc("Port for Prometheus, and for health checks (/healthz, /readyz)."),
-  metricsPromExporterHost: key(text("address"), "")
+  metricsPromExporterHost: key(optionalHost(), "")
     .doc("Address that the Prometheus port listens on; empty: brokerIP1."),
   ...ignored(`metricsGrpcExporterTarget:text=`),
   metricsGrpcExporterHeader: ignoredKey(text("key:value,…"), "", { secret: true }),

@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, clamp, ignored, ignoredKey, key } from "../key.ts";
-import { count, flag, long, ms, name, nameServers } from "../kinds.ts";
+import { authority, count, flag, long, ms, name, nameServers } from "../kinds.ts";
 
 export const registrationArea = area("Name servers", {
   namesrvAddr: key(nameServers(), {
     words: "$NAMESRV_ADDR",
     of: (machine) => machine.environment.NAMESRV_ADDR ?? "",
   }, { important: true, live: true }).as("nameServerAddresses")
-    .doc("Name servers as host:port, separated by semicolons. The broker registers with each."),
+    .doc(
+      "Name servers as host:port, separated by semicolons, commas or blanks. The broker registers with each.",
+    ),
   fetchNamesrvAddrByAddressServer: key(flag(), false, { important: true })
     .doc("If namesrvAddr is empty, fetch the name server list from an HTTP address server."),
-  rmqAddressServerDomain: key(name("address"), "jmenv.tbsite.net")
+  rmqAddressServerDomain: key(authority(), "jmenv.tbsite.net")
     .doc("Host or host:port of the address server; the default port is 8080."),
   rmqAddressServerSubGroup: key(name(), "nsaddr").doc("Path on the address server, after /rocketmq/."),
   ...ignored(`

@@ -1,0 +1,13 @@
+// SPDX-License-Identifier: Apache-2.0
+import { isIP } from "node:net";
+
+/** Splits a list of addresses at semicolons, commas (also the full-width ones) and white space. */
+export function splitAddresses(list: string): string[] {
+  return list.split(/[;,；，\s\p{Cf}]+/u).filter((item) => item !== "");
+}
+
+/** An IP address or a host name. Not `192.168.3` or `10.0.0.010`, which resolvers turn into other addresses. */
+export function isHost(text: string): boolean {
+  if (isIP(text) !== 0) return true;
+  return /^[\w-]+(\.[\w-]+)*\.?$/.test(text) && !/(^\d{1,10}|\.\d+|(^|\.)0x[\da-f]+)\.?$/i.test(text);
+}
