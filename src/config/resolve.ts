@@ -70,7 +70,7 @@ export function resolve<K extends KeyTable>(
         `${name} sets no keys, so the defaults apply; ${role.dataKeys[0]} is ${texts.get(role.dataKeys[0])}.`
       ),
     ...inOtherHome(role, given, machine),
-    ...misleading(role.keys, given),
+    ...misleading(role, given),
     ...unknown.map((name) =>
       unknownWarning(role, name, given.get(name)!.place, texts.get("storePathRootDir"))
     ),

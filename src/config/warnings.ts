@@ -20,18 +20,20 @@ const FIXED_PATHS: ReadonlyMap<string, string> = new Map([
   ["abortFile", "abort"],
 ]);
 
+const VARIABLE = /\$\{[^}]+\}|^\$\w+/;
+const PATH_VARIABLE = /^~(?=\/|$)|\$\w+|\$\{[^}/]+\}/;
+
 /** Warns about entries that are valid but probably mistakes. */
-export function misleading(keys: KeyTable, given: ReadonlyMap<string, Given>): string[] {
+export function misleading({ keys, fileKey }: Role<KeyTable>, given: ReadonlyMap<string, Given>): string[] {
   return [...given].flatMap(([name, { value, javaValue, place, hiddenLine }]) => {
     const warnings = [];
     if (hiddenLine !== undefined) {
       warnings.push(`${place}: ${name} overrides a different value on line ${hiddenLine}.`);
     }
-    if (!Object.hasOwn(keys, name) || keys[name].secret) return warnings;
-    const [variable] =
-      (keys[name].kind.unit === "path" ? /^~(?=\/|$)|\$\w+|\$\{[^}/]+\}/ : /\$\{[^}]+\}|^\$\w+/).exec(
-        value,
-      ) ?? [];
+    if (!Object.hasOwn(keys, name) || keys[name].secret || name === fileKey) return warnings;
+    const [variable] = (keys[name].kind.unit === "path" ? PATH_VARIABLE : VARIABLE).exec(
+      value,
+    ) ?? [];
     if (variable !== undefined) {
       const remedy = keys[name].kind.unit === "path" ? "use the full path" : "write the value itself";
       warnings.push(`${place}: ${name}=${value}: ${variable} is not expanded; ${remedy}.`);
@@ -40,6 +42,10 @@ export function misleading(keys: KeyTable, given: ReadonlyMap<string, Given>): s
       warnings.push(
         `${place}: Apache RocketMQ reads this line differently, because it has characters outside ASCII. ` +
           `Both read ${writeProperty(name, value)} the same way.`,
+      );
+    } else if (/^true\s+$/i.test(javaValue ?? "")) {
+      warnings.push(
+        `${place}: ${name} is true; Apache RocketMQ reads it as false because of the blank after it.`,
       );
     }
     return warnings;

@@ -160,7 +160,7 @@ test("all bad keys are reported at once, in the file's order, with line, key and
     const file = join(directory, "broker.conf");
     writeFileSync(
       file,
-      "# a comment\nfileReservedTime=two days\n\nlistenPort = 70000\nautoCreateTopicEnable=true \nbrokerRole=MASTER\n" +
+      "# a comment\nfileReservedTime=two days\n\nlistenPort = 70000\nautoCreateTopicEnable=yes\nbrokerRole=MASTER\n" +
         "flushDiskType=SYNC\n",
     );
     const load = () => loadBrokerConfiguration({ file, machine: testMachine });
@@ -169,7 +169,7 @@ test("all bad keys are reported at once, in the file's order, with line, key and
         error.message,
         `${file}:2: fileReservedTime=two days must be a whole number of hours from 0 to 2147483647.\n` +
           `${file}:4: listenPort=70000 must be a port number from 0 to 65535.\n` +
-          `${file}:5: autoCreateTopicEnable=true  must be true or false, without blanks around it.\n` +
+          `${file}:5: autoCreateTopicEnable=yes must be true or false.\n` +
           `${file}:6: brokerRole=MASTER must be ASYNC_MASTER, SYNC_MASTER or SLAVE.\n` +
           `${file}:7: flushDiskType=SYNC must be ASYNC_FLUSH or SYNC_FLUSH.`,
       );
@@ -308,7 +308,7 @@ test("a path that starts with ~ or a variable causes a warning", () => {
 
 test("unknown keys stay visible, after the known ones", () => {
   const entries = [...load("my.own=1 ").entries];
-  assert.deepEqual(entries.at(-1), ["my.own", "1 "]);
+  assert.deepEqual(entries.at(-1), ["my.own", "1"]);
   assert.ok(entries.length > 450);
 });
 

@@ -80,6 +80,7 @@ const ACCEPTED: [name: string, content: string | Uint8Array, settings: object, .
   ["invisible spaces around a key", "\u3000# b\n\u00a0 brokerName\u200b =a", { brokerName: "a" }, DIFFERS],
   ["a full-width equals sign", "brokerName＝a", { brokerName: "a" }, DIFFERS],
   ["blanks after numbers and flags", "listenPort=7 \ntraceOn=false\t", { listenPort: 7, traceOn: false }],
+  ["a blank after true", "enableLmq=true ", { lightQueues: true }, /Apache RocketMQ reads it as false/],
   ["name servers with commas", "namesrvAddr=a:1, b:2", TWO_SERVERS],
   ["name servers with blanks", "namesrvAddr=a:1 \tb:2 ;", TWO_SERVERS],
   ["a container's id as host", "brokerIP1=123456789012", { advertisedHost: "123456789012" }],
