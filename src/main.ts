@@ -3,11 +3,13 @@ import process from "node:process";
 import { setInterval } from "node:timers";
 import { isMainThread } from "node:worker_threads";
 import { processSurroundings } from "./cli/process/process.ts";
+import { adoptSystemTimeZone } from "./cli/process/time_zone.ts";
 import { run } from "./cli/run.ts";
 import { stoppingOnUncaught } from "./cli/process/uncaught.ts";
 import { startWorker, workerSurroundings } from "./cli/process/worker.ts";
 
 if (isMainThread) {
+  adoptSystemTimeZone();
   const surroundings = processSurroundings();
   // Server timers are unreferenced, and a master that waits for its slaves has no open port yet.
   setInterval(() => {}, 0x7fffffff);

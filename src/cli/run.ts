@@ -88,7 +88,7 @@ async function administer(
   if (name === "__complete") return await complete(args, surroundings);
   const family = FAMILIES.find((one) => one.name === name);
   // `rmq broker [options]` runs a broker; `rmq broker COMMAND` manages running brokers.
-  const isServer = COMMANDS.has(name) && (args.length === 0 || args[0].startsWith("-"));
+  const isServer = COMMANDS.has(name) && (args.length === 0 || /^-|=/.test(args[0]));
   if (family === undefined || isServer) return undefined;
   return await (await import("./admin/run.ts")).runFamily(family, args, surroundings);
 }

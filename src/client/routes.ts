@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { splitAddresses } from "../base/addresses.ts";
 import { type Clock } from "../base/clock.ts";
 import { systemClock } from "../base/system_clock.ts";
 import { MASTER_ID, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
@@ -33,7 +34,7 @@ export class Routes {
   constructor(client: RemotingClient, nameServers: string, clock: Clock = systemClock) {
     this.#client = client;
     this.#clock = clock;
-    this.#nameServers = nameServers.split(";").map((item) => item.trim()).filter((item) => item !== "");
+    this.#nameServers = splitAddresses(nameServers);
     if (this.#nameServers.length === 0) throw new Error("no name server address given");
   }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens the store together with the topics, which tell it the kind of each queue. */
-import { totalmem } from "node:os";
 import { join } from "node:path";
+import { usableMemory } from "../../base/memory.ts";
 import { makeDurableDirectory } from "../../store/files/make_directory.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Ground } from "../ground.ts";
@@ -31,7 +31,7 @@ export async function openStoreAndTopics(
 ): Promise<{ store: MessageStore; topics: Topics; markRecovered(): void }> {
   const { files, clock, directory, settings, onStop } = ground;
   refuseStaticTopics(files, clock, directory);
-  const inMemoryBytes = totalmem() * settings().inMemoryPercent / 100;
+  const inMemoryBytes = usableMemory().totalBytes * settings().inMemoryPercent / 100;
   const options = { ...settings(), files, clock, maxOpenFiles: MAX_OPEN_FILES, inMemoryBytes };
   for (const name of LIVE_SETTINGS) Object.defineProperty(options, name, { get: () => settings()[name] });
   const { store, topics } = await openStore(options, () => Topics.open({ ...settings(), ...ground }));

@@ -2,10 +2,11 @@
 /** The local checks of `rmq doctor`. */
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statfsSync } from "node:fs";
 import { connect } from "node:net";
-import { freemem, networkInterfaces, totalmem } from "node:os";
+import { networkInterfaces } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
-import { runtimeName } from "../../base/runtime/name.ts";
+import { usableMemory } from "../../base/memory.ts";
+import { runtimeTitle } from "../../base/runtime/name.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { descriptorLimit } from "../../remoting/descriptor_limit.ts";
 import { processOf } from "../process/running.ts";
@@ -40,8 +41,7 @@ export async function machineChecks(settings: BrokerSettings): Promise<Check[]> 
 }
 
 function versionCheck(): Check {
-  const runtime = runtimeName === "bun" ? `Bun ${process.versions.bun}` : `Deno ${process.versions.deno}`;
-  const finding = `rmq ${VERSION} on ${runtime}, ${process.platform} ${process.arch}`;
+  const finding = `rmq ${VERSION} on ${runtimeTitle}, ${process.platform} ${process.arch}`;
   if (process.platform === "linux") return { check: "version", state: "ok", finding };
   return { check: "version", state: "warning", finding, advice: "rmq is tested on Linux only." };
 }
@@ -60,8 +60,9 @@ function descriptorCheck(): Check {
 }
 
 function memoryCheck(): Check {
-  const finding = `${formatBytes(freemem())} free of ${formatBytes(totalmem())}`;
-  if (freemem() >= ENOUGH_MEMORY_BYTES) return { check: "memory", state: "ok", finding };
+  const { freeBytes, totalBytes } = usableMemory();
+  const finding = `${formatBytes(freeBytes)} free of ${formatBytes(totalBytes)}`;
+  if (freeBytes >= ENOUGH_MEMORY_BYTES) return { check: "memory", state: "ok", finding };
   return {
     check: "memory",
     state: "warning",

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs an admin command: parses its arguments, reports errors and returns the exit status. */
+import { splitAddresses } from "../../base/addresses.ts";
 import { nearestName } from "../../config/near_name.ts";
 import { isHostAndPort } from "../../config/kinds.ts";
 import { reportUsageError } from "../command/args.ts";
@@ -87,11 +88,9 @@ export async function runCommand(
   }
 }
 
-/** @throws UsageError if a port is missing or the separator is not `;` */
+/** @throws UsageError if a port is missing */
 function nameServersOf(text: string): string {
-  const wrong = text.split(";").map((item) => item.trim()).find((item) =>
-    item !== "" && !isHostAndPort(item)
-  );
+  const wrong = splitAddresses(text).find((item) => !isHostAndPort(item));
   if (wrong === undefined) return text;
   throw new UsageError(`invalid name server address "${wrong}": expected host:port, separated by ";".`);
 }

@@ -51,7 +51,7 @@ export function parseCommandLine<const O extends Options>(
   for (const token of tokensOf(options, args)) {
     if (token.kind === "option-terminator") continue;
     if (token.kind === "positional") {
-      if (operands.length === maxOperands) throw new UsageError(`unexpected argument "${token.value}".`);
+      if (operands.length === maxOperands) throw new UsageError(unexpectedArgument(options, token.value));
       operands.push(token.value);
       continue;
     }
@@ -71,6 +71,12 @@ export function parseCommandLine<const O extends Options>(
     else given[token.name] = value;
   }
   return { given: given as Given<O>, operands };
+}
+
+/** Tutorials put `KEY=VALUE` after `mqbroker`, which ignores it. */
+function unexpectedArgument(options: Options, argument: string): string {
+  const isPair = "set" in options && /^[\w.]+=/.test(argument);
+  return `unexpected argument "${argument}"${isPair ? `; to set a key, write --set ${argument}` : "."}`;
 }
 
 function unknownOption(options: Options, given: string, name: string): string {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { basename, join, resolve } from "node:path";
 import { getLogger } from "@logtape/logtape";
+import { requireBrokerPlatform } from "../../base/runtime/libc.ts";
 import { type RunningBroker, startBroker } from "../../broker/broker.ts";
 import { loadBrokerConfiguration } from "../../config/broker_config.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
@@ -12,6 +13,7 @@ import { UsageError } from "../../base/usage_error.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { liveConfig } from "./live_config.ts";
+import { logAssumptions } from "../process/assumptions.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
 import { markBroker } from "../process/running.ts";
 
@@ -199,6 +201,8 @@ export async function runBroker(
   givesUpSlaveLog = false,
 ): Promise<RunningBroker | undefined> {
   const { storeDirectory, nameServerAddresses, nameServerLookupUrl } = configuration.settings;
+  requireBrokerPlatform();
+  logAssumptions(configuration);
   const stopping = new AbortController();
   void stopRequested.then(() => stopping.abort());
   const broker = await startBroker({

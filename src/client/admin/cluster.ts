@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { splitAddresses } from "../../base/addresses.ts";
 import { type AdminPeer, adminPeer } from "./ask.ts";
 import { NameServerApi } from "../name_server_api.ts";
 import type { ClusterInfo } from "../../protocol/bodies/cluster_info.ts";
@@ -72,7 +73,7 @@ export class Cluster {
   /** @param shared the connections of another `Cluster`; see `asking` */
   constructor(options: ClusterOptions, shared?: RemotingClient) {
     const { nameServers, timeoutMs, credentials } = options;
-    this.nameServers = nameServers.split(";").map((item) => item.trim()).filter((item) => item !== "");
+    this.nameServers = splitAddresses(nameServers);
     this.#timeoutMs = timeoutMs;
     this.#credentials = credentials;
     this.#options = options;

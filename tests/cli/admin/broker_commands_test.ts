@@ -397,7 +397,7 @@ describe("a partly unavailable cluster", () => {
   });
 
   test("an invalid or unreachable name server address gives advice", async () => {
-    for (const wrong of ["127.0.0.1", "10.0.0.1:9876,10.0.0.2:9876", "http://10.0.0.1:9876"]) {
+    for (const wrong of ["127.0.0.1", "127.1:9876", "http://10.0.0.1:9876"]) {
       const { status, err } = await rmq.run(["topic", "list", "-n", wrong]);
       assert.equal(status, 1);
       assert.ok(
