@@ -7,11 +7,11 @@ import { reportUsageError } from "./command/args.ts";
 import { UsageError } from "../base/usage_error.ts";
 import { brokerCommand } from "./server/broker.ts";
 import type { Command, Surroundings } from "./command/command.ts";
-import { printHelp } from "./command/help_text.ts";
+import { printHelp, printUsage } from "./command/help_text.ts";
 import { namesrvCommand } from "./server/namesrv.ts";
 import { standaloneCommand } from "./server/standalone.ts";
 import { storeCommand } from "./store/commands.ts";
-import { VERSION } from "./command/version.ts";
+import { VERSION } from "../base/version.ts";
 
 const COMMANDS: ReadonlyMap<string, Command> = new Map([
   ["namesrv", namesrvCommand],
@@ -46,13 +46,14 @@ export async function run(args: readonly string[], surroundings: Surroundings): 
   const [name, ...rest] = args;
   switch (name) {
     case undefined:
-      surroundings.complain(HELP);
+      printUsage(surroundings, HELP);
       return 1;
     case "help":
     case "-h":
     case "--help":
       printHelp(surroundings, HELP);
       return 0;
+    case "version":
     case "-v":
     case "--version":
       surroundings.print(`rmq ${VERSION}\n`);
@@ -63,7 +64,9 @@ export async function run(args: readonly string[], surroundings: Surroundings): 
   const command = COMMANDS.get(name);
   if (command === undefined) {
     const near = nearestName(name, [...COMMANDS.keys(), ...FAMILIES.map((family) => family.name)]);
-    const hint = near === undefined ? "." : `; did you mean "${near}"?`;
+    const others = await (await import("./admin/other_names.ts")).commandsMeant(name, rest[0]);
+    const meant = others.length === 0 && near !== undefined ? [near] : others;
+    const hint = meant.length === 0 ? "." : `; did you mean "${meant.join('" or "')}"?`;
     surroundings.complain(`rmq: unknown command "${name}"${hint}\nTry \`rmq --help\`.\n`);
     return 1;
   }

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { reset } from "@logtape/logtape";
 import { run } from "../../src/cli/run.ts";
-import { VERSION } from "../../src/cli/command/version.ts";
+import { VERSION } from "../../src/base/version.ts";
 import { freePort } from "../interop/ports.ts";
 
 let directory: string;

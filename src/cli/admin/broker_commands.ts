@@ -10,28 +10,33 @@ import {
   type BrokerState,
   brokerState,
   FULL_DISK,
-  shortVersion,
+  versionText,
 } from "../../client/admin/broker_state.ts";
 import { type Broker, identityOf } from "../../client/admin/cluster.ts";
 import { adminCommand, brokerOptions } from "./command.ts";
+import { noteMasterless } from "./masterless.ts";
 
 const list = adminCommand({
   name: "list",
   summary: "List brokers with their throughput and disk usage",
-  options: brokerOptions,
+  options: { ...brokerOptions, yesterday: { help: "Add yesterday's message counts" } },
   examples: [
     ["broker list", "List masters (ID 0) and slaves"],
     ["broker list -c DefaultCluster --json", "List one cluster's brokers as JSON"],
   ],
-  json: `{"brokers": [{"cluster", "broker", "id", "address", "version", "startedMs",
+  json: `{"brokers": [{"cluster", "broker", "id", "address", "version", "rmqVersion", "startedMs",
   "inPerSecond", "outPerSecond", "inToday", "outToday", "diskUse", "logMinOffset",
-  "logMaxOffset", "earliestMessageMs", "dispatchBehindBytes"}], "failures"}`,
-  async run({ cluster, given, out }) {
+  "logMaxOffset", "earliestMessageMs", "dispatchBehindBytes", "inYesterday", "outYesterday"}],
+ "masterless": [names], "failures"}`,
+  async run(context) {
+    const { cluster, given, out } = context;
+    const masterless = await noteMasterless(context, given);
     const brokers = await cluster.brokers(given);
-    const states = await cluster.each(brokers, async (broker) => brokerState(await runtimeInfo(broker)));
+    const infos = await cluster.each(brokers, runtimeInfo);
+    const states = infos.map(([broker, info]) => [broker, brokerState(info), versionText(info)] as const);
     if (out.isJson) {
       const facts = states.map(([broker, state]) => ({ ...identityOf(broker), ...state }));
-      return await out.json({ brokers: facts, failures: cluster.failures });
+      return await out.json({ brokers: facts, masterless, failures: cluster.failures });
     }
     const nowMs = Date.now();
     await out.table({
@@ -45,19 +50,23 @@ const list = adminCommand({
         { head: "OUT/S", isNumber: true },
         { head: "IN-TODAY", isNumber: true, isOptional: true },
         { head: "OUT-TODAY", isNumber: true, isOptional: true },
+        ...given.yesterday
+          ? [{ head: "IN-YESTERDAY", isNumber: true }, { head: "OUT-YESTERDAY", isNumber: true }] as const
+          : [],
         { head: "DISK", isNumber: true },
         { head: "UP", isNumber: true },
       ],
-      rows: states.map(([broker, state]) => [
+      rows: states.map(([broker, state, version]) => [
         broker.cluster,
         broker.name,
         broker.id,
         broker.address,
-        shortVersion(state.version),
+        version,
         formatRate(state.inPerSecond),
         formatRate(state.outPerSecond),
         state.inToday,
         state.outToday,
+        ...given.yesterday ? [state.inYesterday, state.outYesterday] : [],
         diskCell(state),
         formatAge(state.startedMs, nowMs),
       ]),
@@ -109,7 +118,7 @@ function mainFacts(broker: Broker, info: ReadonlyMap<string, string>) {
   return [
     ["Cluster", broker.cluster],
     ["Role", broker.id === 0 ? "master" : `slave (id ${broker.id})`],
-    ["Version", shortVersion(state.version)],
+    ["Version", versionText(info)],
     ["Up", `${formatAge(state.startedMs, nowMs)}, since ${formatMoment(state.startedMs)}`],
     ["Messages in", `${formatRate(state.inPerSecond)} per second, ${state.inToday} today`],
     ["Messages out", `${formatRate(state.outPerSecond)} per second, ${state.outToday} today`],

@@ -7,6 +7,7 @@ import type { Broker, Cluster } from "../../client/admin/cluster.ts";
 import { adminCommand } from "./command.ts";
 import { byName } from "../../client/admin/names.ts";
 import { formatPercent, formatRate } from "../command/text.ts";
+import { noteMasterless } from "./masterless.ts";
 
 const list = adminCommand({
   name: "list",
@@ -16,8 +17,10 @@ const list = adminCommand({
     ["cluster list -n 10.0.0.1:9876 --json", "Query another name server and print JSON"],
   ],
   json: `{"clusters": [{"cluster", "brokers": [names], "masters", "slaves", "topics",
-  "inPerSecond", "outPerSecond", "inToday", "outToday", "fullestDisk"}], "failures"}`,
-  async run({ cluster, out }) {
+  "inPerSecond", "outPerSecond", "inToday", "outToday", "fullestDisk"}], "masterless": [names], "failures"}`,
+  async run(context) {
+    const { cluster, out } = context;
+    const masterless = await noteMasterless(context);
     const brokers = await cluster.brokers();
     const names = [...new Set(brokers.map((broker) => broker.cluster))].sort(byName);
     const topicCounts = new Map<string, number | null>();
@@ -31,7 +34,7 @@ const list = adminCommand({
       ),
       topics: topicCounts.get(name) ?? null,
     }));
-    if (out.isJson) return await out.json({ clusters, failures: cluster.failures });
+    if (out.isJson) return await out.json({ clusters, masterless, failures: cluster.failures });
     await out.table({
       columns: [
         { head: "CLUSTER", isFlexible: true },

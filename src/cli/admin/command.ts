@@ -16,7 +16,7 @@ export interface Operand {
   readonly kind?: NameKind;
 }
 
-export type NameKind = "topic" | "group" | "broker" | "cluster";
+export type NameKind = "topic" | "group" | "broker" | "cluster" | "context";
 
 export const DEFAULT_NAME_SERVERS = "127.0.0.1:9876";
 
@@ -30,6 +30,7 @@ export const clusterOptions = {
     value: "ADDRS",
     help: `Name servers as host:port, separated by ;\n(default: $NAMESRV_ADDR or ${DEFAULT_NAME_SERVERS})`,
   },
+  context: { value: "NAME", help: "Use the options saved by `rmq context add`" },
   timeout: { value: "TIME", help: "Timeout per request (default 5s)" },
   "access-key": {
     value: "KEY",
@@ -42,6 +43,11 @@ export const clusterOptions = {
 export const brokerOptions = {
   cluster: { short: "c", value: "NAME", help: "Only brokers of this cluster" },
   broker: { short: "b", value: "NAME", help: "Only this broker (name or address)" },
+} as const satisfies Options;
+
+export const attributeOptions = {
+  attribute: { value: "NAME=VALUE", multiple: true, help: "Set an attribute; may be repeated" },
+  "delete-attribute": { value: "NAME", multiple: true, help: "Delete an attribute; may be repeated" },
 } as const satisfies Options;
 
 /** For destructive commands. */

@@ -4,9 +4,10 @@ import { groupConfigs } from "../../client/admin/groups.ts";
 import type { Option, Options } from "../command/args.ts";
 import type { Surroundings } from "../command/command.ts";
 import { Cluster } from "../../client/admin/cluster.ts";
-import { credentialsOf } from "../command/credentials.ts";
-import { type AdminCommand, DEFAULT_NAME_SERVERS, type Family, type NameKind } from "./command.ts";
+import type { AdminCommand, Family, NameKind } from "./command.ts";
 import { kindOfTopic, reservedNames } from "../../client/admin/topic_facts.ts";
+import { readContexts, withContext } from "./contexts.ts";
+import { clusterOptionsOf } from "./run.ts";
 
 export interface Candidate {
   readonly value: string;
@@ -118,7 +119,7 @@ async function valuesOf(
   ask: (kind: NameKind | undefined) => Promise<Candidate[]>,
 ): Promise<Candidate[]> {
   if (/^[a-z|]+$/.test(value)) return value.split("|").map((one) => ({ value: one, about: "" }));
-  if (name === "broker" || name === "cluster") return await ask(name);
+  if (name === "broker" || name === "cluster" || name === "context") return await ask(name);
   return await ask(value === "TOPIC" ? "topic" : undefined);
 }
 
@@ -139,11 +140,11 @@ async function namesOf(
   if (kind === undefined) return [];
   let cluster: Cluster | undefined;
   try {
-    cluster = new Cluster({
-      nameServers: asked.namesrv || environment?.NAMESRV_ADDR || DEFAULT_NAME_SERVERS,
-      timeoutMs: NAMES_TIMEOUT_MS,
-      credentials: credentialsOf(asked, environment),
-    });
+    if (kind === "context") {
+      return [...readContexts(environment).contexts.keys()].map((value) => ({ value, about: kind }));
+    }
+    const options = clusterOptionsOf(withContext(asked, environment), environment);
+    cluster = new Cluster({ ...options, timeoutMs: NAMES_TIMEOUT_MS });
     return (await askNames(cluster, kind, current)).map((value) => ({ value, about: kind })).sort((a, b) => {
       return a.value < b.value ? -1 : 1;
     });
@@ -154,7 +155,11 @@ async function namesOf(
   }
 }
 
-async function askNames(cluster: Cluster, kind: NameKind, current: string): Promise<string[]> {
+async function askNames(
+  cluster: Cluster,
+  kind: Exclude<NameKind, "context">,
+  current: string,
+): Promise<string[]> {
   switch (kind) {
     case "topic": {
       const reserved = await reservedNames(cluster);

@@ -4,16 +4,15 @@ import { accessSync, constants, existsSync, readdirSync, readFileSync, statfsSyn
 import { connect } from "node:net";
 import { networkInterfaces } from "node:os";
 import { dirname, join } from "node:path";
-import process from "node:process";
 import { usableMemory } from "../../base/memory.ts";
 import { runtimeTitle } from "../../base/runtime/name.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { descriptorLimit } from "../../remoting/descriptor_limit.ts";
 import { processOf } from "../process/running.ts";
 import { formatBytes } from "../command/text.ts";
-import { VERSION } from "../command/version.ts";
-
+import { VERSION } from "../../base/version.ts";
 import { describeError } from "../../client/admin/sentences.ts";
+import process from "node:process";
 
 /** Each connection and each open store file takes a descriptor. */
 const ENOUGH_DESCRIPTORS = 65_535;

@@ -5,6 +5,7 @@ import { type AdminCommand, clusterOptions, FAILURES, helpOption } from "./comma
 import { FAMILIES } from "./families.ts";
 import { usageOf } from "./help.ts";
 import { ALIASES } from "./mqadmin_aliases.ts";
+import { aliasNotes, aliasOptions, shortestForm } from "./mqadmin_options.ts";
 
 export async function commandsPage(): Promise<string> {
   const index = ["## Index\n", "| Command | Description |", "| --- | --- |"];
@@ -31,6 +32,14 @@ These commands manage clusters of \`rmq\` and of Apache RocketMQ 4.9 and 5.x, us
 const CONVENTIONS = `## Conventions
 
 **Name servers.** With several name servers, queries go to the first that responds and changes go to all.
+
+**Contexts.** [\`rmq context\`](#rmq-context) saves the address, credentials and other common options of a cluster under a name.
+
+**Other names.** \`ls\`, \`rm\`, \`add\`, \`edit\` and \`describe\` work for \`list\`, \`delete\`, \`create\`, \`update\` and \`show\`.
+
+**Without a master**, figures come from a slave and may be old. Commands that show lag or throughput warn on standard error, or list those brokers under \`masterless\` in JSON. Name servers forget a stopped broker that has no slave, so its queues are left out.
+
+**Large brokers.** Topics and groups that exceed one response (16 MiB) are read in pages, which requires \`enableSplitMetadata=true\`, the default. Consumer offsets are then read by group, and those of a very large group by topic.
 
 **Output.** On a narrow terminal, tables truncate long cells and drop minor columns. Colour is used only on terminals; \`NO_COLOR\` turns it off. \`--json\` prints everything under stable keys. Timestamps are milliseconds since 1970 and their keys end in \`Ms\`. Unknown values are \`null\`.
 
@@ -68,13 +77,14 @@ function commandSection(path: string, command: AdminCommand, isSingle: boolean):
 }
 
 function aliasSection(): string {
-  const rows = ALIASES.map(({ name, options, command, note }) => {
-    const letters = Object.keys(options).map((short) => `-${short}`).join(" ");
-    return `| \`${name}\` | ${letters} | \`rmq ${command}\` | ${escaped(note ?? "")} |`;
+  const rows = ALIASES.map((alias) => {
+    const { name, command } = alias;
+    const letters = Object.entries(aliasOptions(alias)).map(shortestForm).join(" ");
+    return `| \`${name}\` | ${letters} | \`rmq ${command}\` | ${escaped(aliasNotes(alias))} |`;
   });
   return `## rmq admin
 
-\`rmq admin\` accepts the subcommands and options of \`mqadmin\`, including \`-n\`, and runs the equivalent command above. Output is in \`rmq\`'s format, and \`--json\` works if the equivalent supports it. There are no confirmation prompts. Unlike \`mqadmin\`, it exits with status 1 on failure.
+\`rmq admin\` accepts the subcommands and options of \`mqadmin\`, including \`-n\`, and runs the equivalent command above. The common options work too. An option that \`rmq\` cannot honour is rejected. Output is in \`rmq\`'s format, and \`--json\` works if the equivalent supports it. There are no confirmation prompts. Unlike \`mqadmin\`, it exits with status 1 on failure.
 
 | Subcommand | Options | Equivalent | Notes |
 | --- | --- | --- | --- |

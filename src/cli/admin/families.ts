@@ -54,6 +54,11 @@ export const FAMILIES: readonly Family[] = [
     load: async () => (await import("./config_commands.ts")).configCommands,
   },
   {
+    name: "context",
+    summary: "Save connection options under a name",
+    load: async () => (await import("./context_commands.ts")).contextCommands,
+  },
+  {
     name: "top",
     summary: "Watch topic throughput and group lag",
     isSingle: true,

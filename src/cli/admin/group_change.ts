@@ -5,9 +5,11 @@ import { counted, listed } from "../command/text.ts";
 import { brokerNames } from "../../client/admin/cluster.ts";
 import {
   adminCommand,
+  attributeOptions,
   brokerOptions,
   groupOperand,
   numberOption,
+  pairOption,
   topicOperand,
   yesOption,
 } from "./command.ts";
@@ -25,6 +27,8 @@ import {
   previewGroupUpdate,
 } from "../../client/admin/group_changes.ts";
 import { MAX_QUEUES } from "../../client/admin/topic_changes.ts";
+import { attributeChanges } from "../../client/admin/config_change.ts";
+import { parseJsonObject } from "../../protocol/java_json.ts";
 
 const settingOptions = {
   retries: { short: "r", value: "N", help: "Retries before a message is dead-lettered (default 16)" },
@@ -36,6 +40,8 @@ const settingOptions = {
   notify: { value: "on|off", help: "Tell consumers at once when a member joins or leaves (default on)" },
   "broker-id": { value: "ID", help: "Broker ID that consumers read from (default 0, the master)" },
   "slow-broker-id": { value: "ID", help: "Broker ID that lagging consumers read from (default 1)" },
+  "retry-policy": { value: "JSON", help: "Apache's groupRetryPolicy: the back-off of gRPC consumers" },
+  ...attributeOptions,
 } as const;
 
 const RESULT = `{"group", "brokers": [{"cluster", "broker", "consumeEnable", "consumeBroadcastEnable",
@@ -161,6 +167,11 @@ function settingsOf(given: Given<typeof settingOptions>): GroupSettings {
     consumeMessageOrderly: onOff("--orderly", given.orderly),
     consumeFromMinEnable: onOff("--from-min", given["from-min"]),
     notifyConsumerIdsChangedEnable: onOff("--notify", given.notify),
+    groupRetryPolicy: retryPolicyOf(given["retry-policy"]),
+    attributes: attributeChanges(
+      given.attribute.map((text) => pairOption("--attribute", text)),
+      given["delete-attribute"],
+    ),
     brokerId: numberOption("--broker-id", given["broker-id"], undefined, bounds),
     whichBrokerWhenConsumeSlowly: numberOption(
       "--slow-broker-id",
@@ -169,6 +180,15 @@ function settingsOf(given: Given<typeof settingOptions>): GroupSettings {
       bounds,
     ),
   };
+}
+
+function retryPolicyOf(text: string | undefined): GroupSettings["groupRetryPolicy"] {
+  if (text === undefined) return undefined;
+  try {
+    return parseJsonObject(text);
+  } catch {
+    throw new UsageError(`--retry-policy takes a JSON object such as {"type":"EXPONENTIAL"}, not ${text}.`);
+  }
 }
 
 function onOff(option: string, text: string | undefined): boolean | undefined {

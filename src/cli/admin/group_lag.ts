@@ -6,9 +6,12 @@ import type { Table } from "../command/columns.ts";
 import { adminCommand, brokerOptions, type Context } from "./command.ts";
 import { behindMs, lagOf, membershipOf } from "../../client/admin/group_facts.ts";
 import { groupProgress, lagOfAll, type QueueProgress } from "../../client/admin/group_progress.ts";
+import { UsageError } from "../../base/usage_error.ts";
+import { noteMasterless } from "./masterless.ts";
 
 const options = {
   ...brokerOptions,
+  topic: { short: "t", value: "TOPIC", help: "With GROUP, only this topic" },
   queues: { short: "q", help: "With GROUP, show one row per queue" },
   all: { short: "a", help: "Without GROUP, include groups that have no lag" },
 } as const;
@@ -29,15 +32,25 @@ export const groupLagCommand = adminCommand({
     ["group lag billing --queues", "Show lag per queue, to find a stuck one"],
   ],
   json: `without GROUP:
-{"groups": [{"group", "members", "lag", "behindMs", "outPerSecond"}], "lag", "failures"}
+{"groups": [{"group", "members", "lag", "behindMs", "outPerSecond"}], "lag", "masterless": [names], "failures"}
 with GROUP:
 {"group", "lag", "inFlight", "outPerSecond", "topics": [{"topic", "lag", "inFlight", "behindMs"}],
  "queues": [{"topic", "broker", "queueId", "brokerOffset", "consumerOffset", "lag",
-  "inFlight", "lastConsumedMs"}], "failures"}`,
-  run: (context) => context.operands.length === 0 ? allGroups(context) : oneGroupOnly(context),
+  "inFlight", "lastConsumedMs"}], "masterless": [names], "failures"}`,
+  async run(context) {
+    const { given, operands } = context;
+    if (given.topic !== undefined && operands.length === 0) {
+      throw new UsageError("a topic can be selected only with a group.");
+    }
+    const masterless = await noteMasterless(context, given);
+    await (operands.length === 0 ? allGroups : oneGroupOnly)(context, masterless);
+  },
 });
 
-async function allGroups({ cluster, given, out }: Context<typeof options>): Promise<void> {
+async function allGroups(
+  { cluster, given, out }: Context<typeof options>,
+  masterless: readonly string[],
+): Promise<void> {
   const { brokers, lags } = await lagOfAll(cluster, given);
   const shown = lags.filter(({ group, lag }) => lag > 0 || (given.all && !isSystemGroup(group)));
   const total = lags.reduce((sum, { lag }) => sum + lag, 0);
@@ -50,7 +63,7 @@ async function allGroups({ cluster, given, out }: Context<typeof options>): Prom
     const groups = rows.map(({ group, members, lag, behindMs, outPerSecond }) => {
       return { group, members, lag, behindMs: behindMs ?? null, outPerSecond };
     });
-    return await out.json({ groups, lag: total, failures: cluster.failures });
+    return await out.json({ groups, lag: total, masterless, failures: cluster.failures });
   }
   if (rows.length === 0) {
     return await out.line(lags.length === 0 ? "No group has consumed anything yet." : "No group is behind.");
@@ -78,7 +91,10 @@ export function behindCell(ms: number | undefined) {
   return ms !== undefined && ms >= HIGHLIGHT_MS ? { text, colour: "yellow" } as const : text;
 }
 
-async function oneGroupOnly({ cluster, given, operands, out }: Context<typeof options>): Promise<void> {
+async function oneGroupOnly(
+  { cluster, given, operands, out }: Context<typeof options>,
+  masterless: readonly string[],
+): Promise<void> {
   const [group] = operands;
   const { queues, topics, total, outPerSecond } = await groupProgress(cluster, group, given);
   const nowMs = Date.now();
@@ -92,6 +108,7 @@ async function oneGroupOnly({ cluster, given, operands, out }: Context<typeof op
         return { topic, lag: lag.lag, inFlight: lag.inFlight, behindMs: behindMs(lag, nowMs) ?? null };
       }),
       queues: queues.map(queueJson),
+      masterless,
       failures: cluster.failures,
     });
   }

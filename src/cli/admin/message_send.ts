@@ -15,6 +15,7 @@ const options = {
   property: { value: "NAME=VALUE", multiple: true, help: "User property; may be repeated" },
   delay: { value: "TIME|LEVEL", help: "Delay delivery by a duration such as 90s (5.x), or by a delay level" },
   at: { value: "TIME", help: "Deliver at TIME (5.x): 04:30, 2026-11-21T04:30" },
+  broker: { short: "b", value: "NAME", help: "Send to this broker (name or address)" },
   queue: { short: "q", value: "QUEUE", help: "Send to this queue ID instead of round-robin" },
   file: { short: "f", value: "FILE", help: "Read the body from FILE" },
   lines: { short: "l", help: "Send each line as a separate message" },
@@ -45,6 +46,9 @@ export const messageSendCommand = adminCommand({
       topic,
       keys: given.key.length > 0 ? given.key : undefined,
       tags: given.tag,
+      brokerName: given.broker === undefined
+        ? undefined
+        : (await cluster.masters({ broker: given.broker }))[0].name,
       properties: Object.fromEntries(given.property.map((text) => pairOption("--property", text))),
       ...deliveryTime(given.delay, given.at),
       queueId: given.queue === undefined ? undefined : numberOption("--queue", given.queue, 0),

@@ -1,26 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq admin NAME …`: translates a command line of Apache's mqadmin to the equivalent rmq command. */
-import { Alias, AliasGiven } from "./mqadmin_aliases.ts";
-import { type Option, type Options, parseCommandLine, reportUsageError } from "../command/args.ts";
+import { Alias, ALIASES } from "./mqadmin_aliases.ts";
+import { reportUsageError } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
-import { printHelp } from "../command/help_text.ts";
-import { type AdminCommand, helpOption } from "./command.ts";
+import { printHelp, printUsage } from "../command/help_text.ts";
+import { type AdminCommand, numberOption } from "./command.ts";
 import { FAMILIES } from "./families.ts";
-import { ALIASES } from "./mqadmin_aliases.ts";
 import { runCommand } from "./run.ts";
+import { setTimeout } from "node:timers/promises";
+import {
+  aliasNotes,
+  allAliasOptions,
+  connectionArgs,
+  parseAlias,
+  requireSupported,
+} from "./mqadmin_options.ts";
 
-/** Options of every subcommand. */
-const COMMON: Options = {
-  namesrvAddr: { short: "n", value: "ADDRS", help: "Name servers, separated by ;" },
-  json: { help: "Print JSON, if the equivalent command supports it" },
-  help: helpOption,
-};
+const MAX_INTERVAL_SECONDS = 86_400;
 
 export async function runMqadmin(args: readonly string[], surroundings: Surroundings): Promise<number> {
   const { complain } = surroundings;
   const [name, ...rest] = args;
-  if (name === undefined) return complain(mqadminHelp()), 1;
+  if (name === undefined) return printUsage(surroundings, mqadminHelp()), 1;
   if (name === "help" || name === "-h" || name === "--help") {
     if (rest.length === 0) return printHelp(surroundings, mqadminHelp()), 0;
     return await runMqadmin([rest[0], "--help"], surroundings);
@@ -35,37 +37,43 @@ export async function runMqadmin(args: readonly string[], surroundings: Surround
   try {
     const given = parseAlias(alias, rest);
     if (given.help !== undefined) return printHelp(surroundings, aliasHelp(alias)), 0;
+    requireSupported(alias, given);
     const command = await findCommand(alias.commandFor?.(given) ?? alias.command);
-    const cluster = given.namesrvAddr === undefined ? [] : ["--namesrv", given.namesrvAddr.trim()];
     const json = given.json !== undefined && command.json !== undefined ? ["--json"] : [];
-    return await runCommand(
-      `admin ${alias.name}`,
-      command,
-      [...cluster, ...json, ...alias.toArgs(given)],
-      surroundings,
-    );
+    const translated = [...connectionArgs(given), ...json, ...alias.toArgs(given)];
+    const run = (where: Surroundings) => runCommand(`admin ${alias.name}`, command, translated, where);
+    const seconds = numberOption("--interval", given.interval, undefined, {
+      min: 1,
+      max: MAX_INTERVAL_SECONDS,
+    });
+    return await (seconds === undefined ? run(surroundings) : repeat(run, seconds * 1000, surroundings));
   } catch (error) {
     if (!(error instanceof UsageError)) throw error;
     return reportUsageError(`admin ${alias.name}`, error, surroundings);
   }
 }
 
-/** Maps long option names to values; a flag has the empty string. */
-function parseAlias(alias: Alias, args: readonly string[]): AliasGiven {
-  const { given } = parseCommandLine(optionsOf(alias), args, 0);
-  return Object.fromEntries(
-    Object.entries(given).map(([name, value]) => {
-      return [name, value === false || value === undefined ? undefined : value === true ? "" : String(value)];
-    }),
-  );
-}
-
-function optionsOf({ options }: Alias): Options {
-  const own = Object.entries(options).map(([short, long]): [string, Option] => {
-    const takesNone = long.endsWith("!");
-    return [long.replace(/!$/, ""), { short, help: "", ...takesNone ? {} : { value: "VALUE" } }];
-  });
-  return { ...Object.fromEntries(own), ...COMMON };
+/** Repeats a command until the process is asked to stop or the output is closed. @returns the last exit status */
+async function repeat(
+  run: (surroundings: Surroundings) => Promise<number>,
+  intervalMs: number,
+  surroundings: Surroundings,
+): Promise<number> {
+  const stop = new AbortController();
+  void surroundings.stopRequested.then(() => stop.abort());
+  const { printOut } = surroundings;
+  const watched = printOut === undefined ? surroundings : {
+    ...surroundings,
+    async printOut(text: string | Uint8Array) {
+      const isOpen = await printOut(text);
+      if (!isOpen) stop.abort();
+      return isOpen;
+    },
+  };
+  for (;;) {
+    const status = await run(watched);
+    if (!await setTimeout(intervalMs, true, { signal: stop.signal }).catch(() => false)) return status;
+  }
 }
 
 /** @param words of a command, such as `broker config get` */
@@ -91,12 +99,15 @@ mqadmin, it exits with status 1 on failure.
 }
 
 function aliasHelp(alias: Alias): string {
-  const rows = Object.entries({ n: "namesrvAddr", ...alias.options }).map(([short, long]) => {
-    return `  -${short}, --${long.endsWith("!") ? long.slice(0, -1) : `${long} VALUE`}\n`;
+  const rows = Object.entries(allAliasOptions(alias)).map(([long, { short, value }]) => {
+    return `  ${short === undefined ? "    " : `-${short}, `}--${long}${
+      value === undefined ? "" : ` ${value}`
+    }\n`;
   });
+  const notes = aliasNotes(alias);
   return `Run mqadmin's ${alias.name}. For details, see \`rmq ${alias.command} --help\`.
 
   rmq admin ${alias.name} [options]
 
-${rows.join("")}      --json\n${alias.note === undefined ? "" : `\n${alias.note}\n`}`;
+${rows.join("")}${notes === "" ? "" : `\n${notes}\n`}`;
 }

@@ -5,12 +5,12 @@ import { UsageError } from "../../base/usage_error.ts";
 /** mqadmin selects brokers by address or cluster. */
 const TARGET = { b: "brokerAddr", c: "clusterName" } as const;
 
-function target({ brokerAddr, clusterName }: AliasGiven): string[] {
+function target({ brokerAddr, cluster, clusterName = cluster }: AliasGiven): string[] {
   return [...option("--broker", brokerAddr), ...option("--cluster", clusterName)];
 }
 
 function option(name: string, value: string | undefined): string[] {
-  return value === undefined ? [] : [name, value.trim()];
+  return value === undefined ? [] : [`${name}=${value.trim()}`];
 }
 
 function flag(name: string, isWanted: boolean): string[] {
@@ -22,6 +22,30 @@ function required(given: AliasGiven, name: string): string {
   if (value === undefined) throw new UsageError(`--${name} is missing.`);
   return value.trim();
 }
+
+/** Unlike mqadmin, does not read a typing error as false. */
+function isTrue(given: AliasGiven, name: string, fallback = false): boolean {
+  const text = given[name]?.trim().toLowerCase() ?? String(fallback);
+  if (text !== "true" && text !== "false") {
+    throw new UsageError(`--${name} takes true or false, not ${text}.`);
+  }
+  return text === "true";
+}
+
+/** `--from` and `--to` for times in ms since 1970. */
+function rangeArgs(from: string | undefined, to: string | undefined): string[] {
+  return [...option("--from", from && `@${from.trim()}`), ...option("--to", to && `@${to.trim()}`)];
+}
+
+/** Whether queryMsgByUniqueKey needs `message find`. */
+function isSearch({ showAll, startTime, endTime }: AliasGiven): boolean {
+  return (showAll ?? startTime ?? endTime) !== undefined;
+}
+
+const USE_APACHE = "use Apache's mqadmin";
+const DIRECT_DELIVERY = `to push a message to one consumer, ${USE_APACHE}`;
+const OTHER_CHARSET = "pipe `rmq message get --body` to iconv";
+const UTF_8 = ["UTF-8", "UTF8"];
 
 function requireTarget(given: AliasGiven): string[] {
   if (given.brokerAddr === undefined && given.clusterName === undefined) {
@@ -41,12 +65,12 @@ function momentOf(text: string): string {
   return `${match[1]}T${match[2]}.${match[3].padStart(3, "0")}`;
 }
 
-/** Converts mqadmin's `+name=value,-name`. `topic create` accepts only additions. */
+/** Converts mqadmin's `+name=value,-name`. */
 function attributeArgs(text: string | undefined): string[] {
   return (text ?? "").split(",").filter((item) => item !== "").flatMap((item) => {
-    return item.startsWith("+")
-      ? ["--attribute", item.slice(1)]
-      : ["--delete-attribute", item.replace(/^-/, "")];
+    if (item.startsWith("+")) return option("--attribute", item.slice(1));
+    if (item.startsWith("-")) return option("--delete-attribute", item.slice(1));
+    throw new UsageError(`--attributes takes +name=value or -name, not ${item}.`);
   });
 }
 
@@ -74,10 +98,13 @@ export const ALIASES: readonly Alias[] = [
       ...option("--read-queues", given.readQueueNums),
       ...option("--write-queues", given.writeQueueNums),
       ...option("--perm", given.perm),
-      ...flag("--order", given.order?.trim() === "true"),
+      ...flag("--order", isTrue(given, "order")),
+      ...option(
+        "--sys-flag",
+        String((isTrue(given, "unit") ? 1 : 0) | (isTrue(given, "hasUnitSub") ? 2 : 0)),
+      ),
       ...attributeArgs(given.attributes),
     ],
-    note: "-u and -s have no effect. To delete attributes, use `rmq topic update`.",
   },
   {
     name: "deleteTopic",
@@ -108,6 +135,8 @@ export const ALIASES: readonly Alias[] = [
   {
     name: "topicRoute",
     options: { t: "topic", l: "list!" },
+    implied: { list: [""] },
+    note: "The route is a table with or without -l.",
     command: "topic route",
     toArgs: (given) => [required(given, "topic")],
   },
@@ -137,7 +166,9 @@ export const ALIASES: readonly Alias[] = [
       i: "brokerId",
       w: "whichBrokerWhenConsumeSlowly",
       a: "notifyConsumerIdsChanged",
+      p: "groupRetryPolicy",
     },
+    longOptions: ["attributes"],
     command: "group create",
     toArgs: (given) => [
       required(given, "groupName"),
@@ -148,8 +179,14 @@ export const ALIASES: readonly Alias[] = [
       ...option("--orderly", given.consumeMessageOrderly),
       ...option("--retry-queues", given.retryQueueNums),
       ...option("--retries", given.retryMaxTimes),
+      ...option("--retry-policy", given.groupRetryPolicy),
+      ...option("--from-min", given.consumeFromMinEnable),
+      ...option("--broker-id", given.brokerId),
+      ...option("--slow-broker-id", given.whichBrokerWhenConsumeSlowly),
+      ...option("--notify", given.notifyConsumerIdsChanged),
+      ...attributeArgs(given.attributes),
     ],
-    note: "-m, -i, -w and -a have no effect.",
+    note: "-d and -m default to true; in mqadmin they default to false.",
   },
   {
     name: "deleteSubGroup",
@@ -165,7 +202,7 @@ export const ALIASES: readonly Alias[] = [
         "--yes",
         ...option("--cluster", given.clusterName),
         "--dlq",
-        ...flag("--keep-offsets", given.removeOffset?.trim() !== "true"),
+        ...flag("--keep-offsets", !isTrue(given, "removeOffset")),
       ];
     },
     note: "-b is rejected: the group is deleted on all brokers of -c.",
@@ -188,10 +225,11 @@ export const ALIASES: readonly Alias[] = [
     command: "group lag",
     toArgs: (given) => [
       ...given.groupName === undefined ? ["--all"] : [given.groupName.trim(), "--queues"],
+      ...option("--topic", given.topicName),
       ...option("--cluster", given.cluster),
     ],
-    note:
-      "-t and -s have no effect; `rmq offset show GROUP TOPIC` shows one topic, `rmq group members` the clients.",
+    refused: { showClientIP: "`rmq group client` shows a consumer's queues" },
+    implied: { showClientIP: ["false"] },
   },
   {
     name: "consumerConnection",
@@ -215,7 +253,7 @@ export const ALIASES: readonly Alias[] = [
     name: "producerConnection",
     options: { g: "producerGroup", t: "topic" },
     command: "producer list",
-    toArgs: (given) => [required(given, "producerGroup")],
+    toArgs: (given) => [required(given, "producerGroup"), ...option("--topic", given.topic)],
   },
   {
     name: "producer",
@@ -249,9 +287,10 @@ export const ALIASES: readonly Alias[] = [
       ...option("--to", given.offset ?? momentOf(required(given, "timestamp"))),
       ...option("--broker", given.broker),
       ...option("--queue", given.queue),
+      ...flag("--rewind-only", !isTrue(given, "force", true)),
       ...option("--cluster", given.cluster),
     ],
-    note: "-f has no effect: offsets can always move in both directions.",
+    note: "-b, -q and -o each apply on their own; mqadmin ignores them without both -b and -q.",
   },
   {
     name: "skipAccumulatedMessage",
@@ -263,12 +302,15 @@ export const ALIASES: readonly Alias[] = [
       "--yes",
       "--to",
       "latest",
+      ...flag("--rewind-only", !isTrue(given, "force", true)),
       ...option("--cluster", given.cluster),
     ],
   },
   {
     name: "cloneGroupOffset",
     options: { s: "srcGroup", d: "destGroup", t: "topic", o: "offline" },
+    implied: { offline: ["true", "false"] },
+    note: "As in mqadmin, offsets are copied with either value of -o.",
     command: "offset clone",
     toArgs: (given) => [
       required(given, "srcGroup"),
@@ -282,14 +324,17 @@ export const ALIASES: readonly Alias[] = [
     options: { t: "topic", p: "body", k: "keys", c: "tags", b: "broker", i: "qid", m: "msgTraceEnable" },
     command: "message send",
     toArgs: (given) => [
-      ...option("--key", given.keys),
+      ...option("--key", given.key ?? given.keys),
+      ...option("--broker", given.broker),
       ...option("--tag", given.tags),
       ...option("--queue", given.qid),
       "--",
       required(given, "topic"),
       given.body ?? "",
     ],
-    note: "-b and -m have no effect.",
+    longOptions: ["key"],
+    refused: { msgTraceEnable: `to record a trace, ${USE_APACHE}` },
+    implied: { msgTraceEnable: ["false"] },
   },
   {
     name: "queryMsgById",
@@ -300,31 +345,70 @@ export const ALIASES: readonly Alias[] = [
       d: "clientId",
       s: "sendMessage",
       u: "unitName",
+      f: "bodyFormat",
       c: "cluster",
     },
     command: "message get",
-    toArgs: (given) => [required(given, "msgId"), ...option("--topic", given.topic)],
-    note: "-g, -d, -s and -u have no effect.",
+    toArgs(given) {
+      const id = required(given, "msgId");
+      if (id.includes(",")) throw new UsageError("--msgId takes one ID; run the command once for each.");
+      return [id, ...option("--topic", given.topic), ...option("--cluster", given.cluster)];
+    },
+    refused: {
+      consumerGroup: DIRECT_DELIVERY,
+      clientId: DIRECT_DELIVERY,
+      sendMessage: "pipe `rmq message get --body` to `rmq message send`",
+      unitName: "pass the unit's name servers with -n",
+      bodyFormat: OTHER_CHARSET,
+    },
+    implied: { sendMessage: ["false"], bodyFormat: UTF_8 },
   },
   {
     name: "queryMsgByKey",
-    options: { t: "topic", k: "msgKey", b: "beginTimestamp", e: "endTimestamp", m: "maxNum", c: "cluster" },
+    options: {
+      t: "topic",
+      k: "msgKey",
+      b: "beginTimestamp",
+      e: "endTimestamp",
+      m: "maxNum",
+      c: "cluster",
+      p: "keyType",
+      l: "lastKey",
+    },
     command: "message find",
+    refused: { keyType: "`rmq message tail --tags` searches by tag", lastKey: "page with -b and -e" },
+    implied: { keyType: ["K"] },
     toArgs: (given) => [
       required(given, "topic"),
       required(given, "msgKey"),
-      ...given.beginTimestamp === undefined ? [] : ["--from", `@${given.beginTimestamp.trim()}`],
-      ...given.endTimestamp === undefined ? [] : ["--to", `@${given.endTimestamp.trim()}`],
+      ...rangeArgs(given.beginTimestamp, given.endTimestamp),
       ...option("--count", given.maxNum),
       ...option("--cluster", given.cluster),
     ],
   },
   {
     name: "queryMsgByUniqueKey",
-    options: { t: "topic", i: "msgId", g: "consumerGroup", d: "clientId", a: "showAll!", c: "cluster" },
+    options: {
+      t: "topic",
+      i: "msgId",
+      g: "consumerGroup",
+      d: "clientId",
+      a: "showAll!",
+      c: "cluster",
+      s: "startTime",
+      e: "endTime",
+    },
     command: "message get",
-    toArgs: (given) => [required(given, "msgId"), "--topic", required(given, "topic")],
-    note: "-g, -d and -a have no effect.",
+    commandFor: (given) => isSearch(given) ? "message find" : "message get",
+    toArgs: (given) => [
+      ...flag("--topic", !isSearch(given)),
+      required(given, "topic"),
+      required(given, "msgId"),
+      ...rangeArgs(given.startTime, given.endTime),
+      ...option("--cluster", given.cluster),
+    ],
+    refused: { consumerGroup: DIRECT_DELIVERY, clientId: DIRECT_DELIVERY },
+    note: "With -a, -s or -e, the equivalent is `rmq message find`.",
   },
   {
     name: "queryMsgByOffset",
@@ -336,7 +420,8 @@ export const ALIASES: readonly Alias[] = [
       required(given, "offset"),
       ...option("--broker", required(given, "brokerName")),
     ],
-    note: "-f has no effect: the body is shown as text, or as Base64 if binary.",
+    refused: { bodyFormat: OTHER_CHARSET },
+    implied: { bodyFormat: UTF_8 },
   },
   {
     name: "queryMsgTraceById",
@@ -349,7 +434,14 @@ export const ALIASES: readonly Alias[] = [
       c: "cluster",
     },
     command: "message trace",
-    toArgs: (given) => [required(given, "msgId"), ...option("--trace-topic", given.traceTopic)],
+    toArgs: (given) => [
+      required(given, "msgId"),
+      ...option("--trace-topic", given.traceTopic),
+      ...rangeArgs(given.beginTimestamp, given.endTimestamp),
+      ...option(/^\d+$/.test(given.cluster ?? "") ? "--count" : "--cluster", given.cluster),
+      ...option("--count", given.maxNum),
+    ],
+    note: "-c with a number is --maxNum, as in mqadmin.",
   },
   {
     name: "printMsg",
@@ -370,14 +462,20 @@ export const ALIASES: readonly Alias[] = [
       ...given.endTimestamp === undefined ? [] : ["--to", momentOf(given.endTimestamp.trim())],
       ...option("--tags", given.subExpression),
     ],
-    note: "-c, -d and -l have no effect.",
+    refused: {
+      charsetName: OTHER_CHARSET,
+      printBody: "select fields from --json",
+      lmqParentTopic: `to read a light queue, ${USE_APACHE}`,
+    },
+    implied: { charsetName: UTF_8, printBody: ["true"] },
   },
   {
     name: "clusterList",
     options: { m: "moreStats!", i: "interval", c: "clusterName" },
     command: "broker list",
-    toArgs: (given) => option("--cluster", given.clusterName),
-    note: "-m and -i have no effect.",
+    toArgs: (
+      given,
+    ) => [...option("--cluster", given.clusterName), ...flag("--yesterday", given.moreStats !== undefined)],
   },
   {
     name: "brokerStatus",
@@ -394,6 +492,7 @@ export const ALIASES: readonly Alias[] = [
   {
     name: "updateBrokerConfig",
     options: { ...TARGET, k: "key", v: "value", a: "updateAllBroker" },
+    note: "As in mqadmin, -a includes slaves whatever its value.",
     command: "broker config set",
     toArgs: (given) => [
       ...requireTarget(given),
@@ -419,23 +518,25 @@ export const ALIASES: readonly Alias[] = [
     options: { ...TARGET, i: "interval" },
     command: "broker replication",
     toArgs: requireTarget,
-    note: "-i has no effect.",
   },
   {
     name: "deleteExpiredCommitLog",
     options: TARGET,
+    longOptions: ["cluster"],
     command: "broker clean",
     toArgs: (given) => ["log", "--yes", ...target(given)],
   },
   {
     name: "cleanExpiredCQ",
     options: TARGET,
+    longOptions: ["cluster"],
     command: "broker clean",
     toArgs: (given) => ["queues", "--yes", ...target(given)],
   },
   {
     name: "cleanUnusedTopic",
     options: TARGET,
+    longOptions: ["cluster"],
     command: "broker clean",
     toArgs: (given) => ["topics", "--yes", ...target(given)],
   },
@@ -496,6 +597,12 @@ export interface Alias {
   readonly name: string;
   /** Short option to long name; a trailing `!` marks a flag. [RMQ SubCommand.buildCommandlineOptions] */
   readonly options: Readonly<Record<string, string>>;
+  /** Options with a value and without a letter. */
+  readonly longOptions?: readonly string[];
+  /** Options that are rejected, by long name, each with what to do instead. */
+  readonly refused?: Readonly<Record<string, string>>;
+  /** Option values that ask for what the command does anyway, accepted even if the option is in `refused`. */
+  readonly implied?: Readonly<Record<string, readonly string[]>>;
   /** The equivalent rmq command, such as `topic create`. */
   readonly command: string;
   /** Overrides `command` depending on the options. @throws UsageError */

@@ -7,6 +7,7 @@ import { offsetResetCommand } from "./offset_reset.ts";
 import { listed } from "../command/text.ts";
 import { groupProgress } from "../../client/admin/group_progress.ts";
 import { applyOffsetClone, previewOffsetClone } from "../../client/admin/offset_changes.ts";
+import { noteMasterless } from "./masterless.ts";
 
 const show = adminCommand({
   name: "show",
@@ -19,12 +20,14 @@ const show = adminCommand({
   ],
   json:
     `{"group", "queues": [{"topic", "broker", "queueId", "brokerOffset", "consumerOffset", "lag", "inFlight",
-  "lastConsumedMs"}], "failures"}`,
-  async run({ cluster, given, operands, out }) {
+  "lastConsumedMs"}], "masterless": [names], "failures"}`,
+  async run(context) {
+    const { cluster, given, operands, out } = context;
+    const masterless = await noteMasterless(context, given);
     const [group, topic] = operands;
     const { queues } = await groupProgress(cluster, group, { ...given, topic });
     if (out.isJson) {
-      return await out.json({ group, queues: queues.map(queueJson), failures: cluster.failures });
+      return await out.json({ group, queues: queues.map(queueJson), masterless, failures: cluster.failures });
     }
     if (queues.length === 0) {
       const where = operands[1] === undefined ? "anything" : `anything from ${operands[1]}`;

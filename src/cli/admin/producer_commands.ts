@@ -6,19 +6,27 @@ import { shortVersion } from "../../client/admin/broker_state.ts";
 import { adminCommand, brokerOptions } from "./command.ts";
 import { byName, matcher } from "../../client/admin/names.ts";
 import { formatAge, listed } from "../command/text.ts";
+import { brokersOf } from "../../client/admin/cluster.ts";
+import { oneTopic } from "../../client/admin/topic_facts.ts";
 
 const list = adminCommand({
   name: "list",
   summary: "List connected producers",
   operands: [{ name: "PATTERN", isOptional: true }],
-  options: brokerOptions,
+  options: {
+    ...brokerOptions,
+    topic: { short: "t", value: "TOPIC", help: "Only brokers that have this topic" },
+  },
   examples: [["producer list", "List all producers by group"]],
   json: `{"producers": [{"group", "clientId", "address", "language", "version", "lastHeartbeatMs",
   "brokers": [names]}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const found = new Map<string, ReturnType<typeof described>>();
-    for (const [broker, table] of await cluster.each(await cluster.readers(given), producers)) {
+    const asked = given.topic === undefined
+      ? await cluster.readers(given)
+      : brokersOf((await oneTopic(cluster, given.topic, given)).configs);
+    for (const [broker, table] of await cluster.each(asked, producers)) {
       for (const [group, clients] of table) {
         if (!isWanted(group)) continue;
         for (const client of clients) {

@@ -3,19 +3,22 @@
 import { splitAddresses } from "../../base/addresses.ts";
 import { nearestName } from "../../config/near_name.ts";
 import { isHostAndPort } from "../../config/kinds.ts";
-import { reportUsageError } from "../command/args.ts";
+import { type Given, reportUsageError } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
-import { printHelp } from "../command/help_text.ts";
+import { printHelp, printUsage } from "../command/help_text.ts";
 import { parseDuration } from "../../base/time_text.ts";
-import { AllFailedError, Cluster, type Failure } from "../../client/admin/cluster.ts";
-import { type AdminCommand, DEFAULT_NAME_SERVERS, type Family } from "./command.ts";
+import { AllFailedError, Cluster, type ClusterOptions, type Failure } from "../../client/admin/cluster.ts";
+import { type AdminCommand, clusterOptions, DEFAULT_NAME_SERVERS, type Family } from "./command.ts";
 import { credentialsOf } from "../command/credentials.ts";
 import { commandHelp, familyHelp } from "./help.ts";
 import { Output, OutputClosedError } from "../command/output.ts";
 import { describeError } from "../../client/admin/sentences.ts";
+import { withContext } from "./contexts.ts";
+import { commandName } from "./other_names.ts";
 
 const DEFAULT_TIMEOUT_MS = 5000;
+const NO_CLUSTER = { nameServers: "", timeoutMs: DEFAULT_TIMEOUT_MS };
 
 /**
  * `rmq FAMILY COMMAND …`, or `rmq FAMILY …` for a family of one.
@@ -30,18 +33,18 @@ export async function runFamily(
   if (family.isSingle) return await runCommand(family.name, commands[0], args, surroundings);
   const [name, ...rest] = args;
   if (name === undefined) {
-    surroundings.complain(familyHelp(family, commands));
+    printUsage(surroundings, familyHelp(family, commands));
     return 1;
   }
   if (name === "help" || name === "-h" || name === "--help") {
     printHelp(surroundings, familyHelp(family, commands));
     return 0;
   }
+  const names = commands.map((command) => command.name);
   // `config get` is two words.
-  const found = commands.find((command) => command.name === name) ??
+  const found = commands.find((command) => command.name === commandName(name, names)) ??
     commands.find((command) => command.name === `${name} ${rest[0]}`);
   if (found === undefined) {
-    const names = commands.map((command) => command.name);
     const near = nearestName(name, names);
     const hint = near === undefined ? `expected one of ${names.join(", ")}.` : `did you mean "${near}"?`;
     surroundings.complain(`rmq ${family.name}: unknown command "${name}"; ${hint}\n`);
@@ -63,13 +66,9 @@ export async function runCommand(
   try {
     const { given, operands } = command.parse(args);
     if (given.help) return printHelp(surroundings, commandHelp(path, command)), 0;
-    cluster = new Cluster({
-      nameServers: command.isLocal ? "" : nameServersOf(
-        given.namesrv || surroundings.environment?.NAMESRV_ADDR || DEFAULT_NAME_SERVERS,
-      ),
-      timeoutMs: timeoutOf(given.timeout),
-      credentials: command.isLocal ? undefined : credentialsOf(given, surroundings.environment),
-    });
+    const connection = command.isLocal ? undefined : withContext(given, surroundings.environment);
+    cluster = new Cluster(connection ? clusterOptionsOf(connection, surroundings.environment) : NO_CLUSTER);
+    if (connection?.context !== undefined) surroundings = promptingAs(connection.context, surroundings);
     const out = new Output(surroundings, given.json ?? false);
     const status = await command.run({ given, operands, cluster, out, surroundings }) ?? 0;
     reportFailures(cluster.failures, path, surroundings);
@@ -86,6 +85,24 @@ export async function runCommand(
   } finally {
     cluster?.close();
   }
+}
+
+/** Names the context in prompts, because the command line may not show which cluster is meant. */
+function promptingAs(context: string, surroundings: Surroundings): Surroundings {
+  const { ask } = surroundings;
+  return { ...surroundings, ask: ask && ((question) => ask(`[${context}] ${question}`)) };
+}
+
+/** @throws UsageError, or Error if a file is unreadable */
+export function clusterOptionsOf(
+  given: Partial<Given<typeof clusterOptions>>,
+  environment: Surroundings["environment"],
+): ClusterOptions {
+  return {
+    nameServers: nameServersOf(given.namesrv || environment?.NAMESRV_ADDR || DEFAULT_NAME_SERVERS),
+    timeoutMs: timeoutOf(given.timeout),
+    credentials: credentialsOf(given, environment),
+  };
 }
 
 /** @throws UsageError if a port is missing */

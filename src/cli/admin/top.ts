@@ -7,6 +7,7 @@ import { adminCommand, brokerOptions, type Context } from "./command.ts";
 import { describeError } from "../../client/admin/sentences.ts";
 import { TopScreen, type View } from "./top_screen.ts";
 import { type Snapshot, takeSnapshot, type TopRates, topRates } from "../../client/admin/snapshot.ts";
+import { masterlessText, noteMasterless } from "./masterless.ts";
 
 const DEFAULT_INTERVAL_MS = 2000;
 /** Group rates are measured over several commit intervals. */
@@ -34,7 +35,8 @@ export const topCommand = adminCommand({
   ],
   json: `{"inPerSecond", "outPerSecond", "lag", "measuredMs",
  "topics": [{"topic", "inPerSecond", "messages", "lastMessageMs"}],
- "groups": [{"group", "members", "lag", "outPerSecond", "lagPerSecond", "behindMs"}], "failures"}`,
+ "groups": [{"group", "members", "lag", "outPerSecond", "lagPerSecond", "behindMs"}],
+ "masterless": [names], "failures"}`,
   run: top,
 });
 
@@ -49,9 +51,16 @@ async function top(context: Context<typeof options>): Promise<void> {
   await live(context, intervalMs);
 }
 
-function sample({ cluster, given, operands }: Context<typeof options>): Promise<Snapshot> {
+interface Sample extends Snapshot {
+  readonly brokers: readonly string[];
+  readonly masterless: readonly string[];
+}
+
+async function sample({ cluster, given, operands }: Context<typeof options>): Promise<Sample> {
   cluster.forget();
-  return takeSnapshot(cluster, { ...given, pattern: operands[0] });
+  const snapshot = await takeSnapshot(cluster, { ...given, pattern: operands[0] });
+  const brokers = (await cluster.readers(given)).map(({ name }) => name);
+  return { ...snapshot, brokers, masterless: await cluster.masterless(given) };
 }
 
 async function once(context: Context<typeof options>, intervalMs: number): Promise<void> {
@@ -59,7 +68,8 @@ async function once(context: Context<typeof options>, intervalMs: number): Promi
   const before = await sample(context);
   await setTimeout(intervalMs);
   const rates = topRates(before, await sample(context));
-  if (out.isJson) return await out.json({ ...rates, failures: cluster.failures });
+  const masterless = await noteMasterless(context, context.given);
+  if (out.isJson) return await out.json({ ...rates, masterless, failures: cluster.failures });
   const screen = new TopScreen(out);
   await out.write(screen.whole(rates));
 }
@@ -74,6 +84,15 @@ const ERASE_LINE_REST = "\x1b[K";
 const ERASE_SCREEN_REST = "\x1b[J";
 
 const VIEW_KEYS: Readonly<Record<string, View>> = { t: "topics", g: "groups", b: "both" };
+
+/** Brokers without a master, and brokers that have left since the first sample. */
+function brokerNotes(first: Sample, { brokers, masterless }: Sample): string[] {
+  const gone = first.brokers.filter((name) => !brokers.includes(name));
+  return [
+    ...masterless.length > 0 ? [masterlessText(masterless)] : [],
+    ...gone.map((name) => `${name}: no longer registered; its queues are left out`),
+  ];
+}
 
 async function live(context: Context<typeof options>, intervalMs: number): Promise<void> {
   const { cluster, out, surroundings } = context;
@@ -101,7 +120,11 @@ async function live(context: Context<typeof options>, intervalMs: number): Promi
   const draw = async () => {
     const { columns, rows } = surroundings.terminal!;
     const failures = cluster.failures.map(({ peer, error }) => `${peer}: ${error}`);
-    const notes = problem === undefined ? failures : [problem, ...failures];
+    const notes = [
+      ...problem === undefined ? [] : [problem],
+      ...brokerNotes(first, samples.at(-1)!),
+      ...failures,
+    ];
     const lines = screen.lines(rates ?? topRates(samples[0], samples[0]), {
       view,
       columns,

@@ -6,6 +6,7 @@ import { counted, listed } from "../command/text.ts";
 import { brokerNames } from "../../client/admin/cluster.ts";
 import {
   adminCommand,
+  attributeOptions,
   brokerOptions,
   type Context,
   numberOption,
@@ -39,8 +40,7 @@ const settingOptions = {
     help: "Ordered topic: keep the queue list fixed when brokers go offline\n(requires " +
       "orderMessageEnable=true on name servers)",
   },
-  attribute: { value: "NAME=VALUE", multiple: true, help: "Set an attribute; may be repeated" },
-  "delete-attribute": { value: "NAME", multiple: true, help: "Delete an attribute; may be repeated" },
+  ...attributeOptions,
   "sys-flag": {
     value: "BITS",
     help: "Apache's topicSysFlag: 1 for a unit topic, 2 if it has unit subscribers",

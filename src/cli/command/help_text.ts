@@ -12,6 +12,11 @@ export function printHelp({ print, terminal }: Pick<Surroundings, "print" | "ter
   print(fitHelp(text, Math.min(terminal?.columns ?? MAX_COLUMNS, MAX_COLUMNS)));
 }
 
+/** Like `printHelp`, to standard error, for a command line that lacks its command. */
+export function printUsage({ complain, terminal }: Surroundings, text: string): void {
+  printHelp({ print: complain, terminal }, text);
+}
+
 /** Wraps long lines, keeping option descriptions aligned. */
 export function fitHelp(text: string, columns: number): string {
   const lines = text.split("\n");

@@ -8,6 +8,8 @@ export const ALMOST_FULL_DISK = 0.85;
 /** The key statistics of a running broker. */
 export interface BrokerState {
   readonly version: string;
+  /** Null for Apache brokers. */
+  readonly rmqVersion: string | null;
   readonly startedMs: number;
   /** Messages per second over the last ten seconds. */
   readonly inPerSecond: number;
@@ -15,6 +17,8 @@ export interface BrokerState {
   /** Messages since midnight. */
   readonly inToday: number;
   readonly outToday: number;
+  readonly inYesterday: number;
+  readonly outYesterday: number;
   /** Usage of the commit log's disk, 0 to 1; undefined if not reported. */
   readonly diskUse: number | undefined;
   readonly logMinOffset: number;
@@ -32,11 +36,14 @@ export function brokerState(info: ReadonlyMap<string, string>): BrokerState {
   const diskUse = info.has("commitLogDiskRatio") ? number("commitLogDiskRatio") : -1;
   return {
     version: info.get("brokerVersionDesc") ?? "",
+    rmqVersion: info.get("rmqVersion") ?? null,
     startedMs: number("bootTimestamp"),
     inPerSecond: latestRate(info.get("putTps")),
     outPerSecond: latestRate(info.get("getTransferredTps") ?? info.get("getTransferedTps")),
     inToday: number("msgPutTotalTodayNow") - number("msgPutTotalTodayMorning"),
     outToday: number("msgGetTotalTodayNow") - number("msgGetTotalTodayMorning"),
+    inYesterday: number("msgPutTotalTodayMorning") - number("msgPutTotalYesterdayMorning"),
+    outYesterday: number("msgGetTotalTodayMorning") - number("msgGetTotalYesterdayMorning"),
     diskUse: diskUse >= 0 ? diskUse : undefined,
     logMinOffset: number("commitLogMinOffset"),
     logMaxOffset: number("commitLogMaxOffset"),

@@ -284,7 +284,11 @@ export class AllFailedError extends Error {
 }
 
 /** Like `Promise.all` over `map`, with bounded concurrency. */
-export async function inParallel<A, B>(items: readonly A[], call: (item: A) => Promise<B>): Promise<B[]> {
+export async function inParallel<A, B>(
+  items: readonly A[],
+  call: (item: A) => Promise<B>,
+  maxParallel = MAX_PARALLEL,
+): Promise<B[]> {
   const results: B[] = Array(items.length);
   let next = 0;
   const work = async () => {
@@ -293,7 +297,7 @@ export async function inParallel<A, B>(items: readonly A[], call: (item: A) => P
       results[at] = await call(items[at]);
     }
   };
-  await Promise.all(Array.from({ length: Math.min(MAX_PARALLEL, items.length) }, work));
+  await Promise.all(Array.from({ length: Math.min(maxParallel, items.length) }, work));
   return results;
 }
 

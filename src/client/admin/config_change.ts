@@ -15,6 +15,16 @@ export interface CreateChoice extends BrokerChoice {
   readonly replace?: boolean;
 }
 
+/** Attribute changes as requests carry them. */
+export function attributeChanges(
+  set: Iterable<readonly [string, string]> = [],
+  deleted: readonly string[] = [],
+): Map<string, string> {
+  const changes = new Map([...set].map(([name, value]) => [`+${name}`, value]));
+  for (const name of deleted) changes.set(`-${name}`, "");
+  return changes;
+}
+
 /** @throws Error if any broker has a configuration */
 export function requireNew(kind: "topic" | "group", name: string, configs: Answers<Broker, unknown>): void {
   const names = brokerNames(configs.filter(([, config]) => config !== undefined));

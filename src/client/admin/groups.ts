@@ -11,16 +11,13 @@ import {
   type ConsumerRunningInfo,
   decodeConsumerRunningInfo,
 } from "../../protocol/bodies/consumer_running_info.ts";
-import {
-  decodeGroupTable,
-  encodeGroupConfig,
-  type GroupConfig,
-} from "../../protocol/bodies/subscription_group.ts";
+import { encodeGroupConfig, type GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { consumerGroupRequest } from "../../protocol/headers/admin_clients.ts";
 import { deleteGroupRequest } from "../../protocol/headers/admin_group.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { type AdminPeer, ask, askFor } from "./ask.ts";
+import { pagedTables } from "./large_tables.ts";
 
 /** Creates a group or replaces its settings. */
 export async function putGroup(broker: AdminPeer, config: GroupConfig): Promise<void> {
@@ -35,7 +32,7 @@ export async function deleteGroup(broker: AdminPeer, groupName: string, cleanOff
 }
 
 export async function groupConfigs(broker: AdminPeer): Promise<ReadonlyMap<string, GroupConfig>> {
-  return decodeGroupTable((await ask(broker, RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG)).body).groups;
+  return (await pagedTables(broker).groups()).groups;
 }
 
 /** The group's consumers on this broker; undefined if none is connected. */

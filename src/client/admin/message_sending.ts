@@ -16,8 +16,8 @@ export async function previewSend<M extends Omit<OutgoingMessage, "body">>(
   message: M,
 ): Promise<M> {
   // Fails early, with a clearer error than a send, if the cluster is unreachable.
-  const masters = await cluster.masters();
-  await requireRoute(cluster, message.topic, message.queueId);
+  const masters = await cluster.masters({ broker: message.brokerName });
+  await requireRoute(cluster, message);
   if (message.delayMs !== undefined || message.deliverAtMs !== undefined) {
     await requireTimers(cluster, masters);
   }
@@ -38,7 +38,10 @@ async function withProducer<T>(cluster: Cluster, use: (producer: Producer) => Pr
 }
 
 /** Keeps a send from auto-creating a mistyped topic. @throws Error */
-async function requireRoute(cluster: Cluster, topic: string, queueId = 0): Promise<void> {
+async function requireRoute(
+  cluster: Cluster,
+  { topic, queueId = 0, brokerName: wanted }: Omit<OutgoingMessage, "body">,
+): Promise<void> {
   const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));
   if (route === undefined) {
     throw new Error(`topic ${topic} does not exist. Create it with \`rmq topic create\`.`);
@@ -47,8 +50,10 @@ async function requireRoute(cluster: Cluster, topic: string, queueId = 0): Promi
   const masters = brokerDatas.filter(({ brokerAddrs }) => brokerAddrs.has(MASTER_ID));
   const names = new Set(masters.map(({ brokerName }) => brokerName));
   const writable = queueDatas.filter(({ perm, brokerName }) => isWritable(perm) && names.has(brokerName));
-  if (writable.some(({ writeQueueNums }) => queueId < writeQueueNums)) return;
-  if (writable.length > 0) throw new Error(`${topic} has no writable queue ${queueId}.`);
+  const chosen = writable.filter(({ brokerName }) => wanted === undefined || brokerName === wanted);
+  if (chosen.some(({ writeQueueNums }) => queueId < writeQueueNums)) return;
+  const where = wanted === undefined ? "" : ` on ${wanted}`;
+  if (writable.length > 0) throw new Error(`${topic} has no writable queue ${queueId}${where}.`);
   throw new Error(
     `topic ${topic} has no writable queue: it is read-only, or its brokers are drained or have no ` +
       `master. See \`rmq topic route ${topic}\`.`,

@@ -20,17 +20,49 @@ import {
   searchOffsetRequest,
   updateOffsetRequest,
 } from "../../protocol/headers/offset.ts";
+import { groupRequest } from "../../protocol/headers/admin_group.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { type AdminPeer, ask } from "./ask.ts";
+import { groupConfigs } from "./groups.ts";
+import { wholeOrInParts } from "./large_tables.ts";
+import { asTextList } from "../../protocol/bodies/json_fields.ts";
+import { parseJsonObject } from "../../protocol/java_json.ts";
 
 /** A group's offsets in one topic, or by default in all that it consumes. */
-export async function consumeStats(broker: AdminPeer, group: string, topic?: string): Promise<ConsumeStats> {
-  const fields = consumeStatsRequest.encode({ consumerGroup: group, topic: topic ?? "", topicList: "" });
+export function consumeStats(broker: AdminPeer, group: string, topic?: string): Promise<ConsumeStats> {
+  if (topic !== undefined) return askConsumeStats(broker, group, topic);
+  return wholeOrInParts({
+    whole: () => askConsumeStats(broker, group, ""),
+    keys: () => topicsOfGroup(broker, group),
+    part: (one) => askConsumeStats(broker, group, one),
+    join: (parts) => ({
+      consumeTps: parts.reduce((sum, { consumeTps }) => sum + consumeTps, 0),
+      offsetTable: parts.flatMap(({ offsetTable }) => offsetTable),
+    }),
+  });
+}
+
+async function topicsOfGroup(broker: AdminPeer, group: string): Promise<string[]> {
+  const { body } = await ask(broker, RequestCode.QUERY_TOPICS_BY_CONSUMER, groupRequest.encode({ group }));
+  return asTextList(parseJsonObject(body).topicList);
+}
+
+async function askConsumeStats(broker: AdminPeer, group: string, topic: string): Promise<ConsumeStats> {
+  const fields = consumeStatsRequest.encode({ consumerGroup: group, topic, topicList: "" });
   return decodeConsumeStats((await ask(broker, RequestCode.GET_CONSUME_STATS, fields)).body);
 }
 
-/** The offsets of all groups, without `pullOffset`. */
-export async function allConsumeStats(broker: AdminPeer): Promise<ConsumeStatsList> {
+/** The offsets of all groups. `pullOffset` may be missing, and a group's topics may come as one item. */
+export function allConsumeStats(broker: AdminPeer): Promise<Pick<ConsumeStatsList, "groups">> {
+  return wholeOrInParts({
+    whole: () => askAllConsumeStats(broker),
+    keys: async () => (await groupConfigs(broker)).keys(),
+    part: async (group) => [group, [await consumeStats(broker, group)]] as const,
+    join: (groups) => ({ groups }),
+  });
+}
+
+async function askAllConsumeStats(broker: AdminPeer): Promise<Pick<ConsumeStatsList, "groups">> {
   const fields = brokerConsumeStatsRequest.encode({ isOrder: false });
   return decodeConsumeStatsList((await ask(broker, RequestCode.GET_BROKER_CONSUME_STATS, fields)).body);
 }

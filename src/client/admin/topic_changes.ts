@@ -10,7 +10,7 @@ import {
   inParallel,
   requireMasters,
 } from "./cluster.ts";
-import { type ConfigChange, type CreateChoice, requireNew } from "./config_change.ts";
+import { attributeChanges, type ConfigChange, type CreateChoice, requireNew } from "./config_change.ts";
 import { lagOf } from "./group_facts.ts";
 import { consumeStats } from "./offsets.ts";
 import { topicGroups, topicQueues } from "./topic_counts.ts";
@@ -130,8 +130,7 @@ export async function applyTopicChange(
     // whole list even if one broker is selected, or producers would send only to the others.
     await changeOrder(cluster, topic, (queues) => queues.clear());
   }
-  const attributes = new Map([...settings.attributes ?? []].map(([name, value]) => [`+${name}`, value]));
-  for (const name of settings.deletedAttributes ?? []) attributes.set(`-${name}`, "");
+  const attributes = attributeChanges(settings.attributes, settings.deletedAttributes);
   const byBroker = new Map(change.brokers.map((one) => [one.broker, one]));
   const changed = await cluster.each([...byBroker.keys()], async (broker) => {
     const { after } = byBroker.get(broker)!;

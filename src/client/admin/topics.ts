@@ -1,12 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests about topics. */
 import { asTextList } from "../../protocol/bodies/json_fields.ts";
-import {
-  decodeTopicConfigs,
-  DEFAULT_TOPIC,
-  type TopicConfig,
-  topicConfigFromJson,
-} from "../../protocol/bodies/topic_config.ts";
+import { DEFAULT_TOPIC, type TopicConfig, topicConfigFromJson } from "../../protocol/bodies/topic_config.ts";
 import { decodeTopicStats, type TopicStatsTable } from "../../protocol/bodies/topic_stats.ts";
 import { topicRequest, updateTopicRequest } from "../../protocol/headers/admin_topic.ts";
 import { parseJsonObject } from "../../protocol/java_json.ts";
@@ -14,6 +9,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { refusal } from "../answer.ts";
 import { type AdminPeer, answerTo, ask, askFor } from "./ask.ts";
+import { pagedTables } from "./large_tables.ts";
 
 /** Creates a topic or replaces its settings. `attributes` holds changes: `+name` to value, `-name`. */
 export async function putTopic(
@@ -42,8 +38,8 @@ export async function deleteTopic(broker: AdminPeer, topic: string): Promise<voi
 }
 
 /** All topics of a broker, including system topics. */
-export async function topicConfigs(broker: AdminPeer): Promise<Map<string, TopicConfig>> {
-  return decodeTopicConfigs((await ask(broker, RequestCode.GET_ALL_TOPIC_CONFIG)).body);
+export async function topicConfigs(broker: AdminPeer): Promise<ReadonlyMap<string, TopicConfig>> {
+  return (await pagedTables(broker).topics()).topics;
 }
 
 /** Undefined if the broker lacks the topic. Falls back to the full table on older brokers. */

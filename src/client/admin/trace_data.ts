@@ -40,7 +40,7 @@ const CONSUME_OUTCOMES = ["ok", "timed out", "threw", "returned null", "failed"]
 export function parseTrace(text: string): TraceEvent[] {
   return text.split(EVENT_END).flatMap((part) => {
     const fields = part.split(FIELD_END);
-    const event = READERS[fields[0]]?.(fields);
+    const event = Object.hasOwn(READERS, fields[0]) ? READERS[fields[0]](fields) : undefined;
     return event === undefined ? [] : [{ ...NOTHING, ...event }];
   });
 }

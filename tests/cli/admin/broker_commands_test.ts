@@ -34,7 +34,10 @@ describe("rmq broker and rmq cluster", () => {
       3,
     ]);
     assert.ok(one.logMaxOffset > 0 && one.startedMs > 0);
-    assert.match(await rmq.ok("broker", "list"), /^DefaultCluster +broker-a +0 +127\.0\.0\.1:\d+ +5\.4\.0 /m);
+    assert.match(
+      await rmq.ok("broker", "list"),
+      /^DefaultCluster +broker-a +0 +127\.0\.0\.1:\d+ +rmq-[\d.]+\/5\.4\.0 /m,
+    );
     const { clusters: [all] } = await rmq.json("cluster", "list");
     assert.deepEqual([all.cluster, all.brokers, all.masters, all.slaves, all.inToday], [
       "DefaultCluster",

@@ -47,7 +47,7 @@ describe("rmq doctor", () => {
     assert.deepEqual([nameServer.state, /, 1 broker registered$/.test(nameServer.finding)], ["ok", true]);
     const [broker] = of("broker broker-a");
     assert.equal(broker.state, "ok");
-    assert.match(broker.finding, /^127\.0\.0\.1:\d+, version 5\.4\.0, disk \d+%$/);
+    assert.match(broker.finding, /^127\.0\.0\.1:\d+, version rmq-[\d.]+\/5\.4\.0, disk \d+%$/);
     assert.match(of("store")[0].finding, /is in use by process \d+/);
     assert.equal(of("version")[0].state, "ok");
   });
