@@ -17,6 +17,8 @@ export interface OutgoingMessage {
   deliverAtMs?: number;
   /** Sends to this queue on the first broker, by name, that has it. Default: round-robin. */
   queueId?: number | undefined;
+  /** Sends only to this broker. Default: any broker that has the topic. */
+  brokerName?: string | undefined;
 }
 
 /** The wire properties of a message, including a new unique key. */

@@ -54,6 +54,8 @@ export interface SendResult {
   recallHandle?: string | undefined;
 }
 
+type Destination = Pick<OutgoingMessage, "topic" | "queueId" | "brokerName">;
+
 interface Sent {
   result: SendResult;
   address: string;
@@ -208,7 +210,7 @@ export class Producer {
     for (const name of [ReplyProperty.CORRELATION_ID, ReplyProperty.REPLY_TO_CLIENT, ReplyProperty.TTL]) {
       properties.set(name, asked.get(name) ?? "");
     }
-    const queue = await this.#queue(topic, undefined);
+    const queue = await this.#queue({ topic });
     const sending = {
       code: RequestCode.SEND_REPLY_MESSAGE_V2,
       fields: this.#fields(queue, encodeProperties(properties)),
@@ -219,7 +221,7 @@ export class Producer {
 
   /** Sends messages of one topic to one queue, all or none. */
   async sendBatch(messages: readonly OutgoingMessage[]): Promise<SendResult> {
-    const { topic, queueId } = messages[0];
+    const { topic } = messages[0];
     const ids: string[] = [];
     const parts = messages.map((message): BatchPart => {
       if (message.topic !== topic) throw new Error("all messages of a batch must have the same topic");
@@ -230,7 +232,7 @@ export class Producer {
     const body = encodeBatch(parts);
     // A BatchCQ topic stores the batch as one record, indexed under its own key.
     const key = encodeProperties([[Property.UNIQ_KEY, newUniqueKey()]]);
-    const { result } = await this.#send(topic, queueId, ids.join(","), (queue) => ({
+    const { result } = await this.#send(messages[0], ids.join(","), (queue) => ({
       code: RequestCode.SEND_BATCH_MESSAGE,
       fields: this.#fields(queue, key, { batch: true }),
       body,
@@ -279,7 +281,7 @@ export class Producer {
   /** Sends a message to which the broker does not respond. */
   async sendOneway(message: OutgoingMessage): Promise<void> {
     const properties = encodeProperties(propertiesOf(message));
-    const queue = await this.#queue(message.topic, message.queueId);
+    const queue = await this.#queue(message);
     const fields = this.#fields(queue, properties);
     const request = { code: RequestCode.SEND_MESSAGE_V2, fields, body: bytesOf(message.body) };
     const connection = await this.#client.connection(queue.address);
@@ -299,7 +301,7 @@ export class Producer {
     overrides: Partial<SendRequest> = {},
   ): Promise<Sent> {
     const body = bytesOf(message.body);
-    return this.#send(message.topic, message.queueId, properties.get(Property.UNIQ_KEY)!, async (queue) => {
+    return this.#send(message, properties.get(Property.UNIQ_KEY)!, async (queue) => {
       // Brokers send transaction checks and replies only to registered clients.
       if (overrides.sysFlag !== undefined || properties.has(ReplyProperty.REPLY_TO_CLIENT)) {
         await this.#brokers.get(queue.address);
@@ -310,15 +312,14 @@ export class Producer {
   }
 
   async #send(
-    topic: string,
-    queueId: number | undefined,
+    destination: Destination,
     messageId: string,
     request: (queue: RoutedQueue) => OutgoingRequest | Promise<OutgoingRequest>,
   ): Promise<Sent> {
     let brokerName: string | undefined;
     for (let tries = 0;; tries++) {
       try {
-        const queue = await this.#queue(topic, queueId, brokerName);
+        const queue = await this.#queue(destination, brokerName);
         brokerName = queue.brokerName;
         const sending = await request(queue);
         const connection = await this.#client.connection(queue.address);
@@ -340,7 +341,7 @@ export class Producer {
         const isRetryable = error instanceof RemotingIoError ||
           (error instanceof ResponseError && RETRYABLE_CODES.has(error.code));
         if (!isRetryable) throw error;
-        this.#routes.invalidate(topic);
+        this.#routes.invalidate(destination.topic);
         // Sends to a topic without a route use the route of the default topic.
         this.#routes.invalidate(DEFAULT_TOPIC);
         if (tries >= this.#options.retries) throw error;
@@ -352,7 +353,7 @@ export class Producer {
    * Selects the next queue, from the default topic if `topic` has no route yet.
    * @param failed the broker of the previous attempt, avoided if possible
    */
-  async #queue(topic: string, queueId: number | undefined, failed?: string): Promise<RoutedQueue> {
+  async #queue({ topic, queueId, brokerName: only }: Destination, failed?: string): Promise<RoutedQueue> {
     let queues = await this.#routes.writableQueues(topic);
     // Don't auto-create an existing topic elsewhere just because its brokers are not writable.
     if (queues.length === 0 && await this.#routes.route(topic) === undefined) {
@@ -360,6 +361,7 @@ export class Producer {
         .filter((queue) => queue.queueId < DEFAULT_QUEUE_COUNT)
         .map((queue) => ({ ...queue, topic }));
     }
+    if (only !== undefined) queues = queues.filter(({ brokerName }) => brokerName === only);
     const wanted = queueId === undefined ? queues : queues.filter((queue) => queue.queueId === queueId);
     if (wanted.length === 0) {
       throw new ResponseError(ResponseCode.TOPIC_NOT_EXIST, `topic ${topic} has no writable queue`);

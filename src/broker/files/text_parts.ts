@@ -3,6 +3,9 @@ import { setImmediate } from "node:timers/promises";
 import type { Clock } from "../../base/clock.ts";
 import { eachSliced } from "../../base/each_sliced.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
 import { Buffer } from "node:buffer";
 
 /** Characters encoded at a time. */
@@ -20,6 +23,23 @@ export function* textParts(pieces: Iterable<string>): Iterable<Uint8Array | unde
     }
   }
   yield Buffer.from(text);
+}
+
+/** Gives up on a response once it exceeds a frame, so the client soon learns that it must ask in parts. */
+export function* withinFrame(pieces: Iterable<string>): Iterable<string> {
+  let length = 0;
+  for (const piece of pieces) {
+    length += piece.length;
+    if (length > MAX_FRAME_BYTES) {
+      throw new ResponseError(ResponseCode.SYSTEM_ERROR, "the response is more than a frame can hold");
+    }
+    yield piece;
+  }
+}
+
+/** Like `slicedJson`, for a response. @throws ResponseError if it exceeds a frame */
+export function slicedJsonResponse(clock: Clock, value: unknown): Promise<Uint8Array[]> {
+  return slicedBody(clock, withinFrame(jsonPieces(value)));
 }
 
 /** Builds a large response body without blocking the event loop. */

@@ -25,7 +25,7 @@ import { formatAddress } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { metadataPage } from "../files/metadata_page.ts";
-import { slicedJson } from "../files/text_parts.ts";
+import { slicedJsonResponse } from "../files/text_parts.ts";
 import { requireGroupName } from "../../protocol/topic_name.ts";
 import { MAX_QUEUE_COUNT } from "../topics/admin_topic.ts";
 import type { Groups } from "./groups.ts";
@@ -90,7 +90,7 @@ async function allGroupConfig(
   return {
     code: ResponseCode.SUCCESS,
     fields: allGroupConfigResponse.encode({ totalGroupNum: table.groups.size }),
-    body: await slicedJson(
+    body: await slicedJsonResponse(
       clock,
       groupTableToJson({ dataVersion: table.dataVersion, groups: page, forbidden }),
     ),

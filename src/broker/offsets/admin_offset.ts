@@ -28,7 +28,7 @@ import type { Response } from "../../remoting/command.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
-import { slicedBody } from "../files/text_parts.ts";
+import { slicedBody, withinFrame } from "../files/text_parts.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { ConsumerOffsets } from "./consumer_offsets.ts";
 
@@ -108,7 +108,7 @@ class OffsetAdmin {
 
   /** Yields to other work: there may be many queues, and each may need a disk read. */
   async #answerSliced(pieces: Iterable<string>): Promise<Response> {
-    return { code: ResponseCode.SUCCESS, body: await slicedBody(this.#options.clock, pieces) };
+    return { code: ResponseCode.SUCCESS, body: await slicedBody(this.#options.clock, withinFrame(pieces)) };
   }
 
   groupsOfTopic(request: Request): Response {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { VERSION } from "../../base/version.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { CURRENT_VERSION, versionName } from "../../protocol/version.ts";
@@ -59,6 +60,7 @@ export function runtimeInfo(options: RuntimeInfoOptions): Map<string, string> {
   set("brokerActive", String(options.isActive));
   set("brokerVersion", CURRENT_VERSION);
   set("brokerVersionDesc", versionName(CURRENT_VERSION));
+  set("rmqVersion", VERSION);
   set("bootTimestamp", statistics.startedAtMs);
   set("runtime", durationText(options.clock.nowMs() - statistics.startedAtMs));
   set("startAcceptSendRequestTimeStamp", options.acceptSendsFromMs());

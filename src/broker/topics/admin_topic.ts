@@ -29,7 +29,7 @@ import { formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { metadataPage } from "../files/metadata_page.ts";
-import { slicedJson } from "../files/text_parts.ts";
+import { slicedJsonResponse } from "../files/text_parts.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { requireTopicName } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";
@@ -152,7 +152,7 @@ async function allTopicConfig(options: AdminTopicOptions, request: Request): Pro
   return {
     code: ResponseCode.SUCCESS,
     fields: allTopicConfigResponse.encode({ totalTopicNum: topics.table.size }),
-    body: await slicedJson(clock, {
+    body: await slicedJsonResponse(clock, {
       dataVersion: topics.dataVersion.toJson(),
       deletedTopics: deletedTopics(),
       mappingDataVersion: DataVersion.ZERO.toJson(),
