@@ -79,6 +79,11 @@ export class Http2Connection implements ControlSink {
     return this.#streams.size;
   }
 
+  /** Output that waits in all streams and in the socket. */
+  get queuedBytes(): number {
+    return this.#streams.outflow.queuedBytes + this.#writer.unsentBytes;
+  }
+
   /** Stops reading the socket until `resume`. Frames that were already read are still delivered. */
   pause(): void {
     this.#isPaused = true;
