@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Runs rmq and Apache's proxy in turn under the same gRPC load. */
+import { join } from "node:path";
+import process from "node:process";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+import { markdownTable } from "markdown-table";
+import { count, time } from "../figures.ts";
+import { machineFacts } from "../machine.ts";
+import { rmqPeer } from "../peers.ts";
+import { inWorkshop } from "../session.ts";
+import { idleConsumerBytes, receive, type Result, send } from "./loads.ts";
+import { type Make, startServer } from "./servers.ts";
+
+const HELP = `deno task bench:grpc [options]
+
+  --peers NAME,…    Servers to load: rmq apache, or none (default: both)
+  --seconds N       Measured time of each workload (6)
+  --warm-up N       Seconds of load on Apache before measuring (120); rmq gets a tenth
+  --consumers N     Idle consumers on rmq (10000); must be below \`ulimit -n\`
+  --executable FILE Measure this rmq instead of building dist/rmq
+`;
+
+const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
+const MANY = { connections: 8, window: 32 };
+const SINGLE = { connections: 1, window: 1 };
+const RECEIVERS = { connections: 8, window: 1 };
+const WARM_UP_TOPICS = ["warm-up-1", "warm-up-2"];
+
+type Results = Record<string, Result>;
+
+async function measure(
+  make: Make,
+  directory: string,
+  seconds: number,
+  warmUpSeconds: number,
+): Promise<Results> {
+  await using server = await startServer(make, join(directory, make), [...WARM_UP_TOPICS, "measured"]);
+  const stepSeconds = warmUpSeconds / WARM_UP_TOPICS.length / 2;
+  for (const topic of WARM_UP_TOPICS) {
+    const sent = await send(server, topic, MANY, stepSeconds);
+    const received = await receive(server, topic, RECEIVERS, stepSeconds, sent.okCount);
+    console.log(
+      `${make}, ${topic}: ${count(sent.messagesPerSecond)} sends/s, ${
+        count(received.messagesPerSecond)
+      } acks/s`,
+    );
+  }
+  const many = await send(server, "measured", MANY, seconds);
+  return {
+    "send, 8 × 32": many,
+    "send, 1 × 1": await send(server, "measured", SINGLE, seconds),
+    "receive and ack, 8 × 1": await receive(server, "measured", RECEIVERS, seconds, many.okCount),
+  };
+}
+
+function cells(result: Result): string[] {
+  const { messagesPerSecond, serverMicros, p50Micros, p99Micros, generatorMicros, failedCount } = result;
+  return [
+    count(messagesPerSecond),
+    serverMicros.toFixed(1),
+    time(p50Micros),
+    time(p99Micros),
+    generatorMicros.toFixed(1),
+    `${failedCount}`,
+  ];
+}
+
+function ratios(own: Result, other: Result): string[] {
+  const costs = (["serverMicros", "p50Micros", "p99Micros"] as const).map((key) => other[key] / own[key]);
+  return [own.messagesPerSecond / other.messagesPerSecond, ...costs].map((ratio) => `${ratio.toFixed(1)}×`);
+}
+
+function table({ rmq, apache }: Partial<Record<Make, Results>>): string {
+  const rows = [["workload", "", "msgs/s", "µs CPU/msg", "p50", "p99", "generator's µs", "failed"]];
+  for (const name of Object.keys({ ...rmq, ...apache })) {
+    if (rmq) rows.push([name, "rmq", ...cells(rmq[name])]);
+    if (apache) rows.push([rmq ? "" : name, "Apache", ...cells(apache[name])]);
+    if (rmq && apache) rows.push(["", "ratio", ...ratios(rmq[name], apache[name])]);
+  }
+  return markdownTable(rows);
+}
+
+async function main(directory: string): Promise<void> {
+  const { values: options } = parseArgs({
+    options: {
+      peers: { type: "string", default: "rmq,apache" },
+      seconds: { type: "string", default: "6" },
+      "warm-up": { type: "string", default: "120" },
+      consumers: { type: "string", default: "10000" },
+      executable: { type: "string" },
+      help: { type: "boolean", short: "h" },
+    },
+  });
+  if (options.help) return console.log(HELP);
+  const { version } = await rmqPeer(ROOT, options.executable);
+  process.env.RMQ_EXECUTABLE = options.executable ?? join(ROOT, "dist", "rmq");
+  console.log([version, ...machineFacts(directory)].join("\n"));
+  const results: Partial<Record<Make, Results>> = {};
+  for (const make of options.peers === "none" ? [] : options.peers.split(",")) {
+    if (make !== "rmq" && make !== "apache") throw new Error(`unknown peer "${make}"; use rmq or apache`);
+    const warmUpSeconds = Number(options["warm-up"]) / (make === "rmq" ? 10 : 1);
+    results[make] = await measure(make, directory, Number(options.seconds), warmUpSeconds);
+  }
+  if (options.peers !== "none") console.log(table(results));
+  if (Number(options.consumers) === 0) return;
+  await using server = await startServer("rmq", join(directory, "idle"), ["idle"]);
+  const bytes = await idleConsumerBytes(server, "idle", Number(options.consumers));
+  console.log(`${options.consumers} idle consumers on rmq: ${(bytes / 1000).toFixed(1)} KB each`);
+}
+
+await inWorkshop(join(ROOT, "dist"), main);

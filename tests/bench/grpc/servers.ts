@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A broker that serves gRPC: `rmq`, or Apache's proxy in local mode. Each has its own `rmq` name server. */
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { AdminApi } from "../../../src/client/mod.ts";
+import { eventually } from "../../harness/until.ts";
+import { fetchJars, startJava } from "../../interop/apache.ts";
+import { type Child, PATIENCE_MS } from "../../interop/child.ts";
+import { freePort } from "../../interop/ports.ts";
+import { startRmq } from "../../interop/rmq.ts";
+import { startNameServer, Workspace } from "../../interop/servers.ts";
+import { APACHE_VERSION, writeBrokerFile } from "../peers.ts";
+import { Channel } from "./channel.ts";
+import { QUEUE_COUNT } from "./loads.ts";
+import { BROKER_NAME, OK, routeRequest, statusOf } from "./messages.ts";
+
+export type Make = "rmq" | "apache";
+
+interface Site {
+  readonly directory: string;
+  readonly brokerFile: string;
+  readonly namesrvAddr: string;
+  readonly grpcServerPort: number;
+}
+
+/** Starts a server on an empty store, and creates the topics. */
+export async function startServer(make: Make, directory: string, topics: readonly string[]) {
+  const nameServer = await startNameServer("rmq", await Workspace.create());
+  const grpcServerPort = await freePort();
+  const namesrvAddr = nameServer.address;
+  const broker = await writeBrokerFile(directory, BROKER_NAME, "ASYNC_FLUSH");
+  const keys = `namesrvAddr=${namesrvAddr}\ngrpcServerPort=${grpcServerPort}\nhaListenPort=${
+    broker.port + 1
+  }\n`;
+  await writeFile(broker.file, keys, { flag: "a" });
+  const child = make === "rmq"
+    ? await startRmq(["broker", "-c", broker.file], { name: "rmq", port: grpcServerPort })
+    : await startApacheProxy({ directory, brokerFile: broker.file, namesrvAddr, grpcServerPort });
+  await createTopics(broker.port, grpcServerPort, topics);
+  return {
+    port: grpcServerPort,
+    pid: child.pid,
+    async [Symbol.asyncDispose]() {
+      // Apache's orderly stop takes half a minute, and the store is not used again.
+      await (make === "rmq" ? child.stop() : child.kill());
+      await nameServer.child.stop();
+    },
+  };
+}
+
+async function startApacheProxy({ directory, brokerFile, ...keys }: Site): Promise<Child> {
+  const jars = await fetchJars(
+    `proxy-${APACHE_VERSION}`,
+    fileURLToPath(new URL("pom.xml", import.meta.url)),
+    APACHE_VERSION,
+  );
+  const file = join(directory, "rmq-proxy.json");
+  await writeFile(file, JSON.stringify({ ...keys, remotingListenPort: await freePort() }));
+  const args = ["-pm", "local", "-pc", file, "-bc", brokerFile];
+  const child = await startJava(APACHE_VERSION, "org.apache.rocketmq.proxy.ProxyStartup", args, {
+    name: "apache-proxy",
+    home: join(directory, "home"),
+    classes: join(jars, "*"),
+    jvm: ["-Xms4g", "-Xmx4g"],
+  });
+  await child.waitForLine(/startup successfully/);
+  return child;
+}
+
+async function createTopics(brokerPort: number, grpcPort: number, topics: readonly string[]): Promise<void> {
+  const admin = new AdminApi(`127.0.0.1:${brokerPort}`);
+  for (const topic of topics) await admin.createTopic(topic, QUEUE_COUNT);
+  admin.close();
+  const channel = new Channel(grpcPort, "bench-admin");
+  for (const topic of topics) {
+    await eventually(
+      async () => statusOf(await channel.ask("QueryRoute", routeRequest(topic, grpcPort))) === OK,
+      PATIENCE_MS,
+    );
+  }
+  channel.close();
+}
