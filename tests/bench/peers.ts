@@ -94,7 +94,7 @@ export async function apachePeer(): Promise<Peer> {
 }
 
 /** Sets only the keys needed to run side by side on one machine; the rest keep their defaults. */
-async function writeBrokerFile(
+export async function writeBrokerFile(
   directory: string,
   brokerName: string,
   flush: FlushMode,

@@ -51,7 +51,7 @@ export async function apacheMissing(version: ApacheVersion): Promise<string | un
     if (!isOnPath(tool)) return `${tool} is not installed`;
   }
   try {
-    await fetchRelease(version);
+    await fetchJars(version, join(here, "pom.xml"), version);
     return undefined;
   } catch (error) {
     const reason = (error as Error).message.split("\n").slice(0, 2).join(" ");
@@ -156,22 +156,25 @@ async function booted(child: Child, line: RegExp): Promise<Child> {
   }
 }
 
-function isFetched(version: ApacheVersion): boolean {
-  return existsSync(join(cache, version, ".complete"));
+function isFetched(name: string): boolean {
+  return existsSync(join(cache, name, ".complete"));
 }
 
-async function fetchRelease(version: ApacheVersion): Promise<void> {
-  if (isFetched(version)) return;
+/** Fetches the dependencies of a POM into the cache, once. @returns their directory */
+export async function fetchJars(name: string, pom: string, version: string): Promise<string> {
+  const target = join(cache, name);
+  if (isFetched(name)) return target;
   await mkdir(cache, { recursive: true });
-  const directory = await mkdtemp(join(cache, `${version}-`));
+  const directory = await mkdtemp(join(cache, `${name}-`));
   try {
     const goal = ["dependency:copy-dependencies", `-DoutputDirectory=${directory}`];
-    const args = ["-q", "-B", "-f", join(here, "pom.xml"), `-Drocketmq.version=${version}`, ...goal];
+    const args = ["-q", "-B", "-f", pom, `-Drocketmq.version=${version}`, ...goal];
     await runToEnd("mvn", args, { name: "mvn" });
     await writeFile(join(directory, ".complete"), "");
-    if (isFetched(version)) return; // another test file was quicker
-    await rm(join(cache, version), { recursive: true, force: true });
-    await rename(directory, join(cache, version));
+    if (isFetched(name)) return target; // another test file was quicker
+    await rm(target, { recursive: true, force: true });
+    await rename(directory, target);
+    return target;
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
