@@ -1,19 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-import { Check, machineChecks } from "./doctor_machine.ts";
+import { machineChecks } from "./doctor_machine.ts";
 import { loadBrokerConfiguration } from "../../config/broker_config.ts";
-import { counted, wrap } from "../command/text.ts";
+import { sourceOfPairs } from "../../config/sources.ts";
 import { adminCommand } from "./command.ts";
 import { clusterChecks } from "../../client/admin/cluster_checks.ts";
 import { describeError } from "../../client/admin/sentences.ts";
 import { describeClusterFinding } from "../../client/admin/cluster_findings.ts";
-
-const COLOURS = { ok: "green", warning: "yellow", problem: "red" } as const;
+import { describeMachineFinding, type MachineFinding, machineFinding } from "./doctor_findings.ts";
+import { checksOf, printChecks } from "./doctor_report.ts";
+import { runningBrokerPairs } from "./doctor_running.ts";
+import { Cluster } from "../../client/admin/cluster.ts";
 
 export const doctorCommand = adminCommand({
   name: "doctor",
   summary: "Check this machine and its cluster for problems",
-  help: "Changes nothing. Without --configFile, assumes the default broker configuration. Exits with " +
-    "status 1 if it finds a problem.",
+  help: "Changes nothing. Without --configFile, checks the store, port and address of a broker that runs " +
+    "here, or else the defaults. Exits with status 1 if it finds a problem. Text output is in Chinese if " +
+    "the locale is (LANG=zh_CN.UTF-8); --json is always in English.",
   options: {
     configFile: { short: "c", value: "FILE", help: "Configuration file of the broker on this machine" },
     local: { help: "Check only this machine" },
@@ -25,50 +28,34 @@ export const doctorCommand = adminCommand({
       "Check a configuration before starting a broker",
     ],
   ],
-  json: `{"checks": [{"check", "state": ok|warning|problem, "finding", "advice"}], "problems", "warnings"}`,
+  json:
+    `{"checks": [{"check", "state": ok|warning|problem, "finding", "advice", "code", "values": {name: value}}],
+ "problems", "warnings"}`,
   async run({ cluster, given, out, surroundings }) {
-    const checks: Check[] = [];
-    try {
-      const { settings, warnings } = loadBrokerConfiguration({ file: given.configFile }).configuration;
-      for (const warning of given.configFile === undefined ? [] : warnings) {
-        checks.push({ check: "configuration", state: "warning", finding: warning });
-      }
-      checks.push(...await machineChecks(settings));
-    } catch (error) {
-      checks.push({
-        check: "configuration",
-        state: "problem",
-        finding: describeError(error),
-        advice: "The broker will not start with this configuration.",
-      });
-    }
-    for (const one of given.local ? [] : await clusterChecks(cluster)) {
-      const { subject, ...text } = describeClusterFinding(one, "en");
-      checks.push({ check: subject, state: one.state, ...text });
-    }
-    const problems = checks.filter(({ state }) => state === "problem").length;
-    const warnings = checks.filter(({ state }) => state === "warning").length;
-    // Failures are already reported as checks.
-    cluster.failures.length = 0;
-    if (out.isJson) {
-      await out.json({ checks: checks.map((one) => ({ advice: null, ...one })), problems, warnings });
-    } else {
-      const lineChars = Math.max(60, surroundings.terminal?.columns ?? 110);
-      const width = Math.max(...checks.map(({ check }) => check.length));
-      for (const { check, state, finding, advice } of checks) {
-        const word = out.colour(state.padEnd(7), COLOURS[state]);
-        const indent = " ".repeat(7 + 2 + width + 2);
-        const lines = wrap(finding, indent, lineChars).trimStart();
-        await out.line(`${word}  ${check.padEnd(width)}  ${lines}`);
-        if (advice !== undefined) await out.line(out.colour(wrap(advice, indent, lineChars), "dim"));
-      }
-      await out.line();
-      await out.line(
-        problems + warnings === 0
-          ? "No problems found."
-          : `${counted(problems, "problem")}, ${counted(warnings, "warning")}.`,
-      );
-    }
-    return problems > 0 ? 1 : 0;
+    const local = await localFindings(given.configFile, given.local ? undefined : cluster);
+    const checks = [
+      ...checksOf(local, describeMachineFinding),
+      ...checksOf(given.local ? [] : await clusterChecks(cluster), describeClusterFinding),
+    ];
+    await printChecks(checks, out, surroundings);
+    return checks.some(({ state }) => state === "problem") ? 1 : 0;
   },
 });
+
+async function localFindings(
+  file: string | undefined,
+  cluster: Cluster | undefined,
+): Promise<MachineFinding[]> {
+  try {
+    const overriding = file === undefined
+      ? [sourceOfPairs("the running broker", await runningBrokerPairs(cluster))]
+      : [];
+    const { settings, warnings } = loadBrokerConfiguration({ file, overriding }).configuration;
+    return [
+      ...file === undefined ? [] : warnings.map((text) => machineFinding("configurationWarning", { text })),
+      ...await machineChecks(settings),
+    ];
+  } catch (error) {
+    return [machineFinding("configurationInvalid", { text: describeError(error) })];
+  }
+}

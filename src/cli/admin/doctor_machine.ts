@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The local checks of `rmq doctor`. */
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statfsSync } from "node:fs";
-import { connect } from "node:net";
 import { networkInterfaces } from "node:os";
 import { dirname, join } from "node:path";
 import { usableMemory } from "../../base/memory.ts";
@@ -12,21 +11,19 @@ import { processOf } from "../process/running.ts";
 import { formatBytes } from "../command/text.ts";
 import { VERSION } from "../../base/version.ts";
 import { describeError } from "../../client/admin/sentences.ts";
+import { type MachineFinding, machineFinding } from "./doctor_findings.ts";
+import { isPortInUse } from "./doctor_running.ts";
 import process from "node:process";
 
 /** Each connection and each open store file takes a descriptor. */
 const ENOUGH_DESCRIPTORS = 65_535;
 const ENOUGH_MEMORY_BYTES = 512 << 20;
-const PORT_TIMEOUT_MS = 1000;
 
 /** Magic numbers of file systems that are unsafe for a store. [Linux statfs(2)] */
-const RISKY_FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([
-  [0x6969, "NFS, where locks and fsync are unreliable"],
-  [0x01021994, "tmpfs: messages are lost on reboot"],
-  [0xff534d42, "CIFS, where locks and fsync are unreliable"],
-]);
+const REMOTE_FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([[0x6969, "NFS"], [0xff534d42, "CIFS"]]);
+const TMPFS = 0x01021994;
 
-export async function machineChecks(settings: BrokerSettings): Promise<Check[]> {
+export async function machineChecks(settings: BrokerSettings): Promise<MachineFinding[]> {
   return [
     versionCheck(),
     descriptorCheck(),
@@ -39,44 +36,32 @@ export async function machineChecks(settings: BrokerSettings): Promise<Check[]> 
   ];
 }
 
-function versionCheck(): Check {
-  const finding = `rmq ${VERSION} on ${runtimeTitle}, ${process.platform} ${process.arch}`;
-  if (process.platform === "linux") return { check: "version", state: "ok", finding };
-  return { check: "version", state: "warning", finding, advice: "rmq is tested on Linux only." };
+function versionCheck(): MachineFinding {
+  const values = { version: VERSION, runtime: runtimeTitle, platform: `${process.platform} ${process.arch}` };
+  return machineFinding(process.platform === "linux" ? "platformOk" : "platformUntested", values);
 }
 
-function descriptorCheck(): Check {
+function descriptorCheck(): MachineFinding {
   const limit = descriptorLimit();
-  if (limit >= ENOUGH_DESCRIPTORS) return { check: "open files", state: "ok", finding: `${limit} allowed` };
-  return {
-    check: "open files",
-    state: "warning",
-    finding: `${limit} allowed`,
-    advice:
-      `The broker may run out of file descriptors. Set LimitNOFILE=${ENOUGH_DESCRIPTORS} in its systemd ` +
-      `unit, or run ulimit -n ${ENOUGH_DESCRIPTORS}.`,
-  };
+  return machineFinding(limit >= ENOUGH_DESCRIPTORS ? "descriptorsOk" : "descriptorsLow", {
+    limit,
+    wanted: ENOUGH_DESCRIPTORS,
+  });
 }
 
-function memoryCheck(): Check {
+function memoryCheck(): MachineFinding {
   const { freeBytes, totalBytes } = usableMemory();
-  const finding = `${formatBytes(freeBytes)} free of ${formatBytes(totalBytes)}`;
-  if (freeBytes >= ENOUGH_MEMORY_BYTES) return { check: "memory", state: "ok", finding };
-  return {
-    check: "memory",
-    state: "warning",
-    finding,
-    advice: "A broker needs 100 to 200 MB, and runs faster with spare memory for the page cache.",
-  };
+  const values = { freeBytes, totalBytes, free: formatBytes(freeBytes), total: formatBytes(totalBytes) };
+  return machineFinding(freeBytes >= ENOUGH_MEMORY_BYTES ? "memoryOk" : "memoryLow", values);
 }
 
-function diskChecks(settings: BrokerSettings): Check[] {
+function diskChecks(settings: BrokerSettings): MachineFinding[] {
   const { storeDirectory, commitLogDirectory } = settings;
-  const directories = new Map([[existingPart(commitLogDirectory), "disk of the log"]]);
+  const directories = new Map([[existingPart(commitLogDirectory), "log"]]);
   if (!directories.has(existingPart(storeDirectory))) {
-    directories.set(existingPart(storeDirectory), "disk of the store");
+    directories.set(existingPart(storeDirectory), "store");
   }
-  return [...directories].flatMap(([directory, check]) => diskCheck(directory, check, settings));
+  return [...directories].flatMap(([directory, part]) => diskCheck(directory, part, settings));
 }
 
 /** The directory, or its nearest existing ancestor. */
@@ -86,127 +71,71 @@ function existingPart(directory: string): string {
   return path;
 }
 
-function diskCheck(directory: string, check: string, settings: BrokerSettings): Check[] {
+function diskCheck(directory: string, part: string, settings: BrokerSettings): MachineFinding[] {
   const { bavail, bfree, blocks, bsize, type } = statfsSync(directory);
   const free = bavail * bsize;
   const used = blocks - bfree;
   const percent = Math.ceil(used / (used + bavail) * 100);
-  const finding = `${directory}: ${formatBytes(free)} free, ${percent}% used`;
-  const checks: Check[] = [];
+  const values = { part, directory, freeBytes: free, free: formatBytes(free), percent };
+  const checks: MachineFinding[] = [];
   if (percent >= settings.diskWarningPercent) {
-    const advice = "Free disk space: the broker rejects sends at " +
-      `diskSpaceWarningLevelRatio=${settings.diskWarningPercent}.`;
-    checks.push({ check, state: "problem", finding, advice });
+    checks.push(machineFinding("diskFull", { ...values, limit: settings.diskWarningPercent }));
   } else if (percent >= settings.diskMaxUsedPercent) {
-    const advice = `Above diskMaxUsedSpaceRatio=${settings.diskMaxUsedPercent}, cleanup ignores deleteWhen.`;
-    checks.push({ check, state: "warning", finding, advice });
-  } else checks.push({ check, state: "ok", finding });
-  const risk = RISKY_FILE_SYSTEMS.get(type);
-  if (risk !== undefined) {
-    checks.push({
-      check,
-      state: "warning",
-      finding: `${directory} is on ${risk}`,
-      advice: "Use a local disk.",
-    });
-  }
+    checks.push(machineFinding("diskFilling", { ...values, limit: settings.diskMaxUsedPercent }));
+  } else checks.push(machineFinding("diskOk", values));
+  const fileSystem = REMOTE_FILE_SYSTEMS.get(type);
+  if (fileSystem !== undefined) checks.push(machineFinding("diskRemote", { part, directory, fileSystem }));
+  if (type === TMPFS) checks.push(machineFinding("diskVolatile", { part, directory }));
   try {
     accessSync(directory, constants.W_OK);
   } catch {
-    const advice = "Run the broker as the user who owns the store.";
-    checks.push({ check, state: "problem", finding: `${directory} is not writable by this user`, advice });
+    checks.push(machineFinding("diskNotWritable", { part, directory }));
   }
   return checks;
 }
 
-async function storeCheck(storeDirectory: string): Promise<Check> {
-  const check = "store";
-  if (!existsSync(storeDirectory)) {
-    return { check, state: "ok", finding: `${storeDirectory} will be created on first start` };
-  }
-  const pid = await processOf(join(storeDirectory, "lock"));
-  if (pid !== undefined) {
-    return { check, state: "ok", finding: `${storeDirectory} is in use by process ${pid}` };
-  }
-  if (!existsSync(join(storeDirectory, "abort"))) {
-    return { check, state: "ok", finding: `${storeDirectory} is not in use` };
-  }
-  return {
-    check,
-    state: "warning",
-    finding: `${storeDirectory} was not shut down cleanly`,
-    advice: "The broker recovers it on the next start. To inspect it first, run `rmq store verify`.",
-  };
+async function storeCheck(directory: string): Promise<MachineFinding> {
+  if (!existsSync(directory)) return machineFinding("storeNew", { directory });
+  const pid = await processOf(join(directory, "lock"));
+  if (pid !== undefined) return machineFinding("storeInUse", { directory, pid });
+  return machineFinding(existsSync(join(directory, "abort")) ? "storeUnclean" : "storeIdle", { directory });
 }
 
-async function portChecks(settings: BrokerSettings): Promise<Check[]> {
+async function portChecks(settings: BrokerSettings): Promise<MachineFinding[]> {
   const { listenPort, storeDirectory } = settings;
   const pid = await processOf(join(storeDirectory, "lock")).catch(() => undefined);
   const ports: [number, string][] = [[listenPort, "broker"], [listenPort - 2, "broker, for older clients"]];
-  return await Promise.all(ports.map(async ([port, what]): Promise<Check> => {
-    const check = `port ${port}`;
-    if (!await accepts(port)) return { check, state: "ok", finding: `free (${what})` };
-    if (pid !== undefined) return { check, state: "ok", finding: `in use (${what}), and so is the store` };
-    return {
-      check,
-      state: "warning",
-      finding: `in use (${what}), but no broker has this store open`,
-      advice: "If another broker runs here, give each its own listenPort and storePathRootDir.",
-    };
+  return await Promise.all(ports.map(async ([port, purpose]) => {
+    if (!await isPortInUse(port)) return machineFinding("portFree", { port, purpose });
+    return machineFinding(pid === undefined ? "portTaken" : "portOwn", { port, purpose });
   }));
 }
 
-function accepts(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect({ port, host: "127.0.0.1", timeout: PORT_TIMEOUT_MS });
-    const end = (answer: boolean) => {
-      socket.destroy();
-      resolve(answer);
-    };
-    socket.once("connect", () => end(true));
-    socket.once("error", () => end(false));
-    socket.once("timeout", () => end(false));
-  });
-}
-
-function addressCheck({ advertisedHost }: BrokerSettings): Check {
-  const check = "address";
+function addressCheck({ advertisedHost }: BrokerSettings): MachineFinding {
   const own = Object.entries(networkInterfaces()).flatMap(([name, list]) =>
     (list ?? []).map(({ address }) => ({ name, address }))
   );
   const found = own.find(({ address }) => address === advertisedHost);
-  const finding = `the broker advertises ${advertisedHost}${found ? ` (${found.name})` : ""}`;
+  const values = { address: `${advertisedHost}${found ? ` (${found.name})` : ""}` };
   if (advertisedHost.startsWith("127.") || advertisedHost === "::1") {
-    const advice = "Clients on other machines cannot reach this address. Set brokerIP1.";
-    return { check, state: "warning", finding, advice };
+    return machineFinding("addressLoopback", values);
   }
-  if (found === undefined) {
-    const advice =
-      "No local interface has this address. Unless behind NAT or in a container, check brokerIP1.";
-    return { check, state: "warning", finding, advice };
-  }
-  if (/^(docker|br-|veth|virbr|cni|flannel)/.test(found.name)) {
-    const advice = "This is a host-only network. Set brokerIP1 to an address that clients can reach.";
-    return { check, state: "warning", finding, advice };
-  }
-  return { check, state: "ok", finding };
+  if (found === undefined) return machineFinding("addressForeign", values);
+  const isHostOnly = /^(docker|br-|veth|virbr|cni|flannel)/.test(found.name);
+  return machineFinding(isHostOnly ? "addressHostOnly" : "addressOk", values);
 }
 
 /** Checks that a time daemon is running, not that the clock is actually synchronized. */
-function clockCheck(): Check {
-  const check = "clock";
-  const finding = `${new Date().toISOString()}, zone ${Intl.DateTimeFormat().resolvedOptions().timeZone}`;
+function clockCheck(): MachineFinding {
+  const values = { time: new Date().toISOString(), zone: Intl.DateTimeFormat().resolvedOptions().timeZone };
   try {
     const daemons = /^(chronyd|ntpd|systemd-timesyn|openntpd|ptp4l)$/;
     const isKept = existsSync("/run/systemd/timesync/synchronized") ||
       runningNames().some((name) => daemons.test(name));
-    if (isKept) return { check, state: "ok", finding };
+    return machineFinding(isKept ? "clockOk" : "noTimeDaemon", values);
   } catch (error) {
-    return { check, state: "ok", finding: `${finding} (${describeError(error)})` };
+    return machineFinding("clockUnchecked", { ...values, error: describeError(error) });
   }
-  const advice =
-    "No time daemon found (chronyd, ntpd, systemd-timesyncd). Delays and expiry need an accurate clock.";
-  return { check, state: "warning", finding, advice };
 }
 
 function runningNames(): string[] {
@@ -217,13 +146,4 @@ function runningNames(): string[] {
       return [];
     }
   });
-}
-
-/** The result of one check. Scripts read `check` and `state` in the JSON output. */
-export interface Check {
-  readonly check: string;
-  readonly state: "ok" | "warning" | "problem";
-  readonly finding: string;
-  /** What to do about it. */
-  readonly advice?: string;
 }

@@ -88,7 +88,7 @@ function cell(
 const ASCII = /^[\x20-\x7e]*$/;
 
 /** Display width. Most cells are ASCII names, which skip the slow measurement. */
-function widthOf(text: string): number {
+export function widthOf(text: string): number {
   return ASCII.test(text) ? text.length : stringWidth(text);
 }
 

@@ -11,6 +11,7 @@ import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { Rmq } from "./rmq.ts";
 
 interface Check {
+  code: string;
   check: string;
   state: string;
   finding: string;
@@ -50,6 +51,27 @@ describe("rmq doctor", () => {
     assert.match(broker.finding, /^127\.0\.0\.1:\d+, version rmq-[\d.]+\/5\.4\.0, disk \d+%$/);
     assert.match(of("store")[0].finding, /is in use by process \d+/);
     assert.equal(of("version")[0].state, "ok");
+  });
+
+  test("without a file, checks the broker that runs here and not the defaults", async () => {
+    const { of } = await checks();
+    assert.equal(of("store")[0].code, "storeInUse");
+    assert.equal(of(`port ${cluster.broker.port}`)[0].state, "ok");
+  });
+
+  test("text follows the locale; JSON has codes and values, and stays English", async () => {
+    const run = async (environment: Record<string, string>, ...more: string[]) =>
+      (await rmq.run(["doctor", "-n", cluster.nameServer.address, ...more], { environment })).out;
+    const LANG = "zh_CN.UTF-8";
+    const text = await run({ LANG });
+    assert.match(text, /^正常 +NameServer \S+ +\d+ 毫秒内响应，已注册 1 个 Broker$/m);
+    assert.match(text, /^警告 +地址 +Broker 公布的地址是 127\.0\.0\.1/m);
+    assert.match(await run({ LANG, LC_ALL: "C" }), /1 broker registered/);
+    const found = JSON.parse(await run({ LANG }, "--json")).checks.find(({ code }: Check) =>
+      code === "brokerOk"
+    );
+    assert.deepEqual([found.check, found.values.address], ["broker broker-a", cluster.broker.address]);
+    assert.match(found.finding, /, version /);
   });
 
   test("warns about a drained broker", async () => {

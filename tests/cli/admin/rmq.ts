@@ -76,7 +76,16 @@ export class Rmq {
 }
 
 /** Objects whose keys are data. */
-const OPEN = new Set(["attributes", "addresses", "properties", "config", "runtime", "table"]);
+const OPEN = new Set([
+  "attributes",
+  "addresses",
+  "properties",
+  "config",
+  "runtime",
+  "table",
+  "values",
+  "options",
+]);
 
 export async function assertDocumented(args: readonly string[], parsed: Parsed): Promise<void> {
   const command = await findCommand(args.slice(0, 3).join(" ")) ??
