@@ -22,7 +22,7 @@ export class AcceptCounts {
     handshake: 0,
     certificate: 0,
     proxy_header: 0,
-    secret: 0,
+    replication: 0,
   };
   /** The certificates of the open ports. */
   readonly certificates = new Set<{ readonly expiryMs: number }>();

@@ -5,6 +5,7 @@
  * A connection is "silent" until it sends a byte, then "in its handshake" until it is handed on. Both states
  * have a deadline and a limit. At a limit the oldest is closed, so stalled peers can't keep new ones out.
  */
+import { getLogger } from "@logtape/logtape";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
@@ -14,6 +15,8 @@ import type { Clock, Timer } from "./clock.ts";
 import { messageOf } from "./message_of.ts";
 import { type Endpoint, networkMatcher, readProxyHeader, startsProxyHeader } from "./proxy_header.ts";
 import { nodeTls } from "./tls_policy.ts";
+
+const logger = getLogger(["rmq", "tls"]);
 
 export interface Accepted {
   /** The peer, or the client that a trusted proxy has named. */
@@ -50,7 +53,7 @@ type State = keyof AcceptCounts["pending"];
 
 interface Caller {
   readonly socket: Socket;
-  readonly key: string;
+  readonly allowHalfOpen: boolean;
   remote: Endpoint;
   isProxied: boolean;
   bytes: Buffer;
@@ -65,8 +68,8 @@ export class Acceptor {
   readonly #isTrustedProxy: (host: string) => boolean;
   /** Undefined if TLS is disabled. */
   readonly #certificates: ServerCertificates | undefined;
-  /** Oldest first, by `keyOf`. */
-  readonly #callers = { silent: new Map<string, Caller>(), handshake: new Map<string, Caller>() };
+  /** Oldest first. */
+  readonly #callers = { silent: new Map<Socket, Caller>(), handshake: new Map<Socket, Caller>() };
   /** Callers whose TLS handshake waits for its turn. */
   readonly #queued = new Set<Caller>();
   #isTurnPending = false;
@@ -81,7 +84,13 @@ export class Acceptor {
     this.#counts = counts;
     this.#isTrustedProxy = networkMatcher(trustedProxies);
     if (tls.mode === "disabled") return;
-    this.#certificates = new ServerCertificates(tls, clock, () => this.#tlsServer = this.#newTlsServer());
+    try {
+      this.#certificates = new ServerCertificates(tls, clock, () => this.#tlsServer = this.#newTlsServer());
+    } catch (error) {
+      if (!tls.startsWithoutTls) throw error;
+      logger.error("TLS clients are refused until a restart: {problem}", { problem: messageOf(error) });
+      return;
+    }
     if (tls.certPath !== undefined) this.#tlsServer = this.#newTlsServer();
     counts.certificates.add(this.#certificates);
   }
@@ -99,7 +108,7 @@ export class Acceptor {
     const onEnd = () => this.#drop(caller);
     const caller: Caller = {
       socket,
-      key: keyOf(socket),
+      allowHalfOpen: socket.allowHalfOpen,
       remote: { host: socket.remoteAddress.replace(/^::ffff:(?=[\d.]+$)/, ""), port: socket.remotePort! },
       isProxied: false,
       bytes: NO_BYTES,
@@ -133,11 +142,9 @@ export class Acceptor {
     const isSilent = state === "silent";
     const callers = this.#callers[state];
     this.#forget(caller);
-    // The peer reused its port before the close of its last connection was reported.
-    if (callers.has(caller.key)) this.#drop(callers.get(caller.key)!);
     if (callers.size >= ((isSilent ? maxSilent : maxHandshakes) ?? MAX_PENDING)) this.evict(state);
     caller.state = state;
-    callers.set(caller.key, caller);
+    callers.set(caller.socket, caller);
     this.#counts.pending[state]++;
     caller.deadline = isSilent
       ? clock.after(silentTimeoutMs, () => this.#refuse(caller, "silent", "it sent nothing"))
@@ -177,6 +184,8 @@ export class Acceptor {
 
   #queueHandshake(caller: Caller): void {
     if (this.#certificates === undefined) return this.#refuse(caller, "tls_disabled", "TLS is disabled");
+    // Otherwise Deno does not notice a peer that leaves during the handshake.
+    caller.socket.allowHalfOpen = false;
     caller.socket.pause();
     caller.socket.unshift(caller.bytes);
     caller.bytes = NO_BYTES;
@@ -187,7 +196,7 @@ export class Acceptor {
   }
 
   readonly #startHandshakes = (): void => {
-    for (const caller of this.#queued.values().take(HANDSHAKES_PER_TURN)) {
+    for (const caller of [...this.#queued].slice(0, HANDSHAKES_PER_TURN)) {
       this.#queued.delete(caller);
       try {
         (this.#tlsServer ??= this.#newTlsServer()).emit("connection", caller.socket);
@@ -200,24 +209,23 @@ export class Acceptor {
   };
 
   #newTlsServer(): TlsServer {
-    const { alpn, clock } = this.#options;
+    const { alpn } = this.#options;
     const options = { ...this.#certificates!.options(), ...alpn && { ALPNProtocols: [...alpn] } };
     const server = nodeTls().createServer(options, (socket) => this.#onSecure(socket));
-    return server.on("tlsClientError", (error: Error & { code?: string }, socket) => {
-      const caller = this.#callers.handshake.get(keyOf(socket));
+    return server.on("tlsClientError", (error, socket) => {
+      const caller = this.#callers.handshake.get(beneath(socket));
       const reason = `the TLS handshake failed: ${error.message}`;
-      if (caller !== undefined) this.#refuse(caller, "handshake", reason);
-      else if (error.code !== "ECONNRESET") {
-        this.#counts.refuse("handshake", "a client", reason, clock.monotonicMs());
-      }
+      const hasLeft = (error as { code?: string }).code === "ECONNRESET";
+      if (caller !== undefined && !hasLeft) this.#refuse(caller, "handshake", reason);
       socket.destroy();
     });
   }
 
   #onSecure(socket: TLSSocket): void {
     socket.on("error", ignore);
-    const caller = this.#callers.handshake.get(keyOf(socket));
+    const caller = this.#callers.handshake.get(beneath(socket));
     if (caller === undefined) return void socket.destroy();
+    socket.allowHalfOpen = caller.socket.allowHalfOpen = caller.allowHalfOpen;
     let refusal: string | undefined;
     try {
       refusal = this.#certificates!.refusal(socket);
@@ -252,7 +260,7 @@ export class Acceptor {
 
   #forget(caller: Caller): void {
     if (caller.state === undefined) return;
-    this.#callers[caller.state].delete(caller.key);
+    this.#callers[caller.state].delete(caller.socket);
     this.#counts.pending[caller.state]--;
     this.#queued.delete(caller);
     caller.deadline?.cancel();
@@ -260,9 +268,9 @@ export class Acceptor {
   }
 }
 
-/** Identifies a TCP connection. No public API leads from a TLS socket to the socket beneath it. */
-function keyOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {
-  return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
+/** The TCP socket under a TLS socket. No public API tells it, and a failed TLS socket has lost its address. */
+function beneath(socket: TLSSocket): Socket {
+  return (socket as TLSSocket & { _parent: Socket })._parent;
 }
 
 function ignore(): void {}

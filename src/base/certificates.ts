@@ -4,7 +4,7 @@ import { getLogger } from "@logtape/logtape";
 import type { TlsOptions, TLSSocket } from "node:tls";
 import { CertificateFiles, type CertificatePaths, expiryMs } from "./certificate_files.ts";
 import type { Clock, Timer } from "./clock.ts";
-import { distrust } from "./runtime/peer_certificate.ts";
+import { distrust } from "./runtime/tls.ts";
 import { selfSigned } from "./self_signed.ts";
 import { policyBreach, policyOptions, type TlsPolicy } from "./tls_policy.ts";
 
@@ -20,6 +20,10 @@ export interface ServerTls extends CertificatePaths, TlsPolicy {
   readonly clientAuth?: "none" | "optional" | "require" | undefined;
   /** False accepts any client certificate. */
   readonly verifiesClients?: boolean | undefined;
+  /** A missing `certPath` is an error. */
+  readonly needsCertificate?: boolean | undefined;
+  /** If the files are unusable, log that and refuse TLS clients instead of failing. */
+  readonly startsWithoutTls?: boolean | undefined;
 }
 
 /** Made when first needed, and shared by all ports. */
@@ -32,11 +36,19 @@ export class ServerCertificates {
 
   /** Calls `onChange` after the files were reloaded. @throws Error that names the unusable file */
   constructor(tls: ServerTls, clock: Clock, onChange: () => void) {
+    const { certPath, trustCertPath, clientAuth = "none", verifiesClients = true } = tls;
+    if (tls.needsCertificate && certPath === undefined) {
+      throw new Error("tls.test.mode.enable=false needs tls.server.certPath and tls.server.keyPath");
+    }
+    // The public authorities would admit anyone.
+    if (clientAuth !== "none" && verifiesClients && trustCertPath === undefined) {
+      throw new Error("tls.server.authClient=true needs tls.server.trustCertPath");
+    }
     this.#tls = tls;
     this.#files = new CertificateFiles(tls);
-    const paths = [tls.certPath, tls.trustCertPath].filter(Boolean).join(" and ");
+    const paths = [certPath, trustCertPath].filter(Boolean).join(" and ");
     if (paths === "") return;
-    if (this.expiryMs < clock.nowMs()) logger.warn("{path} has expired; replace it", { path: tls.certPath });
+    if (this.expiryMs < clock.nowMs()) logger.warn("{path} has expired; replace it", { path: certPath });
     this.#timer = clock.every(RELOAD_INTERVAL_MS, () => {
       if (!this.#files.refresh()) return;
       onChange();

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Limits TLS versions and cipher suites, which are named as in Java. */
 import type { SecureContextOptions, TLSSocket } from "node:tls";
+import { CAN_LIMIT_CIPHERS } from "./runtime/tls.ts";
 
 export interface TlsPolicy {
   /** `TLSv1.2`, `TLSv1.3`; both by default. */
@@ -12,7 +13,7 @@ export interface TlsPolicy {
 /** Bun can't turn off suites of TLS 1.3, and may pick either of these. */
 const AES_1_3 = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384"];
 const SUITES_1_3 = [...AES_1_3, "TLS_CHACHA20_POLY1305_SHA256"];
-/** The suites that both runtimes have, with their names in OpenSSL. */
+/** The suites with forward secrecy and AEAD, with their names in OpenSSL. */
 const SUITES_1_2 = new Map<string, string>(["ECDSA", "RSA"].flatMap((key) => [
   [`TLS_ECDHE_${key}_WITH_AES_128_GCM_SHA256`, `ECDHE-${key}-AES128-GCM-SHA256`],
   [`TLS_ECDHE_${key}_WITH_AES_256_GCM_SHA384`, `ECDHE-${key}-AES256-GCM-SHA384`],
@@ -32,6 +33,7 @@ function versionsOf({ protocols = TLS_VERSIONS, ciphers = ALL_SUITES }: TlsPolic
 
 /** Why the policy can't be kept, if so. */
 export function policyProblem(policy: TlsPolicy): string | undefined {
+  if (policy.ciphers && !CAN_LIMIT_CIPHERS) return "Deno can't limit cipher suites; use the rmq executable";
   const { ciphers = ALL_SUITES } = policy;
   const unknown = ciphers.find((name) => !ALL_SUITES.includes(name));
   if (unknown !== undefined) return `${unknown} is not supported; choose from ${ALL_SUITES.join(", ")}`;
@@ -50,7 +52,7 @@ export function policyOptions(policy: TlsPolicy): SecureContextOptions {
   return { minVersion: versions[0], maxVersion: versions.at(-1), ...ciphers ? { ciphers } : {} };
 }
 
-/** Checks a finished handshake, because the runtimes ignore parts of the list of suites. */
+/** Checks a finished handshake, because the list of suites has no effect on TLS 1.3. */
 export function policyBreach({ ciphers }: TlsPolicy, socket: TLSSocket): string | undefined {
   if (ciphers === undefined) return undefined;
   const { standardName } = socket.getCipher();

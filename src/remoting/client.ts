@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { connect, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import type { Clock } from "../base/clock.ts";
+import { type ClientTls, type Connect, connector } from "../base/connect.ts";
 import { systemClock } from "../base/system_clock.ts";
 import type { Command, OutgoingRequest } from "./command.ts";
 import type { Connection } from "./connection.ts";
@@ -19,11 +20,15 @@ export interface RemotingClientOptions {
   limits?: Partial<ConnectionLimits>;
   /** For peers with access control. */
   credentials?: Credentials | undefined;
+  /** Connect with TLS. */
+  tls?: ClientTls | undefined;
   /** Called with every new connection before it is used. */
   onConnect?: (connection: Connection, address: string) => void;
 }
 
 export const CONNECT_TIMEOUT_MS = 3000;
+/** The event of a socket that is connected and, with TLS, verified. */
+const USABLE = "usable";
 
 /** Sends requests by `host:port`, over one lazily opened connection per peer. */
 export class RemotingClient {
@@ -33,10 +38,13 @@ export class RemotingClient {
   readonly #open = new Map<string, SocketConnection>();
   readonly #opening = new Map<string, { socket: Socket; made: Promise<SocketConnection> }>();
   readonly #sign: Signer | undefined;
+  readonly #openSocket: Connect;
   #closed = false;
 
+  /** @throws Error if a file of `options.tls` is unusable */
   constructor(options: RemotingClientOptions = {}) {
     this.#options = options;
+    this.#openSocket = connector(options.tls);
     this.#sign = options.credentials && signerOf(options.credentials);
     this.#dispatch = options.dispatch ?? new Dispatch();
     this.#clock = options.clock ?? systemClock;
@@ -79,7 +87,7 @@ export class RemotingClient {
   #connect(address: string): Promise<SocketConnection> {
     let socket: Socket;
     try {
-      socket = connect({ ...parseAddress(address), noDelay: true, allowHalfOpen: true });
+      socket = this.#openSocket({ ...parseAddress(address), allowHalfOpen: true }, () => socket.emit(USABLE));
     } catch (cause) {
       return Promise.reject(new RemotingIoError(`can't connect: ${(cause as Error).message}`, { cause }));
     }
@@ -105,7 +113,7 @@ export class RemotingClient {
       socket.once("error", onError);
       // A socket may fail more than once, and an unhandled error event ends the process.
       socket.on("error", () => {});
-      socket.once("connect", () => {
+      socket.once(USABLE, () => {
         timer.cancel();
         socket.off("error", onError);
         this.#opening.delete(address);
@@ -121,6 +129,7 @@ export class RemotingClient {
       limits: this.#options.limits,
       closeWhenSilent: true,
       sign: this.#sign,
+      isSecure: this.#options.tls !== undefined,
     });
     this.#open.set(address, connection);
     connection.onClose(() => this.#open.delete(address));

@@ -20,8 +20,11 @@ export interface HostAddress {
 export interface Connection {
   /** Unique in this process. */
   readonly id: number;
+  /** The peer, or the client that a trusted proxy has named. */
   readonly remote: HostAddress;
   readonly local: HostAddress;
+  /** True over TLS. */
+  readonly isSecure?: boolean;
   readonly closed: boolean;
   /** Bytes that wait for the peer to read them. */
   readonly unsentBytes: number;

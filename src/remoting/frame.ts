@@ -137,7 +137,7 @@ const FOREIGN: readonly (readonly [firstWord: number, text: string])[] = [
 function foreignBytes(word: number, isFirst: boolean): FrameError {
   if (isFirst) {
     // A TLS record of type handshake, version 3.x.
-    if (word >>> 16 === 0x1603) return new FrameError("TLS is not supported");
+    if (word >>> 16 === 0x1603) return new FrameError("a TLS handshake began inside the connection");
     for (const [firstWord, text] of FOREIGN) if (firstWord === word) return new FrameError(text);
   }
   return new FrameError(`invalid frame length ${word}`);

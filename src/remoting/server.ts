@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
+import type { AcceptCounts } from "../base/accept_counts.ts";
+import { type Accepted, Acceptor } from "../base/acceptor.ts";
+import type { ServerTls } from "../base/certificates.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { systemClock } from "../base/system_clock.ts";
 import { listenOn } from "../base/hosts.ts";
@@ -21,6 +24,9 @@ export interface RemotingServerOptions {
   limits?: Partial<ConnectionLimits>;
   /** Further connections are closed immediately. Defaults to three quarters of the descriptor limit. */
   maxConnections?: number;
+  /** By default TLS is served beside plain connections, with a self-signed certificate. */
+  tls?: { server: ServerTls; trustedProxies: readonly string[] };
+  acceptCounts?: AcceptCounts;
 }
 
 const IDLE_TIMEOUT_MS = 120_000;
@@ -31,6 +37,7 @@ const BACKLOG = 4096;
 /** Listens on one port and passes every request to one `Dispatch`. */
 export class RemotingServer {
   readonly #server: Server;
+  readonly #acceptor: Acceptor;
   readonly #options: RemotingServerOptions;
   readonly #clock: Clock;
   readonly #connections = new Set<SocketConnection>();
@@ -42,7 +49,10 @@ export class RemotingServer {
   /** @throws the system error, such as `EADDRINUSE`, if the port can't be bound */
   static async listen(options: RemotingServerOptions): Promise<RemotingServer> {
     const server = new RemotingServer(options);
-    await server.#listen();
+    await server.#listen().catch((error) => {
+      server.#acceptor.close();
+      throw error;
+    });
     return server;
   }
 
@@ -51,6 +61,16 @@ export class RemotingServer {
     this.#options = options;
     this.#clock = options.clock ?? systemClock;
     this.#maxConnections = options.maxConnections ?? Math.floor(descriptorLimit() * 0.75);
+    this.#acceptor = new Acceptor({
+      clock: this.#clock,
+      tls: options.tls?.server,
+      trustedProxies: options.tls?.trustedProxies,
+      counts: options.acceptCounts,
+      silentTimeoutMs: options.idleTimeoutMs,
+      // Each Java client keeps a silent connection to every name server.
+      maxSilent: this.#maxConnections,
+      onConnection: (socket, accepted) => this.#serve(socket, accepted),
+    });
     this.#server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => this.#onSocket(socket));
   }
 
@@ -58,7 +78,7 @@ export class RemotingServer {
     return (this.#server.address() as AddressInfo).port;
   }
 
-  /** Open connections, oldest first. */
+  /** Open connections that have begun to send, oldest first. */
   get connections(): ReadonlySet<SocketConnection> {
     return this.#connections;
   }
@@ -84,19 +104,26 @@ export class RemotingServer {
   }
 
   #onSocket(socket: Socket): void {
-    if (this.#connections.size >= this.#maxConnections) {
+    const isFull = this.#connections.size + this.#acceptor.pending >= this.#maxConnections;
+    if (isFull && !this.#acceptor.evict()) {
       this.#reject(socket);
       return;
     }
     this.#isRejecting = false;
+    this.#acceptor.accept(socket);
+  }
+
+  #serve(socket: Socket, { remote, isSecure, first }: Accepted): void {
     const connection = new SocketConnection(socket, {
       dispatch: this.#options.dispatch,
       clock: this.#clock,
       limits: this.#options.limits,
+      remote,
+      isSecure,
     });
     this.#connections.add(connection);
     connection.onClose(() => this.#connections.delete(connection));
-    if (this.#closing) connection.close();
+    if (first.length > 0) connection.receive(first);
   }
 
   #reject(socket: Socket): void {
@@ -111,6 +138,7 @@ export class RemotingServer {
 
   #close(): Promise<void> {
     this.#sweep?.cancel();
+    this.#acceptor.close();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     for (const connection of this.#connections) connection.finish();
     return closed;

@@ -61,6 +61,9 @@ export interface SocketConnectionOptions {
   closeWhenSilent?: boolean;
   /** Signs outgoing requests. */
   sign?: Signer | undefined;
+  /** The client behind a proxy; by default the socket's peer. */
+  remote?: { host: string; port: number };
+  isSecure?: boolean;
 }
 
 /** Time slice per connection. A pipelining peer can deliver thousands of requests in one turn. */
@@ -87,6 +90,7 @@ export class SocketConnection implements FastPeer {
   readonly id = ++lastId;
   readonly remote: HostAddress;
   readonly local: HostAddress;
+  readonly isSecure: boolean;
   readonly #socket: Socket;
   readonly #dispatch: Dispatch;
   readonly #clock: Clock;
@@ -140,10 +144,12 @@ export class SocketConnection implements FastPeer {
     this.#sign = options.sign;
     this.#activeAtMs = options.clock.monotonicMs();
     // A socket that has already closed has no addresses.
-    this.remote = hostAddress(socket.remoteAddress ?? "0.0.0.0", socket.remotePort ?? 0);
+    const { host = socket.remoteAddress, port = socket.remotePort } = options.remote ?? {};
+    this.remote = hostAddress(host ?? "0.0.0.0", port ?? 0);
     this.local = hostAddress(socket.localAddress ?? "0.0.0.0", socket.localPort ?? 0);
+    this.isSecure = options.isSecure ?? false;
     socket.setNoDelay(true);
-    socket.on("data", (chunk: Uint8Array) => this.#onData(chunk));
+    socket.on("data", (chunk: Uint8Array) => this.receive(chunk));
     socket.on("end", () => this.#onEnd());
     socket.on("error", (error) => logger.debug("{peer}: {error}", { peer: this.#peer, error }));
     socket.on("close", () => this.#onSocketClosed());
@@ -277,7 +283,8 @@ export class SocketConnection implements FastPeer {
     return new RemotingIoError(`the connection to ${this.#peer} was closed`);
   }
 
-  #onData(chunk: Uint8Array): void {
+  /** Serves bytes from the socket, including those that were read before this connection took it over. */
+  receive(chunk: Uint8Array): void {
     if (this.#closed) return;
     this.#isActive = true;
     this.#receivedChunks++;

@@ -1,43 +1,52 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
-import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { type AddressInfo, createServer, type Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
+import { connector } from "../base/connect.ts";
 import { listenOn } from "../base/hosts.ts";
 import { ReceivedBytes } from "../base/received_bytes.ts";
-import type { BytePipe, Network, PipeListener } from "./pipe.ts";
+import type { BytePipe, Network, PipeListener, PipeServer } from "./pipe.ts";
 
 const logger = getLogger(["rmq", "replication"]);
 
 /** TCP, through `node:net`. */
 export const tcpNetwork: Network = {
-  connect(address, timeoutMs) {
-    const { host, port } = splitAddress(address);
-    return new Promise((resolve, reject) => {
-      const socket = connect({ host, port, noDelay: true });
-      const fail = (error: Error) => {
-        socket.destroy();
-        reject(error);
-      };
-      socket.setTimeout(timeoutMs, () => fail(new Error(`${address} does not answer`)));
-      socket.once("error", fail);
-      socket.once("connect", () => {
-        socket.setTimeout(0);
-        socket.off("error", fail);
-        resolve(new TcpPipe(socket));
-      });
-    });
-  },
-
-  async listen(host, port, onPipe) {
-    const server = createServer({ noDelay: true }, (socket) => onPipe(new TcpPipe(socket)));
-    await listenOn(server, { host, port });
-    server.on("error", (error) => logger.error("can't accept a slave: {error}", { error }));
-    return {
-      port: (server.address() as AddressInfo).port,
-      close: () => new Promise((closed) => server.close(() => closed())),
-    };
-  },
+  connect: async (address, timeoutMs) => new TcpPipe(await openSocket(address, timeoutMs)),
+  listen: (host, port, onPipe) => listenTcp(host, port, (socket) => onPipe(new TcpPipe(socket))),
 };
+
+export function openSocket(
+  address: string,
+  timeoutMs: number,
+  connect = connector(undefined),
+): Promise<Socket> {
+  return new Promise((resolve, reject) => {
+    const socket = connect(splitAddress(address), () => {
+      socket.setTimeout(0);
+      resolve(socket);
+    });
+    const fail = (error: Error) => {
+      socket.destroy();
+      reject(error);
+    };
+    socket.setTimeout(timeoutMs, () => fail(new Error(`${address} does not answer`)));
+    socket.on("error", fail);
+  });
+}
+
+export async function listenTcp(
+  host: string,
+  port: number,
+  onSocket: (socket: Socket) => void,
+): Promise<PipeServer> {
+  const server = createServer({ noDelay: true }, onSocket);
+  await listenOn(server, { host, port });
+  server.on("error", (error) => logger.error("can't accept a slave: {error}", { error }));
+  return {
+    port: (server.address() as AddressInfo).port,
+    close: () => new Promise((closed) => server.close(() => closed())),
+  };
+}
 
 /** Parses `host:port`, with an IPv6 host in brackets. @throws if it is malformed */
 export function splitAddress(address: string): { host: string; port: number } {
@@ -46,12 +55,15 @@ export function splitAddress(address: string): { host: string; port: number } {
   return { host: match[1] ?? match[2], port: Number(match[3]) };
 }
 
-class TcpPipe implements BytePipe {
+export class TcpPipe implements BytePipe {
   readonly remote: string;
   readonly #socket: Socket;
+  readonly #first: Buffer | undefined;
   #reason = "closed by the peer";
 
-  constructor(socket: Socket) {
+  /** `first` holds bytes that were read from the socket already. */
+  constructor(socket: Socket, first?: Buffer) {
+    this.#first = first;
     this.#socket = socket;
     const host = (socket.remoteAddress ?? "0.0.0.0").replace(/^::ffff:(?=[0-9.]+$)/, "");
     this.remote = `${host.includes(":") ? `[${host}]` : host}:${socket.remotePort ?? 0}`;
@@ -66,6 +78,7 @@ class TcpPipe implements BytePipe {
       received.release();
     });
     this.#socket.on("close", () => listener.onClose(this.#reason));
+    if (this.#first?.length) listener.onData(this.#first);
   }
 
   write(bytes: Buffer, onTaken: () => void): void {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A certificate authority for tests, run by the `openssl` command. */
 import { execFileSync } from "node:child_process";
-import { appendFileSync, readFileSync } from "node:fs";
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 export interface Issued {
@@ -35,6 +36,30 @@ export class Authority {
     return issued;
   }
 
+  /** Issues by way of a signing request, as Apache's guide does. Only so can `days` be negative. */
+  issueByRequest(name: string, { days = 365, isVersion1 = false }): Issued {
+    const [certPath, keyPath, request, extensions] = ["pem", "key", "csr", "ext"]
+      .map((ending) => join(this.directory, `${name}.${ending}`));
+    writeFileSync(extensions, "basicConstraints=CA:FALSE");
+    openssl(
+      "req",
+      "-newkey",
+      ...EC_KEY,
+      "-nodes",
+      "-subj",
+      `/CN=${name}`,
+      "-keyout",
+      keyPath,
+      "-out",
+      request,
+    );
+    openssl(
+      ...["x509", "-req", "-in", request, "-days", String(days), "-out", certPath],
+      ...["-CA", this.certPath, "-CAkey", this.keyPath, ...isVersion1 ? [] : ["-extfile", extensions]],
+    );
+    return { certPath, keyPath };
+  }
+
   #make(name: string, issuer: Authority | undefined, args: string[]): Issued {
     const [certPath, keyPath] = ["pem", "key"].map((ending) => join(this.directory, `${name}.${ending}`));
     openssl(
@@ -43,5 +68,15 @@ export class Authority {
       ...issuer ? ["-CA", issuer.certPath, "-CAkey", issuer.keyPath] : [],
     );
     return { certPath, keyPath };
+  }
+}
+
+/** Runs `use` with an authority in a temporary directory. */
+export async function withAuthority(use: (ca: Authority) => Promise<void> | void): Promise<void> {
+  const directory = mkdtempSync(join(tmpdir(), "rmq-ca-"));
+  try {
+    await use(new Authority(directory));
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
   }
 }

@@ -45,7 +45,8 @@ function readFooter(file: Buffer): Cursor {
 
 /** Refuses the features that would give wrong results if they were overlooked. */
 function checkFeatures(file: Buffer, metaIndex: Cursor): void {
-  const byName = (block: Cursor) => new Map(entriesOf(block).map(([key, value]) => [String(key), value]));
+  const byName = (block: Cursor) =>
+    new Map(Array.from(entriesOf(block), ([key, value]) => [String(key), value]));
   const blocks = byName(metaIndex);
   if (blocks.has("rocksdb.range_del")) throw new Error("range deletions are not supported");
   const handle = blocks.get("rocksdb.properties");

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Finds the keys that sign admin requests to brokers with access control. */
+/** Finds the keys that sign admin requests, and the certificates for TLS. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Credentials } from "../../remoting/signature.ts";
 import { UsageError } from "../../base/usage_error.ts";
+import type { ClientTls } from "../../base/connect.ts";
+import type { Given, Options } from "./args.ts";
 
 export interface GivenCredentials {
   readonly "access-key"?: string | undefined;
@@ -28,6 +30,36 @@ export function credentialsOf(
   }
   const home = environment.ROCKETMQ_HOME;
   return home ? credentialsInHome(join(home, "conf", "tools.yml")) : undefined;
+}
+
+export const tlsOptions = {
+  tls: { help: "Connect with TLS, trusting the public authorities" },
+  "tls-ca": { value: "FILE", help: "Connect with TLS, trusting these authorities (PEM)" },
+  "tls-cert": { value: "FILE", help: "Client certificate (PEM)" },
+  "tls-key": { value: "FILE", help: "Its private key; a password is read from $RMQ_TLS_KEY_PASSWORD" },
+  "tls-verify": {
+    value: "WHAT",
+    help: "What to verify of servers: name, chain or none\n(default: chain with --tls-ca, otherwise name)",
+  },
+} as const satisfies Options;
+
+/** Any of the options turns TLS on. @throws UsageError */
+export function tlsOf(
+  given: Partial<Given<typeof tlsOptions>>,
+  environment: Readonly<Record<string, string | undefined>> = {},
+): ClientTls | undefined {
+  const { "tls-ca": trustCertPath, "tls-cert": certPath, "tls-key": keyPath, "tls-verify": verify } = given;
+  if (!given.tls && (trustCertPath ?? certPath ?? keyPath ?? verify) === undefined) return undefined;
+  if ((certPath === undefined) !== (keyPath === undefined)) {
+    throw new UsageError("--tls-cert and --tls-key must be used together.");
+  }
+  if (verify !== undefined && !["name", "chain", "none"].includes(verify)) {
+    throw new UsageError(`--tls-verify takes name, chain or none, not ${verify}.`);
+  }
+  return {
+    ...{ trustCertPath, certPath, keyPath, keyPassword: environment.RMQ_TLS_KEY_PASSWORD },
+    ...verify && { verifiesServer: verify !== "none", verifiesHostname: verify === "name" },
+  };
 }
 
 function credentialsInHome(path: string): Credentials | undefined {

@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Decides whether the peer of a finished TLS handshake is trusted. */
+/** Where `node:tls` differs between the runtimes. */
 import { X509Certificate } from "node:crypto";
 import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
 import { runtimeName } from "./name.ts";
+
+/** Deno accepts the option `ciphers` and ignores it. */
+export const CAN_LIMIT_CIPHERS = runtimeName !== "deno";
 
 const MAX_CHAIN_LENGTH = 8;
 const VERSION_TAG = 0xa0;
