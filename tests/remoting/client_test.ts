@@ -88,6 +88,7 @@ describe("RemotingClient", () => {
     const { server, address } = await serve({ 10: () => ({ code: 0 }) });
     const client = makeClient();
     const first = await client.connection(address);
+    await first.request({ code: 10 }, TIMEOUT_MS);
     for (const connection of server.connections) connection.close();
     await until(() => first.closed);
     assert.equal((await client.request(address, { code: 10 }, TIMEOUT_MS)).code, 0);

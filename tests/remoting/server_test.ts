@@ -7,6 +7,7 @@ import { networkInterfaces } from "node:os";
 import { setImmediate } from "node:timers";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { afterEach, describe, test } from "node:test";
+import { FLAG_ONEWAY } from "../../src/remoting/command.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
 import { type Handler, LATER, type Request } from "../../src/remoting/request.ts";
@@ -392,11 +393,12 @@ describe("RemotingServer", () => {
     const server = await serve({ 10: () => ({ code: 0 }) }, { clock, idleTimeoutMs: 120_000 });
     const idle = await makePeer(server);
     const busy = await makePeer(server);
-    await until(() => server.connections.size === 2);
+    for (const peer of [idle, busy]) peer.send({ code: 10 });
+    await Promise.all([idle.answers(1), busy.answers(1)]);
     for (const minute of range(3)) {
       clock.advance(60_000);
       busy.send({ code: 10 });
-      await busy.answers(minute + 1);
+      await busy.answers(minute + 2);
     }
     await until(() => idle.closed);
     assert.equal(busy.closed, false);
@@ -409,10 +411,9 @@ describe("RemotingServer", () => {
 
   test("close() sends what was answered, closes all connections and gives the port back", async () => {
     const server = await serve({ 10: () => ({ code: 0, body: Buffer.alloc(500_000) }) });
-    const peer = await makePeer(server);
     const quiet = await makePeer(server);
+    const peer = await makePeer(server);
     peer.send({ code: 10, opaque: 1 }, { code: 10, opaque: 2 });
-    await until(() => server.connections.size === 2);
     await peer.answers(1);
     const { port } = server;
     await Promise.all([server.close(), server.close()]);
@@ -476,10 +477,12 @@ describe("RemotingServer", () => {
     await closed;
   });
 
-  test("rejects connections beyond the limit and accepts again when others left", async () => {
+  test("at the limit closes silent connections, then rejects new ones until others leave", async () => {
     const server = await serve({ 10: () => ({ code: 0 }) }, { maxConnections: 2 });
+    const silent = await makePeer(server);
     const [first, second] = [await makePeer(server), await makePeer(server)];
-    await until(() => server.connections.size === 2);
+    for (const peer of [first, second]) peer.send({ code: 10, flag: FLAG_ONEWAY });
+    await until(() => server.connections.size === 2 && silent.closed);
     const third = await makePeer(server);
     await until(() => third.closed);
     first.socket.destroy();
