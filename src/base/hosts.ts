@@ -13,6 +13,11 @@ interface ListenOptions {
   backlog?: number;
 }
 
+/** Whether only this machine can reach a port bound to `host`. */
+export function isLoopback(host: string): boolean {
+  return /^(localhost|127(\.\d+){3}|::1)$/.test(withoutBrackets(host));
+}
+
 /** Strips the brackets of an IPv6 address. Apache writes them even when no port follows. */
 export function withoutBrackets(host: string): string {
   return host.replace(/^\[(.*)\]$/, "$1");

@@ -5,7 +5,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../base/clock.ts";
 import { systemClock } from "../base/system_clock.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
-import type { Network } from "../replication/mod.ts";
+import { type Network, ProtectedNetwork } from "../replication/mod.ts";
 import { diskFiles } from "../store/files/disk_files.ts";
 import type { Files } from "../store/files/files.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
@@ -83,7 +83,10 @@ export async function startBroker(options: BrokerOptions): Promise<RunningBroker
 /** Opens every folder, each with what was opened before it. They stop in reverse order. */
 async function openParts(ground: Ground, options: BrokerOptions) {
   const { settings, files, clock, onStop } = ground;
-  const { replicationNetwork: network, givesUpSlaveLog = false, stopping, config, configBlackList } = options;
+  const { givesUpSlaveLog = false, stopping, config, configBlackList } = options;
+  const { haProtection } = settings();
+  const network = options.replicationNetwork ??
+    (haProtection && new ProtectedNetwork(haProtection, clock, ground.acceptCounts));
   const { store, topics, markRecovered } = await openStoreAndTopics(ground);
   // Recovery blocks the event loop; give a signal that arrived meanwhile its turn.
   if (stopping !== undefined) await setTimeout(1);

@@ -2,6 +2,7 @@
 /** What every folder of a broker is given when it opens. */
 import { lookup } from "node:dns/promises";
 import { join } from "node:path";
+import { AcceptCounts } from "../base/accept_counts.ts";
 import type { Clock } from "../base/clock.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import { RemotingClient } from "../remoting/client.ts";
@@ -17,6 +18,8 @@ export interface Ground {
   /** The store's `config` directory. */
   readonly directory: string;
   readonly isSlave: boolean;
+  /** Shared by all ports. */
+  readonly acceptCounts: AcceptCounts;
   /** The address that messages carry. With `listenPort=0` the port is set once the broker listens. */
   readonly storeHost: HostAddress & { port: number };
   /** The `host:port` that clients are given. */
@@ -36,9 +39,10 @@ export async function openGround(
     ...given,
     directory: join(storeDirectory, "config"),
     isSlave: brokerRole === "SLAVE",
+    acceptCounts: new AcceptCounts(),
     storeHost,
     address: () => formatAddress({ host: advertisedHost, port: storeHost.port }),
-    client: new RemotingClient({ clock: given.clock }),
+    client: new RemotingClient({ clock: given.clock, tls: given.settings().tls.client }),
   };
 }
 

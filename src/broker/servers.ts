@@ -25,14 +25,15 @@ export interface ServerOptions {
 }
 
 export async function openServers(
-  { settings, clock, storeHost, onStop }: Ground,
+  { settings, clock, storeHost, onStop, acceptCounts }: Ground,
   dispatch: Dispatch,
   operations: Operations,
   { listen = RemotingServer.listen, servers = [] }: ServerOptions,
 ): Promise<void> {
   const { bindAddress: host, listenPort, vipListenPort, connectionMaxIdleMs: idleTimeoutMs } = settings();
+  const common = { host, clock, idleTimeoutMs, tls: settings().tls, acceptCounts };
   const openPort = async (port: number, dispatch: Dispatch) => {
-    const server = await listen({ host, port, dispatch, clock, idleTimeoutMs }).catch((cause) => {
+    const server = await listen({ ...common, port, dispatch }).catch((cause) => {
       throw new Error(`the broker can't listen on ${host}:${port}: ${listenProblem(cause)}`, { cause });
     });
     onStop(() => server.close());

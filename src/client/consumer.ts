@@ -27,6 +27,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { isRetryTopic, retryTopicOf } from "../protocol/message/retry_topic.ts";
 import { PullSysFlag } from "../protocol/message/sys_flag.ts";
 import { RemotingClient } from "../remoting/client.ts";
+import type { ClientTls } from "../base/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
@@ -70,6 +71,8 @@ export interface ConsumerOptions {
   onMessages: (messages: ReceivedMessage[]) => void | Promise<void>;
   /** For clusters with access control. */
   credentials?: Credentials;
+  /** Connect to name servers and brokers with TLS. */
+  tls?: ClientTls | undefined;
 }
 
 const logger = getLogger(["rmq", "client"]);
@@ -93,7 +96,7 @@ interface OwnedQueue extends RoutedQueue {
 }
 
 export class Consumer {
-  #options: ConsumerOptions & Required<Omit<ConsumerOptions, "maxReconsumeTimes" | "credentials">>;
+  #options: ConsumerOptions & Required<Omit<ConsumerOptions, "maxReconsumeTimes" | "credentials" | "tls">>;
   #client: RemotingClient;
   #routes: Routes;
   #clientId = newClientId();
@@ -122,6 +125,7 @@ export class Consumer {
     this.#client = new RemotingClient({
       dispatch,
       credentials: options.credentials,
+      tls: options.tls,
       // A restarted broker rejects pulls until it has received a heartbeat.
       onConnect: (connection, address) => {
         if (!this.#registered.delete(address)) return;
@@ -397,7 +401,7 @@ export class Consumer {
   }
 
   async #sendBack({ address }: OwnedQueue, message: ReceivedMessage): Promise<void> {
-    const { nameServers, credentials, group, maxReconsumeTimes } = this.#options;
+    const { nameServers, credentials, tls, group, maxReconsumeTimes } = this.#options;
     const fields = sendBackRequest.encode({
       offset: message.physicalOffset,
       group,
@@ -412,7 +416,7 @@ export class Consumer {
     } catch {
       // The broker is offline, or the message is part of a batch stored as one record. Don't send under the
       // consumer's group name: producers of that group may receive transaction checks.
-      this.#producer ??= new Producer({ nameServers, credentials, group: INNER_PRODUCER });
+      this.#producer ??= new Producer({ nameServers, credentials, tls, group: INNER_PRODUCER });
       await this.#producer.sendAgain(message, group, maxReconsumeTimes);
     }
   }

@@ -28,6 +28,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { isRetryTopic } from "../protocol/message/retry_topic.ts";
 import { RemotingClient } from "../remoting/client.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
+import type { ClientTls } from "../base/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import { successful } from "./answer.ts";
 import { runListener } from "./run_listener.ts";
@@ -57,6 +58,8 @@ export interface PopConsumerOptions {
   onMessages: (messages: ReceivedMessage[]) => void | Promise<void>;
   /** For clusters with access control. */
   credentials?: Credentials;
+  /** Connect to name servers and brokers with TLS. */
+  tls?: ClientTls | undefined;
 }
 
 const logger = getLogger(["rmq", "client"]);
@@ -78,7 +81,7 @@ interface Popped {
 }
 
 export class PopConsumer {
-  #options: Required<Omit<PopConsumerOptions, "credentials">>;
+  #options: Required<Omit<PopConsumerOptions, "credentials" | "tls">>;
   #client: RemotingClient;
   #routes: Routes;
   #clientId = newClientId();
@@ -99,7 +102,7 @@ export class PopConsumer {
     ...options
   }: PopConsumerOptions) {
     this.#options = { ...options, expression, from, invisibleMs, batchCount, maxTries, retryDelaysMs };
-    this.#client = new RemotingClient({ credentials: options.credentials });
+    this.#client = new RemotingClient({ credentials: options.credentials, tls: options.tls });
     this.#routes = new Routes(this.#client, options.nameServers);
     this.#subscription = subscriptionOf(this.#options.topic, this.#options.expression, Date.now());
   }

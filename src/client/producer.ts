@@ -13,6 +13,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { retryTopicOf } from "../protocol/message/retry_topic.ts";
 import { SysFlag } from "../protocol/message/sys_flag.ts";
 import { CONNECT_TIMEOUT_MS, RemotingClient } from "../remoting/client.ts";
+import type { ClientTls } from "../base/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
@@ -38,6 +39,8 @@ export interface ProducerOptions {
   decide?: Decide;
   /** For clusters with access control. */
   credentials?: Credentials | undefined;
+  /** Connect to name servers and brokers with TLS. */
+  tls?: ClientTls | undefined;
 }
 
 /** A status other than SEND_OK means that the message is stored but its durability is not confirmed. */
@@ -95,7 +98,7 @@ const FIRST_RETRY_LEVEL = 3;
  * ```
  */
 export class Producer {
-  #options: Required<Omit<ProducerOptions, "decide" | "credentials">>;
+  #options: Required<Omit<ProducerOptions, "decide" | "credentials" | "tls">>;
   #replies = new Replies();
   #client: RemotingClient;
   #routes: Routes;
@@ -111,6 +114,7 @@ export class Producer {
     this.#client = new RemotingClient({
       dispatch: new Dispatch(served),
       credentials: options.credentials,
+      tls: options.tls,
       // Even a slow broker connects quickly, so a long send timeout need not delay failover.
       connectTimeoutMs: Math.min(timeoutMs, CONNECT_TIMEOUT_MS),
       // A restarted broker needs a new heartbeat.

@@ -7,6 +7,8 @@ import { roleContradiction } from "./keys/identity.ts";
 import { nameServerArea, nameServerFileArea, nameServerLookupArea } from "./keys/name_server.ts";
 import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import type { Role } from "./resolve.ts";
+import { haProtectionArea, tlsArea } from "./keys/tls.ts";
+import { haContradiction, haRisks, tlsContradiction, tlsRisks } from "./tls_checks.ts";
 
 export { brokerKeys };
 
@@ -19,8 +21,14 @@ const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
   },
   fileKey: "brokerConfigPath",
   dataKeys: ["storePathRootDir", "storePathCommitLog"],
-  unchangeable: ["brokerConfigPath", "configBlackList", "rocketmqHome"],
-  contradiction: roleContradiction,
+  unchangeable: [
+    "brokerConfigPath",
+    "configBlackList",
+    "rocketmqHome",
+    ...Object.keys(keysOf([tlsArea, haProtectionArea])),
+  ],
+  contradiction: (values) => roleContradiction(values) ?? tlsContradiction(values) ?? haContradiction(values),
+  risks: (values) => [...tlsRisks(values), ...haRisks(values)],
   toSettings: brokerSettings,
 };
 

@@ -11,10 +11,11 @@ import { popArea } from "./keys/pop.ts";
 import { registrationArea } from "./keys/registration.ts";
 import { failoverArea, replicationArea } from "./keys/replication.ts";
 import { rocksdbArea, tieredArea } from "./keys/rocksdb.ts";
-import { accessArea, tlsArea } from "./keys/security.ts";
+import { accessArea } from "./keys/security.ts";
 import { indexArea, logArea, queueArea, storePathArea } from "./keys/store_files.ts";
 import { threadArea, waitingArea } from "./keys/threads.ts";
 import { delayArea, timerArea } from "./keys/timers.ts";
+import { haProtection, haProtectionArea, tlsArea, tlsSettings } from "./keys/tls.ts";
 import { topicArea } from "./keys/topics.ts";
 import { transactionArea } from "./keys/transactions.ts";
 
@@ -43,6 +44,7 @@ export const brokerAreas = [
   failoverArea,
   accessArea,
   tlsArea,
+  haProtectionArea,
   observationArea,
   coldDataArea,
   threadArea,
@@ -94,6 +96,8 @@ export function brokerSettings(values: BrokerValues) {
       maxCheckPoints: values.popCkMaxBufferSize,
       maxSteps: values.popCkOffsetMaxQueueSize,
     },
+    tls: tlsSettings(values),
+    haProtection: haProtection(values),
     multiDispatch: values.enableMultiDispatch && values.enableLmq,
     haMaxBytesPerSecond: values.haFlowControlEnable ? values.maxHaTransferByteInSecond : Infinity,
     /** Undefined if disabled. `logIntervalMs` is undefined for the Prometheus exporter. */

@@ -7,6 +7,7 @@ import type { KeyTable } from "./key.ts";
 import { type Machine, thisMachine } from "./machine.ts";
 import { type Role, type Source, textOfKey } from "./resolve.ts";
 import { sourceOfKey } from "./sources.ts";
+import { tlsFileSources } from "./tls_file.ts";
 
 /** The sources of a configuration, lowest precedence first. */
 export interface LoadOptions {
@@ -37,5 +38,6 @@ export function load<K extends KeyTable, S>(role: Role<K, S>, options: LoadOptio
   const source = options.file !== undefined || existsSync(path) ? readConfigFile(path) : undefined;
   const file = absolute(path);
   const sources = [presets ?? [], source ?? [], overriding, sourceOfKey("-c", role.fileKey, file)].flat();
+  sources.unshift(...tlsFileSources(sources));
   return { configuration: new Configuration({ role, sources, overriding, machine, file }), source };
 }

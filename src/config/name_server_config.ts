@@ -3,6 +3,8 @@ import { brokerKeys } from "./broker_settings.ts";
 import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import { nameServerRoleKeys, type NameServerSettings, nameServerSettings } from "./name_server_settings.ts";
 import type { Role } from "./resolve.ts";
+import { tlsArea } from "./keys/tls.ts";
+import { tlsContradiction, tlsRisks } from "./tls_checks.ts";
 
 export { nameServerRoleKeys };
 
@@ -12,7 +14,15 @@ const nameServerRole: Role<typeof nameServerRoleKeys, NameServerSettings> = {
   foreign: { title: "brokers", keys: brokerKeys },
   fileKey: "configStorePath",
   dataKeys: ["kvConfigPath"],
-  unchangeable: ["configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome"],
+  unchangeable: [
+    "configBlackList",
+    "configStorePath",
+    "kvConfigPath",
+    "rocketmqHome",
+    ...Object.keys(tlsArea.keys),
+  ],
+  contradiction: tlsContradiction,
+  risks: tlsRisks,
   toSettings: nameServerSettings,
 };
 

@@ -7,7 +7,7 @@ import {
   nameServerLookupArea,
   nameServerNetworkArea,
 } from "./keys/name_server.ts";
-import { tlsArea } from "./keys/security.ts";
+import { tlsArea, tlsSettings } from "./keys/tls.ts";
 
 /** In the order of the documentation and of `-p`. */
 export const nameServerAreas = [
@@ -30,5 +30,6 @@ export function nameServerSettings(values: ValuesOf<typeof nameServerRoleKeys>) 
     ...settingsOf(nameServerRoleKeys, values),
     /** How long route requests are rejected after startup. */
     routeHoldMs: values.needWaitForService ? values.waitSecondsForService * 1000 : 0,
+    tls: tlsSettings(values),
   };
 }

@@ -35,6 +35,8 @@ export interface Role<K extends KeyTable, S = unknown> {
   readonly unchangeable: readonly string[];
   /** Finds values that are valid alone but conflict with each other. */
   contradiction?(values: ValuesOf<K>): { key: string; reason: string } | undefined;
+  /** Warnings about values that protect less than they seem to. */
+  risks?(values: ValuesOf<K>): string[];
   toSettings(values: ValuesOf<K>): S;
 }
 
@@ -75,6 +77,7 @@ export function resolve<K extends KeyTable>(
       unknownWarning(role, name, given.get(name)!.place, texts.get("storePathRootDir"))
     ),
     ...withoutEffect(role.keys, values, texts, given, machine),
+    ...role.risks?.(values as ValuesOf<K>) ?? [],
   ];
   return { values: values as ValuesOf<K>, texts, warnings };
 }

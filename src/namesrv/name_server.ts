@@ -74,7 +74,7 @@ export async function startNameServer(
   { clock = systemClock, config }: NameServerOptions = {},
 ): Promise<NameServer> {
   let settings = initial;
-  const client = new RemotingClient({ clock });
+  const client = new RemotingClient({ clock, tls: settings.tls.client });
   const routes = new RouteTable({
     clock,
     deleteTopicsByRegistration: () => settings.deleteTopicsByRegistration,
@@ -86,6 +86,7 @@ export async function startNameServer(
   const server = await RemotingServer.listen({
     host: settings.bindAddress,
     port: settings.listenPort,
+    tls: settings.tls,
     clock,
     idleTimeoutMs: settings.connectionMaxIdleMs,
     dispatch: nameServerDispatch({ routes, kv, clock, settings: () => settings, config }),

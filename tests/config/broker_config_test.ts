@@ -218,7 +218,6 @@ const REFUSED = [
   "aclEnable=true",
   "authenticationEnabled=true",
   "authorizationEnabled=true",
-  "tls.server.mode=enforcing",
 ];
 
 test("keys that are unsafe to ignore are rejected with a reason", () => {

@@ -9,6 +9,7 @@ import { parseChanges } from "../../src/config/configuration.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { withDirectory } from "./temp_directory.ts";
 import { testMachine } from "./test_machine.ts";
+import { haProtectionArea, tlsArea } from "../../src/config/keys/tls.ts";
 
 const FILE = "# my broker\nbrokerName = broker-a\nflushIntervalCommitLog=48\nmy.own=1\n";
 
@@ -123,12 +124,16 @@ test("keys of the black list reject the whole change", () =>
     }
     assert.equal(configuration.settings.brokerPermission, 6);
     assert.equal(readFileSync(file, "latin1"), FILE);
-    assert.deepEqual(configuration.blackList.toSorted(), [
-      "brokerConfigPath",
-      "configBlackList",
-      "flushIntervalCommitLog",
-      "rocketmqHome",
-    ]);
+    assert.deepEqual(
+      configuration.blackList.toSorted(),
+      [
+        "brokerConfigPath",
+        "configBlackList",
+        "flushIntervalCommitLog",
+        "rocketmqHome",
+        ...Object.keys({ ...tlsArea.keys, ...haProtectionArea.keys }),
+      ].sort(),
+    );
   }, "configBlackList=flushIntervalCommitLog"));
 
 test("a change says where the next start overrides it", () =>

@@ -14,7 +14,8 @@ function load(...pairs: string[]) {
 }
 
 test("without a file everything has Apache's default", () => {
-  const { settings, warnings } = load();
+  const { settings: { tls, ...settings }, warnings } = load();
+  assert.deepEqual([tls.server.mode, tls.client, tls.trustedProxies], ["permissive", undefined, []]);
   assert.deepEqual(settings, {
     bindAddress: "0.0.0.0",
     listenPort: 9876,
@@ -62,9 +63,8 @@ test("the file that an earlier run wrote is read where none is named", () =>
 test("a controller and another environment are rejected, a broker's keys are a mix-up", () => {
   assert.throws(() => load("enableControllerInNamesrv=true"), /is rejected: failover by a controller/);
   assert.throws(() => load("clusterTest=true"), /is rejected: asking another environment/);
-  assert.throws(() => load("tls.server.mode=enforcing"), /is rejected: TLS/);
-  assert.deepEqual(load("brokerName=x", "tls.server.mode=permissive").warnings, [
+  assert.deepEqual(load("brokerName=x", "serverWorkerThreads=9").warnings, [
     "--set: brokerName is a key of brokers; name servers ignore it.",
-    "These keys have no effect in rmq: tls.server.mode=permissive.",
+    "These keys have no effect in rmq: serverWorkerThreads=9.",
   ]);
 });

@@ -18,6 +18,8 @@ import type { Statistics } from "../stats/statistics.ts";
 import type { Timers } from "../schedule/timers.ts";
 import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import type { Topics } from "../topics/topics.ts";
+import type { AcceptCounts } from "../../base/accept_counts.ts";
+import { acceptMetrics } from "./accepts.ts";
 import { brokerMetrics, connectionMetrics, storeMetrics } from "./broker.ts";
 import { exporterMetrics } from "./exporter.ts";
 import type { Family } from "../stats/family.ts";
@@ -36,6 +38,7 @@ export interface MetricsOptions {
   groups: Groups;
   offsets: ConsumerOffsets;
   clients: Clients;
+  acceptCounts: AcceptCounts;
   statistics: Statistics;
   timers: Timers;
   transactions: MeteredTransactions;
@@ -77,6 +80,7 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
     }),
     ...trafficMetrics(statistics, (topic) => topics.isSystemTopic(topic)),
     ...connectionMetrics(clients, isBrokerGroup),
+    ...acceptMetrics(options.acceptCounts),
     ...lagMetrics({
       store,
       offsets,

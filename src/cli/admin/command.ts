@@ -4,6 +4,7 @@ import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import type { Cluster } from "../../client/admin/cluster.ts";
 import type { Output } from "../command/output.ts";
+import { tlsOptions } from "../command/credentials.ts";
 
 /** A positional argument. */
 export interface Operand {
@@ -37,6 +38,7 @@ export const clusterOptions = {
     help: "Access key, for brokers with access control\n(default: from $ROCKETMQ_HOME/conf/tools.yml)",
   },
   "secret-key-file": { value: "FILE", help: "File containing the secret key" },
+  ...tlsOptions,
   json: { help: "Print JSON" },
 } as const satisfies Options;
 

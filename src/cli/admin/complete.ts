@@ -93,7 +93,8 @@ async function ofCommand(
     if (pending !== undefined) {
       asked[pending] = word;
       pending = undefined;
-    } else if (word.startsWith("-")) pending = optionThatTakesValue(options, word);
+    } else if (word === "--tls") asked.tls = "true";
+    else if (word.startsWith("-")) pending = optionThatTakesValue(options, word);
     else given++;
   }
   const ask = (kind: NameKind | undefined) => namesOf(kind, current, asked, surroundings);

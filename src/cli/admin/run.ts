@@ -10,7 +10,7 @@ import { printHelp, printUsage } from "../command/help_text.ts";
 import { parseDuration } from "../../base/time_text.ts";
 import { AllFailedError, Cluster, type ClusterOptions, type Failure } from "../../client/admin/cluster.ts";
 import { type AdminCommand, clusterOptions, DEFAULT_NAME_SERVERS, type Family } from "./command.ts";
-import { credentialsOf } from "../command/credentials.ts";
+import { credentialsOf, tlsOf } from "../command/credentials.ts";
 import { commandHelp, familyHelp } from "./help.ts";
 import { Output, OutputClosedError } from "../command/output.ts";
 import { describeError } from "../../client/admin/sentences.ts";
@@ -102,6 +102,7 @@ export function clusterOptionsOf(
     nameServers: nameServersOf(given.namesrv || environment?.NAMESRV_ADDR || DEFAULT_NAME_SERVERS),
     timeoutMs: timeoutOf(given.timeout),
     credentials: credentialsOf(given, environment),
+    tls: tlsOf(given, environment),
   };
 }
 

@@ -8,6 +8,7 @@ import { RemotingClient } from "../../remoting/client.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
+import type { ClientTls } from "../../base/connect.ts";
 import type { Credentials } from "../../remoting/signature.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { describeError } from "./sentences.ts";
@@ -46,6 +47,7 @@ export interface ClusterOptions {
   readonly timeoutMs: number;
   /** For clusters with access control. */
   readonly credentials?: Credentials | undefined;
+  readonly tls?: ClientTls | undefined;
 }
 
 /** `host:port`; broker names have no colon. */
@@ -61,6 +63,7 @@ const MAX_PARALLEL = 32;
 export class Cluster {
   readonly failures: Failure[] = [];
   readonly nameServers: readonly string[];
+  readonly tls: ClientTls | undefined;
   readonly #client: RemotingClient;
   readonly #credentials: Credentials | undefined;
   /** Index of the name server in use, modulo their count. */
@@ -72,13 +75,15 @@ export class Cluster {
 
   /** @param shared the connections of another `Cluster`; see `asking` */
   constructor(options: ClusterOptions, shared?: RemotingClient) {
-    const { nameServers, timeoutMs, credentials } = options;
+    const { nameServers, timeoutMs, credentials, tls } = options;
+    this.tls = tls;
     this.nameServers = splitAddresses(nameServers);
     this.#timeoutMs = timeoutMs;
     this.#credentials = credentials;
     this.#options = options;
     this.#isView = shared !== undefined;
-    this.#client = shared ?? new RemotingClient({ connectTimeoutMs: Math.min(3000, timeoutMs), credentials });
+    this.#client = shared ??
+      new RemotingClient({ connectTimeoutMs: Math.min(3000, timeoutMs), credentials, tls });
   }
 
   /** A view for one of several concurrent tasks. It shares connections, but not `failures` or the cache. */
@@ -225,9 +230,9 @@ export class Cluster {
   }
 
   /** For producers that a command starts. */
-  get producerOptions(): { nameServers: string; group: string; credentials?: Credentials | undefined } {
+  get producerOptions(): Pick<ClusterOptions, "nameServers" | "credentials" | "tls"> & { group: string } {
     const nameServers = this.nameServers.join(";");
-    return { nameServers, group: "RMQ_CLI_PRODUCER", credentials: this.#credentials };
+    return { nameServers, group: "RMQ_CLI_PRODUCER", credentials: this.#credentials, tls: this.tls };
   }
 
   close(): void {

@@ -25,7 +25,7 @@ export const nettyKeys = {
     clientOnewaySemaphoreValue=65535  clientAsyncSemaphoreValue=65535  connectTimeoutMillis:ms=3000
     channelNotActiveInterval:ms64=60000  isScanAvailableNameSrv=true  scanAvailableNameSrv:flag
     clientChannelMaxIdleTimeSeconds:s=120  clientSocketSndBufSize:bytes=0  clientSocketRcvBufSize:bytes=0
-    clientPooledByteBufAllocatorEnable=false  clientCloseSocketIfTimeout=true  useTLS=false
+    clientPooledByteBufAllocatorEnable=false  clientCloseSocketIfTimeout=true
     socksProxyConfig:text={}  disableCallbackExecutor=false  disableNettyWorkerGroup=false
     maxReconnectIntervalTimeSeconds:s64=60  enableReconnectForGoAway=true
   `),

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, fixed, ignored, ignoredKey } from "../key.ts";
-import { flag, oneOf, text } from "../kinds.ts";
+import { flag, text } from "../kinds.ts";
 
 const NO_ACCESS_CONTROL = "access control is not supported, and requests would pass unchecked";
 
@@ -25,22 +25,3 @@ export const accessArea = area("Access control", {
     statefulAuthorizationCacheExpiredSecond:s=60  authConfigPath:path  configName:text  clusterName:text
   `),
 }, "Not supported; keys that enable it are rejected.");
-
-/** System properties and `tls.properties` in Apache; both roles know them. */
-export const tlsArea = area("TLS", {
-  "tls.server.mode": ignoredKey(oneOf("disabled", "permissive", "enforcing"), "disabled", {
-    reject: (mode) =>
-      mode === "enforcing" ? "TLS is not supported, and clients would be served in the clear" : undefined,
-  }),
-  ...ignored(`
-    tls.enable:flag  tls.config.file:path  tls.test.mode.enable:flag  tls.server.need.client.auth:text
-    tls.server.keyPath:path
-  `),
-  "tls.server.keyPassword": ignoredKey(text(), undefined, { secret: true }),
-  ...ignored(`
-    tls.server.certPath:path  tls.server.authClient:flag  tls.server.trustCertPath:path
-    tls.client.keyPath:path
-  `),
-  "tls.client.keyPassword": ignoredKey(text(), undefined, { secret: true }),
-  ...ignored(`tls.client.certPath:path  tls.client.authServer:flag  tls.client.trustCertPath:path`),
-}, "Not supported: TLS clients and `tls.server.mode=enforcing` are rejected.");
