@@ -1,12 +1,11 @@
 # The conf/2m-2s-sync cluster in containers: two masters, two slaves and two name servers.
-#   docker compose -f conf/docker/docker-compose.yml up
+#   deno task build && docker compose -f conf/docker/docker-compose.yml up
 # For clients outside this network, set each broker's brokerIP1 to an address that they can reach.
 name: rmq
 x-rmq: &rmq
-  image: rmq
-  build:
-    context: ../..
-    dockerfile: conf/docker/Dockerfile
+  image: rmq:0.1.0
+  # namesrv-1 builds the image for all services; it is in no registry.
+  pull_policy: never
   restart: on-failure
   stop_grace_period: 1m
   ulimits:
@@ -14,11 +13,17 @@ x-rmq: &rmq
 services:
   namesrv-1:
     <<: *rmq
+    build:
+      context: ../..
+      dockerfile: conf/docker/Dockerfile
+    pull_policy: build
     command: ["namesrv"]
+    volumes: ["namesrv-1:/home/nonroot"]
     ports: ["9876:9876"]
   namesrv-2:
     <<: *rmq
     command: ["namesrv"]
+    volumes: ["namesrv-2:/home/nonroot"]
   broker-a:
     <<: *rmq
     command: ["broker", "-c", "/etc/rmq/2m-2s-sync/broker-a.properties", "-n", "namesrv-1:9876;namesrv-2:9876", "--set", "brokerIP1=broker-a", "--set", "brokerIP2=broker-a", "--set", "listenPort=10911", "--set", "storePathRootDir=/home/nonroot/store", "--set", "metricsExporterType=PROM", "--set", "metricsPromExporterHost=0.0.0.0"]
@@ -40,6 +45,8 @@ services:
     volumes: ["broker-b-s:/home/nonroot"]
     depends_on: [broker-b]
 volumes:
+  namesrv-1:
+  namesrv-2:
   broker-a:
   broker-a-s:
   broker-b:

@@ -26,13 +26,21 @@ spec:
       securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532 }
       containers:
         - name: namesrv
-          image: rmq
-          args: ["namesrv"]
+          image: rmq:0.1.0
+          imagePullPolicy: IfNotPresent
+          # The volume keeps the order configuration of topics, and keys changed at run time.
+          args: [namesrv, --set, kvConfigPath=/data/kvConfig.json, --set, configStorePath=/data/namesrv.properties]
           ports: [{ name: remoting, containerPort: 9876 }]
           readinessProbe: { tcpSocket: { port: remoting }, periodSeconds: 5 }
           livenessProbe: { tcpSocket: { port: remoting }, periodSeconds: 10, failureThreshold: 6 }
           resources: { requests: { cpu: 50m, memory: 96Mi }, limits: { memory: 256Mi } }
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+          volumeMounts: [{ name: data, mountPath: /data }]
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: { requests: { storage: 1Gi } }
 ---
 apiVersion: v1
 kind: Service
@@ -96,7 +104,8 @@ spec:
                 labelSelector: { matchLabels: { app: rmq-broker-a } }
       containers:
         - name: broker
-          image: rmq
+          image: rmq:0.1.0
+          imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -6,6 +6,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { parseAllDocuments } from "yaml";
+import { VERSION } from "../../src/cli/command/version.ts";
 import { brokerKeys, loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { startTestCluster } from "../harness/cluster.ts";
@@ -84,7 +85,7 @@ test("docker compose starts brokers with existing files and keys", () => {
   const home = "/home/nonroot";
   assert.deepEqual(/^VOLUME (.+)$/m.exec(read("docker/Dockerfile"))?.[1], JSON.stringify([home]));
   for (const [name, { command, image, volumes: mounts }] of brokers) {
-    assert.equal(image, "rmq");
+    assert.equal(image, `rmq:${VERSION}`);
     const { file, pairs } = brokerOptions(command);
     const path = join(CONF, file.replace(/^\/etc\/rmq\//, ""));
     const { configuration } = loadBrokerConfiguration({
@@ -145,4 +146,34 @@ test("systemd units run existing commands and use readiness notification", () =>
     // The runtime compiles code while it runs.
     assert.equal(keys.get("MemoryDenyWriteExecute"), undefined);
   }
+});
+
+test("the npm package and the image have the program's version", () => {
+  assert.equal(JSON.parse(read("../package.json")).version, VERSION);
+  assert.ok(read("docker/Dockerfile").includes(`-t rmq:${VERSION} `));
+});
+
+test("one compose service builds the image, none pulls it, and each has a volume", () => {
+  const services = Object.entries<any>(yaml("docker/docker-compose.yml")[0].services);
+  assert.equal(services.filter(([, { build }]) => build).length, 1);
+  for (const [name, { build, pull_policy, volumes }] of services) {
+    assert.deepEqual([pull_policy, volumes], [build ? "build" : "never", [`${name}:/home/nonroot`]]);
+  }
+});
+
+test("pods use the loaded image, and name servers keep their order configuration", () => {
+  const sets = yaml("kubernetes/rmq.yaml").filter(({ kind }) => kind === "StatefulSet");
+  for (const { spec } of sets) {
+    const [{ image, imagePullPolicy, volumeMounts }] = spec.template.spec.containers;
+    assert.deepEqual([image, imagePullPolicy], [`rmq:${VERSION}`, "IfNotPresent"]);
+    assert.equal(volumeMounts[0].name, spec.volumeClaimTemplates[0].metadata.name);
+  }
+  const [{ args, volumeMounts }] = sets[0].spec.template.spec.containers;
+  assert.ok(args.includes(`kvConfigPath=${volumeMounts[0].mountPath}/kvConfig.json`));
+});
+
+test("the dashboard labels each percentile as what it is", () => {
+  const found = [...read("grafana/rmq.json").matchAll(/histogram_quantile\(([\d.]+),.*\n.*"p([\d.]+)"/g)];
+  assert.ok(found.length >= 2);
+  for (const [, quantile, label] of found) assert.equal(Number(label), Number(quantile) * 100);
 });

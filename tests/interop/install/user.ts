@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What a new user does with an installed `rmq`. */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { Child } from "../child.ts";
+
+const TIMEOUT_MS = 600_000;
+
+/** Outside `RMQ_INTEROP=all`, or if one of the commands in `needs` fails, the test is skipped. */
+export function installTest(name: string, needs: readonly string[], action: () => unknown): void {
+  const isLongRun = process.env.RMQ_INTEROP === "all" || process.env.RMQ_LONG === "1";
+  const lacking = isLongRun
+    ? needs.find((command) => spawnSync("sh", ["-c", command]).status !== 0)
+    : "RMQ_INTEROP=all";
+  test(
+    name,
+    lacking ? { skip: `it needs ${lacking}` } : { timeout: TIMEOUT_MS },
+    async () => void await action(),
+  );
+}
+
+/** @returns the standard output @throws Error with all output, if the command fails */
+export async function shell([command, ...args]: readonly string[], cwd: string): Promise<string> {
+  const child = new Child(command, args, { name: command, cwd });
+  const lines: string[] = [];
+  child.onLine((line) => lines.push(line));
+  assert.equal(await child.ended, "exit code 0", child.tail());
+  return lines.join("\n");
+}
+
+export const STANDALONE = [
+  "standalone",
+  "--namesrv-port=0",
+  "--set=listenPort=0",
+  "--set=bindAddress=127.0.0.1",
+];
+
+/** Runs `rmq standalone` during `action`, which gets the rows of the banner. Checks that it stops in order. */
+export async function withStandalone(
+  rmq: readonly string[],
+  cwd: string,
+  action: (row: (label: string) => string) => Promise<void>,
+): Promise<void> {
+  const server = new Child(rmq[0], [...rmq.slice(1), ...STANDALONE], { name: "standalone", cwd });
+  await server.waitForLine(/Ctrl-C/);
+  try {
+    await action((label) => new RegExp(`  ${label} +(\\S+)`).exec(server.tail())![1]);
+  } finally {
+    // npx does not pass signals on.
+    process.kill(Number(readFileSync(join(cwd, "data/rmq/broker.pid"), "utf8")), "SIGINT");
+    await server.ended;
+  }
+  assert.equal(await server.ended, "exit code 0", server.tail());
+  assert.ok(!existsSync(join(cwd, "data/abort")));
+}
+
+/** The README's quick start, on free ports. */
+export function quickStart(rmq: readonly string[], cwd: string, admin = rmq): Promise<void> {
+  return withStandalone(rmq, cwd, async (row) => {
+    const run = (...args: string[]) => shell([...admin, ...args, "-n", row("Name server")], cwd);
+    const body = crypto.randomUUID().slice(0, 8);
+    await run("topic", "create", "hello");
+    await run("message", "send", "hello", body);
+    assert.match(await run("message", "tail", "hello"), new RegExp(body));
+  });
+}
