@@ -11,6 +11,7 @@ const SRC = fileURLToPath(new URL("../src", import.meta.url));
 /** Besides itself and `base`. */
 const MAY_IMPORT: Record<string, readonly string[]> = {
   main: ["cli"],
+  testing: ["cli/server", "client", "config", "remoting"],
   cli: [
     "access",
     "console",

@@ -284,6 +284,7 @@ test("standalone runs both, keeps everything in its directory, and tells the bro
       `^The broker\\[b-2, 127\\.0\\.0\\.1:\\d+\\] boot success\\. .* name server is 127\\.0\\.0\\.1:${port}$`,
     ),
   );
+  assert.match(err, new RegExp(`Name server +127.0.0.1:${port} .*Data +${store}\n.*Ctrl-C`, "s"));
   assert.ok(existsSync(join(store, "commitlog")));
   assert.ok(!existsSync(join(store, "abort")), "it was stopped in order");
 });

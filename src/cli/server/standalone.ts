@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join, resolve } from "node:path";
 import { getLogger } from "@logtape/logtape";
+import type { RunningBroker } from "../../broker/broker.ts";
 import { brokerKeys, loadBrokerConfiguration } from "../../config/broker_config.ts";
 import { loadNameServerConfiguration, nameServerRoleKeys } from "../../config/name_server_config.ts";
 import type { Source } from "../../config/resolve.ts";
 import { sourceOfKey, sourceOfPairs } from "../../config/sources.ts";
-import { describeOptions, parseOptions } from "../command/args.ts";
+import { describeOptions, type Given, parseOptions } from "../command/args.ts";
+import { banner } from "./banner.ts";
 import { runBroker } from "./broker.ts";
-import type { Command } from "../command/command.ts";
+import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
 import { runNameServer } from "./namesrv.ts";
@@ -42,30 +44,45 @@ listenPort sets the broker's port: --set listenPort=20911.
     const given = parseOptions(options, args);
     if (given.help) return printHelp(surroundings, standaloneCommand.help), 0;
     await configureLogging(given, "broker", surroundings);
-    const sets = sourceOfPairs("--set", given.set);
-    // Validate before starting anything. The name server's real port is not known yet.
-    const draft = brokerConfiguration(given, sets, "127.0.0.1:9876");
-    const nameServerDirectory = join(draft.settings.storeDirectory, "namesrv");
-    const nameServerConfig = nameServerConfiguration(nameServerDirectory, sets, given["namesrv-port"]);
-    for (const warning of new Set([...nameServerConfig.warnings, ...draft.warnings])) {
-      logger.warn("{warning}", { warning });
-    }
-    const nameServer = await runNameServer(nameServerConfig, surroundings);
+    const servers = await startStandalone(given, surroundings);
+    if (servers === undefined) return 0;
     try {
-      const broker = await runBroker(
-        brokerConfiguration(given, sets, `127.0.0.1:${nameServer.port}`),
-        surroundings,
-      );
-      if (broker === undefined) return 0;
+      // Standard output has only Apache's boot lines, which scripts read.
+      surroundings.complain(banner(servers));
       surroundings.ready?.("name server and broker serve");
       await surroundings.stopRequested;
-      await broker.stop();
     } finally {
-      await nameServer.stop();
+      await servers.stop();
     }
     return 0;
   },
 };
+
+/** Starts a name server and its broker. @returns undefined if a stop was requested during the start */
+export async function startStandalone(
+  given: Partial<Given<typeof options>>,
+  surroundings: Pick<Surroundings, "print" | "stopRequested">,
+) {
+  const sets = sourceOfPairs("--set", given.set ?? []);
+  // Validate before starting anything. The name server's real port is not known yet.
+  const draft = brokerConfiguration(given, sets, "127.0.0.1:9876");
+  const nameServerDirectory = join(draft.settings.storeDirectory, "namesrv");
+  const nameServerConfig = nameServerConfiguration(nameServerDirectory, sets, given["namesrv-port"]);
+  for (const warning of new Set([...nameServerConfig.warnings, ...draft.warnings])) {
+    logger.warn("{warning}", { warning });
+  }
+  const nameServer = await runNameServer(nameServerConfig, surroundings);
+  let broker: RunningBroker | undefined;
+  const nameServers = `127.0.0.1:${nameServer.port}`;
+  try {
+    broker = await runBroker(brokerConfiguration(given, sets, nameServers), surroundings);
+  } finally {
+    if (broker === undefined) await nameServer.stop();
+  }
+  if (broker === undefined) return undefined;
+  const stop = () => broker.stop().finally(() => nameServer.stop());
+  return { nameServers, broker, storeDirectory: draft.settings.storeDirectory, stop };
+}
 
 function nameServerConfiguration(directory: string, sets: Source, port: string | undefined) {
   const entries = [
