@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { VERSION } from "../src/cli/command/version.ts";
+import { VERSION } from "../src/base/version.ts";
 import { root, runQuietly } from "./tools.ts";
 
 /** Where the files of an archive go. */

@@ -7,7 +7,7 @@ import { join, resolve } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { messageOf } from "../src/base/message_of.ts";
-import { VERSION } from "../src/cli/command/version.ts";
+import { VERSION } from "../src/base/version.ts";
 import { buildDebianPackage } from "./debian.ts";
 import { bundledLicences } from "./licences.ts";
 import {

@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { parseAllDocuments } from "yaml";
-import { VERSION } from "../../src/cli/command/version.ts";
+import { VERSION } from "../../src/base/version.ts";
 import { brokerKeys, loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { startTestCluster } from "../harness/cluster.ts";
