@@ -62,3 +62,12 @@ export function onGroup(name: string, ...actions: Action[]): Need {
 export function onCluster(name: string, ...actions: Action[]): Need {
   return { type: "Cluster", name, actions };
 }
+
+/** No rule grants this need: only super users and the admins of ACL 1.0 have it. */
+export const SUPER_USER: Need = onCluster("*");
+
+/** Like `SUPER_USER`, for requests that could undo access control. No white list or dry run waives it. */
+export const ALWAYS_SUPER_USER: Need = onCluster("*");
+
+/** Every user has this right, but only with a valid signature. */
+export const OWN_ENTRY: Need = onCluster("*");

@@ -7,10 +7,16 @@ import type { Response } from "./command.ts";
 import { formatAddress } from "./connection.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import { type Handler, type HandlerTable, LATER, type Request, type RequestObserver } from "./request.ts";
-import { type FastPath, type FastPeer, serveFast } from "./fast_path.ts";
+import { type FastGuard, type FastPath, type FastPeer, serveFast } from "./fast_path.ts";
 import type { SlowRequests } from "./slow_requests.ts";
 
 const logger = getLogger(["rmq", "remoting"]);
+
+/** Checks every request before a handler or a fast path sees it. */
+export interface Guard extends FastGuard {
+  /** @throws the error to respond with */
+  admit(request: Request): void;
+}
 
 /**
  * Routes requests to handlers and maps errors to response codes. Ports that serve different sets of codes
@@ -24,6 +30,7 @@ const logger = getLogger(["rmq", "remoting"]);
 export class Dispatch {
   readonly #handlers = new Map<number, Handler>();
   #observer: RequestObserver | undefined;
+  #guard: Guard | undefined;
   #slow: SlowRequests | undefined;
   #fastPaths: readonly FastPath[] = [];
 
@@ -46,9 +53,20 @@ export class Dispatch {
   without(...codes: readonly number[]): Dispatch {
     const dispatch = new Dispatch(new Map([...this.#handlers].filter(([code]) => !codes.includes(code))));
     dispatch.#observer = this.#observer;
+    dispatch.#guard = this.#guard;
     dispatch.#slow = this.#slow;
     dispatch.#fastPaths = this.#fastPaths.filter(({ requestCode }) => !codes.includes(requestCode));
     return dispatch;
+  }
+
+  /** Adds handlers, replacing those with the same codes. */
+  override(handlers: Iterable<readonly [number, Handler]>): void {
+    for (const [code, handler] of handlers) this.#handlers.set(code, handler);
+  }
+
+  /** Puts `guard` in front of all codes, including unknown ones. Copies made afterwards have it too. */
+  guard(guard: Guard): void {
+    this.#guard = guard;
   }
 
   /** Reports every completed request to `observer`. */
@@ -69,7 +87,9 @@ export class Dispatch {
   /** Serves the frame `bytes[start..end)` if there is a fast path for it; never throws. */
   handleFast(bytes: Buffer, start: number, end: number, peer: FastPeer): boolean {
     const paths = this.#fastPaths;
-    if (paths.length === 0 || !serveFast(paths, bytes, start, end, peer, this.#observer)) return false;
+    if (paths.length === 0 || !serveFast(paths, bytes, start, end, peer, this.#observer, this.#guard)) {
+      return false;
+    }
     this.#slow?.onRequest();
     return true;
   }
@@ -79,11 +99,9 @@ export class Dispatch {
     if (this.#observer !== undefined) request.observe(this.#observer);
     if (this.#slow !== undefined) request.watch(this.#slow);
     const handler = this.#handlers.get(request.command.code);
-    if (handler === undefined) {
-      request.respond(notSupported(request.command.code));
-      return;
-    }
     try {
+      this.#guard?.admit(request);
+      if (handler === undefined) return request.respond(notSupported(request.command.code));
       const outcome = handler(request);
       if (outcome === LATER) return;
       if (isPromise(outcome)) this.#answerWhenSettled(request, outcome);

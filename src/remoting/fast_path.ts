@@ -29,8 +29,13 @@ export interface FastPeer extends Connection {
 
 export interface FastPath {
   readonly requestCode: number;
-  /** Serves a two-path request, or returns false without side effects to leave it to the handler. */
+  /** Serves a two-way request, or returns false without side effects to leave it to the handler. */
   serve(request: FastRequest): boolean;
+}
+
+export interface FastGuard {
+  /** False leaves the request to the ordinary path, which checks it again. */
+  admitsFast(request: FastRequest): boolean;
 }
 
 /** One object is reused for all requests, so read it before `serve` returns. */
@@ -68,7 +73,8 @@ const request: { -readonly [K in keyof FastRequest]: FastRequest[K] | undefined 
 export function scanHeader(
   { code, bytes, headerStart, headerEnd }: FastRequest,
 ): JsonHeaderScan | undefined {
-  return scan.read(bytes, headerStart, headerEnd) && scan.code === code && scan.flag === 0 ? scan : undefined;
+  if (!scan.read(bytes, headerStart, headerEnd)) return undefined;
+  return scan.code === code && scan.flag === 0 && scan.opaqueEnd > 0 ? scan : undefined;
 }
 
 /** `{"code":` */
@@ -103,6 +109,7 @@ export function serveFast(
   end: number,
   peer: FastPeer,
   observer: RequestObserver | undefined,
+  guard?: FastGuard,
 ): boolean {
   const word = bytes.readInt32BE(start + 4);
   const headerStart = start + FRAME_PREFIX_BYTES;
@@ -121,6 +128,7 @@ export function serveFast(
     request.bodyEnd = end;
     request.peer = peer;
     request.observer = observer;
+    if (guard !== undefined && !guard.admitsFast(request as FastRequest)) return false;
     return path.serve(request as FastRequest);
   }
   return false;

@@ -5,7 +5,7 @@
  *
  * Accepts a subset of what `readJsonHeader` does: the members that stock clients write, ASCII without
  * whitespace, and string field values. Everything else, including invalid JSON, is left to `readJsonHeader`.
- * Only fields with one-letter names, as in V2 headers, are recorded.
+ * Only fields with one-letter names, as in V2 headers, and those of `LongField` are recorded.
  */
 import { Buffer } from "node:buffer";
 import { hexDigit, isText, naturalIn, startsAt } from "../base/ascii.ts";
@@ -32,17 +32,24 @@ const OPAQUE = Buffer.from('"opaque":');
 const SERIALIZER = Buffer.from('"serializeTypeCurrentRPC":"');
 const VERSION = Buffer.from('"version":');
 
+/** The fields that clients' hooks add, numbered after the letters. */
+export const LongField = { ACCESS_KEY: 26, REQUEST_TYPE: 27, SECURITY_TOKEN: 28, SIGNATURE: 29 } as const;
+const LONG_NAMES = ["AccessKey", "ReqT", "SecurityToken", "Signature"].map((name) => Buffer.from(name));
+const FIELD_COUNT = LongField.ACCESS_KEY + LONG_NAMES.length;
+
 export class JsonHeaderScan {
   code = 0;
   flag = 0;
   opaque = 0;
-  /** Where the digits of `opaque` end. */
+  /** Where the digits of `opaque` end; 0 if it is absent. */
   opaqueEnd = 0;
   version = 0;
+  /** Whether the header has a field that is not recorded. */
+  hasOtherFields = false;
   /** The buffer that holds the current header. */
   bytes: Buffer = Buffer.alloc(0);
-  readonly #starts = new Int32Array(26);
-  readonly #ends = new Int32Array(26);
+  readonly #starts = new Int32Array(FIELD_COUNT);
+  readonly #ends = new Int32Array(FIELD_COUNT);
   #present = 0;
   #hasFields = false;
   #at = 0;
@@ -51,9 +58,13 @@ export class JsonHeaderScan {
   /** Scans `bytes[start..end)`. Returns false for an unsupported header, leaving the state undefined. */
   read(bytes: Buffer, start: number, end: number): boolean {
     this.bytes = bytes;
-    this.code = this.flag = this.opaque = 0;
+    this.code =
+      this.flag =
+      this.opaque =
+      this.opaqueEnd =
+        0;
     this.version = this.#present = 0;
-    this.#hasFields = false;
+    this.#hasFields = this.hasOtherFields = false;
     this.#at = start;
     if (end - start < 2 || bytes[end - 1] !== CLOSE || bytes[start] !== OPEN) return false;
     // Every loop below stops at the last byte, which is never part of a value.
@@ -173,18 +184,28 @@ export class JsonHeaderScan {
         at += length;
       }
       if (at >= last || bytes[at] !== QUOTE) return false;
-      if (nameBytes === 1) {
-        const letter = bytes[name] - LETTER_A;
-        if (letter < 0 || letter > 25 || this.has(letter)) return false;
-        this.#starts[letter] = start;
-        this.#ends[letter] = at;
-        this.#present |= 1 << letter;
+      const field = nameBytes === 1 ? bytes[name] - LETTER_A : longFieldAt(bytes, name, name + nameBytes);
+      if (nameBytes === 1 && (field < 0 || field > 25)) return false;
+      if (field < 0) this.hasOtherFields = true;
+      else if (this.has(field)) return false;
+      else {
+        this.#starts[field] = start;
+        this.#ends[field] = at;
+        this.#present |= 1 << field;
       }
       if (bytes[++at] !== COMMA) break;
     }
     this.#at = at + 1;
     return bytes[at] === CLOSE && at < last;
   }
+}
+
+/** One of `LongField`, or -1. */
+function longFieldAt(bytes: Buffer, start: number, end: number): number {
+  for (let index = 0; index < LONG_NAMES.length; index++) {
+    if (isText(bytes, start, end, LONG_NAMES[index])) return LongField.ACCESS_KEY + index;
+  }
+  return -1;
 }
 
 /** Length of an escape after its backslash; 0 if invalid. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A cache of send headers. A producer's consecutive headers differ only in queue, time, keys, tags and opaque,
- * so a comparison with the previous header replaces parsing.
+ * A cache of send headers. A producer's consecutive headers differ only in queue, time, keys, tags, opaque
+ * and signature, so a comparison with the previous header replaces parsing.
  * `fast_send_test.ts` and `tests/fuzz/sends_test.ts` check that both give the same result.
  */
 import { Buffer } from "node:buffer";
@@ -10,7 +10,7 @@ import { isWorthATry } from "../../../base/retries.ts";
 import type { PropertyScan } from "../../../protocol/message/property_scan.ts";
 import type { FastRequest } from "../../../remoting/fast_path.ts";
 import { HeaderPattern, type ValueRange } from "../../../remoting/header_pattern.ts";
-import type { JsonHeaderScan } from "../../../remoting/json_header_scan.ts";
+import { type JsonHeaderScan, LongField } from "../../../remoting/json_header_scan.ts";
 import type { EncodedMessage } from "../../../store/types.ts";
 import type { MessageKind } from "../../stats/statistics.ts";
 import { SendField } from "./fast_header.ts";
@@ -88,6 +88,7 @@ class RecentSend {
   readonly #born: ValueRange;
   readonly #opaque: ValueRange;
   readonly #key: ValueRange;
+  readonly #signature: ValueRange;
   /** The keys and the tags. */
   readonly #others: CopiedValue[] = [];
   readonly #knownTopic: EncodedMessage["knownTopic"];
@@ -125,7 +126,8 @@ class RecentSend {
     if (tagsSource >= 0) {
       this.#others.push({ ...place(tagsSource, tagsSource + tagsEnd - tagsStart), to: tagsStart });
     }
-    const values = [this.#queueId, this.#born, this.#opaque, this.#key, ...this.#others];
+    this.#signature = header.has(LongField.SIGNATURE) ? field(LongField.SIGNATURE) : { start: 0, end: 0 };
+    const values = [this.#signature, this.#queueId, this.#born, this.#opaque, this.#key, ...this.#others];
     this.#pattern = new HeaderPattern(bytes.subarray(headerStart, headerEnd), values);
     this.#knownTopic = message.knownTopic;
     this.#topic = message.topic;
@@ -151,6 +153,9 @@ class RecentSend {
     // JSON forbids leading zeros.
     const { start, end } = this.#opaque;
     if (end - start > 1 && bytes[headerStart + start] === 0x30) return false;
+    for (let at = this.#signature.start; at < this.#signature.end; at++) {
+      if (!isPlain(bytes[headerStart + at])) return false;
+    }
     const keyStart = headerStart + this.#key.start;
     if (!copyPlain(bytes, keyStart, headerStart + this.#key.end, this.#properties, this.#keyStart)) {
       return false;
@@ -185,11 +190,16 @@ function valueAt(bytes: Buffer, headerStart: number, { start, end }: ValueRange)
   return naturalIn(bytes, headerStart + start, headerStart + end);
 }
 
-/** Copies ASCII characters that need no escape in JSON; false at any other. */
+/** Whether a byte is ASCII and needs no escape in JSON. */
+function isPlain(byte: number): boolean {
+  return byte >= 0x20 && byte < 0x80 && byte !== 0x22 && byte !== 0x5c;
+}
+
+/** Copies plain characters; false at any other. */
 function copyPlain(source: Buffer, start: number, end: number, target: Buffer, at: number): boolean {
   for (let from = start; from < end; from++) {
     const byte = source[from];
-    if (byte < 0x20 || byte >= 0x80 || byte === 0x22 || byte === 0x5c) return false;
+    if (!isPlain(byte)) return false;
     target[at++] = byte;
   }
   return true;

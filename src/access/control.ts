@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Decides on the requests of all protocols, by either generation of access control. */
+import type { Clock } from "../base/clock.ts";
+import type { HostAddress } from "../remoting/connection.ts";
+import { type Access, AccessDenied, ALWAYS_SUPER_USER, type Caller, type Need, OWN_ENTRY } from "./access.ts";
+import { Refusals } from "./audit.ts";
+import { GUESS_WINDOW_MS, GuessLimit } from "./guess_limit.ts";
+import { type AuthenticationFailure, type Refusal, type Scheme, shown } from "./scheme.ts";
+
+const THROTTLED: Refusal = {
+  reason: "throttled",
+  remark: `too many wrong signatures for this user from this address; retry in ${GUESS_WINDOW_MS / 1000} s.`,
+};
+
+export class AccessControl implements Access {
+  readonly isEnabled = true;
+  readonly refusals: Refusals;
+  readonly #scheme: Scheme;
+  readonly #guesses: GuessLimit;
+  /**
+   * The users and secrets that each connection has signed with, by its address object. This never replaces
+   * the check of a signature.
+   */
+  readonly #proven = new WeakMap<HostAddress, Map<string, string>>();
+
+  constructor(scheme: Scheme, clock: Clock, readonly isDryRun: () => boolean) {
+    this.#scheme = scheme;
+    this.#guesses = new GuessLimit(clock);
+    this.refusals = new Refusals(clock);
+  }
+
+  check(caller: Caller, needsOf: () => readonly Need[]): void {
+    const refusal = this.#judge(caller, needsOf);
+    if (refusal === undefined) return;
+    const isDryRun = this.isDryRun() && !needsOf().includes(ALWAYS_SUPER_USER);
+    this.refusals.add(caller, refusal, isDryRun);
+    if (isDryRun) return;
+    const { code, remark } = this.#scheme.response(refusal.remark);
+    throw new AccessDenied(refusal.need === undefined ? "authentication" : "authorization", remark, code);
+  }
+
+  /** Undefined if the caller is the enabled user that it claims to be. */
+  authenticate(caller: Caller): Refusal | undefined {
+    const { username, source } = caller;
+    if (!username) return this.#failure("unsigned", "");
+    const identity = this.#scheme.identity(username);
+    if (identity === undefined) return this.#failure("unknown_user", username);
+    if (identity.isDisabled) return this.#failure("disabled_user", username);
+    // A guesser behind the same address must not lock out connections that know the secret.
+    const isProven = this.provenSecret(source, username) !== undefined;
+    if (!isProven && this.#guesses.isReached(username, source.host)) return THROTTLED;
+    if (!caller.isSignedWith(identity.secret)) {
+      this.#guesses.add(username, source.host);
+      return this.#failure("wrong_signature", username);
+    }
+    if (!isProven) {
+      this.#proven.set(source, (this.#proven.get(source) ?? new Map()).set(username, identity.secret));
+    }
+    return undefined;
+  }
+
+  /** The current secret of an enabled user, if this connection has signed with it before. */
+  provenSecret(source: HostAddress, username: string): string | undefined {
+    const identity = this.#scheme.identity(username);
+    const secret = this.#proven.get(source)?.get(username);
+    return identity?.isDisabled === false && identity.secret === secret ? secret : undefined;
+  }
+
+  /** Whether the connection has signed as a user who has since been disabled or deleted. */
+  hasRevokedUser(source: HostAddress): boolean {
+    const usernames = [...this.#proven.get(source)?.keys() ?? []];
+    return usernames.some((username) => this.#scheme.identity(username)?.isDisabled ?? true);
+  }
+
+  /** Whether a correctly signed request would pass. Nothing is counted or logged. */
+  wouldAllow(caller: Omit<Caller, "isSignedWith">, need: Need): boolean {
+    if (this.#scheme.waived(caller).authorization) return true;
+    return this.provenSecret(caller.source, caller.username ?? "") !== undefined &&
+      this.#authorize(caller, [need]) === undefined;
+  }
+
+  #judge(caller: Caller, needsOf: () => readonly Need[]): Refusal | undefined {
+    const waived = this.#scheme.waived(caller);
+    const needed = () =>
+      waived.authorization ? needsOf().filter((need) => need === ALWAYS_SUPER_USER) : needsOf();
+    // Rights belong to a user, so a request that needs any is authenticated in spite of a white list.
+    if (waived.authentication && needed().length === 0) return undefined;
+    return this.authenticate(caller) ?? this.#authorize(caller, needed());
+  }
+
+  #authorize(caller: Omit<Caller, "isSignedWith">, needs: readonly Need[]): Refusal | undefined {
+    const { username = "" } = caller;
+    if (this.#scheme.identity(username)?.isSuper) return undefined;
+    for (const need of needs) {
+      if (need === OWN_ENTRY) continue;
+      const remark = this.#scheme.denial(username, need, caller);
+      if (remark !== undefined) return { reason: "no_permission", remark, need };
+    }
+    return undefined;
+  }
+
+  #failure(reason: AuthenticationFailure, username: string): Refusal {
+    return { reason, remark: this.#scheme.remarkFor(reason, shown(username)) };
+  }
+}

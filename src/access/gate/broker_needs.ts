@@ -1,0 +1,236 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * The rights that each request to a broker needs. Bodies are read by the handlers' own decoders, so that both
+ * see the same names. [RMQ DefaultAuthorizationContextBuilder]
+ */
+import { Buffer } from "node:buffer";
+import { decodeBatchAckRequest } from "../../protocol/bodies/batch_ack.ts";
+import { decodeHeartbeat } from "../../protocol/bodies/heartbeat.ts";
+import { asArray } from "../../protocol/bodies/json_fields.ts";
+import { decodeLockBatch } from "../../protocol/bodies/lock_batch.ts";
+import { decodeAssignmentRequest } from "../../protocol/bodies/query_assignment.ts";
+import { decodeGroupConfig, decodeGroupConfigList } from "../../protocol/bodies/subscription_group.ts";
+import { topicConfigFromJson } from "../../protocol/bodies/topic_config.ts";
+import type { Action } from "../../protocol/bodies/users.ts";
+import { long } from "../../protocol/header.ts";
+import { parseJsonObject } from "../../protocol/java_json.ts";
+import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
+import { parseProperties, Property } from "../../protocol/message/properties.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
+import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
+import { ALWAYS_SUPER_USER, type Need, onCluster, onGroup, onTopic } from "../access.ts";
+import { isInternalTopic } from "../scheme.ts";
+import {
+  alwaysSuperUser,
+  anyUser,
+  type NeedsByName,
+  type NeedsOf,
+  type NeedsTable,
+  needsTable,
+  userNeeds,
+} from "./needs.ts";
+
+/** Reads the message at an offset of the commit log. */
+export type MessageAt = (physicalOffset: number) => Pick<MessageRecord, "topic" | "properties"> | undefined;
+
+export function brokerNeeds(cluster: string, messageAt: MessageAt): NeedsTable {
+  return needsTable({
+    ...producerNeeds(cluster),
+    ...consumerNeeds(),
+    ...storedMessageNeeds(messageAt),
+    ...topicAndGroupNeeds(),
+    ...clusterNeeds(cluster),
+    ...userNeeds(cluster),
+  });
+}
+
+function topic(...actions: Action[]): NeedsOf {
+  return ({ topic = "" }) => [onTopic(topic, ...actions)];
+}
+
+function group(field: string, ...actions: Action[]): NeedsOf {
+  return (fields) => [onGroup(fields[field] ?? "", ...actions)];
+}
+
+function groupAndTopic(field: string, ...actions: Action[]): NeedsOf {
+  return (fields) => [onTopic(fields.topic ?? "", ...actions), onGroup(fields[field] ?? "", ...actions)];
+}
+
+function consuming(group: string, items: readonly { topic: string }[]): Need[] {
+  return [onGroup(group, "Sub"), ...items.map(({ topic }) => onTopic(topic, "Sub"))];
+}
+
+/** A message is also published to the light queues that its properties name. */
+function sending(topic = "", properties = ""): Need[] {
+  const { INNER_MULTI_DISPATCH } = Property;
+  const others = properties.includes(INNER_MULTI_DISPATCH)
+    ? parseProperties(properties).get(INNER_MULTI_DISPATCH)
+    : undefined;
+  return [topic, ...others?.split(",") ?? []].map((name) => onTopic(name, "Pub"));
+}
+
+function producerNeeds(cluster: string): NeedsByName {
+  const replying = (topic?: string, properties?: string) =>
+    sending(topic, properties).slice(topic === `${cluster}_REPLY_TOPIC` ? 1 : 0);
+  return {
+    SEND_MESSAGE: ({ topic, properties }) => sending(topic, properties),
+    SEND_MESSAGE_V2: ({ b, i }) => sending(b, i),
+    SEND_BATCH_MESSAGE: ({ b, i }) => sending(b, i),
+    SEND_REPLY_MESSAGE: ({ topic, properties }) => replying(topic, properties),
+    SEND_REPLY_MESSAGE_V2: ({ b, i }) => replying(b, i),
+    RECALL_MESSAGE: topic("Pub"),
+  };
+}
+
+function consumerNeeds(): NeedsByName {
+  const consume = groupAndTopic("consumerGroup", "Sub");
+  const read = topic("Sub", "Get");
+  const acknowledge: NeedsOf = ({ consumerGroup = "", topic = "" }) =>
+    consuming(consumerGroup, [{ topic: normalTopicOf(topic, consumerGroup) }]);
+  const lock: NeedsOf = (_, body) => {
+    const { consumerGroup, queues } = decodeLockBatch(body);
+    return consuming(consumerGroup, queues);
+  };
+  return {
+    HEART_BEAT: (_, body) =>
+      decodeHeartbeat(body, 0).consumers.flatMap((one) => consuming(one.groupName, one.subscriptionDataSet)),
+    UNREGISTER_CLIENT: ({ consumerGroup }) => consumerGroup ? consuming(consumerGroup, []) : [],
+    CHECK_CLIENT_CONFIG: anyUser,
+    PULL_MESSAGE: consume,
+    LITE_PULL_MESSAGE: consume,
+    POP_MESSAGE: consume,
+    PEEK_MESSAGE: consume,
+    NOTIFICATION: consume,
+    ACK_MESSAGE: acknowledge,
+    CHANGE_MESSAGE_INVISIBLETIME: acknowledge,
+    BATCH_ACK_MESSAGE: (_, body) =>
+      decodeBatchAckRequest(body ?? Buffer.alloc(0)).acks.flatMap(({ group, topic }) =>
+        acknowledge({ consumerGroup: group, topic }, null)
+      ),
+    LOCK_BATCH_MQ: lock,
+    UNLOCK_BATCH_MQ: lock,
+    QUERY_ASSIGNMENT(_, body) {
+      const request = decodeAssignmentRequest(body);
+      return consuming(request.consumerGroup, [request]);
+    },
+    GET_CONSUMER_LIST_BY_GROUP: group("consumerGroup", "Sub", "Get"),
+    QUERY_CONSUMER_OFFSET: groupAndTopic("consumerGroup", "Sub", "Get"),
+    UPDATE_CONSUMER_OFFSET: groupAndTopic("consumerGroup", "Sub", "Update"),
+    QUERY_MESSAGE: read,
+    // Apache requires Get for these, although its consumers send them.
+    SEARCH_OFFSET_BY_TIMESTAMP: read,
+    GET_MAX_OFFSET: read,
+    GET_MIN_OFFSET: read,
+    GET_EARLIEST_MSG_STORETIME: read,
+  };
+}
+
+/** These requests name a place in the log. The topic stored there counts, not the one that they state. */
+function storedMessageNeeds(messageAt: MessageAt): NeedsByName {
+  const offsetOf = (msgId = "") => parseOffsetMessageId(msgId)?.physicalOffset;
+  const onMessage = (offset: number | undefined, ...actions: Action[]) => {
+    const message = offset === undefined ? undefined : messageAt(offset);
+    if (message === undefined) return [];
+    const need = onTopic(message.topic, ...actions);
+    const realTopic = isInternalTopic(need) && parseProperties(message.properties).get(Property.REAL_TOPIC);
+    return [realTopic ? onTopic(realTopic, ...actions) : need];
+  };
+  return {
+    VIEW_MESSAGE_BY_ID: ({ offset }) => onMessage(long.read(offset, "offset"), "Sub", "Get"),
+    END_TRANSACTION: ({ commitLogOffset }) => onMessage(long.read(commitLogOffset, "commitLogOffset"), "Pub"),
+    RESUME_CHECK_HALF_MESSAGE: ({ msgId }) => onMessage(offsetOf(msgId), "Update"),
+    CONSUME_MESSAGE_DIRECTLY: (
+      { consumerGroup = "", msgId },
+    ) => [onGroup(consumerGroup, "Sub"), ...onMessage(offsetOf(msgId), "Sub")],
+    CONSUMER_SEND_MSG_BACK({ group = "", offset }) {
+      const message = messageAt(long.read(offset, "offset"));
+      return consuming(group, message === undefined ? [] : [{ topic: normalTopicOf(message.topic, group) }]);
+    },
+  };
+}
+
+function topicAndGroupNeeds(): NeedsByName {
+  const inspect = (field: string): NeedsOf => ({ [field]: group = "", topic = "", topicList = "" }) => [
+    onGroup(group, "Get"),
+    ...[topic, ...topicList.split(";")].filter(Boolean).map((name) => onTopic(name, "Get")),
+  ];
+  return {
+    UPDATE_AND_CREATE_TOPIC: topic("Create"),
+    UPDATE_AND_CREATE_TOPIC_LIST: (_, body) =>
+      asArray(parseJsonObject(body).topicConfigList).map((item) =>
+        onTopic(topicConfigFromJson(item).topicName, "Create")
+      ),
+    DELETE_TOPIC_IN_BROKER: topic("Delete"),
+    GET_TOPIC_CONFIG: topic("Get"),
+    GET_TOPIC_STATS_INFO: topic("Get"),
+    QUERY_TOPIC_CONSUME_BY_WHO: topic("Get"),
+    CHECK_ROCKSDB_CQ_WRITE_PROGRESS: topic("Get"),
+    UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: (_, body) => [onGroup(decodeGroupConfig(body).groupName, "Create")],
+    UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST: (_, body) =>
+      decodeGroupConfigList(body).map(({ groupName }) => onGroup(groupName, "Create")),
+    DELETE_SUBSCRIPTIONGROUP: group("groupName", "Delete"),
+    GET_SUBSCRIPTIONGROUP_CONFIG: group("group", "Get"),
+    QUERY_TOPICS_BY_CONSUMER: group("group", "Get"),
+    GET_CONSUMER_CONNECTION_LIST: group("consumerGroup", "Get"),
+    GET_CONSUMER_RUNNING_INFO: group("consumerGroup", "Get"),
+    GET_CONSUME_STATS: inspect("consumerGroup"),
+    QUERY_CONSUME_QUEUE: (fields, body) =>
+      (fields.consumerGroup ? inspect("consumerGroup") : topic("Get"))(fields, body),
+    POLLING_INFO: inspect("consumerGroup"),
+    INVOKE_BROKER_TO_GET_CONSUMER_STATUS: inspect("group"),
+    QUERY_CONSUME_TIME_SPAN: inspect("group"),
+    QUERY_SUBSCRIPTION_BY_CONSUMER: inspect("group"),
+    QUERY_CORRECTION_OFFSET: inspect("compareGroup"),
+    INVOKE_BROKER_TO_RESET_OFFSET: groupAndTopic("group", "Update"),
+    UPDATE_AND_GET_GROUP_FORBIDDEN: groupAndTopic("group", "Update"),
+    CLONE_GROUP_OFFSET: groupAndTopic("destGroup", "Update"),
+  };
+}
+
+/** The change that drains or resumes a broker. Other keys name files and servers, or weaken access control. */
+const PERMISSION_CHANGE = /^brokerPermission=\d\s*$/;
+
+function clusterNeeds(cluster: string): NeedsByName {
+  const get = () => [onCluster(cluster, "Get")];
+  const update = () => [onCluster(cluster, "Update")];
+  return {
+    UPDATE_BROKER_CONFIG: (_, body) =>
+      PERMISSION_CHANGE.test(Buffer.from(body ?? []).toString()) ? update() : [ALWAYS_SUPER_USER],
+    GET_ALL_TOPIC_CONFIG: get,
+    GET_ALL_SUBSCRIPTIONGROUP_CONFIG: get,
+    GET_ALL_CONSUMER_OFFSET: get,
+    GET_ALL_DELAY_OFFSET: get,
+    GET_ALL_MESSAGE_REQUEST_MODE: get,
+    GET_ALL_PRODUCER_INFO: get,
+    GET_BROKER_CONFIG: get,
+    GET_BROKER_RUNTIME_INFO: get,
+    GET_BROKER_CONSUME_STATS: get,
+    GET_BROKER_HA_STATUS: get,
+    GET_BROKER_EPOCH_CACHE: get,
+    GET_BROKER_CLUSTER_ACL_INFO: get,
+    GET_TIMER_CHECK_POINT: get,
+    GET_TIMER_METRICS: get,
+    GET_PRODUCER_CONNECTION_LIST: get,
+    GET_SYSTEM_TOPIC_LIST_FROM_BROKER: get,
+    GET_COLD_DATA_FLOW_CTR_INFO: get,
+    VIEW_BROKER_STATS_DATA: get,
+    EXPORT_ROCKSDB_CONFIG_TO_JSON: get,
+    CLEAN_EXPIRED_CONSUMEQUEUE: update,
+    CLEAN_UNUSED_TOPIC: update,
+    DELETE_EXPIRED_COMMITLOG: update,
+    SET_MESSAGE_REQUEST_MODE: update,
+    POP_ROLLBACK: update,
+    NOTIFY_MIN_BROKER_ID_CHANGE: update,
+    EXCHANGE_BROKER_HA_INFO: update,
+    RESET_MASTER_FLUSH_OFFSET: update,
+    UPDATE_AND_CREATE_STATIC_TOPIC: update,
+    UPDATE_COLD_DATA_FLOW_CTR_CONFIG: update,
+    REMOVE_COLD_DATA_FLOW_CTR_CONFIG: update,
+    SET_COMMITLOG_READ_MODE: update,
+    SWITCH_TIMER_ENGINE: update,
+    UPDATE_AND_CREATE_ACL_CONFIG: alwaysSuperUser,
+    DELETE_ACL_CONFIG: alwaysSuperUser,
+    UPDATE_GLOBAL_WHITE_ADDRS_CONFIG: alwaysSuperUser,
+    GET_BROKER_CLUSTER_ACL_CONFIG: alwaysSuperUser,
+  };
+}

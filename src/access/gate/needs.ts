@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Tables of the rights that remoting requests need. A code without an entry needs a super user. */
+import { subjectOf } from "../../protocol/bodies/users.ts";
+import type { Fields } from "../../protocol/header.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { ALWAYS_SUPER_USER, type Need, onCluster, onTopic, OWN_ENTRY, SUPER_USER } from "../access.ts";
+
+/** An empty result admits every authenticated user. @throws MalformedError */
+export type NeedsOf = (fields: Partial<Fields>, body: Uint8Array | null) => readonly Need[];
+export type NeedsTable = ReadonlyMap<number, NeedsOf>;
+export type NeedsByName = { readonly [Name in keyof typeof RequestCode]?: NeedsOf };
+
+export const anyUser: NeedsOf = () => [];
+export const alwaysSuperUser: NeedsOf = () => [ALWAYS_SUPER_USER];
+
+export function needsTable(byName: NeedsByName): NeedsTable {
+  return new Map(
+    Object.entries(byName).map(([name, needs]) => [RequestCode[name as keyof NeedsByName], needs]),
+  );
+}
+
+/** Users may read their own entry and rules. */
+export function userNeeds(cluster: string): NeedsByName {
+  const read = [onCluster(cluster, "Get")];
+  return {
+    AUTH_CREATE_USER: alwaysSuperUser,
+    AUTH_UPDATE_USER: alwaysSuperUser,
+    AUTH_DELETE_USER: alwaysSuperUser,
+    AUTH_CREATE_ACL: alwaysSuperUser,
+    AUTH_UPDATE_ACL: alwaysSuperUser,
+    AUTH_DELETE_ACL: alwaysSuperUser,
+    AUTH_GET_USER: ({ username, AccessKey }) => username === AccessKey ? [OWN_ENTRY] : read,
+    AUTH_GET_ACL: ({ subject, AccessKey = "" }) => subject === subjectOf(AccessKey) ? [OWN_ENTRY] : read,
+    AUTH_LIST_USERS: () => read,
+    AUTH_LIST_ACL: () => read,
+  };
+}
+
+/** A name server serves all clusters, so its rules name `Cluster:*`. */
+export function nameServerNeeds(): NeedsTable {
+  const broker = () => [SUPER_USER];
+  const update = () => [onCluster("*", "Update")];
+  return needsTable({
+    ...userNeeds("*"),
+    GET_ROUTEINFO_BY_TOPIC: anyUser,
+    GET_BROKER_CLUSTER_INFO: anyUser,
+    GET_BROKER_MEMBER_GROUP: anyUser,
+    GET_ALL_TOPIC_LIST_FROM_NAMESERVER: anyUser,
+    GET_TOPICS_BY_CLUSTER: anyUser,
+    GET_SYSTEM_TOPIC_LIST_FROM_NS: anyUser,
+    GET_UNIT_TOPIC_LIST: anyUser,
+    GET_HAS_UNIT_SUB_TOPIC_LIST: anyUser,
+    GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: anyUser,
+    GET_KV_CONFIG: anyUser,
+    GET_KVLIST_BY_NAMESPACE: anyUser,
+    REGISTER_BROKER: broker,
+    UNREGISTER_BROKER: broker,
+    BROKER_HEARTBEAT: broker,
+    QUERY_DATA_VERSION: broker,
+    PUT_KV_CONFIG: update,
+    DELETE_KV_CONFIG: update,
+    WIPE_WRITE_PERM_OF_BROKER: update,
+    ADD_WRITE_PERM_OF_BROKER: update,
+    REGISTER_TOPIC_IN_NAMESRV: ({ topic = "" }) => [onTopic(topic, "Create")],
+    DELETE_TOPIC_IN_NAMESRV: ({ topic = "" }) => [onTopic(topic, "Delete")],
+    GET_NAMESRV_CONFIG: () => [onCluster("*", "Get")],
+    UPDATE_NAMESRV_CONFIG: alwaysSuperUser,
+  });
+}

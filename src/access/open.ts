@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Opens the access control of a broker or name server. */
+import { getLogger } from "@logtape/logtape";
+import type { Clock } from "../base/clock.ts";
+import { printable } from "../base/printable.ts";
+import type { Dispatch } from "../remoting/dispatch.ts";
+import type { Request } from "../remoting/request.ts";
+import { AccessControl } from "./control.ts";
+import { callerOf, Gate } from "./gate/gate.ts";
+import type { NeedsTable } from "./gate/needs.ts";
+import { passwordWeakness } from "./passwords.ts";
+import type { PlainAcl } from "./plain/open.ts";
+import type { Identity } from "./scheme.ts";
+import { userHandlers } from "./users/requests.ts";
+import { type UserChecks, userScheme } from "./users/scheme.ts";
+import type { Users } from "./users/users.ts";
+
+const logger = getLogger(["rmq", "access"]);
+
+export interface AccessOptions {
+  readonly clock: Clock;
+  readonly users: Users;
+  readonly checks: UserChecks;
+  readonly needs: NeedsTable;
+  readonly isDryRun: () => boolean;
+  readonly isSlave?: boolean;
+  /** Decides in place of `users`. */
+  readonly plain?: PlainAcl | undefined;
+}
+
+export interface OpenedAccess {
+  /** Undefined if access control is off, like `gate`. */
+  readonly control: AccessControl | undefined;
+  readonly gate: Gate | undefined;
+  /** Adds the gate and the handlers for users and accounts. */
+  protect(dispatch: Dispatch): void;
+}
+
+/** @throws Error if users are required but there is no super user to create them */
+export function openAccess(
+  { clock, users, checks, needs, isDryRun, isSlave = false, plain }: AccessOptions,
+): OpenedAccess {
+  const checksUsers = checks.authenticationEnabled || checks.authorizationEnabled;
+  if (checksUsers && users.superUsers.length === 0) {
+    throw new Error(
+      'access control needs a super user: set initAuthenticationUser={"username":"…","password":"…"}',
+    );
+  }
+  const ofUsers = new AccessControl(userScheme(users, checks), clock, isDryRun);
+  const control = checksUsers ? ofUsers : plain && new AccessControl(plain.scheme, clock, isDryRun);
+  const gate = control && new Gate(control, needs);
+  (plain?.accounts ?? users).onChange(() => gate?.onChange());
+  for (const user of users.superUsers) warnOfWeakPassword(user, user.username);
+  plain?.accounts.byKey.forEach(warnOfWeakPassword);
+  if (gate !== undefined && isDryRun()) {
+    logger.warn("accessDryRun=true: refusals are logged but not enforced");
+  }
+  const superUserOf = (request: Request) => {
+    const user = users.get(request.fields?.AccessKey ?? "");
+    return user?.isSuper && ofUsers.authenticate(callerOf(request)) === undefined ? user : undefined;
+  };
+  return {
+    control,
+    gate,
+    protect(dispatch) {
+      dispatch.override([...userHandlers({ users, isSlave, superUserOf }), ...plain?.handlers ?? []]);
+      if (gate !== undefined) dispatch.guard(gate);
+    },
+  };
+}
+
+function warnOfWeakPassword({ isSuper, secret }: Identity, username: string): void {
+  const weakness = isSuper && passwordWeakness(username, secret);
+  if (weakness) {
+    logger.warn("the password of the super user {name} {weakness}: change it", {
+      name: printable(username),
+      weakness,
+    });
+  }
+}

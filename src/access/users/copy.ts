@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Copies a master's users and rules to its slave. */
+import { asArray } from "../../protocol/bodies/json_fields.ts";
+import { aclFromJson, HIDDEN_PASSWORD, userFromJson } from "../../protocol/bodies/users.ts";
+import type { Fields } from "../../protocol/header.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { refused } from "../../protocol/response_error.ts";
+import { PasswordCipher } from "./password_cipher.ts";
+import {
+  byUsername,
+  encodeTable,
+  parseSecretJson,
+  tableFromJson,
+  userOf,
+  type Users,
+  type UserTable,
+} from "./users.ts";
+
+/** Asks AUTH_LIST_USERS for the whole table, its passwords encrypted with the caller's. Apache ignores it. */
+export const COPY_FIELD = "encryptedTable";
+
+export interface UserSource {
+  /** The body of a successful response. */
+  body(code: number, fields: Fields): Promise<Uint8Array | null>;
+}
+
+/** @param secret signs the requests to the master */
+export async function copyUsers(users: Users, master: UserSource, secret: string): Promise<void> {
+  const own = users.table;
+  const copy = await fetchTable(master, secret);
+  // A change that arrived meanwhile may be newer than the copy.
+  if (users.table !== own || encodeTable(copy).equals(encodeTable(own))) return;
+  if (own.isEdited && !copy.isEdited) {
+    throw refused(
+      "the master has lost its users, so the slave keeps its own; restore them with rmq user copy",
+    );
+  }
+  users.replace(copy);
+}
+
+async function fetchTable(master: UserSource, secret: string): Promise<UserTable> {
+  const ask = async (code: number, fields: Fields) => {
+    const body = await master.body(code, fields);
+    return body === null ? [] : parseSecretJson(body);
+  };
+  const listed = await ask(RequestCode.AUTH_LIST_USERS, { [COPY_FIELD]: "true" });
+  if (!Array.isArray(listed)) return tableFromJson(listed, new PasswordCipher([secret]));
+  const infos = listed.map(userFromJson);
+  if (infos.every(({ password = HIDDEN_PASSWORD }) => password === HIDDEN_PASSWORD)) {
+    throw refused("innerClientAuthenticationCredentials do not name a super user of the master");
+  }
+  const acls = asArray(await ask(RequestCode.AUTH_LIST_ACL, {})).map((acl) => aclFromJson(acl));
+  const rules = new Map(acls.map((acl) => [acl.username, acl.rules]));
+  return {
+    users: infos.map((info) => userOf(info, rules.get(info.username))).sort(byUsername),
+    isEdited: true,
+  };
+}

@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Requests 3001–3010, which manage users and rules. [RMQ AdminBrokerProcessor] */
+import {
+  aclFromJson,
+  aclToJson,
+  HIDDEN_PASSWORD,
+  invalid,
+  optionalWord,
+  POLICY_TYPES,
+  subjectOf,
+  userFromJson,
+  usernameOf,
+} from "../../protocol/bodies/users.ts";
+import { encodeJson } from "../../protocol/java_json.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { refused, ResponseError } from "../../protocol/response_error.ts";
+import type { Handler, Request } from "../../remoting/request.ts";
+import { auditChange } from "../audit.ts";
+import { COPY_FIELD } from "./copy.ts";
+import { PasswordCipher } from "./password_cipher.ts";
+import { formatResource, parseResource, RuleSet } from "./rules.ts";
+import { encodeTable, infoOf, parseSecretJson, type User, userOf, type Users } from "./users.ts";
+
+export interface UserRequestOptions {
+  readonly users: Users;
+  /** Tools write to all brokers, and a slave may have copied the change from its master already. */
+  readonly isSlave: boolean;
+  /** The super user who signed the request. Verified even if access control is off. */
+  superUserOf(request: Request): User | undefined;
+}
+
+type Serve<R> = (options: UserRequestOptions, request: Request) => R;
+
+export function userHandlers(options: UserRequestOptions): [number, Handler][] {
+  const code = ResponseCode.SUCCESS;
+  const reading = (read: Serve<Uint8Array | undefined>): Handler => (request) => ({
+    code,
+    body: read(options, request),
+  });
+  const changing = (change: Serve<string>): Handler => (request) => {
+    if (options.users.superUsers.length > 0 && options.superUserOf(request) === undefined) {
+      throw invalid("Changing users and rules needs the signature of a super user.");
+    }
+    auditChange(request, change(options, request));
+    return { code };
+  };
+  return [
+    [RequestCode.AUTH_CREATE_USER, changing(createUser)],
+    [RequestCode.AUTH_UPDATE_USER, changing(updateUser)],
+    [RequestCode.AUTH_DELETE_USER, changing(deleteUser)],
+    [RequestCode.AUTH_GET_USER, reading(getUser)],
+    [RequestCode.AUTH_LIST_USERS, reading(listUsers)],
+    [RequestCode.AUTH_CREATE_ACL, changing(putRules)],
+    [RequestCode.AUTH_UPDATE_ACL, changing(putRules)],
+    [RequestCode.AUTH_DELETE_ACL, changing(deleteRules)],
+    [RequestCode.AUTH_GET_ACL, reading(getAcl)],
+    [RequestCode.AUTH_LIST_ACL, reading(listAcls)],
+  ];
+}
+
+function createUser({ users, isSlave }: UserRequestOptions, request: Request): string {
+  const username = usernameIn(request);
+  const user = userOf({ ...userFromJson(parseSecretJson(request.body)), username });
+  const known = users.get(username);
+  if (known === undefined) users.put(user);
+  else if (!isSlave || known.secret !== user.secret) throw invalid("The user is existed");
+  return `created ${JSON.stringify(infoOf(user))}`;
+}
+
+function updateUser({ users }: UserRequestOptions, request: Request): string {
+  const known = users.get(usernameIn(request));
+  if (known === undefined) throw invalid("The user is not exist");
+  const old = infoOf(known);
+  const { password = "", userType = old.userType, userStatus = old.userStatus } = userFromJson(
+    parseSecretJson(request.body),
+  );
+  // Forms send back the placeholder that they were shown.
+  const keepsPassword = password.trim() === "" || password === HIDDEN_PASSWORD;
+  const info = { ...old, userType, userStatus };
+  const user = userOf({ ...info, password: keepsPassword ? known.secret : password }, known.rules.list);
+  if (!user.isSuper || user.isDisabled) requireOtherSuperUser(users, user.username);
+  users.put(user);
+  return `updated ${JSON.stringify(info)}${keepsPassword ? "" : " and its password"}`;
+}
+
+function deleteUser({ users }: UserRequestOptions, request: Request): string {
+  const username = usernameIn(request);
+  requireOtherSuperUser(users, username);
+  if (users.get(username) !== undefined) users.delete(username);
+  return `deleted ${subjectOf(username)}`;
+}
+
+function requireOtherSuperUser({ superUsers }: Users, username: string): void {
+  if (superUsers.length === 1 && superUsers[0].username === username) {
+    throw invalid(`${subjectOf(username)} is the last super user; create another one first.`);
+  }
+}
+
+function getUser({ users, superUserOf }: UserRequestOptions, request: Request) {
+  const user = users.get(usernameIn(request));
+  return user && encodeJson(shownUser(user, superUserOf(request) !== undefined));
+}
+
+function listUsers({ users, superUserOf }: UserRequestOptions, request: Request) {
+  const reader = superUserOf(request);
+  if (reader !== undefined && request.fields?.[COPY_FIELD] === "true") {
+    return encodeTable(users.table, new PasswordCipher([reader.secret]));
+  }
+  const found = users.table.users.filter(({ username }) => username.includes(request.fields?.filter ?? ""));
+  return encodeJson(found.map((user) => shownUser(user, reader !== undefined)));
+}
+
+function shownUser(user: User, showsPassword: boolean) {
+  return { password: showsPassword ? user.secret : HIDDEN_PASSWORD, ...infoOf(user) };
+}
+
+function putRules({ users }: UserRequestOptions, request: Request): string {
+  const { username, rules } = aclFromJson(parseSecretJson(request.body), request.fields?.subject);
+  if (rules.length === 0) throw refused("The policies is empty.");
+  const user = users.get(username);
+  if (user === undefined) throw invalid(`The subject of ${subjectOf(username)} is not exist.`);
+  users.put({ ...user, rules: new RuleSet([...user.rules.list, ...rules]) });
+  return `set rules of ${subjectOf(username)}: ${JSON.stringify(rules)}`;
+}
+
+function deleteRules({ users, isSlave }: UserRequestOptions, request: Request): string {
+  const user = subjectIn(users, request);
+  const { list } = user.rules;
+  if (list.length === 0 && !isSlave) throw invalid("The acl is not exist.");
+  const policyType = optionalWord(POLICY_TYPES, request.fields?.policyType, "policy type") ?? "Custom";
+  const resource = request.fields?.resource && formatResource(parseResource(request.fields.resource));
+  const kept = resource
+    ? list.filter((rule) => rule.policyType !== policyType || rule.resource !== resource)
+    : [];
+  users.put({ ...user, rules: new RuleSet(kept) });
+  return `deleted ${resource ? `the ${policyType} rule for ${resource}` : "all rules"} of ${
+    subjectOf(user.username)
+  }`;
+}
+
+function getAcl({ users }: UserRequestOptions, request: Request) {
+  const { username, rules: { list: rules } } = subjectIn(users, request);
+  return rules.length === 0 ? undefined : encodeJson(aclToJson({ username, rules }));
+}
+
+function listAcls({ users }: UserRequestOptions, request: Request) {
+  const { subjectFilter = "", resourceFilter = "" } = request.fields ?? {};
+  const acls = users.table.users.map(({ username, rules }) => ({
+    username,
+    rules: rules.list.filter(({ resource }) => resource.includes(resourceFilter)),
+  }));
+  const found = acls.filter(({ username, rules }) =>
+    rules.length > 0 && subjectOf(username).includes(subjectFilter)
+  );
+  return encodeJson(found.map(aclToJson));
+}
+
+function usernameIn({ fields }: Request): string {
+  if (fields?.username?.trim()) return fields.username;
+  throw new ResponseError(ResponseCode.INVALID_PARAMETER, "The username is blank");
+}
+
+function subjectIn(users: Users, { fields }: Request): User {
+  const user = users.get(usernameOf(fields?.subject ?? ""));
+  if (user === undefined) throw invalid("The subject is not exist.");
+  return user;
+}

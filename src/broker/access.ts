@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Opens a broker's access control. */
+import { join } from "node:path";
+import { getLogger } from "@logtape/logtape";
+import { OPEN_ACCESS } from "../access/access.ts";
+import type { AccessControl } from "../access/control.ts";
+import { brokerNeeds } from "../access/gate/broker_needs.ts";
+import { openAccess } from "../access/open.ts";
+import { copyUsers } from "../access/users/copy.ts";
+import { openUsers, usersOnDisk } from "../access/users/open.ts";
+import type { Users, UsersFile } from "../access/users/users.ts";
+import { decodeRecord, type MessageRecord } from "../protocol/message/record.ts";
+import type { Connection } from "../remoting/connection.ts";
+import type { MessageStore } from "../store/message_store.ts";
+import type { Ground } from "./ground.ts";
+import type { CopyStep } from "./slave/metadata_copy.ts";
+import { type Family, gauge } from "./stats/family.ts";
+
+const logger = getLogger(["rmq", "access"]);
+
+/** The store must be open: its lock shows that no Apache broker is writing the users that are taken over. */
+export async function openBrokerAccess(ground: Ground, store: MessageStore) {
+  const settings = ground.settings();
+  const migrated = settings.migratesAccounts
+    ? (await import("../access/plain/open.ts")).migratedUsers(settings)
+    : [];
+  const users = await openUsers(usersFile(ground), settings, migrated);
+  const { control, gate, protect } = openAccess({
+    ...ground,
+    users,
+    checks: settings,
+    plain: await openPlain(ground),
+    needs: brokerNeeds(settings.clusterName, (offset) => messageAt(store, offset)),
+    isDryRun: () => ground.settings().accessDryRun,
+  });
+  if (control !== undefined && ground.isSlave && settings.innerCredentials === undefined) {
+    logger.warn(
+      "this slave does not sign its requests to the master: set innerClientAuthenticationCredentials",
+    );
+  }
+  return {
+    access: control ?? OPEN_ACCESS,
+    protect,
+    mayProduce: (connection: Connection, topic: string) => gate?.mayProduce(connection, topic) ?? true,
+    accessCopySteps: copySteps(ground, users),
+    accessMetrics: control === undefined ? [] : metricsOf(control),
+  };
+}
+
+async function openPlain({ settings, clock, address, onStop }: Ground) {
+  const { aclEnable, authenticationEnabled, authorizationEnabled } = settings();
+  if (!aclEnable) return undefined;
+  if (authorizationEnabled) {
+    return void logger.warn("aclEnable has no effect: authorizationEnabled selects ACL 2.0");
+  }
+  if (authenticationEnabled) {
+    throw new Error(
+      "aclEnable (ACL 1.0) can't be combined with authenticationEnabled (ACL 2.0): remove one of them",
+    );
+  }
+  const plain = (await import("../access/plain/open.ts")).openPlainAcl(settings(), clock, address);
+  onStop(() => plain.reloading.cancel());
+  return plain;
+}
+
+function usersFile({ files, directory }: Ground): UsersFile {
+  const path = join(directory, "users.json");
+  // `Files` has no file modes.
+  if (files.isOnDisk) return usersOnDisk(path);
+  return {
+    path,
+    read: () => files.stat(path) && files.read(path),
+    write: (content) => files.replace(path, content),
+  };
+}
+
+function messageAt(store: MessageStore, physicalOffset: number): MessageRecord | undefined {
+  // Handlers read both kinds: visible but not yet written, and written but not yet visible.
+  const bytes = store.readRecord(physicalOffset) ?? store.readWrittenRecord(physicalOffset);
+  const record = bytes && decodeRecord(bytes);
+  return typeof record === "object" ? record : undefined;
+}
+
+function copySteps({ settings }: Ground, users: Users): CopyStep[] {
+  const secret = settings().innerCredentials?.secretKey;
+  return secret === undefined ? [] : [{ what: "users", copy: (master) => copyUsers(users, master, secret) }];
+}
+
+function metricsOf({ refusals, isDryRun }: AccessControl): Family[] {
+  return [
+    gauge("rmq_access_enforced", "1 if refusals are enforced, 0 in a dry run", () => Number(!isDryRun())),
+    {
+      name: "rmq_access_refusals_total",
+      help: "Requests that access control refused, or would have refused in a dry run",
+      type: "counter",
+      samples: () => Array.from(refusals.counts, ([reason, value]) => ({ labels: { reason }, value })),
+    },
+  ];
+}
