@@ -47,7 +47,7 @@ export class RuleSet {
     return this.#parsed.map(({ rule }) => rule);
   }
 
-  /** @param ip the caller's address; without it, rules that name addresses do not match */
+  /** @param ip the caller's address; undefined finds the first rule that could match */
   deciding(need: Need, ip: Uint8Array | undefined): Rule | undefined {
     return this.#parsed.find((one) =>
       coversResource(one, need) && coversAction(one, need) && coversSource(one, ip)
@@ -104,7 +104,7 @@ function coversAction({ rule, isPrefix }: ParsedRule, need: Need): boolean {
 }
 
 function coversSource({ networks }: ParsedRule, ip: Uint8Array | undefined): boolean {
-  return networks.length === 0 || (ip !== undefined && networks.some((network) => contains(network, ip)));
+  return networks.length === 0 || ip === undefined || networks.some((network) => contains(network, ip));
 }
 
 function contains({ ip: base, prefixBits }: Network, ip: Uint8Array): boolean {
