@@ -58,7 +58,7 @@ const ORDER: Record<string, readonly string[]> = {
   ],
   broker: [
     "broker.ts",
-    "handler_table.ts servers.ts failover",
+    "handler_table.ts servers.ts access.ts failover",
     "operations.ts admin_effects.ts",
     "parts.ts",
     "ha metrics",

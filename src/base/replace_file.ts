@@ -22,12 +22,21 @@ import { dirname } from "node:path";
  * @throws the errors of `node:fs`; the file is then unchanged
  */
 export function replaceFile(path: string, content: Uint8Array | string, backup?: string): void {
+  replace(path, content, 0o666, backup);
+}
+
+/** Like `replaceFile`, but only the owner can read a file that it creates. */
+export function replaceSecretFile(path: string, content: Uint8Array | string): void {
+  replace(path, content, 0o600);
+}
+
+function replace(path: string, content: Uint8Array | string, newMode: number, backup?: string): void {
   const directory = dirname(path);
   mkdirSync(directory, { recursive: true });
   const neighbour = `${path}.tmp`;
   const before = statSync(path, { throwIfNoEntry: false });
   try {
-    writeSynced(neighbour, content, before);
+    writeSynced(neighbour, content, before, newMode);
     if (backup !== undefined && before !== undefined && before.size > 0) copyFileSync(path, backup);
     renameSync(neighbour, path);
   } catch (error) {
@@ -37,8 +46,13 @@ export function replaceFile(path: string, content: Uint8Array | string, backup?:
   syncDirectory(directory);
 }
 
-function writeSynced(path: string, content: Uint8Array | string, before: Stats | undefined): void {
-  const file = openSync(path, "w", before === undefined ? 0o666 : 0o600);
+function writeSynced(
+  path: string,
+  content: Uint8Array | string,
+  before: Stats | undefined,
+  newMode: number,
+): void {
+  const file = openSync(path, "w", before === undefined ? newMode : 0o600);
   try {
     writeFileSync(file, content);
     if (before !== undefined) keepAccess(path, before);

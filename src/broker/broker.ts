@@ -8,6 +8,7 @@ import type { BrokerSettings } from "../config/broker_settings.ts";
 import { type Network, ProtectedNetwork } from "../replication/mod.ts";
 import { diskFiles } from "../store/files/disk_files.ts";
 import type { Files } from "../store/files/files.ts";
+import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
@@ -91,6 +92,7 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   // Recovery blocks the event loop; give a signal that arrived meanwhile its turn.
   if (stopping !== undefined) await setTimeout(1);
   stopping?.throwIfAborted();
+  const access = await openBrokerAccess(ground, store);
   const groups = openGroups(ground);
   const notes = openReplicaNotes(ground, store);
   const tables = { store, topics, groups, offsets: openOffsets(ground, notes), ...notes };
@@ -105,7 +107,7 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   const acks = openDurability(ground, store, serving);
   const nameServers = openRegistration(ground, topics, serving.port);
   const unreadable = new UnreadablePlaces({ ...settings(), files, clock, store });
-  const core = { ...ground, ...tables, ...clients, ...stats, ...acks, ...nameServers, unreadable };
+  const core = { ...ground, ...access, ...tables, ...clients, ...stats, ...acks, ...nameServers, unreadable };
 
   const targets = appendTargets(ground, store, acks.durability, nameServers.route);
   const parts = { ...core, ...openSchedule(ground, core, targets), brokerName: settings().brokerName };
@@ -129,6 +131,7 @@ async function serve(parts: Awaited<ReturnType<typeof openParts>>, options: Brok
   const { onStop, replicaSet, acting, delay, timers, transactions, pop, brokerName: name } = parts;
   const operations = openOperations(parts);
   const dispatch = brokerDispatch(parts, operations);
+  parts.protect(dispatch);
   const metrics = await startMetrics({
     ...parts,
     dispatch,

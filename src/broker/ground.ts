@@ -42,7 +42,11 @@ export async function openGround(
     acceptCounts: new AcceptCounts(),
     storeHost,
     address: () => formatAddress({ host: advertisedHost, port: storeHost.port }),
-    client: new RemotingClient({ clock: given.clock, tls: given.settings().tls.client }),
+    client: new RemotingClient({
+      clock: given.clock,
+      tls: given.settings().tls.client,
+      credentials: given.settings().innerCredentials,
+    }),
   };
 }
 

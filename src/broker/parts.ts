@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The opened parts of a broker, from which its operations and request handlers are built. */
+import type { Access } from "../access/access.ts";
 import type { Clock } from "../base/clock.ts";
 import { REPLACED_MASTER, REPLACED_MASTER_TIME } from "../client/master_api.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
@@ -34,6 +35,7 @@ import type { Topics } from "./topics/topics.ts";
 import type { TransactionService } from "./transactions/open.ts";
 
 export interface BrokerParts {
+  access: Access;
   clock: Clock;
   store: MessageStore;
   topics: Topics;

@@ -137,6 +137,11 @@ export class MasterApi {
     return await this.#object(RequestCode.GET_TIMER_METRICS);
   }
 
+  /** The response body for a table that the caller decodes. */
+  async body(code: number, fields: Fields): Promise<Uint8Array | null> {
+    return (await this.#call(code, fields)).body;
+  }
+
   /** 56 bytes, or 32 without version. */
   async timerCheckpoint(): Promise<Uint8Array> {
     return (await this.#call(RequestCode.GET_TIMER_CHECK_POINT)).body ?? new Uint8Array();

@@ -9,6 +9,7 @@ import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import type { Role } from "./resolve.ts";
 import { haProtectionArea, tlsArea } from "./keys/tls.ts";
 import { haContradiction, haRisks, tlsContradiction, tlsRisks } from "./tls_checks.ts";
+import { accessArea, fixedAccessKeys, nameServerAccessArea } from "./keys/security.ts";
 
 export { brokerKeys };
 
@@ -17,7 +18,7 @@ const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
   keys: brokerKeys,
   foreign: {
     title: "name servers",
-    keys: keysOf([nameServerArea, nameServerFileArea, nameServerLookupArea]),
+    keys: keysOf([nameServerArea, nameServerFileArea, nameServerLookupArea, nameServerAccessArea]),
   },
   fileKey: "brokerConfigPath",
   dataKeys: ["storePathRootDir", "storePathCommitLog"],
@@ -25,6 +26,7 @@ const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
     "brokerConfigPath",
     "configBlackList",
     "rocketmqHome",
+    ...fixedAccessKeys(accessArea),
     ...Object.keys(keysOf([tlsArea, haProtectionArea])),
   ],
   contradiction: (values) => roleContradiction(values) ?? tlsContradiction(values) ?? haContradiction(values),

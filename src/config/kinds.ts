@@ -179,7 +179,7 @@ function list<T>(unit: string, allowed: string, read: (text: string) => T | unde
 }
 
 /** `read` returns undefined for invalid text. */
-function kind<T>(unit: string, allowed: string, read: (text: string) => T | undefined): Kind<T> {
+export function kind<T>(unit: string, allowed: string, read: (text: string) => T | undefined): Kind<T> {
   const schema = v.pipe(
     v.string(),
     v.rawTransform(({ dataset, addIssue, NEVER }) => {

@@ -5,6 +5,7 @@ import { nameServerRoleKeys, type NameServerSettings, nameServerSettings } from 
 import type { Role } from "./resolve.ts";
 import { tlsArea } from "./keys/tls.ts";
 import { tlsContradiction, tlsRisks } from "./tls_checks.ts";
+import { fixedAccessKeys, nameServerAccessArea } from "./keys/security.ts";
 
 export { nameServerRoleKeys };
 
@@ -19,6 +20,7 @@ const nameServerRole: Role<typeof nameServerRoleKeys, NameServerSettings> = {
     "configStorePath",
     "kvConfigPath",
     "rocketmqHome",
+    ...fixedAccessKeys(nameServerAccessArea),
     ...Object.keys(tlsArea.keys),
   ],
   contradiction: tlsContradiction,

@@ -7,6 +7,7 @@ import {
   nameServerLookupArea,
   nameServerNetworkArea,
 } from "./keys/name_server.ts";
+import { nameServerAccessArea } from "./keys/security.ts";
 import { tlsArea, tlsSettings } from "./keys/tls.ts";
 
 /** In the order of the documentation and of `-p`. */
@@ -15,6 +16,7 @@ export const nameServerAreas = [
   nameServerArea,
   nameServerFileArea,
   nameServerLookupArea,
+  nameServerAccessArea,
   tlsArea,
   controllerArea,
 ] as const;

@@ -74,7 +74,11 @@ export async function startNameServer(
   { clock = systemClock, config }: NameServerOptions = {},
 ): Promise<NameServer> {
   let settings = initial;
-  const client = new RemotingClient({ clock, tls: settings.tls.client });
+  const client = new RemotingClient({
+    clock,
+    credentials: settings.innerCredentials,
+    tls: settings.tls.client,
+  });
   const routes = new RouteTable({
     clock,
     deleteTopicsByRegistration: () => settings.deleteTopicsByRegistration,
@@ -83,13 +87,17 @@ export async function startNameServer(
     },
   });
   const kv = new KvTable(settings.kvTableFile);
+  const dispatch = nameServerDispatch({ routes, kv, clock, settings: () => settings, config });
+  if (settings.requiresSignatures) {
+    await (await import("./access.ts")).protectNameServer(dispatch, () => settings, clock);
+  }
   const server = await RemotingServer.listen({
     host: settings.bindAddress,
     port: settings.listenPort,
     tls: settings.tls,
     clock,
     idleTimeoutMs: settings.connectionMaxIdleMs,
-    dispatch: nameServerDispatch({ routes, kv, clock, settings: () => settings, config }),
+    dispatch,
   });
   const scan = everyWithDelay(clock, settings.brokerScanIntervalMs, (lateMs) => routes.expire(lateMs));
 

@@ -6,9 +6,9 @@ import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
 
-test("requests of ACL 1.0 and 2.0 and for another timer engine are refused by name", () => {
+test("requests of ACL 1.0 and for another timer engine are refused by name", () => {
   const refused = new Set(unsupportedRequestHandlers().map(([code]) => code));
-  const codes = [50, 51, 52, 53, 54, 3001, 3002, 3003, 3004, 3005, 3006, 3007, 3008, 3009, 3010, 5001];
+  const codes = [50, 51, 52, 53, 54, 5001];
   assert.deepEqual(codes.filter((code) => !refused.has(code)), []);
 });
 

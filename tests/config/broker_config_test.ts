@@ -215,9 +215,7 @@ const REFUSED = [
   "messageStorePlugIn=org.apache.rocketmq.tieredstore.TieredMessageStore",
   "storePathCommitLog=/a,/b",
   "readOnlyCommitLogStorePaths=/a",
-  "aclEnable=true",
-  "authenticationEnabled=true",
-  "authorizationEnabled=true",
+  "authenticationProvider=com.example.Ldap",
 ];
 
 test("keys that are unsafe to ignore are rejected with a reason", () => {
@@ -273,7 +271,7 @@ test("keys without effect are named in one warning, if they are set to something
     'initAuthenticationUser={"username":"u","password":"secret"}',
   );
   assert.deepEqual(warnings, [
-    "These keys have no effect in rmq: transientStorePoolEnable=true, initAuthenticationUser, sendMessageThreadPoolNums=16.",
+    "These keys have no effect in rmq: transientStorePoolEnable=true, sendMessageThreadPoolNums=16.",
   ]);
 });
 

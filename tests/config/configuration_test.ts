@@ -10,6 +10,7 @@ import { sourceOfPairs } from "../../src/config/sources.ts";
 import { withDirectory } from "./temp_directory.ts";
 import { testMachine } from "./test_machine.ts";
 import { haProtectionArea, tlsArea } from "../../src/config/keys/tls.ts";
+import { accessArea, fixedAccessKeys } from "../../src/config/keys/security.ts";
 
 const FILE = "# my broker\nbrokerName = broker-a\nflushIntervalCommitLog=48\nmy.own=1\n";
 
@@ -131,6 +132,7 @@ test("keys of the black list reject the whole change", () =>
         "configBlackList",
         "flushIntervalCommitLog",
         "rocketmqHome",
+        ...fixedAccessKeys(accessArea),
         ...Object.keys({ ...tlsArea.keys, ...haProtectionArea.keys }),
       ].sort(),
     );

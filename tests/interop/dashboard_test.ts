@@ -22,8 +22,8 @@ const ID = /[0-9A-F]{32,}/;
 
 /** `Apache's keys are all there`: more of them do no harm. */
 const KEYS = new Set(["runtime statistics", "broker configuration"]);
-/** `rmq` says what it is that it does not do. */
-const REFUSED = new Set(["users", "rules", "make a user", "make a rule"]);
+/** Apache fails these unless its store of users is configured. */
+const OF_USERS = new Set(["users", "rules", "make a user", "make a rule"]);
 /** One holds secrets, one has no value unless it is set; topics of a store that is not here. */
 const HIDDEN = /metricsGrpcExporterHeader|inSyncReplicas|RMQ_SYS_ROCKSDB_TRANS_/;
 
@@ -119,7 +119,7 @@ function check(name: string, { rmq, apache }: World): void {
   const said = rmq.get(name);
   const wanted = apache.get(name);
   assert.ok(said !== undefined && wanted !== undefined, `${name} was not asked`);
-  if (REFUSED.has(name)) return assert.match(said, /refused 3 .*access control is not supported/);
+  if (OF_USERS.has(name)) return assert.doesNotMatch(said, /^failed|refused/);
   assert.doesNotMatch(wanted, /^failed (?!java.lang.IllegalStateException: no such message)/);
   const parts = partsOf(said);
   const wantedParts = partsOf(wanted);
@@ -191,12 +191,12 @@ const PAGES: readonly (readonly [page: string, calls: readonly string[]])[] = [
     ...["route of dead letters", "route of no dead letters", "dead letters", "dead letter by id"],
     "resend a dead letter",
   ]],
-  ["access control", [...REFUSED]],
+  ["access control", [...OF_USERS]],
 ];
 
 for (const [page, calls] of PAGES) {
   for (const call of calls) {
-    const claim = REFUSED.has(call) ? "refused with a sentence" : "as Apache answers it";
+    const claim = OF_USERS.has(call) ? "succeeds" : "as Apache answers it";
     interopTest(`Dashboard, ${page}: ${call}: ${claim}`, { needs: ["5.4.0"], isLong: true }, async () => {
       check(call, await world.get());
     });

@@ -202,10 +202,14 @@ export class Clients {
   }
 
   /** Picks, round-robin, a producer with at most `maxUnsentBytes` queued, for a transaction check. */
-  nextProducer(group: string, maxUnsentBytes: number): Connection | undefined {
+  nextProducer(
+    group: string,
+    maxUnsentBytes: number,
+    isEligible?: (connection: Connection) => boolean,
+  ): Connection | undefined {
     const free =
       this.producers(group)?.filter(({ connection }) =>
-        !connection.closed && connection.unsentBytes <= maxUnsentBytes
+        !connection.closed && connection.unsentBytes <= maxUnsentBytes && (isEligible?.(connection) ?? true)
       ) ?? [];
     return free.length === 0 ? undefined : free[++this.#lastChosen % free.length].connection;
   }

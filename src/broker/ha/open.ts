@@ -46,7 +46,11 @@ async function clampOffsets({ store, offsets }: Tables): Promise<void> {
 /** @param acting gives the acting master, which opens later, on a slave that may become one */
 export function openReplicaSet(
   ground: Ground,
-  parts: Tables & NameServers & Schedule & Pick<ReplicaSetOptions, "serving" | "network" | "modes">,
+  parts:
+    & Tables
+    & NameServers
+    & Schedule
+    & Pick<ReplicaSetOptions, "serving" | "network" | "modes" | "accessCopySteps">,
   acting: () => { readonly isBusy: boolean; look(): void } | undefined,
 ): ReplicaSet {
   const replicaSet = new ReplicaSet({

@@ -29,7 +29,7 @@ import { fetchLog } from "./fetch_log.ts";
 import { haStatus } from "./ha_status.ts";
 import type { MasterAnswer } from "../slave/known_master.ts";
 import type { MasterNote } from "../slave/master_note.ts";
-import { copySteps } from "../slave/metadata_copy.ts";
+import { type CopyStep, copySteps } from "../slave/metadata_copy.ts";
 import { Slave } from "../slave/slave.ts";
 import { BATCHED_ATTRIBUTES } from "../topics/queue_kinds.ts";
 import { replicaPolicy } from "../durability/replica_policy.ts";
@@ -58,6 +58,7 @@ interface ReplicaParts {
 export interface ReplicaSetOptions extends ReplicaParts {
   delay: DelayDelivery;
   modes: RequestModes;
+  accessCopySteps: readonly CopyStep[];
   /** Slave only. */
   timers: TimersCopy;
   /** Master only. */
@@ -120,7 +121,7 @@ export class ReplicaSet {
       ...options,
       haMasterAddress: settings.haMasterAddress,
       log,
-      steps: copySteps({ ...options, log: store }),
+      steps: [...options.accessCopySteps, ...copySteps({ ...options, log: store })],
       makeTopic: (topic) => this.#makeTopic(topic),
     });
     store.onArrival((topic) => {

@@ -44,6 +44,7 @@ export interface MetricsOptions {
   transactions: MeteredTransactions;
   pop: MeteredPop;
   dispatch: Dispatch;
+  accessMetrics?: readonly Family[];
   /** The advertised `host:port`. */
   address: () => string;
   runtimeInfo: () => ReadonlyMap<string, string>;
@@ -90,6 +91,7 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
       isSystem: isBrokerGroup,
     }),
     ...requests.families,
+    ...options.accessMetrics ?? [],
     ...storeMetrics(store, nowMs),
     ...settings().timersEnabled ? timerMetrics(options.timers) : [],
     ...config.ofTransactions ? transactionMetrics(options.transactions) : [],

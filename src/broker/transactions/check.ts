@@ -47,8 +47,14 @@ export interface CheckOptions {
   producers: {
     hasProducer(group: string): boolean;
     /** Picks, round-robin, a producer of the group with at most `maxUnsentBytes` queued. */
-    nextProducer(group: string, maxUnsentBytes: number): Connection | undefined;
+    nextProducer(
+      group: string,
+      maxUnsentBytes: number,
+      isEligible?: (producer: Connection) => boolean,
+    ): Connection | undefined;
   };
+  /** Whether access control lets a producer see the half messages of a topic. */
+  mayProduce?: (producer: Connection, topic: string) => boolean;
   /** Creates TRANS_CHECK_MAX_TIME_TOPIC. */
   makeGivenUpTopic: () => void;
   metrics: { onGivenUp(topic: string): void };
@@ -264,13 +270,14 @@ export class TransactionCheck {
   async #check(half: Half, wait: () => void, inFlight: Promise<unknown>[]): Promise<boolean> {
     const { transactions, producers } = this.#options;
     const { queueOffset } = half.record;
-    let producer = producers.nextProducer(half.producerGroup, MAX_UNSENT_BYTES);
+    const isEligible = (producer: Connection) => this.#options.mayProduce?.(producer, half.realTopic) ?? true;
+    let producer = producers.nextProducer(half.producerGroup, MAX_UNSENT_BYTES, isEligible);
     if (producer === undefined) {
       await this.#waitForReader(half.producerGroup);
       if (this.#isStopped) return false;
       // If it was decided meanwhile, renewing would reopen it and could deliver the message twice.
       if (transactions.nextOpen(queueOffset, queueOffset + 1) !== queueOffset) return true;
-      producer = producers.nextProducer(half.producerGroup, MAX_UNSENT_BYTES);
+      producer = producers.nextProducer(half.producerGroup, MAX_UNSENT_BYTES, isEligible);
     }
     if (producer === undefined) {
       wait();

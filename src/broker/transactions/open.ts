@@ -5,7 +5,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { Perm } from "../../protocol/bodies/topic_config.ts";
 import type { EndTransactionRequest } from "../../protocol/headers/transaction.ts";
-import type { HostAddress } from "../../remoting/connection.ts";
+import type { Connection, HostAddress } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { Files } from "../../store/files/files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
@@ -36,6 +36,7 @@ export interface TransactionParts {
   offsets: ConsumerOffsets;
   topics: Topics;
   clients: Clients;
+  mayProduce?: (producer: Connection, topic: string) => boolean;
   durability: Durability;
   statistics: Statistics;
   unreadable: UnreadablePlaces;

@@ -17,7 +17,7 @@ export interface Operand {
   readonly kind?: NameKind;
 }
 
-export type NameKind = "topic" | "group" | "broker" | "cluster" | "context";
+export type NameKind = "topic" | "group" | "broker" | "cluster" | "user" | "context";
 
 export const DEFAULT_NAME_SERVERS = "127.0.0.1:9876";
 

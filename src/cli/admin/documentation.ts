@@ -53,7 +53,7 @@ ${FAILURES}
 
 **Destructive commands** ask for confirmation unless you pass \`--yes\`. Without a terminal and without \`--yes\`, they change nothing.
 
-**Access control.** For Apache brokers that require authentication, pass \`--access-key\` and \`--secret-key-file\`, or use \`mqadmin\`'s \`tools.yml\`. The secret key never goes on the command line, where other users could read it.
+**Access control.** For servers that require authentication, pass \`--access-key\` and \`--secret-key-file\`, or use \`mqadmin\`'s \`tools.yml\`. The secret key never goes on the command line, where other users could read it.
 
 **Shell completion** covers commands, options, topics, groups and brokers in bash, zsh and fish: \`source <(rmq completion bash)\`.
 

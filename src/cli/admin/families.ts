@@ -44,6 +44,16 @@ export const FAMILIES: readonly Family[] = [
     load: async () => (await import("./dlq_commands.ts")).dlqCommands,
   },
   {
+    name: "user",
+    summary: "Manage users",
+    load: async () => (await import("./user_commands.ts")).userCommands,
+  },
+  {
+    name: "acl",
+    summary: "Manage and check the rights of users",
+    load: async () => (await import("./acl_commands.ts")).aclCommands,
+  },
+  {
     name: "kv",
     summary: "Manage the key-value store of name servers",
     load: async () => (await import("./kv_commands.ts")).kvCommands,

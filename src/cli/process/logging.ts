@@ -50,6 +50,7 @@ const OWN_FILES: Readonly<Record<string, string>> = {
   remoting: "remoting.log",
   pop: "pop.log",
   replication: "replication.log",
+  audit: "auth_audit.log",
   metrics: "broker_metrics.log",
 };
 const NO_FILES = "none";

@@ -22,7 +22,7 @@ export const identityArea = area("Identity", {
   rocketmqHome: key(text("path"), {
     words: "$ROCKETMQ_HOME",
     of: (machine) => machine.environment.ROCKETMQ_HOME ?? "",
-  }).doc("Installation directory. Only reported to tools; nothing is read from it."),
+  }).as("homeDirectory").doc("Installation directory; ACL 1.0 reads its files there."),
   brokerConfigPath: key(text("path"), undefined)
     .doc("The configuration file; set by -c, or the file that changed keys are written to."),
   configBlackList: key(nameList(), "configBlackList;brokerConfigPath")
