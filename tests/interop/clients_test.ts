@@ -553,6 +553,8 @@ async function startWorld(): Promise<World> {
   await drivers[0].mustRun("AwaitBrokers", { namesrv: nameServer.address, brokers });
 
   const halfway = drivers.map((driver) => beforeRestart(driver, nameServer.address));
+  // Warms up the JVMs: cold clients that all start together exceed their fixed timeouts.
+  await Promise.allSettled(halfway);
   const allScenarios = drivers.map((driver) => startScenarios(driver, nameServer.address));
   const restarted = (async () => {
     await Promise.all([...halfway, ...allScenarios.flatMap((results) => [...results.values()])]);
@@ -573,7 +575,7 @@ async function startWorld(): Promise<World> {
 }
 
 /** So that a cold JVM on either side is not met by all clients in the same instant. */
-const START_GAP_MS = 150;
+const START_GAP_MS = 300;
 
 function startScenarios(driver: Driver, namesrv: string): Map<string, Promise<Result>> {
   const results = new Map<string, Promise<Result>>();
@@ -595,7 +597,10 @@ function startScenarios(driver: Driver, namesrv: string): Map<string, Promise<Re
 }
 
 async function createTopic(driver: Driver, namesrv: string, cluster: string, topic: string): Promise<void> {
-  await driver.admin("updateTopic", "-n", namesrv, "-c", cluster, "-t", topic, "-r", "1", "-w", "1");
+  const args = ["-n", namesrv, "-c", cluster, "-t", topic, "-r", "1", "-w", "1"];
+  await driver.adminUntil(/success/, "updateTopic", ...args);
+  // Without a route, the first send would create the topic on the other broker.
+  await driver.mustRun("AwaitQueues", { namesrv, topic, count: 1 });
 }
 
 type BeforeRestart = Pick<Resumed, "first" | "afterConsumerRestart" | "sentBeforeRestart">;

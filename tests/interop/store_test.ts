@@ -8,6 +8,7 @@
 import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { eventually } from "../harness/until.ts";
 import type { ApacheVersion } from "./apache.ts";
 import { type Result } from "./driver.ts";
 import { type BrokerSite, type Make, newBrokerSite, underTest } from "./servers.ts";
@@ -163,6 +164,10 @@ async function oursFirst(version: ApacheVersion) {
   await directory.with(underTest, "kill", async () => {
     await directory.prepare();
     await directory.write("one", 5);
+    // Queue and index files are written in the background.
+    await eventually(() =>
+      fileCounts(directory.site).then(({ queue, index }) => queue >= 2 && index >= 2, () => false)
+    );
   });
   const filesOfOurs = await fileCounts(directory.site);
   const theirs = await directory.with(`apache-${version}`, "stop", () => directory.look(["one"]));
