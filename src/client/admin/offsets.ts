@@ -52,11 +52,17 @@ async function askConsumeStats(broker: AdminPeer, group: string, topic: string):
   return decodeConsumeStats((await ask(broker, RequestCode.GET_CONSUME_STATS, fields)).body);
 }
 
-/** The offsets of all groups. `pullOffset` may be missing, and a group's topics may come as one item. */
-export function allConsumeStats(broker: AdminPeer): Promise<Pick<ConsumeStatsList, "groups">> {
+/**
+ * The offsets of all groups. `pullOffset` may be missing, and a group's topics may come as one item.
+ * @param isNeeded other groups are left out if they would cost a request
+ */
+export function allConsumeStats(
+  broker: AdminPeer,
+  isNeeded = (_group: string) => true,
+): Promise<Pick<ConsumeStatsList, "groups">> {
   return wholeOrInParts({
     whole: () => askAllConsumeStats(broker),
-    keys: async () => (await groupConfigs(broker)).keys(),
+    keys: async () => [...(await groupConfigs(broker)).keys()].filter(isNeeded),
     part: async (group) => [group, [await consumeStats(broker, group)]] as const,
     join: (groups) => ({ groups }),
   });

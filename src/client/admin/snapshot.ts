@@ -67,7 +67,7 @@ async function topicStates(cluster: Cluster, choice: SnapshotChoice, isWanted: (
 async function groupStates(cluster: Cluster, choice: SnapshotChoice, isWanted: (name: string) => boolean) {
   const brokers = await cluster.readers(choice);
   const sums = new Map<string, Lag & { consumed: number; deliveredPerSecond: number }>();
-  for (const [, { groups }] of await cluster.each(brokers, allConsumeStats)) {
+  for (const [, { groups }] of await cluster.each(brokers, (one) => allConsumeStats(one, isWanted))) {
     for (const [group, byTopic] of groups) {
       if (!isWanted(group) || (!choice.all && isSystemGroup(group))) continue;
       let { consumed, deliveredPerSecond, ...lag } = sums.get(group) ??

@@ -57,9 +57,10 @@ describe("rmq context", () => {
     const key = join(HOME, "key");
     writeFileSync(key, "hunter2");
     const namesrv = cluster.nameServer.address;
-    await run(`context add safe -n ${namesrv} --access-key me --secret-key-file ${relative(".", key)}`);
+    await run(`context add safe -n ${namesrv} --tls --access-key me --secret-key-file ${relative(".", key)}`);
     assert.deepEqual(JSON.parse(readFileSync(file(), "utf8")).contexts.safe, {
       namesrv,
+      tls: true,
       "access-key": "me",
       "secret-key-file": key,
     });

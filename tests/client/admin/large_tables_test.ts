@@ -74,6 +74,10 @@ describe("tables beyond a frame", () => {
     const groups = (await groupConfigs(broker)).size;
     assert.deepEqual(await counting(offsetCount), { requests: 1, result: 60 });
     assert.deepEqual(await counting(offsetCount, 7000), { requests: 2 + groups, result: 60 });
+    assert.equal(
+      (await counting((peer) => allConsumeStats(peer, (group) => group === "b"), 7000)).requests,
+      3,
+    );
     // With the longest names, 70,000 offsets exceed a real frame.
     for (const letter of "xy") await consume("a", letter.repeat(127), 35_000);
     assert.deepEqual(await counting(offsetCount), { requests: 2 + groups + 1 + 3, result: 70_060 });
