@@ -1,10 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What producers and consumers can ask of a broker, in plain values. Every protocol calls these. */
+import { type Access, OPEN_ACCESS } from "../access/access.ts";
 import type { Heartbeat } from "../protocol/bodies/heartbeat.ts";
+import { SQL_EXPRESSION, type SubscriptionData } from "../protocol/bodies/subscription_data.ts";
 import type { TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import type { SendBackRequest } from "../protocol/headers/send.ts";
 import type { EndTransactionRequest } from "../protocol/headers/transaction.ts";
+import type { MessageRecord } from "../protocol/message/record.ts";
 import { RequestCode } from "../protocol/request_code.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import { ResponseError } from "../protocol/response_error.ts";
+import type { RemotingClient } from "../remoting/client.ts";
 import type { MessageDraft } from "../store/types.ts";
 import type { Call, Operation } from "./call.ts";
 import type { ClientIdentity } from "./clients/clients.ts";
@@ -20,11 +26,33 @@ import { sendBackOperation } from "./send/send_back.ts";
 import { mayWait, type SendOperation, sendOperation } from "./send/send_message.ts";
 import { slaveRejection } from "./slave/slave_requests.ts";
 
+export { GRPC_ADDRESS } from "./parts.ts";
+export type { PopResult } from "./pop/pop_message.ts";
+export type { SendResult } from "./send/send_message.ts";
+
+/** The state of the broker that the servers of other protocols need. */
+interface BrokerView extends
+  Pick<
+    BrokerParts,
+    "settings" | "clock" | "address" | "storeHost" | "published" | "grpc" | "acceptCounts"
+  > {
+  /** The operations authorize nothing; their caller does. */
+  readonly access: Access;
+  readonly topics: Pick<BrokerParts["topics"], "get">;
+  readonly groups: Pick<BrokerParts["groups"], "get" | "find">;
+  /** Sends a request with this broker's own credentials. */
+  readonly askBroker: RemotingClient["request"];
+  isReady(): boolean;
+  messageAt(physicalOffset: number): MessageRecord | undefined;
+  /** @throws ResponseError SUBSCRIPTION_PARSE_FAILED if the broker can't filter by the expression */
+  subscription(topic: string, expression: string, expressionType: string): SubscriptionData;
+}
+
 /**
  * Each operation applies the broker's rules itself: role, permissions, required replicas and statistics. An
  * operation that takes a `Call` never throws; its errors go to `call.fail`.
  */
-export interface Operations extends PopOperations {
+export interface Operations extends PopOperations, BrokerView {
   readonly send: SendOperation;
   readonly sendBack: Operation<SendBackRequest, void>;
   readonly recall: Operation<RecallRequest, RecallResult>;
@@ -50,6 +78,7 @@ export function openOperations(parts: BrokerParts): Operations {
     timed: (draft: MessageDraft) => parts.timers.draftFor(draft),
   };
   const operations: Operations = {
+    ...viewOf(parts),
     send: sendOperation({
       ...writing,
       // A producer that does not wait needs no replicas. [RMQ CommitLog.needHandleHA]
@@ -72,6 +101,28 @@ export function openOperations(parts: BrokerParts): Operations {
     route: (topic) => parts.route(topic),
   };
   return brokerRole === "SLAVE" ? slaveOperations(operations, parts) : operations;
+}
+
+function viewOf(parts: BrokerParts): BrokerView {
+  const { settings, clock, store } = parts;
+  return {
+    ...parts,
+    access: OPEN_ACCESS,
+    askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
+    isReady: () => store.trouble === undefined,
+    messageAt: (physicalOffset) => store.readMessage(physicalOffset),
+    subscription(topic, expression, expressionType) {
+      if (expressionType === SQL_EXPRESSION && !settings().propertyFilter) {
+        throw new ResponseError(
+          ResponseCode.SUBSCRIPTION_PARSE_FAILED,
+          "SQL92 filters need enablePropertyFilter=true",
+        );
+      }
+      const subscription = Subscription.parse(topic, expression, expressionType, clock.nowMs());
+      void subscription.filter; // throws on a syntax error
+      return subscription;
+    },
+  };
 }
 
 /** A slave rejects an operation exactly when it rejects the corresponding remoting request. */

@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+/** One gRPC call on an HTTP/2 stream. */
+import type { Buffer } from "node:buffer";
+import { getLogger } from "@logtape/logtape";
+import type { Operations } from "../broker/operations.ts";
+import { encodeHeaders } from "../http2/hpack_encoder.ts";
+import type { RequestHead } from "../http2/request_head.ts";
+import type { Http2Stream, StreamListener } from "../http2/stream.ts";
+import { formatAddress, type HostAddress } from "../remoting/connection.ts";
+import { GrpcError, GrpcStatus, malformed } from "./grpc_error.ts";
+import { type RequestBudget, RequestBuffer } from "./request_buffer.ts";
+import type { Writer } from "./wire/writer.ts";
+
+const logger = getLogger(["rmq", "grpc"]);
+
+export interface Method {
+  /** The name in metrics and logs. */
+  readonly label: string;
+  /** The client may send many messages, and `serve` is called for each. */
+  readonly isClientStream?: boolean;
+  readonly maxRequestBytes?: number;
+  /** @throws GrpcError */
+  serve(call: GrpcCall, request: Buffer): void;
+}
+
+/** Methods by their path, `/package.Service/Method`. */
+export type Methods = [path: string, method: Method][];
+
+/** What the calls of one connection share. */
+export interface Peer extends RequestBudget {
+  readonly broker: Pick<Operations, "clock" | "grpc">;
+  readonly remote: HostAddress;
+  readonly local: HostAddress;
+  /** Calls that never end by themselves, so the server ends them when it stops. */
+  readonly endless: Set<GrpcCall>;
+  unsentBytes(): number;
+}
+
+const MAX_REQUEST_BYTES = 1 << 20;
+/** A client that leaves more than this unread on an open stream loses the stream. */
+const MAX_UNSENT_BYTES = 64 << 20;
+const MAX_ERROR_LENGTH = 500;
+const HEAD_FIELDS = { ":status": "200", "content-type": "application/grpc" };
+const HEAD = encodeHeaders(HEAD_FIELDS);
+const OK_TRAILERS = encodeHeaders({ "grpc-status": "0" });
+const UNIT_MS: Record<string, number> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
+
+export class GrpcCall implements StreamListener {
+  /** The call waits for an event, so its duration is not a latency. */
+  isHeld = false;
+  readonly #stream: Http2Stream;
+  readonly #buffer: RequestBuffer;
+  readonly #startMs: number;
+  #hasResponded = false;
+  #isClosed = false;
+  #closeListeners: (() => void)[] | undefined;
+
+  constructor(readonly peer: Peer, readonly method: Method, readonly head: RequestHead, stream: Http2Stream) {
+    this.#stream = stream;
+    this.#buffer = new RequestBuffer(peer, method.maxRequestBytes ?? MAX_REQUEST_BYTES);
+    this.#startMs = peer.broker.grpc.onCall === undefined ? 0 : peer.broker.clock.monotonicMs();
+    if (method.isClientStream) this.keepOpen();
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** How long the client waits. The server sets no timer: clients cancel their own calls. */
+  get timeoutMs(): number {
+    const match = /^(\d{1,18})([HMSmun])$/.exec(this.head.get("grpc-timeout") ?? "");
+    return match === null ? Infinity : Number(match[1]) * UNIT_MS[match[2]];
+  }
+
+  keepOpen(): void {
+    this.isHeld = true;
+    this.peer.endless.add(this);
+    this.onClose(() => this.peer.endless.delete(this));
+  }
+
+  onClose(listener: () => void): void {
+    if (this.#isClosed) listener();
+    else (this.#closeListeners ??= []).push(listener);
+  }
+
+  /** Sends a message and leaves the call open. */
+  send(response: Writer): void {
+    if (this.#stream.queuedBytes > MAX_UNSENT_BYTES) {
+      return this.fail(new GrpcError("RESOURCE_EXHAUSTED", "the client does not read its stream"));
+    }
+    this.#respond();
+    this.#stream.write(response.finish());
+  }
+
+  /** Completes the call. @param outcome its label in metrics */
+  end(response?: Writer, outcome = "OK"): void {
+    this.#respond();
+    if (response !== undefined) this.#stream.write(response.finish());
+    this.#stream.end(OK_TRAILERS);
+    this.#close(outcome);
+  }
+
+  fail(cause: unknown): void {
+    const error = cause instanceof GrpcError ? cause : new GrpcError("INTERNAL", this.logUnexpected(cause));
+    this.#stream.end(errorTrailers(error, this.#hasResponded));
+    this.#close(error.status);
+  }
+
+  /** @returns the text for the client */
+  logUnexpected(error: unknown): string {
+    const peer = formatAddress(this.peer.remote);
+    logger.error("gRPC call {method} from {peer} failed: {error}", {
+      method: this.method.label,
+      peer,
+      error,
+    });
+    return String(error);
+  }
+
+  onData(chunk: Buffer): void {
+    try {
+      this.#buffer.add(chunk);
+      if (!this.method.isClientStream) return;
+      for (let request; (request = this.#buffer.take()) !== undefined;) this.method.serve(this, request);
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  onEnd(): void {
+    if (this.method.isClientStream) return this.end();
+    try {
+      const request = this.#buffer.take();
+      if (request === undefined || !this.#buffer.isEmpty) throw malformed("it must be one complete message");
+      this.method.serve(this, request);
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  onAbort(): void {
+    this.#close("CANCELLED");
+  }
+
+  #respond(): void {
+    if (!this.#hasResponded) this.#stream.respond(HEAD);
+    this.#hasResponded = true;
+  }
+
+  #close(outcome: string): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#buffer.clear();
+    const { grpc, clock } = this.peer.broker;
+    grpc.onCall?.(this.method.label, outcome, this.isHeld, clock.monotonicMs() - this.#startMs);
+    this.#closeListeners?.forEach((listener) => listener());
+  }
+}
+
+export function errorTrailers({ status, message }: GrpcError, hasResponded = false) {
+  const text = message.slice(0, MAX_ERROR_LENGTH).toWellFormed().trim();
+  return encodeHeaders({
+    ...hasResponded ? {} : HEAD_FIELDS,
+    "grpc-status": String(GrpcStatus[status]),
+    "grpc-message": text.replace(/[^ -~]+|%/g, encodeURIComponent),
+  });
+}

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Who makes a call, and whether they may. [RMQ DefaultAuthenticationContextBuilder] */
+import { Buffer } from "node:buffer";
+import { createHmac, timingSafeEqual } from "node:crypto";
+import { type Need, onGroup, onTopic } from "../../access/access.ts";
+import type { Operations } from "../../broker/operations.ts";
+import type { GrpcCall } from "../call.ts";
+import { Code } from "../generated/definition_pb.ts";
+import { StatusError } from "./status.ts";
+
+/**
+ * Every method calls this before it looks at the broker's state.
+ * @throws AccessDenied, StatusError
+ */
+export function authorize(
+  { access }: Operations,
+  call: GrpcCall,
+  request: { typeName: string },
+  needs: () => readonly Need[],
+): void {
+  if (clientIdOf(call) === "") {
+    throw new StatusError(Code.CLIENT_ID_REQUIRED, "the header x-mq-client-id is required");
+  }
+  if (!access.isEnabled) return;
+  access.check({
+    username: usernameOf(call),
+    source: call.peer.remote,
+    request: request.typeName,
+    isSignedWith: (secret) => isSignedWith(call, secret),
+  }, needs);
+}
+
+export function consumerNeeds(topic: string, group: string): Need[] {
+  return [onTopic(topic, "Sub"), onGroup(group, "Sub")];
+}
+
+export function clientIdOf({ head }: GrpcCall): string {
+  return head.get("x-mq-client-id") ?? "";
+}
+
+/** Identifies a client across connections. It includes the user, who can't then act for another's client. */
+export function clientKeyOf(call: GrpcCall): string {
+  return `${usernameOf(call) ?? ""}/${clientIdOf(call)}`;
+}
+
+/** From `MQv2-HMAC-SHA1 Credential=user[/region/service], SignedHeaders=x-mq-date-time, Signature=hex`. */
+function usernameOf({ head }: GrpcCall): string | undefined {
+  return /Credential=([^/,]+)/.exec(head.get("authorization") ?? "")?.[1];
+}
+
+/** The date's age can't be checked: several clients write local time and label it UTC. */
+function isSignedWith({ head }: GrpcCall, secret: string): boolean {
+  const signature = /Signature=([0-9a-fA-F]{40})\b/.exec(head.get("authorization") ?? "")?.[1];
+  const date = head.get("x-mq-date-time");
+  if (signature === undefined || date === undefined) return false;
+  return timingSafeEqual(
+    Buffer.from(signature, "hex"),
+    createHmac("sha1", secret).update(date, "latin1").digest(),
+  );
+}

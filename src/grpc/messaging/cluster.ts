@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The masters of a topic and their gRPC addresses. Name servers don't know those, so each master is asked. */
+import { connect } from "node:net";
+import { getLogger } from "@logtape/logtape";
+import { messageOf } from "../../base/message_of.ts";
+import { RecentCache } from "../../base/recent_cache.ts";
+import { GRPC_ADDRESS, type Operations } from "../../broker/operations.ts";
+import { decodeKvTable } from "../../protocol/bodies/kv_table.ts";
+import { MASTER_ID, type QueueData, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
+import type { HeaderOf } from "../../protocol/header.ts";
+import { recallMessageRequest } from "../../protocol/headers/recall.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { refused, ResponseError } from "../../protocol/response_error.ts";
+import type { Command, OutgoingRequest } from "../../remoting/command.ts";
+import { parseAddress } from "../../remoting/host_address.ts";
+import { topicNotFound } from "./resources.ts";
+
+const logger = getLogger(["rmq", "grpc"]);
+
+const ROUTE_FRESH_MS = 1000;
+const ADDRESS_FRESH_MS = 5000;
+const MAX_CACHED = 10_000;
+/** Clients wait 3 s for a route; a silent broker costs two of these. */
+const LOOKUP_TIMEOUT_MS = 1000;
+const RECALL_TIMEOUT_MS = 5000;
+
+export interface Endpoint {
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface Master extends QueueData {
+  readonly endpoint: Endpoint;
+}
+
+export class Cluster {
+  readonly #broker: Operations;
+  readonly #routes: RecentCache<Promise<TopicRouteData | undefined>>;
+  readonly #endpoints: RecentCache<Promise<Endpoint | undefined>>;
+  /** The result of the last lookup, by remoting address. */
+  readonly #lastKnown = new Map<string, Endpoint | undefined>();
+
+  constructor(broker: Operations) {
+    this.#broker = broker;
+    this.#routes = new RecentCache(
+      broker.clock,
+      ROUTE_FRESH_MS,
+      MAX_CACHED,
+      (topic) => this.#fetchRoute(topic),
+    );
+    this.#endpoints = new RecentCache(
+      broker.clock,
+      ADDRESS_FRESH_MS,
+      MAX_CACHED,
+      (address) => this.#lookUp(address),
+    );
+  }
+
+  /** Sorted by name: clients choose the broker of a message group by its position in the route. */
+  async mastersOf(topic: string): Promise<Master[]> {
+    const route = await this.#route(topic);
+    const masters = await Promise.all(route.queueDatas.map(async (queues) => {
+      const address = masterAddress(route, queues.brokerName);
+      if (address === undefined) return [];
+      const endpoint = address === this.#broker.address() ? this.#own : await this.#endpoints.get(address);
+      return endpoint === undefined ? [] : [{ ...queues, endpoint }];
+    }));
+    const served = masters.flat().sort((a, b) => a.brokerName < b.brokerName ? -1 : 1);
+    if (served.length === 0) throw refused(`no master of ${topic} serves gRPC (grpcServerPort)`);
+    return served;
+  }
+
+  async recall(brokerName: string, recall: HeaderOf<typeof recallMessageRequest>): Promise<void> {
+    const address = masterAddress(await this.#route(recall.topic), brokerName);
+    if (address === undefined) throw refused("the broker of the message has no master");
+    const fields = recallMessageRequest.encode(recall);
+    await this.#ask(address, { code: RequestCode.RECALL_MESSAGE, fields }, RECALL_TIMEOUT_MS);
+  }
+
+  get #own(): Endpoint {
+    return parseAddress(this.#broker.grpc.address!);
+  }
+
+  async #route(topic: string): Promise<TopicRouteData> {
+    const route = await this.#routes.get(topic);
+    if (route !== undefined) return route;
+    this.#routes.delete(topic);
+    throw topicNotFound(topic);
+  }
+
+  /** Fails rather than guess: clients then keep their last route, and with it the order of message groups. */
+  async #fetchRoute(topic: string): Promise<TopicRouteData | undefined> {
+    const { route, topics, published } = this.#broker;
+    try {
+      const known = await route(topic);
+      if (known !== undefined || topics.get(topic) === undefined) return known;
+      await published();
+      return await route(topic);
+    } catch (error) {
+      throw refused(`can't get the route of ${topic}: ${messageOf(error)}`);
+    }
+  }
+
+  async #lookUp(address: string): Promise<Endpoint | undefined> {
+    const before = this.#lastKnown.get(address);
+    let endpoint: Endpoint | undefined;
+    let reason = "it has no grpcServerPort";
+    try {
+      const { body } = await this.#ask(
+        address,
+        { code: RequestCode.GET_BROKER_RUNTIME_INFO },
+        LOOKUP_TIMEOUT_MS,
+      );
+      const reported = decodeKvTable(body).get(GRPC_ADDRESS);
+      if (reported !== undefined) endpoint = parseAddress(reported);
+    } catch (error) {
+      // Whether a silent broker leaves the route is the name servers' decision.
+      endpoint = before;
+      reason = messageOf(error);
+    }
+    endpoint ??= await this.#onSamePort(parseAddress(address).host);
+    if (endpoint === undefined && (before !== undefined || !this.#lastKnown.has(address))) {
+      logger.warn("gRPC clients neither send to nor receive from the broker at {address}: {reason}", {
+        address,
+        reason,
+      });
+    }
+    if (this.#lastKnown.size >= MAX_CACHED) this.#lastKnown.clear();
+    this.#lastKnown.set(address, endpoint);
+    return endpoint;
+  }
+
+  /** Apache brokers don't report the port of their proxy; they expect the same one on every host. */
+  async #onSamePort(host: string): Promise<Endpoint | undefined> {
+    if (host === this.#broker.settings().advertisedHost) return undefined;
+    const endpoint = { host, port: this.#own.port };
+    const { promise, resolve } = Promise.withResolvers<Endpoint | undefined>();
+    const socket = connect(endpoint, () => resolve(endpoint)).on("error", () => resolve(undefined));
+    const timer = this.#broker.clock.after(LOOKUP_TIMEOUT_MS, () => resolve(undefined));
+    await promise;
+    timer.cancel();
+    socket.destroy();
+    return promise;
+  }
+
+  async #ask(address: string, request: OutgoingRequest, timeoutMs: number): Promise<Command> {
+    const response = await this.#broker.askBroker(address, request, timeoutMs).catch((error) => {
+      throw refused(messageOf(error));
+    });
+    if (response.code !== ResponseCode.SUCCESS) throw new ResponseError(response.code, response.remark ?? "");
+    return response;
+  }
+}
+
+function masterAddress({ brokerDatas }: TopicRouteData, name: string): string | undefined {
+  return brokerDatas.find(({ brokerName }) => brokerName === name)?.brokerAddrs.get(MASTER_ID);
+}

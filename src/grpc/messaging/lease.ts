@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * A lease is a group's hold on a delivered message. Clients know it by its receipt handle: a pop receipt
+ * followed by the message's physical offset. [RMQ ReceiptHandle]
+ */
+import type { Operations } from "../../broker/operations.ts";
+import { MalformedError } from "../../protocol/header.ts";
+import { encodeReceipt, type PopReceipt, topicOfFlag } from "../../protocol/pop_receipt.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+import type { GrpcCall } from "../call.ts";
+import { Code } from "../generated/definition_pb.ts";
+import { perform } from "./broker_call.ts";
+import { StatusError } from "./status.ts";
+
+export interface Lease extends Readonly<PopReceipt> {
+  readonly topic: string;
+  readonly group: string;
+  readonly physicalOffset: number;
+  readonly handle: string;
+}
+
+/** How soon a message is visible again when its consumer has gone. */
+export const RELEASE_MS = 1000;
+
+/** Apache writes an extra 0 before the physical offset of a changed handle. */
+const HANDLE =
+  /^(\d{1,15}) (\d{1,15}) (\d{1,15}) (\d{1,4}) ([012]) (\S+) (\d{1,9}) (\d{1,15})(?:(?: 0)? (-1|\d{1,16}))?$/;
+const PERMANENT_FAILURES: readonly number[] = [
+  ResponseCode.NO_MESSAGE,
+  ResponseCode.MESSAGE_ILLEGAL,
+  ResponseCode.TOPIC_NOT_EXIST,
+  ResponseCode.INVALID_PARAMETER,
+];
+
+export function handleOf(receipt: PopReceipt, physicalOffset: number): string {
+  return `${encodeReceipt(receipt)} ${physicalOffset}`;
+}
+
+/** @throws StatusError */
+export function parseLease(topic: string, group: string, handle: string): Lease {
+  const words = HANDLE.exec(handle);
+  if (words === null) throw invalidHandle("is malformed");
+  return {
+    topic,
+    group,
+    handle,
+    startOffset: Number(words[1]),
+    popTimeMs: Number(words[2]),
+    invisibleMs: Number(words[3]),
+    reviveQueueId: Number(words[4]),
+    retry: words[5],
+    brokerName: words[6],
+    queueId: Number(words[7]),
+    queueOffset: Number(words[8]),
+    physicalOffset: Number(words[9] ?? -1),
+  };
+}
+
+/** @throws StatusError */
+export function requireLive(broker: Operations, lease: Lease): Lease {
+  if (lease.brokerName !== broker.settings().brokerName) throw invalidHandle("belongs to another broker");
+  if (lease.popTimeMs + lease.invisibleMs <= broker.clock.nowMs()) throw invalidHandle("has expired");
+  return lease;
+}
+
+/** Clients retry forever after any other code, so a handle that can never work must get this one. */
+export function asHandleError(error: unknown): unknown {
+  const isPermanent = error instanceof MalformedError ||
+    (error instanceof ResponseError && PERMANENT_FAILURES.includes(error.code));
+  return isPermanent ? invalidHandle(`is not valid: ${error.message}`) : error;
+}
+
+/** The message of a lease, as the broker's operations name it. */
+export function targetOf({ topic, group, retry, queueId, queueOffset, handle }: Lease) {
+  return {
+    consumerGroup: group,
+    topic: topicOfFlag(topic, group, retry)!,
+    queueId,
+    offset: queueOffset,
+    extraInfo: handle,
+  };
+}
+
+/** Makes the message visible `invisibleMs` from now. @returns the handle that replaces the lease's */
+export async function changeLease(
+  broker: Operations,
+  call: GrpcCall,
+  lease: Lease,
+  invisibleMs: number,
+): Promise<string> {
+  const result = await perform(call, broker.changeInvisibleTime, {
+    ...targetOf(lease),
+    invisibleTime: invisibleMs,
+  });
+  if (result.popTime === 0) throw invalidHandle("belongs to an acknowledged message");
+  const changed = {
+    startOffset: lease.queueOffset,
+    popTimeMs: result.popTime,
+    invisibleMs: result.invisibleTime,
+  };
+  return handleOf({ ...lease, ...changed }, lease.physicalOffset);
+}
+
+/** Stores the dead letter first, and only then acknowledges the message. */
+export async function deadLetter(broker: Operations, call: GrpcCall, lease: Lease): Promise<void> {
+  const target = targetOf(lease);
+  // The offset comes from the client, who must not copy a message of another topic.
+  const record = broker.messageAt(lease.physicalOffset);
+  if (
+    record?.topic !== target.topic || record.queueId !== target.queueId ||
+    record.queueOffset !== target.offset
+  ) {
+    throw invalidHandle("does not match a stored message");
+  }
+  await perform(call, broker.sendBack, {
+    offset: lease.physicalOffset,
+    group: lease.group,
+    delayLevel: -1,
+    originMsgId: undefined,
+    originTopic: lease.topic,
+    unitMode: false,
+    maxReconsumeTimes: 0,
+  });
+  await perform(call, broker.ack, target);
+}
+
+function invalidHandle(problem: string): StatusError {
+  return new StatusError(Code.INVALID_RECEIPT_HANDLE, `the receipt handle ${problem}`);
+}

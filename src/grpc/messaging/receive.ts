@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+/** ReceiveMessage: a long-polling pop from any queue of this broker. [RMQ ReceiveMessageActivity] */
+import { type Duration, durationMs } from "@bufbuild/protobuf/wkt";
+import { getLogger } from "@logtape/logtape";
+import type { Call } from "../../broker/call.ts";
+import type { PopResult } from "../../broker/operations.ts";
+import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { ALL_QUEUES, PopInitMode } from "../../protocol/headers/pop.ts";
+import { Property } from "../../protocol/message/properties.ts";
+import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { plainBodyOf } from "../../protocol/plain_body.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import type { GrpcCall } from "../call.ts";
+import { Code } from "../generated/definition_pb.ts";
+import { ReceiveMessageRequestSchema } from "../generated/service_pb.ts";
+import { decode } from "../wire/codec.ts";
+import { CallConnection, perform } from "./broker_call.ts";
+import { authorize, clientKeyOf, consumerNeeds } from "./caller.ts";
+import type { Context } from "./context.ts";
+import { messageIdOf, writeMessage } from "./delivered_message.ts";
+import { changeLease, deadLetter, parseLease, RELEASE_MS, targetOf } from "./lease.ts";
+import { type PoppedMessage, poppedMessages } from "./popped_messages.ts";
+import type { Receiver } from "./renewals.ts";
+import { nameOf, requireGroup, subscriptionOf, validGroup, validTopic } from "./resources.ts";
+import { OK, respond, startResponse, type Status, StatusError, statusOf } from "./status.ts";
+
+const logger = getLogger(["rmq", "grpc"]);
+
+const MAX_BATCH_SIZE = 32;
+const MAX_ATTEMPT_ID_LENGTH = 255;
+/** Messages that reach a client after its deadline stay invisible, so polling ends this much earlier. */
+const DEADLINE_RESERVE_MS = 1000;
+/** Bounds what decompression makes of one batch. */
+const MAX_RESPONSE_BYTES = 128 << 20;
+const ResponseField = { MESSAGE: 2, DELIVERY_TIMESTAMP: 3 } as const;
+const NO_MESSAGE: Status = { code: Code.MESSAGE_NOT_FOUND, message: "no new message" };
+const POLLING_FULL: Status = {
+  code: Code.TOO_MANY_REQUESTS,
+  message: "too many long polls (popPollingSize)",
+};
+
+interface Query extends Receiver {
+  /** Empty unless the filter is a list of tags. */
+  readonly tags: readonly string[];
+  readonly maxAttempts: number;
+  readonly renews: boolean;
+}
+
+export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Array): void {
+  const { broker, renewals } = context;
+  const request = decode(ReceiveMessageRequestSchema, bytes);
+  const topic = validTopic(nameOf(request.messageQueue?.topic));
+  const group = validGroup(nameOf(request.group));
+  authorize(broker, call, ReceiveMessageRequestSchema, () => consumerNeeds(topic, group));
+  const settings = broker.settings();
+  const renews = request.autoRenew;
+  if (request.batchSize <= 0) throw new StatusError(Code.BAD_REQUEST, "the batch size must be positive");
+  if (renews && renewals.isFull) {
+    throw new StatusError(Code.TOO_MANY_REQUESTS, "push consumers hold too many unacknowledged messages");
+  }
+  const invisibleTime = renews
+    ? settings.grpcLeaseMs
+    : invisibleMsOf(request.invisibleDuration, settings.grpcMinInvisibleMs, settings.grpcMaxInvisibleMs);
+  const { tagsSet: tags, subString, expressionType } = subscriptionOf(
+    broker,
+    topic,
+    request.filterExpression,
+  );
+  const { retryMaxTimes, consumeMessageOrderly } = requireGroup(broker, group);
+  // Dead letters have used up their attempts already, and must still be readable.
+  const maxAttempts = isDlqTopic(topic) ? Infinity : Math.max(0, retryMaxTimes) + 1;
+  const query = { call, clientKey: clientKeyOf(call), topic, group, tags, maxAttempts, renews };
+  broker.pop({
+    consumerGroup: group,
+    topic,
+    queueId: ALL_QUEUES,
+    maxMsgNums: Math.min(request.batchSize, MAX_BATCH_SIZE),
+    invisibleTime,
+    pollTime: pollingMsOf(request.longPollingTimeout, call.timeoutMs, settings),
+    bornTime: 0,
+    initMode: PopInitMode.MAX,
+    expType: expressionType,
+    exp: subString,
+    order: consumeMessageOrderly,
+    attemptId: request.attemptId?.slice(0, MAX_ATTEMPT_ID_LENGTH) || undefined,
+  }, new Receive(context, query));
+}
+
+/** @throws StatusError */
+export function invisibleMsOf(duration: Duration | undefined, minMs: number, maxMs: number): number {
+  const ms = duration === undefined ? NaN : durationMs(duration);
+  if (ms >= minMs && ms <= maxMs) return ms;
+  throw new StatusError(
+    Code.ILLEGAL_INVISIBLE_TIME,
+    `the invisible duration must be from ${minMs} to ${maxMs} ms`,
+  );
+}
+
+function pollingMsOf(wanted: Duration | undefined, timeoutMs: number, settings: BrokerSettings): number {
+  const wantedMs = wanted === undefined ? Infinity : Math.max(durationMs(wanted), settings.grpcMinPollingMs);
+  return Math.min(
+    wantedMs,
+    settings.grpcMaxPollingMs,
+    Math.max(timeoutMs - DEADLINE_RESERVE_MS, timeoutMs / 2),
+  );
+}
+
+type Fate = "deliver" | "skip" | "release" | "dead-letter";
+
+class Receive implements Call<PopResult> {
+  readonly connection: CallConnection;
+  readonly #context: Context;
+  readonly #query: Query;
+  #byteCount = 0;
+
+  constructor(context: Context, query: Query) {
+    this.connection = new CallConnection(query.call);
+    this.#context = context;
+    this.#query = query;
+  }
+
+  answer(result: PopResult): void {
+    if (result.code !== ResponseCode.SUCCESS) {
+      return this.#respond(result.code === ResponseCode.POLLING_FULL ? POLLING_FULL : NO_MESSAGE, []);
+    }
+    try {
+      this.#deliver(result);
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  fail(error: unknown): void {
+    this.#respond(statusOf(this.#query.call, error), []);
+  }
+
+  release(): void {
+    this.#query.call.isHeld = true;
+  }
+
+  #deliver(result: PopResult): void {
+    const { broker, renewals } = this.#context;
+    const messages = poppedMessages(this.#query.topic, broker.settings().brokerName, result);
+    const fates = messages.map((message) => this.#fateOf(message));
+    this.#respond(
+      fates.includes("deliver") ? OK : NO_MESSAGE,
+      messages.filter((_, at) => fates[at] === "deliver"),
+    );
+    messages.forEach(({ handle }, at) => {
+      if (fates[at] !== "deliver") void this.#withhold(handle, fates[at]);
+      else if (this.#query.renews) renewals.add(this.#query, handle, result.popTime);
+    });
+  }
+
+  /** Also decompresses a message that is to be delivered. */
+  #fateOf(message: PoppedMessage): Fate {
+    const { call, topic, tags, maxAttempts } = this.#query;
+    // The broker compares only the hashes of tags.
+    if (tags.length > 0 && !tags.includes(message.properties.get(Property.TAGS) ?? "")) return "skip";
+    if (message.attempt > maxAttempts) return "dead-letter";
+    if (call.isClosed || this.#byteCount >= MAX_RESPONSE_BYTES) return "release";
+    const { body, problem } = plainBodyOf(message.record);
+    if (body === undefined && !isDlqTopic(topic)) {
+      logger.warn("message {id} of {topic} becomes a dead letter: {problem}", {
+        id: messageIdOf(message),
+        topic,
+        problem,
+      });
+      return "dead-letter";
+    }
+    message.body = body ?? message.body;
+    this.#byteCount += message.body.length;
+    return "deliver";
+  }
+
+  /** If this fails, the lease expires and the message is popped again. */
+  async #withhold(handle: string, fate: Fate): Promise<void> {
+    const { broker } = this.#context;
+    const { call, topic, group } = this.#query;
+    try {
+      const lease = parseLease(topic, group, handle);
+      if (fate === "skip") await perform(call, broker.ack, targetOf(lease));
+      else if (fate === "release") await changeLease(broker, call, lease, RELEASE_MS);
+      else await deadLetter(broker, call, lease);
+    } catch (error) {
+      logger.warn("can't {fate} a message of {topic} for {group}: {error}", { fate, topic, group, error });
+    }
+  }
+
+  #respond(status: Status, messages: readonly PoppedMessage[]): void {
+    const writer = startResponse(status);
+    for (const message of messages) writeMessage(writer.nextFrame(), ResponseField.MESSAGE, message);
+    writer.nextFrame().milliseconds(ResponseField.DELIVERY_TIMESTAMP, this.#context.broker.clock.nowMs());
+    respond(this.#query.call, status, writer);
+  }
+}

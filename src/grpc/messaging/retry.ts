@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What a consumer does with a message that it has not finished: postpone it, or make it a dead letter. */
+import type { GrpcCall } from "../call.ts";
+import { Code, type Resource } from "../generated/definition_pb.ts";
+import {
+  ChangeInvisibleDurationRequestSchema,
+  ForwardMessageToDeadLetterQueueRequestSchema,
+} from "../generated/service_pb.ts";
+import { decode } from "../wire/codec.ts";
+import { authorize, consumerNeeds } from "./caller.ts";
+import type { Context } from "./context.ts";
+import { asHandleError, changeLease, deadLetter, type Lease, parseLease, requireLive } from "./lease.ts";
+import { invisibleMsOf } from "./receive.ts";
+import { nameOf, NO_LITE_TOPICS, validGroup, validTopic } from "./resources.ts";
+import { OK, respond, startResponse, StatusError, statusOf } from "./status.ts";
+
+const RESPONSE_HANDLE = 2;
+
+interface LeaseRequest {
+  $typeName: string;
+  topic?: Resource | undefined;
+  group?: Resource | undefined;
+  receiptHandle: string;
+}
+
+export async function changeInvisibleDuration(
+  context: Context,
+  call: GrpcCall,
+  bytes: Uint8Array,
+): Promise<void> {
+  const { broker } = context;
+  const request = decode(ChangeInvisibleDurationRequestSchema, bytes);
+  let status = OK;
+  // Clients adopt the handle of the response even after an error.
+  let handle = request.receiptHandle;
+  try {
+    if (request.suspend) throw new StatusError(Code.NOT_IMPLEMENTED, `can't suspend: ${NO_LITE_TOPICS}`);
+    const invisibleMs = invisibleMsOf(request.invisibleDuration, 0, broker.settings().grpcMaxInvisibleMs);
+    handle = await changeLease(broker, call, await takeLease(context, call, request), invisibleMs);
+  } catch (error) {
+    status = statusOf(call, asHandleError(error));
+  }
+  respond(call, status, startResponse(status).string(RESPONSE_HANDLE, handle));
+}
+
+export async function forwardToDeadLetterQueue(
+  context: Context,
+  call: GrpcCall,
+  bytes: Uint8Array,
+): Promise<void> {
+  const lease = await takeLease(context, call, decode(ForwardMessageToDeadLetterQueueRequestSchema, bytes));
+  await deadLetter(context.broker, call, lease).catch((error) => {
+    throw asHandleError(error);
+  });
+  respond(call, OK);
+}
+
+async function takeLease(
+  { broker, renewals }: Context,
+  call: GrpcCall,
+  request: LeaseRequest,
+): Promise<Lease> {
+  const topic = validTopic(nameOf(request.topic));
+  const group = validGroup(nameOf(request.group));
+  authorize(broker, call, { typeName: request.$typeName }, () => consumerNeeds(topic, group));
+  return requireLive(
+    broker,
+    parseLease(topic, group, await renewals.take(topic, group, request.receiptHandle)),
+  );
+}

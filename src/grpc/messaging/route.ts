@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+/** QueryRoute and QueryAssignment. They list masters only, because clients use no others. [RMQ RouteActivity] */
+import { isIPv4, isIPv6 } from "node:net";
+import { onTopic } from "../../access/access.ts";
+import { isReadable, isWritable } from "../../protocol/bodies/topic_config.ts";
+import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
+import type { GrpcCall } from "../call.ts";
+import { AddressScheme, Code, Permission, type Resource } from "../generated/definition_pb.ts";
+import {
+  QueryAssignmentRequestSchema,
+  QueryAssignmentResponseSchema,
+  QueryRouteRequestSchema,
+  QueryRouteResponseSchema,
+} from "../generated/service_pb.ts";
+import { decode, encode } from "../wire/codec.ts";
+import { authorize, consumerNeeds } from "./caller.ts";
+import type { Master } from "./cluster.ts";
+import type { Context } from "./context.ts";
+import { acceptedTypes, nameOf, validGroup, validTopic } from "./resources.ts";
+import { OK, StatusError } from "./status.ts";
+
+const MAX_NAMESPACE_LENGTH = 255;
+
+export async function queryRoute(
+  { broker, cluster }: Context,
+  call: GrpcCall,
+  bytes: Uint8Array,
+): Promise<void> {
+  const topic = echoedTopic(decode(QueryRouteRequestSchema, bytes).topic);
+  authorize(broker, call, QueryRouteRequestSchema, () => [onTopic(topic.name, "Pub", "Sub")]);
+  const acceptMessageTypes = acceptedTypes(broker, broker.topics.get(topic.name));
+  const messageQueues = (await cluster.mastersOf(topic.name)).flatMap((master) =>
+    queueIds(Math.max(1, master.readQueueNums, master.writeQueueNums))
+      .map((id) => ({ ...queueOf(topic, master, id), acceptMessageTypes }))
+  );
+  call.end(encode(QueryRouteResponseSchema, { status: OK, messageQueues }));
+}
+
+/** Every consumer gets all queues; POP shares out the messages. */
+export async function queryAssignment(
+  { broker, cluster }: Context,
+  call: GrpcCall,
+  bytes: Uint8Array,
+): Promise<void> {
+  const request = decode(QueryAssignmentRequestSchema, bytes);
+  const topic = echoedTopic(request.topic);
+  const group = validGroup(nameOf(request.group));
+  authorize(broker, call, QueryAssignmentRequestSchema, () => consumerNeeds(topic.name, group));
+  // A FIFO consumer works through each assignment serially, so it gets one per queue.
+  const isFifo = broker.groups.get(group)?.consumeMessageOrderly;
+  const assignments = (await cluster.mastersOf(topic.name))
+    .filter(({ perm, readQueueNums }) => isReadable(perm) && readQueueNums > 0)
+    .flatMap((master) =>
+      (isFifo ? queueIds(master.readQueueNums) : [ALL_QUEUES]).map((id) => queueOf(topic, master, id))
+    )
+    .map((messageQueue) => ({ messageQueue }));
+  if (assignments.length === 0) throw new StatusError(Code.FORBIDDEN, "no readable queue");
+  call.end(encode(QueryAssignmentResponseSchema, { status: OK, assignments }));
+}
+
+/** The response repeats the topic for each queue, so its size is limited. */
+function echoedTopic(topic: Resource | undefined): Resource {
+  validTopic(nameOf(topic));
+  if (topic!.resourceNamespace.length <= MAX_NAMESPACE_LENGTH) return topic!;
+  throw new StatusError(
+    Code.ILLEGAL_TOPIC,
+    `the namespace is longer than ${MAX_NAMESPACE_LENGTH} characters`,
+  );
+}
+
+function queueIds(count: number): number[] {
+  return Array.from({ length: count }, (_, id) => id);
+}
+
+function queueOf(topic: Resource, master: Master, id: number) {
+  const { brokerName: name, endpoint } = master;
+  const endpoints = { scheme: schemeOf(endpoint.host), addresses: [endpoint] };
+  return { topic, id, permission: permissionOf(master, id), broker: { name, endpoints } };
+}
+
+function schemeOf(host: string): AddressScheme {
+  if (isIPv4(host)) return AddressScheme.IPv4;
+  return isIPv6(host) ? AddressScheme.IPv6 : AddressScheme.DOMAIN_NAME;
+}
+
+function permissionOf({ perm, readQueueNums, writeQueueNums }: Master, id: number): Permission {
+  const canWrite = isWritable(perm) && id < writeQueueNums;
+  if (isReadable(perm) && id < readQueueNums) return canWrite ? Permission.READ_WRITE : Permission.READ;
+  return canWrite ? Permission.WRITE : Permission.NONE;
+}

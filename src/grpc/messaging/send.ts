@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+/** SendMessage. Each message of a call is stored and answered separately, after all have been validated. */
+import type { Buffer } from "node:buffer";
+import { onTopic } from "../../access/access.ts";
+import type { Operations, SendResult } from "../../broker/operations.ts";
+import { DEFAULT_TOPIC, isWritable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import type { SendRequest } from "../../protocol/headers/send.ts";
+import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
+import { isDlqTopic, isRetryTopic } from "../../protocol/message/retry_topic.ts";
+import { CURRENT_VERSION } from "../../protocol/version.ts";
+import type { GrpcCall } from "../call.ts";
+import { Code, MessageType } from "../generated/definition_pb.ts";
+import { SendMessageRequestSchema } from "../generated/service_pb.ts";
+import { BrokerCall, CallConnection } from "./broker_call.ts";
+import { authorize } from "./caller.ts";
+import type { Context } from "./context.ts";
+import { fifoQueueOf } from "./fifo_queue.ts";
+import { MAX_TIMESTAMP_MS } from "./message_fields.ts";
+import { acceptedTypes, topicNotFound, topicTypeOf, validTopic } from "./resources.ts";
+import { decodeSendRequest, type SentMessage } from "./send_request.ts";
+import { checkMessage, storedBody, storedProperties } from "./send_rules.ts";
+import {
+  commonStatus,
+  OK,
+  respond,
+  startResponse,
+  type Status,
+  StatusError,
+  statusOf,
+  writeStatus,
+} from "./status.ts";
+import { transactionIdOf } from "./transaction.ts";
+
+const OUTCOMES: Record<SendResult["outcome"], Status> = {
+  STORED: OK,
+  FLUSH_TIMEOUT: { code: Code.MASTER_PERSISTENCE_TIMEOUT, message: "stored, but not flushed in time" },
+  SLAVE_TIMEOUT: { code: Code.SLAVE_PERSISTENCE_TIMEOUT, message: "stored, but not replicated in time" },
+  SLAVE_NOT_AVAILABLE: { code: Code.HA_NOT_AVAILABLE, message: "stored, but no slave is in sync" },
+};
+const EntryField = { STATUS: 1, MESSAGE_ID: 2, TRANSACTION_ID: 3, OFFSET: 4, RECALL_HANDLE: 5 } as const;
+const ENTRIES = 2;
+const ANY_QUEUE = -1;
+
+interface Entry {
+  readonly id: string;
+  readonly isTransactional: boolean;
+  status: Status;
+  result: SendResult | undefined;
+}
+
+export function sendMessage({ broker, sessions }: Context, call: GrpcCall, bytes: Buffer): void {
+  const messages = decodeSendRequest(bytes);
+  const topic = validTopic(messages[0].topic);
+  authorize(broker, call, SendMessageRequestSchema, () => [onTopic(topic, "Pub")]);
+  const nowMs = broker.clock.nowMs();
+  const config = writableTopic(broker, topic);
+  prepare(broker, config, messages, nowMs);
+  if (messages.some((message) => message.isTransactional)) sessions.of(call)?.addTopic(topic);
+
+  const connection = new CallConnection(call);
+  const entries: Entry[] = [];
+  let pendingCount = messages.length;
+  for (const message of messages) {
+    const entry: Entry = {
+      id: message.id,
+      isTransactional: message.isTransactional,
+      status: OK,
+      result: undefined,
+    };
+    entries.push(entry);
+    const stored = new BrokerCall<SendResult>(connection, (result) => {
+      entry.status = OUTCOMES[result.outcome];
+      entry.result = result;
+      if (--pendingCount === 0) respondWithEntries(call, entries);
+    }, (error) => {
+      entry.status = statusOf(call, error);
+      if (--pendingCount === 0) respondWithEntries(call, entries);
+    });
+    broker.send(requestOf(message, config, nowMs), message.body, CURRENT_VERSION, stored);
+  }
+}
+
+function writableTopic(broker: Operations, topic: string): TopicConfig {
+  const config = broker.topics.get(topic);
+  if (config === undefined) throw topicNotFound(topic);
+  if (isWritable(config.perm) && config.writeQueueNums > 0) return config;
+  throw new StatusError(Code.FORBIDDEN, `the topic ${topic} has no writable queue`);
+}
+
+/** Validates the messages and decompresses their bodies. */
+function prepare(broker: Operations, config: TopicConfig, messages: SentMessage[], nowMs: number): void {
+  const settings = broker.settings();
+  const accepted = acceptedTypes(broker, config);
+  let byteCount = 0;
+  for (const message of messages) {
+    message.body = storedBody(message, settings.maxMessageBytes);
+    byteCount += message.body.length;
+    if (byteCount > settings.grpcMaxRequestBytes) {
+      throw new StatusError(
+        Code.PAYLOAD_TOO_LARGE,
+        "the decompressed bodies exceed grpcMaxInboundMessageSize",
+      );
+    }
+    checkMessage(message, settings, nowMs);
+    const { topic, type } = message;
+    if (accepted.includes(type) || isRetryTopic(topic) || isDlqTopic(topic)) continue;
+    throw new StatusError(
+      Code.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE,
+      `the message has type ${MessageType[type]}, but the topic ${topic} has type ${topicTypeOf(config)}`,
+    );
+  }
+}
+
+function requestOf(
+  message: SentMessage,
+  { topicName, writeQueueNums }: TopicConfig,
+  nowMs: number,
+): SendRequest {
+  const { group, bornMs } = message;
+  return {
+    producerGroup: topicName,
+    topic: topicName,
+    defaultTopic: DEFAULT_TOPIC,
+    defaultTopicQueueNums: 0,
+    queueId: group === "" ? ANY_QUEUE : fifoQueueOf(group, writeQueueNums),
+    sysFlag: 0,
+    // A transaction born in 1970 would be given up at its first check.
+    bornTimestamp: bornMs > 0 && bornMs <= MAX_TIMESTAMP_MS ? bornMs : nowMs,
+    flag: 0,
+    properties: storedProperties(message),
+    reconsumeTimes: 0,
+    unitMode: false,
+    maxReconsumeTimes: undefined,
+    batch: false,
+  };
+}
+
+function respondWithEntries(call: GrpcCall, entries: readonly Entry[]): void {
+  const overall = commonStatus(entries);
+  const writer = startResponse(overall);
+  for (const { id, isTransactional, status, result } of entries) {
+    const start = writer.begin(ENTRIES);
+    writeStatus(writer, EntryField.STATUS, status).string(EntryField.MESSAGE_ID, id);
+    if (result !== undefined) {
+      const { queueOffset, msgId, recallHandle } = result;
+      const half = isTransactional ? parseOffsetMessageId(msgId) : undefined;
+      writer.string(
+        EntryField.TRANSACTION_ID,
+        half ? transactionIdOf(id, queueOffset, half.physicalOffset) : id,
+      );
+      writer.int(EntryField.OFFSET, queueOffset).string(EntryField.RECALL_HANDLE, recallHandle);
+    }
+    writer.end(start);
+  }
+  respond(call, overall, writer);
+}

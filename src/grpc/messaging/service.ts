@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+/** `apache.rocketmq.v2.MessagingService`: maps each method to its handler. */
+import type { Buffer } from "node:buffer";
+import type { Operations } from "../../broker/operations.ts";
+import type { GrpcCall, Methods } from "../call.ts";
+import { MessagingService } from "../generated/service_pb.ts";
+import { GrpcError } from "../grpc_error.ts";
+import { ackMessage } from "./ack.ts";
+import { Cluster } from "./cluster.ts";
+import type { Context } from "./context.ts";
+import { recallMessage } from "./recall.ts";
+import { receiveMessage } from "./receive.ts";
+import { Renewals } from "./renewals.ts";
+import { NO_LITE_TOPICS } from "./resources.ts";
+import { changeInvisibleDuration, forwardToDeadLetterQueue } from "./retry.ts";
+import { queryAssignment, queryRoute } from "./route.ts";
+import { sendMessage } from "./send.ts";
+import { Sessions } from "./session.ts";
+import { respondWithError } from "./status.ts";
+import { heartbeat, notifyClientTermination, telemetry } from "./telemetry.ts";
+import { endTransaction } from "./transaction.ts";
+
+type Handler = (context: Context, call: GrpcCall, request: Buffer) => void | Promise<void>;
+type MethodName = keyof typeof MessagingService.method;
+
+const unimplemented = (reason: string): Handler => () => {
+  throw new GrpcError("UNIMPLEMENTED", reason);
+};
+/** No Apache release implements these either. */
+const pullConsumer = unimplemented(
+  "pull consumers are not supported over gRPC; use a simple or push consumer",
+);
+
+const HANDLERS: Record<MethodName, Handler> = {
+  queryRoute,
+  queryAssignment,
+  telemetry,
+  heartbeat,
+  notifyClientTermination,
+  sendMessage,
+  endTransaction,
+  recallMessage,
+  receiveMessage,
+  ackMessage,
+  changeInvisibleDuration,
+  forwardMessageToDeadLetterQueue: forwardToDeadLetterQueue,
+  pullMessage: pullConsumer,
+  updateOffset: pullConsumer,
+  getOffset: pullConsumer,
+  queryOffset: pullConsumer,
+  syncLiteSubscription: unimplemented(NO_LITE_TOPICS),
+};
+
+export function openMessaging(broker: Operations): { methods: Methods; stop(): void } {
+  const sessions = new Sessions();
+  const renewals = new Renewals(broker, (clientKey) => sessions.has(clientKey));
+  const context = { broker, sessions, renewals, cluster: new Cluster(broker) };
+  const methods: Methods = MessagingService.methods.map(({ name, localName }) => {
+    const handler = HANDLERS[localName as MethodName];
+    return [`/${MessagingService.typeName}/${name}`, {
+      label: localName.replace(/[A-Z]/g, "_$&").toLowerCase(),
+      isClientStream: handler === telemetry,
+      ...handler === sendMessage && { maxRequestBytes: broker.settings().grpcMaxRequestBytes },
+      serve(call, request) {
+        try {
+          handler(context, call, request)?.catch((error) => respondWithError(call, error));
+        } catch (error) {
+          respondWithError(call, error);
+        }
+      },
+    }];
+  });
+  return { methods, stop: () => renewals.stop() };
+}

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Telemetry, Heartbeat and NotifyClientTermination: a client's life cycle. [RMQ ClientActivity] */
+import { type Need, onGroup, onTopic } from "../../access/access.ts";
+import type { GrpcCall } from "../call.ts";
+import { ClientType, Code, type Resource, type Settings } from "../generated/definition_pb.ts";
+import {
+  HeartbeatRequestSchema,
+  NotifyClientTerminationRequestSchema,
+  type TelemetryCommand,
+  TelemetryCommandSchema,
+} from "../generated/service_pb.ts";
+import { GrpcError } from "../grpc_error.ts";
+import { decode } from "../wire/codec.ts";
+import { authorize, clientKeyOf } from "./caller.ts";
+import type { Context } from "./context.ts";
+import { nameOf, NO_LITE_TOPICS, validGroup, validTopic } from "./resources.ts";
+import { Session } from "./session.ts";
+import { OK, respond, startResponse, StatusError, statusOf } from "./status.ts";
+
+export function telemetry(context: Context, call: GrpcCall, bytes: Uint8Array): void {
+  try {
+    serveCommand(context, call, decode(TelemetryCommandSchema, bytes));
+  } catch (error) {
+    if (error instanceof GrpcError) throw error;
+    // Some clients report the status, and others only the end of the stream.
+    const status = statusOf(call, error);
+    call.send(startResponse(status));
+    throw new GrpcError(
+      status.code === Code.UNAUTHORIZED ? "UNAUTHENTICATED" : "INVALID_ARGUMENT",
+      status.message,
+    );
+  }
+}
+
+function serveCommand({ broker, sessions }: Context, call: GrpcCall, request: TelemetryCommand): void {
+  const { command } = request;
+  const needs = command.case === "settings" ? needsOf(command.value) : [];
+  authorize(broker, call, TelemetryCommandSchema, () => needs);
+  const session = sessions.allOf(call).find(({ channel }) => channel.call === call);
+  if (command.case === "settings") {
+    (session ?? sessions.add(new Session(broker, call, command.value))).configure(command.value);
+  } else if (command.case === "threadStackTrace" || command.case === "verifyMessageResult") {
+    session?.channel.onReply(command.value.nonce, request);
+  }
+}
+
+/** Also validates the settings. */
+function needsOf({ clientType, pubSub }: Settings): Need[] {
+  if (clientType === ClientType.LITE_PUSH_CONSUMER || clientType === ClientType.LITE_SIMPLE_CONSUMER) {
+    throw new GrpcError("UNIMPLEMENTED", NO_LITE_TOPICS);
+  }
+  if (pubSub.case === undefined) {
+    throw new StatusError(Code.BAD_REQUEST, "the settings have neither publishing nor subscription");
+  }
+  if (pubSub.case === "publishing") {
+    return pubSub.value.topics.map((topic) => onTopic(validTopic(nameOf(topic)), "Pub"));
+  }
+  const topics = pubSub.value.subscriptions.map(({ topic }) => onTopic(validTopic(nameOf(topic)), "Sub"));
+  return [onGroup(validGroup(nameOf(pubSub.value.group)), "Sub"), ...topics];
+}
+
+export function heartbeat({ broker, sessions }: Context, call: GrpcCall, bytes: Uint8Array): void {
+  const { group } = decode(HeartbeatRequestSchema, bytes);
+  const session = sessions.of(call);
+  // A client that has lost the rights for its settings can't keep its session alive.
+  authorize(
+    broker,
+    call,
+    HeartbeatRequestSchema,
+    () => session ? needsOf(session.settings) : groupNeeds(group),
+  );
+  if (session === undefined) {
+    throw new StatusError(Code.UNRECOGNIZED_CLIENT_TYPE, "the client has no telemetry stream with settings");
+  }
+  session.onHeartbeat();
+  respond(call, OK);
+}
+
+export function notifyClientTermination(
+  { broker, sessions, renewals }: Context,
+  call: GrpcCall,
+  bytes: Uint8Array,
+): void {
+  const { group } = decode(NotifyClientTerminationRequestSchema, bytes);
+  authorize(broker, call, NotifyClientTerminationRequestSchema, () => groupNeeds(group));
+  for (const { channel } of sessions.allOf(call)) channel.leave();
+  if (nameOf(group) !== "") renewals.release(clientKeyOf(call));
+  respond(call, OK);
+}
+
+function groupNeeds(group: Resource | undefined): Need[] {
+  return nameOf(group) === "" ? [] : [onGroup(nameOf(group), "Sub")];
+}

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Writes gRPC frames and the protobuf fields in them, into one reused buffer. */
+import { Buffer } from "node:buffer";
+import { WireType } from "./reader.ts";
+
+/** A frame starts with a compression flag and a 32-bit length. */
+export const PREFIX_BYTES = 5;
+
+/** Room for a tag and a varint. */
+const FIELD_HEAD_BYTES = 12;
+/** Up to this length, a loop copies ASCII faster than a native call. */
+const SHORT_STRING_LENGTH = 48;
+const scratch = Buffer.allocUnsafeSlow(256 << 10);
+
+/** All writers share one buffer: finish and send one before creating the next. */
+export class Writer {
+  #bytes: Buffer = scratch;
+  #frameAt = 0;
+  #at = PREFIX_BYTES;
+
+  /** @param value a safe integer that is not negative */
+  int(field: number, value: number): this {
+    this.#head(field, WireType.VARINT, value, 0);
+    return this;
+  }
+
+  /** Omits the field if `text` is undefined. */
+  string(field: number, text: string | undefined): this {
+    if (text === undefined) return this;
+    if (text.length <= SHORT_STRING_LENGTH && this.#ascii(field, text)) return this;
+    const start = this.begin(field);
+    this.#reserve(text.length * 3);
+    this.#at += this.#bytes.write(text, start);
+    return this.end(start);
+  }
+
+  bytes(field: number, bytes: Uint8Array): this {
+    this.#head(field, WireType.BYTES, bytes.length, 0);
+    return this.encoded(bytes);
+  }
+
+  /** Appends fields that are already encoded. */
+  encoded(bytes: Uint8Array): this {
+    this.#reserve(bytes.length);
+    this.#bytes.set(bytes, this.#at);
+    this.#at += bytes.length;
+    return this;
+  }
+
+  /** A Timestamp or a Duration. */
+  milliseconds(field: number, ms: number): this {
+    const start = this.begin(field);
+    return this.int(1, Math.floor(ms / 1000)).int(2, ms % 1000 * 1e6).end(start);
+  }
+
+  /** Opens a nested message. Pass the result to `end`. */
+  begin(field: number): number {
+    this.#head(field, WireType.BYTES, 0, 0);
+    return this.#at;
+  }
+
+  end(start: number): this {
+    const length = this.#at - start;
+    // `begin` left one byte for the length.
+    let extra = 0;
+    for (let rest = length >>> 7; rest > 0; rest >>>= 7) extra++;
+    if (extra > 0) {
+      this.#reserve(extra);
+      this.#bytes.copyWithin(start + extra, start, this.#at);
+    }
+    this.#at = start - 1;
+    this.#varint(length);
+    this.#at += length;
+    return this;
+  }
+
+  /** Starts the next message of a response stream. */
+  nextFrame(): this {
+    this.#closeFrame();
+    this.#reserve(PREFIX_BYTES);
+    this.#frameAt = this.#at;
+    this.#at += PREFIX_BYTES;
+    return this;
+  }
+
+  /** The frames, valid until another writer is used. */
+  finish(): Buffer {
+    this.#closeFrame();
+    return this.#bytes.subarray(0, this.#at);
+  }
+
+  #closeFrame(): void {
+    this.#bytes[this.#frameAt] = 0;
+    this.#bytes.writeUInt32BE(this.#at - this.#frameAt - PREFIX_BYTES, this.#frameAt + 1);
+  }
+
+  /** Writes nothing and returns false unless the text is ASCII. */
+  #ascii(field: number, text: string): boolean {
+    const before = this.#at;
+    this.#head(field, WireType.BYTES, text.length, text.length);
+    const bytes = this.#bytes;
+    let at = this.#at;
+    let bits = 0;
+    for (let index = 0; index < text.length; index++) bits |= bytes[at++] = text.charCodeAt(index);
+    this.#at = bits < 0x80 ? at : before;
+    return bits < 0x80;
+  }
+
+  #head(field: number, type: number, value: number, followingBytes: number): void {
+    this.#reserve(FIELD_HEAD_BYTES + followingBytes);
+    this.#varint(field << 3 | type);
+    this.#varint(value);
+  }
+
+  #varint(value: number): void {
+    for (; value > 0x7f; value = Math.floor(value / 0x80)) this.#bytes[this.#at++] = value & 0x7f | 0x80;
+    this.#bytes[this.#at++] = value;
+  }
+
+  #reserve(count: number): void {
+    if (this.#at + count <= this.#bytes.length) return;
+    const larger = Buffer.allocUnsafeSlow(Math.ceil((this.#at + count) * 1.5));
+    this.#bytes.copy(larger, 0, 0, this.#at);
+    this.#bytes = larger;
+  }
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+import { test } from "node:test";
+import { type AdminPeer, adminPeer } from "../../src/client/admin/ask.ts";
+import { putGroup } from "../../src/client/admin/groups.ts";
+import { putTopic } from "../../src/client/admin/topics.ts";
+import { type GroupConfig, groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
+import { topicConfig } from "../../src/protocol/bodies/topic_config.ts";
+import { RemotingClient } from "../../src/remoting/client.ts";
+import { startTestCluster } from "../harness/cluster.ts";
+import { TestClient } from "./client.ts";
+
+const TIMEOUT_MS = 120_000;
+/** Signs the admin requests, which matters only where a test turns access control on. */
+export const ROOT = { accessKey: "root", secretKey: "root-password-for-tests" };
+
+export function createTopic(admin: AdminPeer, name: string, type = "NORMAL", queueCount = 1): Promise<void> {
+  const config = topicConfig(name, { readQueueNums: queueCount, writeQueueNums: queueCount });
+  return putTopic(admin, config, new Map([["+message.type", type]]));
+}
+
+export function createGroup(admin: AdminPeer, name: string, config: Partial<GroupConfig>): Promise<void> {
+  return putGroup(admin, { ...groupConfig(name), ...config });
+}
+
+type Defer = (cleanUp: () => unknown) => void;
+
+/** A broker with a gRPC port. */
+export async function startWorld(defer: Defer, ...pairs: string[]) {
+  const cluster = await startTestCluster(
+    "grpcServerPort=0",
+    "grpcClientConsumerMinLongPollingTimeoutMillis=0",
+    "timerPrecisionMs=100",
+    ...pairs,
+  );
+  defer(() => cluster.stop());
+  const remoting = new RemotingClient({ credentials: ROOT });
+  defer(() => remoting.close());
+  const connect = (scheme = "http") => {
+    const client = new TestClient(`${scheme}://${cluster.broker.grpcAddress}`);
+    defer(() => client.close());
+    return client;
+  };
+  return { cluster, admin: adminPeer(remoting, cluster.broker.address, TIMEOUT_MS), client: connect(), connect, defer };
+}
+
+export function grpcTest(name: string, pairs: string[], run: (world: Awaited<ReturnType<typeof startWorld>>) => Promise<void>): void {
+  test(name, { timeout: TIMEOUT_MS }, async () => {
+    const cleanUps: (() => unknown)[] = [];
+    try {
+      await run(await startWorld((cleanUp) => cleanUps.unshift(cleanUp), ...pairs));
+    } finally {
+      for (const cleanUp of cleanUps) await cleanUp();
+    }
+  });
+}
