@@ -30,13 +30,22 @@ export class TestClient {
 
   open(method: DescMethod) {
     const path = `/${method.parent.typeName}/${method.name}`;
-    const stream = this.#session.request({ ":method": "POST", ":path": path, "content-type": "application/grpc", ...this.headers });
+    const stream = this.#session.request({
+      ":method": "POST",
+      ":path": path,
+      "content-type": "application/grpc",
+      ...this.headers,
+    });
     const responses: any[] = [];
     const fields: Record<string, string> = {};
     let rest = Buffer.alloc(0);
     stream.on("data", (chunk: Buffer) => {
       rest = Buffer.concat([rest, chunk]);
-      for (let end; rest.length >= 5 && rest.length >= (end = 5 + rest.readUInt32BE(1)); rest = rest.subarray(end)) {
+      for (
+        let end;
+        rest.length >= 5 && rest.length >= (end = 5 + rest.readUInt32BE(1));
+        rest = rest.subarray(end)
+      ) {
         responses.push(fromBinary(method.output, rest.subarray(5, end)));
       }
     });
@@ -46,10 +55,12 @@ export class TestClient {
       responses,
       /** The gRPC status and message, such as `12 not supported`. */
       ended: new Promise<string>((resolve) => {
-        const end = () => resolve(`${fields["grpc-status"] ?? "none"} ${fields["grpc-message"] ?? ""}`.trim());
+        const end = () =>
+          resolve(`${fields["grpc-status"] ?? "none"} ${fields["grpc-message"] ?? ""}`.trim());
         stream.on("error", () => {}).on("close", end);
       }),
-      write: (request: object) => stream.write(frame(toBinary(method.input, create(method.input, request as never)))),
+      write: (request: object) =>
+        stream.write(frame(toBinary(method.input, create(method.input, request as never)))),
       cancel: () => stream.close(constants.NGHTTP2_CANCEL),
     };
   }
@@ -74,7 +85,9 @@ export class TestClient {
 
   /** @returns the result entry */
   async send(topic: string, body: string, system = {}, more = {}): Promise<any> {
-    const { status, entries } = await this.call("sendMessage", { messages: [message(topic, body, system, more)] });
+    const { status, entries } = await this.call("sendMessage", {
+      messages: [message(topic, body, system, more)],
+    });
     assert.equal(status.message, "OK");
     return entries[0];
   }
@@ -88,7 +101,10 @@ export class TestClient {
 
   /** Waits for at least one message. */
   async next(topic: string, group: string, more = {}): Promise<any[]> {
-    const messages = await this.receive(topic, group, { longPollingTimeout: durationFromMs(20_000), ...more });
+    const messages = await this.receive(topic, group, {
+      longPollingTimeout: durationFromMs(20_000),
+      ...more,
+    });
     assert.notEqual(messages.length, 0);
     return messages;
   }
@@ -105,7 +121,10 @@ export class TestClient {
       ? { clientType: ClientType.PRODUCER, pubSub: { case: "publishing", value: { topics: [{ name }] } } }
       : {
         clientType: ClientType.PUSH_CONSUMER,
-        pubSub: { case: "subscription", value: { group: { name: group }, subscriptions: [{ topic: { name } }] } },
+        pubSub: {
+          case: "subscription",
+          value: { group: { name: group }, subscriptions: [{ topic: { name } }] },
+        },
       };
     call.write({ command: { case: "settings", value } });
     await until(() => call.responses.length > 0);
@@ -118,7 +137,12 @@ export class TestClient {
 }
 
 export function message(name: string, body: string, system = {}, more = {}) {
-  return { topic: { name }, body: Buffer.from(body), systemProperties: { messageId: randomUUID(), ...system }, ...more };
+  return {
+    topic: { name },
+    body: Buffer.from(body),
+    systemProperties: { messageId: randomUUID(), ...system },
+    ...more,
+  };
 }
 
 export function receiveRequest(name: string, group: string, more = {}) {

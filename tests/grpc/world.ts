@@ -40,10 +40,25 @@ export async function startWorld(defer: Defer, ...pairs: string[]) {
     defer(() => client.close());
     return client;
   };
-  return { cluster, admin: adminPeer(remoting, cluster.broker.address, TIMEOUT_MS), client: connect(), connect, defer };
+  let client: TestClient | undefined;
+  const admin = adminPeer(remoting, cluster.broker.address, TIMEOUT_MS);
+  return {
+    cluster,
+    admin,
+    connect,
+    defer,
+    /** Connects on first use. */
+    get client() {
+      return client ??= connect();
+    },
+  };
 }
 
-export function grpcTest(name: string, pairs: string[], run: (world: Awaited<ReturnType<typeof startWorld>>) => Promise<void>): void {
+export function grpcTest(
+  name: string,
+  pairs: string[],
+  run: (world: Awaited<ReturnType<typeof startWorld>>) => Promise<void>,
+): void {
   test(name, { timeout: TIMEOUT_MS }, async () => {
     const cleanUps: (() => unknown)[] = [];
     try {

@@ -135,7 +135,16 @@ class Receive implements Call<PopResult> {
   }
 
   release(): void {
-    this.#query.call.isHeld = true;
+    const { call } = this.#query;
+    if (call.isHeld) return;
+    call.isHeld = true;
+    const polls = this.#context.sessions.of(call)?.polls;
+    polls?.add(this);
+    call.onClose(() => polls?.delete(this));
+  }
+
+  stopWaiting(): void {
+    this.#respond(NO_MESSAGE, []);
   }
 
   #deliver(result: PopResult): void {

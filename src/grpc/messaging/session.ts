@@ -16,6 +16,8 @@ import { OK } from "./status.ts";
 
 export class Session {
   readonly channel: ClientChannel;
+  /** The client's long polls. */
+  readonly polls = new Set<{ stopWaiting(): void }>();
   readonly #broker: Operations;
   /** The topics whose transactions the client may be asked about. */
   #topics: readonly string[] = [];
@@ -54,6 +56,12 @@ export class Session {
   onHeartbeat(): void {
     this.#register([]);
     if (this.#group() !== this.#toldGroup) this.#sendSettings();
+  }
+
+  /** Clients wait for their long polls before they exit, and would drop any messages that those bring. */
+  terminate(): void {
+    this.channel.leave();
+    for (const poll of this.polls) poll.stopWaiting();
   }
 
   #register(moreTopics: readonly string[]): void {

@@ -83,7 +83,7 @@ export function notifyClientTermination(
 ): void {
   const { group } = decode(NotifyClientTerminationRequestSchema, bytes);
   authorize(broker, call, NotifyClientTerminationRequestSchema, () => groupNeeds(group));
-  for (const { channel } of sessions.allOf(call)) channel.leave();
+  for (const session of sessions.allOf(call)) session.terminate();
   if (nameOf(group) !== "") renewals.release(clientKeyOf(call));
   respond(call, OK);
 }

@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Renewals } from "../../src/grpc/messaging/renewals.ts";
+import { ManualClock } from "../harness/manual_clock.ts";
+import { turns } from "../harness/until.ts";
+
+/** One message, popped now for 60 s, on a broker that answers changes as the test says. */
+function setUp() {
+  const clock = new ManualClock();
+  const startMs = clock.nowMs();
+  const state = {
+    isConnected: true,
+    respond: (answer: () => void, _fail: () => void) => answer(),
+    changed: [] as string[],
+  };
+  const broker = {
+    clock,
+    settings: () => ({ grpcLeaseMs: 60_000, grpcMaxRenewalMs: 100_000 }),
+    changeInvisibleTime({ extraInfo, invisibleTime }: any, call: any) {
+      state.changed.push(extraInfo);
+      const result = { popTime: clock.nowMs(), invisibleTime };
+      state.respond(() => call.answer(result), () => call.fail(new Error("disk full")));
+    },
+  };
+  const handleAt = (seconds: number) => `7 ${startMs + seconds * 1000} 60000 1 0 b 2 7 4096`;
+  const renewals = new Renewals(broker as never, () => state.isConnected);
+  renewals.add({ call: {} as never, clientKey: "c", topic: "t", group: "g" }, handleAt(0), startMs);
+  const runTo = async (seconds: number) => {
+    while (clock.nowMs() < startMs + seconds * 1000) {
+      clock.advance(5000);
+      await turns(1);
+    }
+  };
+  return { state, handleAt, runTo, take: (group = "g") => renewals.take("t", group, handleAt(0)) };
+}
+
+test("the first handle stands for the newest, and using it ends the renewal", async () => {
+  const { state, handleAt, runTo, take } = setUp();
+  await runTo(70);
+  assert.equal(take("other"), handleAt(0));
+  assert.equal(take(), handleAt(60));
+  await runTo(200);
+  assert.deepEqual(state.changed, [0, 30].map(handleAt));
+});
+
+test("an ack during a renewal waits for the new handle", async () => {
+  const { state, handleAt, runTo, take } = setUp();
+  const answers: (() => void)[] = [];
+  state.respond = (answer) => answers.push(answer);
+  await runTo(45);
+  const taken = take();
+  assert.equal(answers.length, 1);
+  answers[0]();
+  assert.equal(await taken, handleAt(30));
+});
+
+test("renewal pauses while the client is away, and is retried after a failure", async () => {
+  const { state, handleAt, runTo, take } = setUp();
+  state.isConnected = false;
+  await runTo(40);
+  assert.deepEqual(state.changed, []);
+  state.isConnected = true;
+  state.respond = (answer, fail) => state.changed.length === 1 ? fail() : answer();
+  await runTo(55);
+  assert.equal(take(), handleAt(50));
+});
+
+test("a message is forgotten after the longest renewal", async () => {
+  const { state, handleAt, runTo, take } = setUp();
+  await runTo(200);
+  assert.deepEqual(state.changed, [0, 30, 60].map(handleAt));
+  assert.equal(take(), handleAt(0));
+});
