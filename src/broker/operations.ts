@@ -106,8 +106,8 @@ export function openOperations(parts: BrokerParts): Operations {
 function viewOf(parts: BrokerParts): BrokerView {
   const { settings, clock, store } = parts;
   return {
-    ...parts,
     access: OPEN_ACCESS,
+    ...parts,
     askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
     isReady: () => store.trouble === undefined,
     messageAt: (physicalOffset) => store.readMessage(physicalOffset),

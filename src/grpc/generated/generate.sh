@@ -16,6 +16,10 @@ npx buf generate proto --template \
   '{"version":"v2","plugins":[{"local":"protoc-gen-es","out":"out","opt":"target=ts,import_extension=ts"}]}'
 for file in $(find out -name '*_pb.ts'); do
   # The doc comments are three quarters of the output; the .proto files are the reference.
-  { echo '// SPDX-License-Identifier: Apache-2.0'; grep -vE '^ *(/\*\*|\*|/\* eslint|$)' "$file"; } >"$here/${file##*/}"
+  {
+    echo '// SPDX-License-Identifier: Apache-2.0'
+    echo '// deno-lint-ignore-file'
+    grep -vE '^ *(/\*\*|\*|/\* eslint|$)' "$file"
+  } >"$here/${file##*/}"
 done
 cd "$here" && deno fmt --quiet .

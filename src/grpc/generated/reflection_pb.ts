@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// deno-lint-ignore-file
 // Taken from spec https://raw.githubusercontent.com/grpc/grpc/master/src/proto/grpc/reflection/v1/reflection.proto
 // Additional versions can be found here: https://github.com/grpc/grpc/tree/master/src/proto/grpc/reflection
 // Copyright 2016 The gRPC Authors
