@@ -57,3 +57,13 @@ async function listenAt(
 function isDualStack(): boolean {
   return readSystemFile("/proc/sys/net/ipv6/bindv6only") === "0";
 }
+
+/** `ip:port`; IPv6 addresses in brackets. */
+export function formatHost({ ip, port }: { ip: Uint8Array; port: number }): string {
+  if (ip.length === 4) return `${ip[0]}.${ip[1]}.${ip[2]}.${ip[3]}:${port}`;
+  const groups = Array.from(
+    { length: 8 },
+    (_, index) => (ip[index * 2] << 8 | ip[index * 2 + 1]).toString(16),
+  );
+  return `[${groups.join(":")}]:${port}`;
+}

@@ -57,6 +57,8 @@ export interface RunningBroker {
   readonly address: string;
   /** The port that the broker listens on. */
   readonly port: number;
+  /** The `host:port` that gRPC clients are given; undefined if gRPC is off. */
+  readonly grpcAddress: string | undefined;
   /** Undefined if metrics are off. */
   readonly metricsPort: number | undefined;
   /**
@@ -152,7 +154,13 @@ async function serve(parts: Awaited<ReturnType<typeof openParts>>, options: Brok
   if (!parts.isSlave) [delay, timers, transactions, pop].forEach((service) => service.start());
   const address = parts.address();
   logger.info("broker {name} serves at {address}", { name, address });
-  return { name, address, port: parts.storeHost.port, metricsPort: metrics?.port };
+  return {
+    name,
+    address,
+    port: parts.storeHost.port,
+    grpcAddress: parts.grpc.address,
+    metricsPort: metrics?.port,
+  };
 }
 
 /** Runs all steps in reverse order, even if some throw. @throws the first error */

@@ -10,6 +10,14 @@ import { formatAddress, type HostAddress } from "../remoting/connection.ts";
 import { hostAddress, preferred } from "../remoting/host_address.ts";
 import type { Files } from "../store/files/files.ts";
 
+/** Connects the gRPC server, which opens last, with the parts that report on it. */
+export interface GrpcReport {
+  /** The `host:port` that gRPC clients are given; set once the port is open. */
+  address?: string;
+  /** Set if metrics are on. */
+  onCall?: (method: string, outcome: string, wasHeld: boolean, ms: number) => void;
+}
+
 export interface Ground {
   /** The current settings; some change while the broker runs. */
   readonly settings: () => BrokerSettings;
@@ -26,6 +34,7 @@ export interface Ground {
   readonly address: () => string;
   /** For requests to name servers and other brokers. */
   readonly client: RemotingClient;
+  readonly grpc: GrpcReport;
   /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
   readonly onStop: (step: () => unknown) => void;
 }
@@ -41,6 +50,7 @@ export async function openGround(
     isSlave: brokerRole === "SLAVE",
     acceptCounts: new AcceptCounts(),
     storeHost,
+    grpc: {},
     address: () => formatAddress({ host: advertisedHost, port: storeHost.port }),
     client: new RemotingClient({
       clock: given.clock,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What producers and consumers can ask of a broker, in plain values. Every protocol calls these. */
-import { type Access, OPEN_ACCESS } from "../access/access.ts";
+import type { Access } from "../access/access.ts";
 import type { Heartbeat } from "../protocol/bodies/heartbeat.ts";
 import { SQL_EXPRESSION, type SubscriptionData } from "../protocol/bodies/subscription_data.ts";
 import type { TopicRouteData } from "../protocol/bodies/topic_route.ts";
@@ -106,7 +106,6 @@ export function openOperations(parts: BrokerParts): Operations {
 function viewOf(parts: BrokerParts): BrokerView {
   const { settings, clock, store } = parts;
   return {
-    access: OPEN_ACCESS,
     ...parts,
     askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
     isReady: () => store.trouble === undefined,

@@ -16,6 +16,7 @@ import type { ClusterQueues } from "./clients/cluster_queues.ts";
 import type { QueueLocks } from "./clients/queue_locks.ts";
 import type { Durability } from "./durability/durability.ts";
 import type { ConsumerFilters } from "./filter/consumer_filters.ts";
+import type { Ground } from "./ground.ts";
 import type { Groups } from "./groups/groups.ts";
 import type { HaInfoOptions } from "./ha/ha_info.ts";
 import type { ReplicaSet } from "./ha/replica_set.ts";
@@ -34,7 +35,10 @@ import type { DeletedTopics } from "./topics/deleted_topics.ts";
 import type { Topics } from "./topics/topics.ts";
 import type { TransactionService } from "./transactions/open.ts";
 
-export interface BrokerParts {
+/** The key of the runtime table from which other brokers learn this one's gRPC address. */
+export const GRPC_ADDRESS = "grpcAddress";
+
+export interface BrokerParts extends Pick<Ground, "client" | "grpc" | "acceptCounts"> {
   access: Access;
   clock: Clock;
   store: MessageStore;
@@ -94,6 +98,7 @@ export function runtimeInfoOf(parts: BrokerParts): ReadonlyMap<string, string> {
     delayProgress: () => parts.delay.progress(),
     timerStatus: () => parts.timers.status(),
   });
+  if (parts.grpc.address !== undefined) info.set(GRPC_ADDRESS, parts.grpc.address);
   // The replaced master may still be alive; it learns here that it was replaced.
   const { replacedMaster } = parts.replicaSet;
   if (replacedMaster !== undefined) {

@@ -21,7 +21,7 @@ export interface ServerOptions {
   /** Opens a remoting server; by default on a socket. */
   listen?: (options: RemotingServerOptions) => Promise<Listening>;
   /** Servers of other protocols. They open after recovery and close before the store. */
-  servers?: readonly ((operations: Operations) => Promise<Listening>)[];
+  servers?: readonly ((operations: Operations) => Promise<Listening | undefined>)[];
 }
 
 export async function openServers(
@@ -43,6 +43,6 @@ export async function openServers(
   if (vipListenPort > 0) await openPort(vipListenPort, dispatch.without(...NOT_ON_VIP_PORT));
   for (const open of servers) {
     const server = await open(operations);
-    onStop(() => server.close());
+    onStop(() => server?.close());
   }
 }

@@ -4,6 +4,7 @@ import { cleaningArea, coldDataArea } from "./keys/cleaning.ts";
 import { clientArea, filterArea, offsetArea, pullArea, sendArea } from "./keys/delivery.ts";
 import { flushArea } from "./keys/flushing.ts";
 import { formerArea } from "./keys/former.ts";
+import { grpcArea } from "./keys/grpc.ts";
 import { identityArea } from "./keys/identity.ts";
 import { networkArea, portAbove } from "./keys/network.ts";
 import { observationArea } from "./keys/observation.ts";
@@ -40,6 +41,7 @@ export const brokerAreas = [
   transactionArea,
   timerArea,
   popArea,
+  grpcArea,
   replicationArea,
   failoverArea,
   accessArea,

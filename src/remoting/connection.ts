@@ -25,6 +25,8 @@ export interface Connection {
   readonly local: HostAddress;
   /** True over TLS. */
   readonly isSecure?: boolean;
+  /** Absent for remoting. */
+  readonly protocol?: string;
   readonly closed: boolean;
   /** Bytes that wait for the peer to read them. */
   readonly unsentBytes: number;

@@ -107,12 +107,6 @@ test("a wrong option is an error that points to the help", async () => {
   );
 });
 
-test("--enable-proxy is refused with the reason", async () => {
-  const { status, err } = await rmq(["broker", "--enable-proxy"]);
-  assert.equal(status, 1);
-  assert.match(err, /gRPC proxy of RocketMQ 5 is not built/);
-});
-
 test("broker -p prints all keys as key=value, after the file, --set and -n", async () => {
   const path = file("p.conf", "brokerName=from-file\nregionId=from-file\nnamesrvAddr=a:1\nmy.own=x\n");
   const sets = ["--set", "regionId=from-set", "--set", "namesrvAddr=b:2", ...ownStore("p")];

@@ -21,7 +21,8 @@ test("standalone takes and gives a message, stops on SIGTERM, and still has it a
   const [nameServerPort, port] = [await freePort(), await freeBrokerPort()];
   const nameServers = `127.0.0.1:${nameServerPort}`;
   const ports = ["--namesrv-port", `${nameServerPort}`, "--set", `listenPort=${port}`];
-  const start = () => startRmq(["standalone", "--store", store, ...ports], { name: "rmq", port });
+  const start = () =>
+    startRmq(["standalone", "--store", store, "--set", "grpcServerPort=-1", ...ports], { name: "rmq", port });
   let rmq: Child | undefined;
   try {
     rmq = await start();

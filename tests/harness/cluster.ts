@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemClock } from "../../src/base/system_clock.ts";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
+import { grpcServers } from "../../src/cli/server/grpc.ts";
 import { liveConfig } from "../../src/cli/server/live_config.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
@@ -56,6 +57,7 @@ export async function startTestCluster(...pairs: string[]): Promise<TestCluster>
     return await startBroker({
       settings: () => configuration.settings,
       config: liveConfig(configuration, () => systemClock.nowMs()),
+      servers: grpcServers(configuration.settings),
       configBlackList: configuration.blackList,
     });
   };

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
+import { RecentCache } from "../../base/recent_cache.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
 import { isReadable } from "../../protocol/bodies/topic_config.ts";
 import type { TopicRouteData } from "../../protocol/bodies/topic_route.ts";
@@ -17,30 +18,18 @@ export type TopicQueueList = readonly MessageQueue[] | undefined;
 
 /** Caches topic routes from the name servers for a few seconds. */
 export class ClusterQueues {
-  readonly #clock: Clock;
   readonly #route: (topic: string) => Promise<TopicRouteData | undefined>;
-  readonly #cache = new Map<string, { fetchedMs: number; queues: Promise<TopicQueueList> }>();
+  readonly #cache: RecentCache<Promise<TopicQueueList>>;
 
   /** @param route queries a name server; rejects if none responds */
   constructor(clock: Clock, route: (topic: string) => Promise<TopicRouteData | undefined>) {
-    this.#clock = clock;
+    this.#cache = new RecentCache(clock, FRESH_MS, MAX_TOPICS, (topic) => this.#fetch(topic));
     this.#route = route;
   }
 
   /** Never rejects: a failed lookup resolves to undefined. */
   of(topic: string): Promise<TopicQueueList> {
-    const nowMs = this.#clock.monotonicMs();
-    const known = this.#cache.get(topic);
-    if (known !== undefined && nowMs - known.fetchedMs < FRESH_MS) return known.queues;
-    this.#cache.delete(topic);
-    // The map is in insertion order, oldest first.
-    for (const [name, { fetchedMs }] of this.#cache) {
-      if (this.#cache.size < MAX_TOPICS && nowMs - fetchedMs < FRESH_MS) break;
-      this.#cache.delete(name);
-    }
-    const queues = this.#fetch(topic);
-    this.#cache.set(topic, { fetchedMs: nowMs, queues });
-    return queues;
+    return this.#cache.get(topic);
   }
 
   async #fetch(topic: string): Promise<TopicQueueList> {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Broker, store and connection metrics. [RMQ BrokerMetricsManager, DefaultStoreMetricsManager] */
 import { versionName } from "../../protocol/version.ts";
-import type { Clients } from "../clients/clients.ts";
+import type { Clients, Member } from "../clients/clients.ts";
 import { type Family, gauge, ON_DISK } from "../stats/family.ts";
 
 export interface MeteredBroker {
@@ -76,11 +76,11 @@ export function connectionMetrics(
       *samples() {
         const counts = new Map<string, number>();
         for (const [, members] of clients.producerGroups()) {
-          for (const { language, version } of members) count(counts, language, version);
+          for (const member of members) count(counts, member);
         }
         for (const [key, value] of counts) {
-          const [language, version] = key.split(" ");
-          yield { labels: { language, version, protocol_type: "remoting" }, value };
+          const [language, version, protocol_type] = key.split(" ");
+          yield { labels: { language, version, protocol_type }, value };
         }
       },
     },
@@ -91,11 +91,11 @@ export function connectionMetrics(
       *samples() {
         for (const { name, consumeType, members } of clients.consumerGroups()) {
           const counts = new Map<string, number>();
-          for (const { language, version } of members) count(counts, language, version);
+          for (const member of members) count(counts, member);
           const consume_mode = CONSUME_MODES.get(consumeType) ?? "push";
           for (const [key, value] of counts) {
-            const [language, version] = key.split(" ");
-            const client = { language, version, consume_mode, protocol_type: "remoting" };
+            const [language, version, protocol_type] = key.split(" ");
+            const client = { language, version, consume_mode, protocol_type };
             yield {
               labels: { consumer_group: name, ...client, is_system: String(isSystemGroup(name)) },
               value,
@@ -113,7 +113,8 @@ const CONSUME_MODES: ReadonlyMap<string, string> = new Map([
   ["CONSUME_POP", "pop"],
 ]);
 
-function count(counts: Map<string, number>, language: string, version: number): void {
-  const key = `${language.toLowerCase()} ${versionName(version).toLowerCase()}`;
+function count(counts: Map<string, number>, { language, version, connection }: Member): void {
+  const protocol = connection.protocol ?? "remoting";
+  const key = `${language.toLowerCase()} ${versionName(version).toLowerCase()} ${protocol}`;
   counts.set(key, (counts.get(key) ?? 0) + 1);
 }

@@ -13,6 +13,7 @@ import type { Dispatch } from "../../remoting/dispatch.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Clients } from "../clients/clients.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
+import type { GrpcReport } from "../ground.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Timers } from "../schedule/timers.ts";
@@ -45,6 +46,7 @@ export interface MetricsOptions {
   pop: MeteredPop;
   dispatch: Dispatch;
   accessMetrics?: readonly Family[];
+  grpc: GrpcReport;
   /** The advertised `host:port`. */
   address: () => string;
   runtimeInfo: () => ReadonlyMap<string, string>;
@@ -115,6 +117,7 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
     ? await serveMetrics(config.host, config.port, { metrics, unreadiness: () => store.trouble })
     : writeMetrics(metrics, options.clock, config.logIntervalMs);
   dispatch.observe(requests.observe);
+  options.grpc.onCall = requests.observeGrpc;
   return shown;
 }
 

@@ -15,8 +15,8 @@ interface Counted {
   buckets: Buckets;
 }
 
-export function requestMetrics(): { observe: RequestObserver; families: Family[] } {
-  const counted = new Map<number, Counted>();
+export function requestMetrics() {
+  const counted = new Map<number | string, Counted>();
   const observe: RequestObserver = ({ requestCode, responseCode, isOneway, wasHeld, ms }) => {
     const key = ((requestCode * 4096 + responseCode) * 2 + Number(isOneway)) * 2 + Number(wasHeld);
     let entry = counted.get(key);
@@ -33,6 +33,21 @@ export function requestMetrics(): { observe: RequestObserver; families: Family[]
     }
     entry.buckets.add(ms);
   };
+  const observeGrpc = (method: string, outcome: string, wasHeld: boolean, ms: number) => {
+    const key = `${method} ${outcome} ${wasHeld}`;
+    let entry = counted.get(key);
+    if (entry === undefined) {
+      const labels = {
+        protocol_type: "grpc",
+        is_long_polling: String(wasHeld),
+        request_code: method,
+        response_code: outcome.toLowerCase(),
+        result: outcome === "CANCELLED" ? "cancelled" : "success",
+      };
+      counted.set(key, entry = { labels, buckets: new Buckets(BOUNDS_MS) });
+    }
+    entry.buckets.add(ms);
+  };
   const family: Family = {
     name: "rocketmq_rpc_latency_milliseconds",
     help: "How long requests took",
@@ -41,5 +56,5 @@ export function requestMetrics(): { observe: RequestObserver; families: Family[]
       for (const { labels, buckets } of counted.values()) yield* buckets.samples(labels);
     },
   };
-  return { observe, families: [family] };
+  return { observe, observeGrpc, families: [family] };
 }

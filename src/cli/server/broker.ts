@@ -12,6 +12,7 @@ import { describeOptions, type Given, parseOptions } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
+import { type GrpcDefault, grpcServers } from "./grpc.ts";
 import { liveConfig } from "./live_config.ts";
 import { logAssumptions } from "../process/assumptions.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
@@ -40,7 +41,7 @@ const options = {
     help:
       "Start a master even if a slave has messages beyond the master's log; those\nmessages are lost (docs/cluster.md)",
   },
-  "enable-proxy": { help: "Refused: the gRPC proxy is not built" },
+  "enable-proxy": { help: "Also serve gRPC clients, on port 8081 unless grpcServerPort is set" },
   ...logOptions,
   help: { short: "h", help: "Show this help" },
 } as const;
@@ -62,12 +63,6 @@ running brokers, use \`rmq broker list\`, \`status\`, \`config get\`, \`config s
     const given = parseOptions(options, args);
     const { print } = surroundings;
     if (given.help) return printHelp(surroundings, brokerCommand.help), 0;
-    if (given["enable-proxy"]) {
-      throw new UsageError(
-        "--enable-proxy is refused: the gRPC proxy of RocketMQ 5 is not built. Clients that speak remoting (Java " +
-          "4.x and 5.x rocketmq-client, Go, C++, Node) connect to the broker directly.",
-      );
-    }
     if (given.configFile.length > 1) return await runSeveral(given, surroundings);
     await configureLogging(given, "broker", surroundings);
     const [file] = given.configFile;
@@ -83,7 +78,10 @@ running brokers, use \`rmq broker list\`, \`status\`, \`config get\`, \`config s
         "--give-up-slave-log is for a master. To reset a slave, move its store away and start it again.",
       );
     }
-    const broker = await runBroker(configuration, surroundings, given["give-up-slave-log"]);
+    const broker = await runBroker(configuration, surroundings, {
+      givesUpSlaveLog: given["give-up-slave-log"],
+      grpc: given["enable-proxy"] ? "on" : "off",
+    });
     if (broker === undefined) return 0;
     surroundings.ready?.(`broker ${broker.name} serves at ${broker.address}`);
     await surroundings.stopRequested;
@@ -116,6 +114,7 @@ async function runSeveral(given: Given<typeof options>, surroundings: Surroundin
   if (inWorker === undefined) throw new UsageError("several brokers can't be run from here: give -c once.");
   const common = [
     ...given.namesrvAddr === undefined ? [] : ["-n", given.namesrvAddr],
+    ...given["enable-proxy"] ? ["--enable-proxy"] : [],
     ...given.set.flatMap((pair) => ["--set", pair]),
     ...Object.keys(logOptions).flatMap((name) => {
       const value = given[name as keyof typeof logOptions];
@@ -198,7 +197,7 @@ function withStorePath(error: unknown, storeDirectory: string): unknown {
 export async function runBroker(
   configuration: Configuration<BrokerSettings>,
   { print, stopRequested }: Pick<Surroundings, "print" | "stopRequested">,
-  givesUpSlaveLog = false,
+  { givesUpSlaveLog = false, grpc }: { givesUpSlaveLog?: boolean; grpc?: GrpcDefault } = {},
 ): Promise<RunningBroker | undefined> {
   const { storeDirectory, nameServerAddresses, nameServerLookupUrl } = configuration.settings;
   requireBrokerPlatform();
@@ -210,6 +209,7 @@ export async function runBroker(
     config: liveConfig(configuration),
     configBlackList: configuration.blackList,
     givesUpSlaveLog,
+    servers: grpcServers(configuration.settings, grpc),
     stopping: stopping.signal,
   }).catch((error) => {
     if (error === stopping.signal.reason) return undefined;

@@ -37,7 +37,8 @@ export const standaloneCommand: Command = {
   rmq standalone [options]
 
 ${describeOptions(options)}
-Clients connect to 127.0.0.1:9876. For clients on other machines set brokerIP1 to the address of this one.
+Remoting clients connect to 127.0.0.1:9876, and gRPC clients to 127.0.0.1:8081 (grpcServerPort; -1: off).
+For clients on other machines set brokerIP1 to the address of this one.
 listenPort sets the broker's port: --set listenPort=20911.
 `,
   async run(args, surroundings) {
@@ -75,7 +76,9 @@ export async function startStandalone(
   let broker: RunningBroker | undefined;
   const nameServers = `127.0.0.1:${nameServer.port}`;
   try {
-    broker = await runBroker(brokerConfiguration(given, sets, nameServers), surroundings);
+    broker = await runBroker(brokerConfiguration(given, sets, nameServers), surroundings, {
+      grpc: "if-free",
+    });
   } finally {
     if (broker === undefined) await nameServer.stop();
   }

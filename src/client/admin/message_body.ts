@@ -24,12 +24,4 @@ export function plainBody(message: { body: Uint8Array; sysFlag: number }): Uint8
   return plainBodyOf(message).body;
 }
 
-/** `ip:port`; IPv6 addresses in brackets. */
-export function formatHost({ ip, port }: { ip: Uint8Array; port: number }): string {
-  if (ip.length === 4) return `${ip.join(".")}:${port}`;
-  const groups = Array.from(
-    { length: 8 },
-    (_, index) => (ip[index * 2] << 8 | ip[index * 2 + 1]).toString(16),
-  );
-  return `[${groups.join(":")}]:${port}`;
-}
+export { formatHost } from "../../base/hosts.ts";

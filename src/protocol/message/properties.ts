@@ -171,6 +171,11 @@ export function emptyDescribedProperties(): DescribedProperties {
   };
 }
 
+/** One property in its stored form. */
+export function propertyItem(name: string, value: string | number): string {
+  return name + NAME_END + value + ITEM_END;
+}
+
 export function encodeProperties(properties: Iterable<readonly [string, string]>): string {
   let text = "";
   for (const [name, value] of properties) text += name + NAME_END + value + ITEM_END;
