@@ -19,6 +19,12 @@ use crate::wire::{MAX_FRAME, Serialize};
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
+    /// Connect with TLS, trusting this authority; certificates must name the server's IP address
+    #[arg(long, global = true, value_name = "FILE")]
+    pub tls_ca: Option<PathBuf>,
+    /// Sign every request. Other users of the machine can see the secret
+    #[arg(long, global = true, value_name = "NAME=SECRET", value_parser = property)]
+    pub user: Option<(String, String)>,
 }
 
 #[derive(Subcommand)]

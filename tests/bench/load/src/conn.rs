@@ -2,9 +2,10 @@
 //! Non-blocking framed connections.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::socket::Socket;
 use crate::wire::{Frame, MAX_FRAME};
 
 /// What a read left behind.
@@ -31,7 +32,7 @@ impl Inbox {
     }
 
     /// Reads once. With `hangup` the end of the stream is looked for even after a short read.
-    pub fn fill(&mut self, mut socket: &TcpStream, hangup: bool) -> io::Result<Fill> {
+    pub fn fill(&mut self, socket: &mut Socket, hangup: bool) -> io::Result<Fill> {
         self.make_room();
         let space = &mut self.buffer[self.end..];
         let wanted = space.len();
@@ -39,7 +40,11 @@ impl Inbox {
             Ok(0) => Ok(Fill::Closed),
             Ok(n) => {
                 self.end += n;
-                Ok(if n == wanted || hangup { Fill::More } else { Fill::Drained })
+                Ok(if n == wanted || hangup || socket.is_tls() {
+                    Fill::More
+                } else {
+                    Fill::Drained
+                })
             }
             Err(e) if e.kind() == ErrorKind::WouldBlock => Ok(Fill::Drained),
             Err(e) if e.kind() == ErrorKind::Interrupted => Ok(Fill::More),
@@ -92,7 +97,7 @@ impl Outbox {
     }
 
     /// Writes as much as the socket takes.
-    pub fn flush(&mut self, mut socket: &TcpStream) -> io::Result<()> {
+    pub fn flush(&mut self, socket: &mut Socket) -> io::Result<()> {
         while self.pending() > 0 {
             match socket.write(&self.buffer[self.sent..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
@@ -104,13 +109,13 @@ impl Outbox {
         }
         self.buffer.clear();
         self.sent = 0;
-        Ok(())
+        socket.flush().or_else(|e| if e.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(e) })
     }
 }
 
 /// A connection: socket and buffers, as separate fields so that they can be borrowed separately.
 pub struct Conn {
-    pub socket: TcpStream,
+    pub socket: Socket,
     pub inbox: Inbox,
     pub outbox: Outbox,
 }
@@ -118,19 +123,18 @@ pub struct Conn {
 impl Conn {
     /// Connects within `timeout`, then goes non-blocking.
     pub fn connect(addr: SocketAddr, timeout: Duration, inbox: usize) -> io::Result<Self> {
-        let socket = TcpStream::connect_timeout(&addr, timeout)?;
+        let socket = Socket::connect(addr, timeout)?;
         Self::adopt(socket, inbox)
     }
 
     /// Wraps an accepted socket.
-    pub fn adopt(socket: TcpStream, inbox: usize) -> io::Result<Self> {
-        socket.set_nodelay(true)?;
-        socket.set_nonblocking(true)?;
+    pub fn adopt(socket: Socket, inbox: usize) -> io::Result<Self> {
+        socket.tcp.set_nonblocking(true)?;
         Ok(Self { socket, inbox: Inbox::new(inbox), outbox: Outbox::default() })
     }
 
     /// Writes what is pending.
     pub fn flush(&mut self) -> io::Result<()> {
-        self.outbox.flush(&self.socket)
+        self.outbox.flush(&mut self.socket)
     }
 }

@@ -15,6 +15,8 @@ mod record;
 mod report;
 mod rpc;
 mod sender;
+mod signature;
+mod socket;
 mod stats;
 mod template;
 mod tracker;
@@ -26,6 +28,12 @@ use cli::{Cli, Command};
 
 fn main() -> ExitCode {
     let cli = Cli::parse_checked();
+    if let Some(Err(error)) = cli.tls_ca.as_deref().map(socket::use_tls) {
+        return fail(&error);
+    }
+    if let Some((name, secret)) = &cli.user {
+        signature::sign_as(name, secret);
+    }
     let (result, output) = match &cli.command {
         Command::Send(args) => (commands::send::run(args), &args.output),
         Command::Consume(args) => (commands::consume::run(args), &args.output),

@@ -141,7 +141,7 @@ impl<'a, R: Reader> Puller<'a, R> {
             let conn = Conn::connect(plan.addr, CONNECT_TIMEOUT, INBOX).map_err(|e| {
                 io::Error::new(e.kind(), format!("cannot connect to {}: {e}", plan.addr))
             })?;
-            poller.add(&conn.socket, token)?;
+            poller.add(&conn.socket.tcp, token)?;
             lanes.push(Some(conn));
         }
         let count = lanes.len();
@@ -231,7 +231,7 @@ impl<'a, R: Reader> Puller<'a, R> {
         let lane = event.token;
         loop {
             let Some(conn) = &mut self.lanes[lane] else { return };
-            let filled = conn.inbox.fill(&conn.socket, event.hangup);
+            let filled = conn.inbox.fill(&mut conn.socket, event.hangup);
             let result = filled.and_then(|fill| self.take_answers(lane).map(|()| fill));
             match result {
                 Ok(Fill::More) => {}

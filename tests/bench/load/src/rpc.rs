@@ -2,9 +2,10 @@
 //! The few blocking calls made before and after a run: topics, offsets, routes.
 
 use std::io::{self, Error, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::socket::Socket;
 use crate::wire::{self, Frame, Header, Request, SUCCESS, Serialize};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -13,16 +14,14 @@ const DEFAULT_TOPIC: &str = "TBW102";
 
 /// A blocking connection, one request at a time.
 pub struct Client {
-    socket: TcpStream,
+    socket: Socket,
     answer: Vec<u8>,
 }
 
 impl Client {
     pub fn connect(addr: SocketAddr) -> io::Result<Self> {
-        let socket = TcpStream::connect_timeout(&addr, TIMEOUT)
+        let socket = Socket::connect(addr, TIMEOUT)
             .map_err(|e| Error::new(e.kind(), format!("cannot connect to {addr}: {e}")))?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
         Ok(Self { socket, answer: Vec::new() })
     }
 
@@ -32,6 +31,7 @@ impl Client {
         let mut request = Vec::new();
         Request { code, flag: 0, opaque, ext }.encode(Serialize::Json, 0, &mut request);
         self.socket.write_all(&request)?;
+        self.socket.flush()?;
         let mut length = [0; 4];
         self.socket.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;

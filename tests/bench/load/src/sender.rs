@@ -221,7 +221,7 @@ impl Lane {
 
     fn connect(&mut self, plan: &Plan, poller: &Poller, token: usize) -> io::Result<()> {
         let conn = Conn::connect(plan.addr, CONNECT_TIMEOUT, INBOX)?;
-        poller.add(&conn.socket, token)?;
+        poller.add(&conn.socket.tcp, token)?;
         self.conn = Some(conn);
         Ok(())
     }
@@ -533,7 +533,7 @@ impl<'a> Worker<'a> {
         let lane = event.token;
         let now = loop {
             let Some(conn) = &mut self.lanes[lane].conn else { return };
-            let filled = conn.inbox.fill(&conn.socket, event.hangup);
+            let filled = conn.inbox.fill(&mut conn.socket, event.hangup);
             let now = now();
             let result = filled.and_then(|fill| self.take_answers(lane, now).map(|()| fill));
             match result {

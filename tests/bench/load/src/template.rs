@@ -3,6 +3,7 @@
 
 use crate::clock::{SECOND, millis_into_month};
 use crate::payload::{self, Stamp};
+use crate::signature::{self, User};
 use crate::wire::{
     FLAG_ONEWAY, OPAQUE_BASE, Request, SEND_BATCH_MESSAGE, SEND_MESSAGE_V2, Serialize,
 };
@@ -25,6 +26,8 @@ pub struct Marks {
     keys: [u8; KEYS.len()],
     born_ms: u64,
     counter: u16,
+    /// The signed header values of the current request.
+    content: Vec<u8>,
 }
 
 impl Marks {
@@ -34,7 +37,15 @@ impl Marks {
         hex(u64::from(std::process::id()), &mut uniq[8..12]);
         hex(run.wrapping_add(u64::from(conn)), &mut uniq[12..20]);
         hex(u64::from(conn), &mut keys[0..8]);
-        Self { opaque: 0, born: [b'0'; BORN.len()], uniq, keys, born_ms: 0, counter: 0 }
+        Self {
+            opaque: 0,
+            born: [b'0'; BORN.len()],
+            uniq,
+            keys,
+            born_ms: 0,
+            counter: 0,
+            content: Vec::new(),
+        }
     }
 
     /// Sets the time of the messages to come.
@@ -126,6 +137,13 @@ impl Stencil {
     }
 }
 
+/// A frame up to its body.
+struct Head {
+    frame: Stencil,
+    /// The signer, the signed header values, and the place of the signature in the frame.
+    signing: Option<(&'static User, Stencil, usize)>,
+}
+
 fn find(bytes: &[u8], text: &str) -> Option<usize> {
     bytes.windows(text.len()).position(|window| window == text.as_bytes())
 }
@@ -179,7 +197,7 @@ pub struct Generator {
     shape: Shape,
     bodies: payload::Writer,
     /// Frame heads up to the body, by stream and tag.
-    heads: Vec<Stencil>,
+    heads: Vec<Head>,
     /// What surrounds each body inside a batch, by tag.
     parts: Vec<(Vec<u8>, Stencil)>,
 }
@@ -216,7 +234,22 @@ impl Generator {
         marks.opaque = opaque;
         marks.set_born(first.sent);
         marks.set_message(first.seq);
-        self.heads[stream * self.parts.len() + tag].append(marks, out);
+        let Head { frame, signing } = &self.heads[stream * self.parts.len() + tag];
+        let start = out.len();
+        frame.append(marks, out);
+        let Some((user, values, at)) = signing else {
+            return self.append_body(tag, first, marks, out);
+        };
+        let mut content = std::mem::take(&mut marks.content);
+        content.clear();
+        values.append(marks, &mut content);
+        self.append_body(tag, first, marks, out);
+        let signature = user.sign(&content, &out[start + frame.bytes.len()..]);
+        out[start + at..][..signature::LENGTH].copy_from_slice(signature.as_bytes());
+        marks.content = content;
+    }
+
+    fn append_body(&self, tag: usize, first: Stamp, marks: &mut Marks, out: &mut Vec<u8>) {
         if self.shape.batch == 1 {
             self.bodies.write(&first, out);
             return;
@@ -243,7 +276,7 @@ fn part(shape: &Shape, tag: Option<&String>) -> (Vec<u8>, Stencil) {
 }
 
 /// A frame up to its body, with the header fields that the Java producer sends.
-fn head(shape: &Shape, stream: usize, tag: Option<&String>, part: &(Vec<u8>, Stencil)) -> Stencil {
+fn head(shape: &Shape, stream: usize, tag: Option<&String>, part: &(Vec<u8>, Stencil)) -> Head {
     let (topic, queue) = shape.place(stream);
     let batched = shape.batch > 1;
     let properties = match batched {
@@ -277,7 +310,12 @@ fn head(shape: &Shape, stream: usize, tag: Option<&String>, part: &(Vec<u8>, Ste
     };
     let mut bytes = Vec::new();
     request.encode(shape.serialize, body_len, &mut bytes);
-    Stencil::frame(bytes, shape.serialize)
+    let signing = signature::user().map(|user| {
+        let content = user.content(&ext);
+        let at = find(&bytes, &user.sign(&content, &[])).expect("the frame has a signature");
+        (user, Stencil::new(content), at)
+    });
+    Head { frame: Stencil::frame(bytes, shape.serialize), signing }
 }
 
 #[cfg(test)]

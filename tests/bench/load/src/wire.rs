@@ -62,7 +62,14 @@ const VERSION: i16 = 479;
 
 impl Request<'_> {
     /// Appends the frame up to its body, which the caller appends: `body_len` bytes.
+    /// A signature covers no body; a caller that has one must replace it.
     pub fn encode(&self, kind: Serialize, body_len: usize, out: &mut Vec<u8>) {
+        let Some(user) = crate::signature::user() else { return self.frame(kind, body_len, out) };
+        let signature = user.sign(&user.content(self.ext), &[]);
+        Request { ext: &user.fields(self.ext, &signature), ..*self }.frame(kind, body_len, out);
+    }
+
+    fn frame(&self, kind: Serialize, body_len: usize, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&[0; 8]);
         match kind {

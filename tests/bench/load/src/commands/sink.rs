@@ -11,6 +11,7 @@ use crate::cli::SinkCommand;
 use crate::clock::{SECOND, now};
 use crate::conn::{Conn, Fill};
 use crate::poll::{Poller, Ready};
+use crate::socket::Socket;
 use crate::wire::{self, FLAG_ONEWAY, FLAG_RESPONSE, Frame};
 
 const LISTENER: usize = usize::MAX;
@@ -30,8 +31,8 @@ pub fn run(args: &SinkCommand) -> io::Result<Infallible> {
         for &event in &ready {
             if event.token == LISTENER {
                 while let Ok((socket, _)) = listener.accept() {
-                    let conn = Conn::adopt(socket, INBOX)?;
-                    poller.add(&conn.socket, conns.len())?;
+                    let conn = Conn::adopt(Socket::plain(socket)?, INBOX)?;
+                    poller.add(&conn.socket.tcp, conns.len())?;
                     conns.push(Some(conn));
                 }
             } else if let Some(conn) = &mut conns[event.token]
@@ -46,7 +47,7 @@ pub fn run(args: &SinkCommand) -> io::Result<Infallible> {
 /// Answers all requests at hand.
 fn serve(conn: &mut Conn, event: Ready) -> io::Result<()> {
     loop {
-        let fill = conn.inbox.fill(&conn.socket, event.hangup)?;
+        let fill = conn.inbox.fill(&mut conn.socket, event.hangup)?;
         while let Some(frame) = conn.inbox.next_frame()? {
             answer(&frame, &mut conn.outbox.buffer);
         }
