@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens outgoing connections, plain or with TLS. */
 import { connect, isIP, type Socket } from "node:net";
+import { clearTimeout, setTimeout } from "node:timers";
 import type { SecureContext, TLSSocket } from "node:tls";
 import { CertificateFiles, type CertificatePaths } from "./certificate_files.ts";
 import { messageOf } from "./message_of.ts";
@@ -48,6 +49,26 @@ export function connector(tls: ClientTls | undefined): Connect {
       else socket.destroy(new Error(reason));
     });
   };
+}
+
+/** Resolves with a socket that may be written to. */
+export function openSocket(
+  to: { host: string; port: number },
+  timeoutMs: number,
+  open = connector(undefined),
+): Promise<Socket> {
+  return new Promise((resolve, reject) => {
+    const fail = (error: Error) => {
+      clearTimeout(deadline);
+      socket.destroy();
+      reject(error);
+    };
+    const socket = open(to, () => {
+      clearTimeout(deadline);
+      resolve(socket);
+    }).on("error", fail);
+    const deadline = setTimeout(() => fail(new Error(`${to.host}:${to.port} does not answer`)), timeoutMs);
+  });
 }
 
 function refusal(tls: ClientTls, files: CertificateFiles, socket: TLSSocket, host: string) {

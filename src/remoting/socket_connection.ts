@@ -113,7 +113,7 @@ export class SocketConnection implements FastPeer {
   #isPaused = false;
   /** True if paused by a limit rather than by the end of a time slice. */
   #wasFull = false;
-  /** The peer ended its side while reading was paused. */
+  /** The peer has ended its side. */
   #hasEnded = false;
   /** The socket is closed, but buffered input may remain. */
   #isGone = false;
@@ -280,7 +280,12 @@ export class SocketConnection implements FastPeer {
   }
 
   #closedError(): RemotingIoError {
-    return new RemotingIoError(`the connection to ${this.#peer} was closed`);
+    // Servers refuse a transport by closing it, without a reason.
+    const isRefused = this.#receivedChunks === 0 && (this.#hasEnded || this.#isGone);
+    const hint = isRefused
+      ? `; it may require ${this.isSecure ? "a trusted client certificate" : "TLS"}`
+      : "";
+    return new RemotingIoError(`the connection to ${this.#peer} was closed${hint}`);
   }
 
   /** Serves bytes from the socket, including those that were read before this connection took it over. */
@@ -297,8 +302,8 @@ export class SocketConnection implements FastPeer {
 
   /** The peer has stopped sending. Buffered requests are still served. */
   #onEnd(): void {
-    if (this.#isPaused) this.#hasEnded = true;
-    else this.close();
+    this.#hasEnded = true;
+    if (!this.#isPaused) this.close();
   }
 
   #serveChunk(chunk: Uint8Array): void {

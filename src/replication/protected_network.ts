@@ -7,11 +7,11 @@ import type { AcceptCounts } from "../base/accept_counts.ts";
 import { type Accepted, Acceptor, HANDSHAKE_TIMEOUT_MS } from "../base/acceptor.ts";
 import type { ServerTls } from "../base/certificates.ts";
 import type { Clock } from "../base/clock.ts";
-import { type ClientTls, type Connect, connector } from "../base/connect.ts";
+import { type ClientTls, type Connect, connector, openSocket } from "../base/connect.ts";
 import { messageOf } from "../base/message_of.ts";
 import { Handshake, HELLO, type Requirements } from "./handshake.ts";
 import type { BytePipe, Network, PipeServer } from "./pipe.ts";
-import { listenTcp, openSocket, tcpNetwork, TcpPipe } from "./tcp.ts";
+import { listenTcp, splitAddress, tcpNetwork, TcpPipe } from "./tcp.ts";
 
 const logger = getLogger(["rmq", "replication"]);
 
@@ -46,13 +46,14 @@ export class ProtectedNetwork implements Network {
   }
 
   async connect(address: string, timeoutMs: number): Promise<BytePipe> {
-    const socket = await openSocket(address, timeoutMs);
+    const to = splitAddress(address);
+    const socket = await openSocket(to, timeoutMs);
     try {
       if (this.#connectTls === undefined) return await this.#join(socket, timeoutMs);
       // Ask in the clear first: an Apache master would take a TLS hello for an acknowledgement.
       await this.#within(timeoutMs, socket, new Handshake(socket, this.#requirements).greetMaster());
       socket.destroy();
-      return await this.#join(await openSocket(address, timeoutMs, this.#connectTls), timeoutMs);
+      return await this.#join(await openSocket(to, timeoutMs, this.#connectTls), timeoutMs);
     } catch (cause) {
       const problem = `no protected connection to ${address}: ${messageOf(cause)}`;
       if (!this.#protection.allowsUnprotected) throw new Error(problem, { cause });

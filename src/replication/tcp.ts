@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
-import { connector } from "../base/connect.ts";
+import { openSocket } from "../base/connect.ts";
 import { listenOn } from "../base/hosts.ts";
 import { ReceivedBytes } from "../base/received_bytes.ts";
 import type { BytePipe, Network, PipeListener, PipeServer } from "./pipe.ts";
@@ -11,28 +11,9 @@ const logger = getLogger(["rmq", "replication"]);
 
 /** TCP, through `node:net`. */
 export const tcpNetwork: Network = {
-  connect: async (address, timeoutMs) => new TcpPipe(await openSocket(address, timeoutMs)),
+  connect: async (address, timeoutMs) => new TcpPipe(await openSocket(splitAddress(address), timeoutMs)),
   listen: (host, port, onPipe) => listenTcp(host, port, (socket) => onPipe(new TcpPipe(socket))),
 };
-
-export function openSocket(
-  address: string,
-  timeoutMs: number,
-  connect = connector(undefined),
-): Promise<Socket> {
-  return new Promise((resolve, reject) => {
-    const socket = connect(splitAddress(address), () => {
-      socket.setTimeout(0);
-      resolve(socket);
-    });
-    const fail = (error: Error) => {
-      socket.destroy();
-      reject(error);
-    };
-    socket.setTimeout(timeoutMs, () => fail(new Error(`${address} does not answer`)));
-    socket.on("error", fail);
-  });
-}
 
 export async function listenTcp(
   host: string,

@@ -80,3 +80,22 @@ export async function withAuthority(use: (ca: Authority) => Promise<void> | void
     rmSync(directory, { recursive: true, force: true });
   }
 }
+
+/** Keys for a server that serves only TLS clients with a certificate of `ca`, and has one itself. */
+export function mutualTlsKeys(ca: Authority, own = ca.issue("server")): Record<string, string> {
+  const files = Object.entries({ ...own, trustCertPath: ca.certPath });
+  return {
+    "tls.server.mode": "enforcing",
+    "tls.server.need.client.auth": "require",
+    ...Object.fromEntries(
+      files.flatMap(([key, path]) => [[`tls.server.${key}`, path], [`tls.client.${key}`, path]]),
+    ),
+  };
+}
+
+export const pairsOf = (keys: Record<string, string>) => Object.entries(keys).map((pair) => pair.join("="));
+
+/** Options of `rmq` commands for such a server. */
+export function tlsArguments(ca: Authority, { certPath, keyPath } = ca.issue("operator")): string[] {
+  return ["--tls-ca", ca.certPath, "--tls-cert", certPath, "--tls-key", keyPath];
+}

@@ -21,7 +21,12 @@ pub fn use_tls(authority: &Path) -> io::Result<()> {
     let certificate = CertificateDer::from_pem_file(authority)
         .map_err(|e| Error::other(format!("{}: {e}", authority.display())))?;
     roots.add(certificate).map_err(Error::other)?;
-    let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let config =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(Error::other)?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
     TLS.get_or_init(|| Arc::new(config));
     Ok(())
 }
