@@ -14,10 +14,12 @@ const WELL_KNOWN = new Set([
 /** One captured request is enough to test guesses offline. */
 const MIN_LENGTH = 12;
 
+export const isWellKnown = (password: string) => WELL_KNOWN.has(password.toLowerCase());
+
 /** Completes "the password …"; undefined if the password is acceptable or hidden. */
 export function passwordWeakness(username: string, password: string | undefined): string | undefined {
   if (password === undefined || password === HIDDEN_PASSWORD) return undefined;
-  if (WELL_KNOWN.has(password.toLowerCase())) return "is a well-known default";
+  if (isWellKnown(password)) return "is a well-known default";
   if (password.toLowerCase() === username.toLowerCase()) return "equals the user name";
   return password.length < MIN_LENGTH ? `is shorter than ${MIN_LENGTH} characters` : undefined;
 }

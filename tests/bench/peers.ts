@@ -19,7 +19,7 @@ export interface Peer {
   /** Bytes at the end of the log that stay in the page cache after startup. */
   readonly warmBytes: number;
   /** Starts the broker in a new or used directory. Resolves once it answers requests. */
-  start(directory: string, flush: FlushMode): Promise<RunningPeer>;
+  start(directory: string, flush: FlushMode, keys?: Record<string, string>): Promise<RunningPeer>;
   /** Starts several brokers in one process, if supported. The first address identifies the process. */
   startSeveral?(directory: string, count: number): Promise<RunningPeer & { readonly addresses: string[] }>;
 }
@@ -48,8 +48,8 @@ export async function rmqPeer(root: string, executable: string | undefined): Pro
     name: "rmq",
     version: `rmq ${commit}${executable === undefined ? "" : ` (${executable})`}`,
     warmBytes: 0,
-    async start(directory, flush) {
-      const { file, port } = await writeBrokerFile(directory, "bench", flush);
+    async start(directory, flush, keys = {}) {
+      const { file, port } = await writeBrokerFile(directory, "bench", flush, keys);
       const meter = new LoopDelayMeter(join(directory, "loop_delay.json"));
       const options = { name: "rmq", cwd: directory, env: meter.environment };
       const spawn = () => new Child(program, ["broker", "-c", file], options);
@@ -79,14 +79,17 @@ export async function apachePeer(): Promise<Peer> {
     name: "Apache",
     version: `Apache RocketMQ ${APACHE_VERSION}, ${lineOf("java", ["--version"])}, heap 4 GB`,
     warmBytes: 3 * 2 ** 30, // mapped, and walked whenever it starts: the last three files
-    async start(directory, flush) {
-      const { file, port } = await writeBrokerFile(directory, "bench", flush);
+    async start(directory, flush, keys = {}) {
+      const { file, port } = await writeBrokerFile(directory, "bench", flush, keys);
       const home = join(directory, "home");
       const spawn = () =>
         startJava(APACHE_VERSION, "org.apache.rocketmq.broker.BrokerStartup", ["-c", file], {
           name: "apache",
           home,
           jvm: ["-Xms4g", "-Xmx4g"],
+          systemProperties: Object.fromEntries(
+            Object.entries(keys).filter(([key]) => key.startsWith("tls.")),
+          ),
         });
       return await started(spawn, port, /^exit code 143$/); // a JVM's orderly end
     },
@@ -98,6 +101,7 @@ export async function writeBrokerFile(
   directory: string,
   brokerName: string,
   flush: FlushMode,
+  keys: Record<string, string> = {},
 ): Promise<{ file: string; port: number }> {
   const store = join(directory, "store");
   await mkdir(store, { recursive: true });
@@ -112,6 +116,7 @@ export async function writeBrokerFile(
     storePathCommitLog: join(store, "commitlog"),
     flushDiskType: flush,
     enablePropertyFilter: true, // for client-read-sql
+    ...keys,
   };
   const file = join(directory, "broker.conf");
   await writeFile(file, Object.entries(settings).map(([key, value]) => `${key}=${value}\n`).join(""));

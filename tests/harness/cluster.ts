@@ -22,7 +22,7 @@ export interface TestCluster {
   stop(): Promise<void>;
 }
 
-/** @param pairs the broker's configuration, `key=value` in Apache's names */
+/** @param pairs the broker's configuration, `key=value` in Apache's names; `tls.*` applies to both */
 export async function startTestCluster(...pairs: string[]): Promise<TestCluster> {
   const directory = mkdtempSync(join(tmpdir(), "rmq-cluster-"));
   const { configuration: nameServerConfiguration } = loadNameServerConfiguration({
@@ -31,6 +31,7 @@ export async function startTestCluster(...pairs: string[]): Promise<TestCluster>
       "bindAddress=127.0.0.1",
       `kvConfigPath=${join(directory, "kvConfig.json")}`,
       `configStorePath=${join(directory, "namesrv.properties")}`,
+      ...pairs.filter((pair) => pair.startsWith("tls.")),
     ])],
   });
   const nameServer = await startNameServer(nameServerConfiguration.settings, {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { basename } from "node:path";
 import { machineChecks } from "./doctor_machine.ts";
 import { loadBrokerConfiguration } from "../../config/broker_config.ts";
 import { sourceOfPairs } from "../../config/sources.ts";
@@ -6,10 +7,12 @@ import { adminCommand } from "./command.ts";
 import { clusterChecks } from "../../client/admin/cluster_checks.ts";
 import { describeError } from "../../client/admin/sentences.ts";
 import { describeClusterFinding } from "../../client/admin/cluster_findings.ts";
-import { describeMachineFinding, type MachineFinding, machineFinding } from "./doctor_findings.ts";
-import { checksOf, printChecks } from "./doctor_report.ts";
+import { describeMachineFinding, machineFinding } from "./doctor_findings.ts";
+import { type Check, checksOf, printChecks } from "./doctor_report.ts";
 import { runningBrokerPairs } from "./doctor_running.ts";
 import { Cluster } from "../../client/admin/cluster.ts";
+import { clusterSecurity, fileSecurity } from "./doctor_security.ts";
+import { describeSecurityFinding } from "./doctor_security_findings.ts";
 
 export const doctorCommand = adminCommand({
   name: "doctor",
@@ -32,30 +35,35 @@ export const doctorCommand = adminCommand({
     `{"checks": [{"check", "state": ok|warning|problem, "finding", "advice", "code", "values": {name: value}}],
  "problems", "warnings"}`,
   async run({ cluster, given, out, surroundings }) {
-    const local = await localFindings(given.configFile, given.local ? undefined : cluster);
+    const local = await localChecks(given.configFile, given.local ? undefined : cluster);
     const checks = [
-      ...checksOf(local, describeMachineFinding),
+      ...local,
       ...checksOf(given.local ? [] : await clusterChecks(cluster), describeClusterFinding),
+      ...checksOf(given.local ? [] : await clusterSecurity(cluster), describeSecurityFinding),
     ];
     await printChecks(checks, out, surroundings);
     return checks.some(({ state }) => state === "problem") ? 1 : 0;
   },
 });
 
-async function localFindings(
+async function localChecks(
   file: string | undefined,
   cluster: Cluster | undefined,
-): Promise<MachineFinding[]> {
+): Promise<Check[]> {
   try {
     const overriding = file === undefined
       ? [sourceOfPairs("the running broker", await runningBrokerPairs(cluster))]
       : [];
-    const { settings, warnings } = loadBrokerConfiguration({ file, overriding }).configuration;
-    return [
+    const { configuration } = loadBrokerConfiguration({ file, overriding });
+    const { settings, warnings } = configuration;
+    const machine = [
       ...file === undefined ? [] : warnings.map((text) => machineFinding("configurationWarning", { text })),
       ...await machineChecks(settings),
     ];
+    const security = file === undefined ? [] : fileSecurity(basename(file), configuration);
+    return [...checksOf(machine, describeMachineFinding), ...checksOf(security, describeSecurityFinding)];
   } catch (error) {
-    return [machineFinding("configurationInvalid", { text: describeError(error) })];
+    const invalid = machineFinding("configurationInvalid", { text: describeError(error) });
+    return checksOf([invalid], describeMachineFinding);
   }
 }

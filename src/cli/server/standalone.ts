@@ -13,6 +13,7 @@ import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
 import { runNameServer } from "./namesrv.ts";
+import { tlsArea } from "../../config/keys/tls.ts";
 
 const logger = getLogger(["rmq", "config"]);
 
@@ -68,7 +69,12 @@ export async function startStandalone(
   // Validate before starting anything. The name server's real port is not known yet.
   const draft = brokerConfiguration(given, sets, "127.0.0.1:9876");
   const nameServerDirectory = join(draft.settings.storeDirectory, "namesrv");
-  const nameServerConfig = nameServerConfiguration(nameServerDirectory, sets, given["namesrv-port"]);
+  const nameServerConfig = nameServerConfiguration(
+    nameServerDirectory,
+    sets,
+    given["namesrv-port"],
+    draft.entries,
+  );
   for (const warning of new Set([...nameServerConfig.warnings, ...draft.warnings])) {
     logger.warn("{warning}", { warning });
   }
@@ -87,10 +93,19 @@ export async function startStandalone(
   return { nameServers, broker, storeDirectory: draft.settings.storeDirectory, stop };
 }
 
-function nameServerConfiguration(directory: string, sets: Source, port: string | undefined) {
+function nameServerConfiguration(
+  directory: string,
+  sets: Source,
+  port: string | undefined,
+  ofBroker: ReadonlyMap<string, string>,
+) {
   const entries = [
     { key: "kvConfigPath", value: join(directory, "kvConfig.json") },
     { key: "configStorePath", value: join(directory, "namesrv.properties") },
+    // Clients use TLS for both servers or for neither.
+    ...Array.from(ofBroker, ([key, value]) => ({ key, value })).filter(({ key }) =>
+      Object.hasOwn(tlsArea.keys, key)
+    ),
   ];
   const own = { ...sets, entries: sets.entries.filter(({ key }) => isForNameServer(key)) };
   return loadNameServerConfiguration({
