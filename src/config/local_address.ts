@@ -24,7 +24,8 @@ export function chooseLocalAddress(
   const rules = [
     ["the last public IPv4 address", ipv4.findLast(({ address }) => !PRIVATE_IPV4.test(address))],
     ["the first private IPv4 address", ipv4.at(0)],
-    ["the last IPv6 address", ordinary.at(-1)],
+    // Java's order of IPv6 addresses follows a hash table of the kernel, so it is not imitated.
+    ["the first IPv6 address", ordinary.at(0)],
     // Apache falls back to a link-local address or the host name's, which clients can rarely reach.
     ["the first point-to-point address", all.find(({ kind }) => kind === "point-to-point")],
   ] as const;

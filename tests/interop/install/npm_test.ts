@@ -41,7 +41,7 @@ installTest("npm installs a git URL, and npx runs the quick start", NEEDS, async
   app = newProject("app");
   // Vitest 3 is the last that every Node.js 20 runs.
   await shell([...INSTALL, `git+file://${clone}`, "vitest@3.2.4", "@types/node@22"], app);
-  await quickStart(["npx", "--no", "rmq"], app, ["node", PROGRAM]);
+  await quickStart(["npx", "--no-install", "rmq"], app, ["node", PROGRAM]);
 });
 
 installTest(
@@ -104,10 +104,12 @@ installTest(
   "the packed file installs; without koffi the client works and a broker says what it needs",
   NEEDS,
   async () => {
-    const clone = join(directory, "clone");
-    const packed = (await shell(["npm", "pack"], clone)).split("\n").at(-1)!;
+    // The install from git has run the build already.
+    const built = join(app, "node_modules/rmq");
+    await shell(["npm", "pkg", "delete", "scripts"], built);
+    const packed = await shell(["npm", "pack"], built);
     const bare = newProject("bare");
-    await shell([...INSTALL, "--omit=optional", join(clone, packed)], bare);
+    await shell([...INSTALL, "--omit=optional", join(built, packed)], bare);
     await assert.rejects(shell(["node", PROGRAM, ...STANDALONE], bare), /needs the optional package koffi/);
     await quickStart(ON_BUN, bare, ["node", PROGRAM]);
   },

@@ -2,7 +2,7 @@
 /** What a new user does with an installed `rmq`. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
@@ -56,6 +56,7 @@ export async function withStandalone(
   }
   assert.equal(await server.ended, "exit code 0", server.tail());
   assert.ok(!existsSync(join(cwd, "data/abort")));
+  rmSync(join(cwd, "data"), { recursive: true });
 }
 
 /** The README's quick start, on free ports. */

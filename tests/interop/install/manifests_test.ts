@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+import { join } from "node:path";
+import { root } from "../../../packaging/tools.ts";
+import { withDirectory } from "../../config/temp_directory.ts";
+import { installTest, shell } from "./user.ts";
+
+/** Both packages contain the published schemas. */
+const VALIDATORS = ["check-jsonschema==0.33.0", "kubernetes-validate==1.33.1"];
+/** Installing the validators is slow and the manifests rarely change, so this runs on request. */
+const NEEDS = ['test "$RMQ_SCHEMAS" = 1', "python3 -m pip -V"];
+
+installTest(
+  "the Compose file and the Kubernetes objects match their published schemas",
+  NEEDS,
+  () =>
+    withDirectory(async (directory) => {
+      await shell(
+        ["python3", "-m", "pip", "install", "--quiet", "--no-compile", "--target=.", ...VALIDATORS],
+        directory,
+      );
+      const validate = (program: string, ...args: string[]) =>
+        shell(
+          ["env", `PYTHONPATH=${directory}`, join(directory, "bin", program), ...args],
+          join(root, "conf"),
+        );
+      await validate("check-jsonschema", "--builtin-schema=vendor.compose-spec", "docker/docker-compose.yml");
+      await validate("kubernetes-validate", "--strict", "kubernetes/rmq.yaml");
+    }),
+);
