@@ -33,7 +33,7 @@ const TABLE: readonly { codes: readonly number[]; remark: string }[] = [
   },
   {
     codes: [RequestCode.SWITCH_TIMER_ENGINE],
-    remark: "this broker has only one timer engine: timed messages are kept in files",
+    remark: "this broker does not support other timer engines: timed messages are kept in files",
   },
 ];
 
