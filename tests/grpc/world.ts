@@ -12,6 +12,11 @@ import { TestClient } from "./client.ts";
 const TIMEOUT_MS = 120_000;
 /** Signs the admin requests, which matters only where a test turns access control on. */
 export const ROOT = { accessKey: "root", secretKey: "root-password-for-tests" };
+export const ACCESS_CONTROL = {
+  authenticationEnabled: true,
+  authorizationEnabled: true,
+  innerClientAuthenticationCredentials: JSON.stringify(ROOT),
+};
 
 export function createTopic(admin: AdminPeer, name: string, type = "NORMAL", queueCount = 1): Promise<void> {
   const config = topicConfig(name, { readQueueNums: queueCount, writeQueueNums: queueCount });

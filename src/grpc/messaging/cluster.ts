@@ -6,9 +6,12 @@ import { messageOf } from "../../base/message_of.ts";
 import { RecentCache } from "../../base/recent_cache.ts";
 import { GRPC_ADDRESS, type Operations } from "../../broker/operations.ts";
 import { decodeKvTable } from "../../protocol/bodies/kv_table.ts";
+import { type TopicConfig, topicConfigFromJson } from "../../protocol/bodies/topic_config.ts";
 import { MASTER_ID, type QueueData, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
+import { topicRequest } from "../../protocol/headers/admin_topic.ts";
 import { recallMessageRequest } from "../../protocol/headers/recall.ts";
+import { parseJsonObject } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
@@ -69,6 +72,18 @@ export class Cluster {
     const served = masters.flat().sort((a, b) => a.brokerName < b.brokerName ? -1 : 1);
     if (served.length === 0) throw refused(`no master of ${topic} serves gRPC (grpcServerPort)`);
     return served;
+  }
+
+  /** From this broker, or else from the first master to respond. Undefined if none does. */
+  async configOf(topic: string): Promise<TopicConfig | undefined> {
+    const own = this.#broker.topics.get(topic);
+    if (own !== undefined) return own;
+    const request = { code: RequestCode.GET_TOPIC_CONFIG, fields: topicRequest.encode({ topic }) };
+    const responses = (await this.#route(topic)).brokerDatas
+      .flatMap(({ brokerAddrs }) => brokerAddrs.get(MASTER_ID) ?? [])
+      .map((address) => this.#ask(address, request, LOOKUP_TIMEOUT_MS));
+    const response = await Promise.any(responses).catch(() => undefined);
+    return response && topicConfigFromJson(parseJsonObject(response.body), topic);
   }
 
   async recall(brokerName: string, recall: HeaderOf<typeof recallMessageRequest>): Promise<void> {

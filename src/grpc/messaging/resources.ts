@@ -29,14 +29,11 @@ export const NO_LITE_TOPICS = "lite topics are not supported";
 export const RESOURCE_NAME = 2;
 
 const MAX_EXPRESSION_LENGTH = 64 << 10;
-const ALL_TYPES = [
-  MessageType.NORMAL,
-  MessageType.FIFO,
-  MessageType.DELAY,
-  MessageType.TRANSACTION,
-  MessageType.PRIORITY,
-];
-const ACCEPTED_TYPES = new Map(ALL_TYPES.map((type) => [MessageType[type], [type]])).set("MIXED", ALL_TYPES);
+/** Without PRIORITY: a client from before that type rejects any route that lists it. */
+const MIXED_TYPES = [MessageType.NORMAL, MessageType.FIFO, MessageType.DELAY, MessageType.TRANSACTION];
+const ACCEPTED_TYPES = new Map(
+  [...MIXED_TYPES, MessageType.PRIORITY].map((type) => [MessageType[type], [type]]),
+).set("MIXED", MIXED_TYPES);
 
 /** As in Apache since 5.2, the namespace is not part of the name. */
 export function nameOf(resource: Resource | undefined): string {
@@ -79,7 +76,7 @@ export function topicTypeOf(config: TopicConfig): string {
 
 /** @param config undefined if it is not known here; the topic's own broker then checks each message */
 export function acceptedTypes(broker: Operations, config: TopicConfig | undefined): MessageType[] {
-  if (config === undefined || !broker.settings().grpcChecksMessageType) return ALL_TYPES;
+  if (config === undefined || !broker.settings().grpcChecksMessageType) return MIXED_TYPES;
   return ACCEPTED_TYPES.get(topicTypeOf(config)) ?? [MessageType.MESSAGE_TYPE_UNSPECIFIED];
 }
 

@@ -28,8 +28,9 @@ export async function queryRoute(
 ): Promise<void> {
   const topic = echoedTopic(decode(QueryRouteRequestSchema, bytes).topic);
   authorize(broker, call, QueryRouteRequestSchema, () => [onTopic(topic.name, "Pub", "Sub")]);
-  const acceptMessageTypes = acceptedTypes(broker, broker.topics.get(topic.name));
-  const messageQueues = (await cluster.mastersOf(topic.name)).flatMap((master) =>
+  const [masters, config] = await Promise.all([cluster.mastersOf(topic.name), cluster.configOf(topic.name)]);
+  const acceptMessageTypes = acceptedTypes(broker, config);
+  const messageQueues = masters.flatMap((master) =>
     queueIds(Math.max(1, master.readQueueNums, master.writeQueueNums))
       .map((id) => ({ ...queueOf(topic, master, id), acceptMessageTypes }))
   );

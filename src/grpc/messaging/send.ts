@@ -103,7 +103,8 @@ function prepare(broker: Operations, config: TopicConfig, messages: SentMessage[
     }
     checkMessage(message, settings, nowMs);
     const { topic, type } = message;
-    if (accepted.includes(type) || isRetryTopic(topic) || isDlqTopic(topic)) continue;
+    if (accepted.includes(type) || !settings.grpcChecksMessageType) continue;
+    if (isRetryTopic(topic) || isDlqTopic(topic)) continue;
     throw new StatusError(
       Code.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE,
       `the message has type ${MessageType[type]}, but the topic ${topic} has type ${topicTypeOf(config)}`,

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { createHmac } from "node:crypto";
+import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { onlineGroup } from "../../src/client/admin/groups.ts";
+import { createUser, putRules } from "../../src/client/admin/users.ts";
+import { Code } from "../../src/grpc/generated/definition_pb.ts";
+import { message, METHODS, receiveRequest, type TestClient } from "./client.ts";
+import { ACCESS_CONTROL, createTopic, grpcTest, ROOT } from "./world.ts";
+
+const PASSWORD = "a-password-for-tests";
+const UNARY = Object.keys(METHODS).filter((name) =>
+  !/telemetry|pull|Offset|Lite/.test(name)
+) as (keyof typeof METHODS)[];
+const WITHOUT_TOPIC = ["heartbeat", "notifyClientTermination"];
+const WITHOUT_GROUP = ["queryRoute", "sendMessage", "endTransaction", "recallMessage"];
+const PAIRS = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
+
+function sign(client: TestClient, user: string, password: string): TestClient {
+  const date = client.headers["x-mq-date-time"] = "20260101T000000Z";
+  const signature = createHmac("sha1", password).update(date).digest("hex");
+  client.headers.authorization =
+    `MQv2-HMAC-SHA1 Credential=${user}//Rocketmq, SignedHeaders=x-mq-date-time, Signature=${signature}`;
+  return client;
+}
+
+/** The methods that get past access control, given a request with the fields of all of them. */
+async function allowed(client: TestClient, name: string, group: string): Promise<string[]> {
+  const request = {
+    ...receiveRequest(name, group),
+    topic: { name },
+    messages: [message(name, "x")],
+    entries: [{}],
+    invisibleDuration: durationFromMs(60_000),
+  };
+  const codes = await Promise.all(UNARY.map((method) => client.code(method, request)));
+  const { responses: [{ status }] } = await client.join(name, group);
+  return [
+    ...UNARY.filter((_, at) => codes[at] !== "UNAUTHORIZED"),
+    ...status.code === Code.UNAUTHORIZED ? [] : ["telemetry"],
+  ];
+}
+
+grpcTest(
+  "every call needs a valid signature and the rights for its topic and group",
+  PAIRS,
+  async ({ admin, connect }) => {
+    for (const topic of ["t", "read-only", "secret"]) await createTopic(admin, topic);
+    await createUser(admin, { username: "app", password: PASSWORD });
+    const rights = { "Topic:t": ["Pub", "Sub"], "Topic:read-only": ["Sub"], "Group:g": ["Sub"] } as const;
+    const rules = Object.entries(rights).map((
+      [resource, actions],
+    ) => ({ policyType: "Custom", resource, actions, sourceIps: [], decision: "Allow" } as const));
+    await putRules(admin, { username: "app", rules });
+    const app = () => sign(connect(), "app", PASSWORD);
+    const all = [...UNARY, "telemetry"];
+    assert.deepEqual(await allowed(app(), "t", "g"), all);
+    assert.deepEqual(
+      await allowed(app(), "read-only", "g"),
+      all.filter((one) => !/^(send|end|recall)/.test(one)),
+    );
+    assert.deepEqual(await allowed(app(), "secret", "g"), WITHOUT_TOPIC);
+    assert.deepEqual(await allowed(app(), "t", "other"), WITHOUT_GROUP);
+    assert.match(await (await app().join("read-only")).ended, /^16 /);
+
+    const root = sign(connect(), ROOT.accessKey, ROOT.secretKey);
+    await root.join("secret", "other");
+    const sameId = app();
+    sameId.headers["x-mq-client-id"] = root.headers["x-mq-client-id"];
+    assert.equal(await sameId.code("notifyClientTermination", {}), "OK");
+    assert.notEqual(await onlineGroup(admin, "other"), undefined);
+
+    assert.deepEqual(await allowed(connect(), "t", "g"), []);
+    assert.deepEqual(await allowed(sign(connect(), "app", "wrong"), "t", "g"), []);
+  },
+);

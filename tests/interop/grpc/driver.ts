@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * An official gRPC client in a child process. Commands are lines, answered by `ok ID RESULT` or `error ID TEXT`:
+ *
+ *     ID send TOPIC BODY KIND VALUE    ID push TOPIC GROUP    ID simple TOPIC GROUP COUNT
+ *
+ * Consumers print each delivery. They fail on the body `bad`, and take N ms for `sleepN`. The producer
+ * commits an open transaction of its declared topic if the body is `orphan`.
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { ROOT } from "../../grpc/world.ts";
+import { until } from "../../harness/until.ts";
+import { fetchJars } from "../apache.ts";
+import { Child, PATIENCE_MS, runToEnd } from "../child.ts";
+
+const JAVA_VERSION = "5.0.8";
+const NODE_VERSION = "1.0.8";
+const here = fileURLToPath(new URL(".", import.meta.url));
+
+export type StartDriver = (home: string, endpoint: string, ...declaredTopic: string[]) => Driver;
+
+export async function installNode(): Promise<StartDriver> {
+  const prefix = join(here, "../../../node_modules/.cache", `rocketmq-client-nodejs-${NODE_VERSION}`);
+  const NODE_PATH = join(prefix, "node_modules");
+  if (!existsSync(join(prefix, "package-lock.json"))) {
+    const options = ["--prefix", prefix, "--ignore-scripts", "--no-audit", "--prefer-offline"];
+    await runToEnd("npm", ["install", ...options, `rocketmq-client-nodejs@${NODE_VERSION}`], { name: "npm" });
+  }
+  return (HOME, endpoint, ...topic) => {
+    const args = [join(here, "driver.cjs"), endpoint, ROOT.accessKey, ROOT.secretKey, ...topic];
+    return new Driver(
+      new Child("node", args, { name: "node", env: { HOME, NODE_PATH, no_grpc_proxy: "127.0.0.1" } }),
+    );
+  };
+}
+
+export async function installJava(): Promise<StartDriver> {
+  const jars = await fetchJars(`client-java-${JAVA_VERSION}`, join(here, "pom.xml"), JAVA_VERSION);
+  return (home, endpoint, ...topic) =>
+    new Driver(
+      new Child("java", [
+        ...["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Drocketmq.log.level=WARN"],
+        ...[
+          "-Dfile.encoding=UTF-8",
+          "-Dstdout.encoding=UTF-8",
+          `-Duser.home=${home}`,
+          `-Djava.io.tmpdir=${home}`,
+        ],
+        ...[
+          "-cp",
+          join(jars, "*"),
+          join(here, "Driver.java"),
+          endpoint,
+          ROOT.accessKey,
+          ROOT.secretKey,
+          ...topic,
+        ],
+      ], { name: "java" }),
+    );
+}
+
+export interface Delivery {
+  readonly group: string;
+  readonly body: string;
+  readonly attempt: number;
+  readonly id: string;
+  /** `tag/keys/property`. */
+  readonly labels: string;
+}
+
+export class Driver {
+  readonly #deliveries: Delivery[] = [];
+  #lastId = 0;
+
+  constructor(readonly child: Child) {
+    child.onLine((line) => {
+      const [word, group, body, attempt, id, labels] = line.split(" ");
+      if (word === "got") this.#deliveries.push({ group, body, attempt: Number(attempt), id, labels });
+    });
+  }
+
+  async run(...words: (string | number)[]): Promise<string> {
+    const id = ++this.#lastId;
+    this.child.write(`${id} ${words.join(" ")}\n`);
+    const line = await this.child.waitForLine(new RegExp(`^(ok|error) ${id} `));
+    if (line.startsWith("error")) throw new Error(`${words.join(" ")}: ${line}`);
+    return line.split(" ")[2];
+  }
+
+  /** @returns the message id */
+  send(topic: string, body: string, kind = "normal", value: string | number = "-"): Promise<string> {
+    return this.run("send", topic, body, kind, value);
+  }
+
+  /** Waits for these bodies. @returns all deliveries to the group */
+  async received(group: string, ...bodies: string[]): Promise<Delivery[]> {
+    const all = () => this.#deliveries.filter((one) => one.group === group);
+    let seenCount = -1;
+    await until(() => {
+      if (seenCount === this.#deliveries.length) return false;
+      seenCount = this.#deliveries.length;
+      return new Set(all().map(({ body }) => body)).isSupersetOf(new Set(bodies));
+    }, PATIENCE_MS).catch(() => {
+      throw new Error(`${group} did not receive all of ${bodies.slice(0, 10)}\n${this.child.tail()}`);
+    });
+    return all();
+  }
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What each official client must be able to do. A scenario has a topic and a group, both called `name`. */
+import assert from "node:assert/strict";
+import { type AdminPeer, ask } from "../../../src/client/admin/ask.ts";
+import { consumerRunningInfo, onlineGroup } from "../../../src/client/admin/groups.ts";
+import type { Producer } from "../../../src/client/mod.ts";
+import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { eventually } from "../../harness/until.ts";
+import type { Delivery, Driver } from "./driver.ts";
+
+/** The invisible duration of push consumers. */
+export const LEASE_MS = 8000;
+
+export interface Stage {
+  readonly driver: Driver;
+  readonly name: string;
+  readonly admins: readonly AdminPeer[];
+  readonly remoting: Producer;
+  startOtherProducer(): Driver;
+}
+
+export interface Scenario {
+  readonly title: string;
+  readonly type: string;
+  /** Set where the tested version of the other client lacks the feature. */
+  readonly only?: string;
+  /** By default the topic is on two brokers. */
+  readonly isOnOneBroker?: boolean;
+  run(stage: Stage): Promise<void>;
+}
+
+const attempts = (all: Delivery[]) => all.map(({ body, attempt }) => `${body} ${attempt}`);
+const bodies = (all: Delivery[]) => all.map(({ body }) => body);
+const numbers = (count: number) => Array.from({ length: count }, (_, at) => String(at));
+
+async function deadLetters({ driver, name, admins }: Stage): Promise<Delivery[]> {
+  const fields = { topic: `%DLQ%${name}`, queueId: "0" };
+  await eventually(async () =>
+    (await ask(admins[0], RequestCode.GET_MAX_OFFSET, fields)).fields!.offset !== "0"
+  );
+  await driver.run("simple", fields.topic, `${name}-dlq`, 1);
+  return await driver.received(`${name}-dlq`);
+}
+
+export const SCENARIOS: Record<string, Scenario> = {
+  normal: {
+    title: "a simple consumer gets the messages of gRPC and remoting producers from two brokers",
+    type: "NORMAL",
+    async run({ driver, name, remoting }) {
+      const ids = await Promise.all(numbers(8).map((body) => driver.send(name, body)));
+      await remoting.send({ topic: name, body: "filtered", tags: "other" });
+      ids.push(
+        (await remoting.send({ topic: name, body: "x", tags: "tag", keys: "key", properties: { p: "值" } }))
+          .messageId,
+      );
+      await driver.run("simple", name, name, ids.length);
+      const got = await driver.received(name);
+      assert.deepEqual(
+        got.map(({ id, labels }) => `${id} ${labels}`).sort(),
+        ids.map((id) => `${id} tag/key/值`).sort(),
+      );
+    },
+  },
+  retry: {
+    title: "a push consumer's failure is retried, then becomes a dead letter",
+    type: "NORMAL",
+    isOnOneBroker: true,
+    async run(stage) {
+      const { driver, name } = stage;
+      const id = await driver.send(name, "bad");
+      await driver.run("push", name, name);
+      assert.equal((await deadLetters(stage))[0].id, id);
+      assert.deepEqual(attempts(await driver.received(name)), ["bad 1", "bad 2"]);
+    },
+  },
+  fifo: {
+    title: "FIFO messages keep their order, also past one that fails",
+    type: "FIFO",
+    async run({ driver, name }) {
+      await driver.run("push", name, name);
+      for (const body of ["bad", ...numbers(40)]) await driver.send(name, body, "group", "order-1");
+      assert.deepEqual(bodies(await driver.received(name, "39")), ["bad", "bad", ...numbers(40)]);
+    },
+  },
+  renew: {
+    title: "a slow push consumer keeps its message beyond the invisible duration",
+    type: "FIFO",
+    async run({ driver, name }) {
+      const slow = `sleep${LEASE_MS + 1500}`;
+      await driver.run("push", name, name);
+      await driver.send(name, slow, "group", "g");
+      await driver.received(name, slow);
+      await driver.send(name, "next", "group", "g");
+      assert.deepEqual(attempts(await driver.received(name, "next")), [`${slow} 1`, "next 1"]);
+    },
+  },
+  delay: {
+    title: "a delayed message arrives only when it is due",
+    type: "DELAY",
+    async run({ driver, name }) {
+      await driver.send(name, "in-an-hour", "at", Date.now() + 3_600_000);
+      await driver.send(name, "soon", "at", Date.now() + 3000);
+      await driver.run("simple", name, name, 1);
+      assert.deepEqual(bodies(await driver.received(name)), ["soon"]);
+    },
+  },
+  recall: {
+    title: "a recalled message does not arrive",
+    type: "DELAY",
+    only: "Node",
+    isOnOneBroker: true,
+    async run({ driver, name }) {
+      await driver.run("push", name, name);
+      await driver.send(name, "recalled", "recalled", Date.now() + 10_000);
+      await driver.send(name, "kept", "at", Date.now() + 11_000);
+      assert.deepEqual(bodies(await driver.received(name, "kept")), ["kept"]);
+    },
+  },
+  priority: {
+    title: "the higher priority arrives first",
+    type: "PRIORITY",
+    only: "Node",
+    isOnOneBroker: true,
+    async run({ driver, name }) {
+      for (const priority of ["0", "1", "0", "1"]) await driver.send(name, priority, "priority", priority);
+      await driver.run("simple", name, name, 4);
+      assert.deepEqual(bodies(await driver.received(name)), ["1", "1", "0", "0"]);
+    },
+  },
+  transaction: {
+    title: "only committed transactions arrive, including one whose producer was killed",
+    type: "TRANSACTION",
+    async run({ driver, name, startOtherProducer }) {
+      await driver.run("push", name, name);
+      for (const end of ["rollback", "open", "commit"]) await driver.send(name, end, "transaction", end);
+      const other = startOtherProducer();
+      await other.send(name, "orphan", "transaction", "open").finally(() => other.child.kill());
+      assert.deepEqual(bodies(await driver.received(name, "commit", "orphan")).sort(), ["commit", "orphan"]);
+    },
+  },
+  admin: {
+    title: "admin requests list the consumer, dump its threads and make it consume a message",
+    type: "NORMAL",
+    only: "Java",
+    isOnOneBroker: true,
+    async run({ driver, name, admins: [admin], remoting }) {
+      await driver.run("push", name, name);
+      const [{ clientId, language }] = (await onlineGroup(admin, name))!.connections;
+      assert.equal(language, "JAVA");
+      assert.match((await consumerRunningInfo(admin, name, clientId, true)).jstack!, /Driver\.main/);
+      const { offsetMessageId: msgId } = await remoting.send({ topic: name, body: "bad" });
+      const { body } = await ask(admin, RequestCode.CONSUME_MESSAGE_DIRECTLY, {
+        consumerGroup: name,
+        clientId,
+        msgId,
+      });
+      assert.match(new TextDecoder().decode(body!), /"consumeResult":"CR_LATER"/);
+    },
+  },
+};

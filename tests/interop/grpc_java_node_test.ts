@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The official Java and Node.js gRPC clients against two brokers. The scenarios run concurrently. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { adminPeer } from "../../src/client/admin/ask.ts";
+import { Producer } from "../../src/client/mod.ts";
+import { RemotingClient } from "../../src/remoting/client.ts";
+import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
+import { until } from "../harness/until.ts";
+import { PATIENCE_MS } from "./child.ts";
+import { type Driver, installJava, installNode, type StartDriver } from "./grpc/driver.ts";
+import { LEASE_MS, SCENARIOS } from "./grpc/scenarios.ts";
+import { freePort } from "./ports.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { lazily, runsAll } from "./suite.ts";
+
+const LANGUAGES = ["Java", "Node"];
+const CASES = LANGUAGES.flatMap((language) =>
+  Object.entries(SCENARIOS).filter(([, { only = language }]) => only === language)
+    .map(([key, scenario]) => ({ ...scenario, language, name: `${language}-${key}` }))
+);
+const PROPERTIES = {
+  ...ACCESS_CONTROL,
+  bindAddress: "127.0.0.1",
+  defaultInvisibleTimeMills: LEASE_MS,
+  recallMessageEnable: true,
+  transactionTimeOut: 2000,
+  transactionCheckInterval: 2000,
+  transactionCheckMax: 1000,
+};
+
+let skip = runsAll ? undefined : "it takes long: RMQ_INTEROP=all runs it";
+const start: Record<string, StartDriver> = {};
+try {
+  if (runsAll) [start.Java, start.Node] = await Promise.all([installJava(), installNode()]);
+} catch (error) {
+  console.warn(skip = `the Java and Node.js gRPC clients can't be installed: ${error}`);
+}
+const options = skip ? { skip } : { timeout: 600_000 };
+
+const servers = lazily(async () => {
+  const workspace = await Workspace.create();
+  const nameServer = await startNameServer("rmq", workspace);
+  const sites = await Promise.all(["broker-a", "broker-b"].map(async (name) => {
+    const properties = { ...PROPERTIES, grpcServerPort: await freePort() };
+    return newBrokerSite(workspace, { name, cluster: "Grpc", namesrv: nameServer.address, properties });
+  }));
+  const brokers = await Promise.all(sites.map((site) => startBroker("rmq", site, workspace)));
+  const client = new RemotingClient({ credentials: ROOT });
+  const admins = sites.map(({ address }) => adminPeer(client, address, PATIENCE_MS));
+  const remoting = new Producer({
+    nameServers: nameServer.address,
+    group: "p",
+    timeoutMs: PATIENCE_MS,
+    credentials: ROOT,
+  });
+  return { workspace, nameServer, sites, brokers, client, admins, remoting };
+});
+
+const clients = lazily(async () => {
+  const { workspace, sites, admins, remoting } = await servers.get();
+  const groupRetryPolicy = { type: "EXPONENTIAL", exponentialRetryPolicy: { initial: 1000, max: 1000 } };
+  for (const { name, type, isOnOneBroker } of CASES) {
+    for (const admin of admins) {
+      if (!isOnOneBroker || admin === admins[0]) await createTopic(admin, name, type, 2);
+      await createGroup(admin, name, {
+        retryMaxTimes: 1,
+        consumeMessageOrderly: type === "FIFO",
+        groupRetryPolicy,
+      });
+    }
+  }
+  // The endpoint is the broker that lacks some of the topics.
+  const endpoint = `127.0.0.1:${sites[1].properties.grpcServerPort}`;
+  const drivers = new Map(
+    LANGUAGES.map((one) => [one, start[one](workspace.path, endpoint, `${one}-transaction`)]),
+  );
+  const startOtherProducer = () => start.Node(workspace.path, endpoint);
+  const runs = CASES.map(({ language, name, run }) =>
+    run({ driver: drivers.get(language)!, name, admins, remoting, startOtherProducer })
+  );
+  await Promise.allSettled(runs);
+  return { drivers, runs };
+});
+
+CASES.forEach(({ language, title }, at) => {
+  test(`gRPC client in ${language}: ${title}`, options, async () => await (await clients.get()).runs[at]);
+});
+
+/** Sends in four loops until stopped, and records which sends succeeded. */
+function startLoad(driver: Driver, topic: string) {
+  const load = { driver, topic, acknowledged: [] as string[], failures: 0, isStopped: false };
+  let count = 0;
+  const loops = Array.from({ length: 4 }, async () => {
+    while (!load.isStopped) {
+      const body = String(count++);
+      await driver.send(topic, body).then(
+        () => load.acknowledged.push(body),
+        () => (load.failures++, setTimeout(200)),
+      );
+      await setTimeout(20);
+    }
+  });
+  return Object.assign(load, { ended: Promise.all(loops) });
+}
+
+test(
+  "gRPC clients in Java and Node lose nothing when their broker is killed under load",
+  options,
+  async () => {
+    const { workspace, sites, brokers, admins } = await servers.get();
+    const drivers = [...(await clients.get()).drivers];
+    await Promise.all(drivers.map(async ([topic, driver]) => {
+      await createTopic(admins[0], topic, "NORMAL", 2);
+      await driver.run("push", topic, topic);
+      await driver.send(topic, "first");
+      await driver.received(topic, "first");
+    }));
+    const loads = drivers.map(([topic, driver]) => startLoad(driver, topic));
+    const untilMoreSent = () =>
+      Promise.all(loads.map(({ acknowledged }) => {
+        const goal = acknowledged.length + 50;
+        return until(() => acknowledged.length >= goal, PATIENCE_MS);
+      }));
+    try {
+      await untilMoreSent();
+      await brokers[0].kill();
+      await until(() => loads.every(({ failures }) => failures > 0), PATIENCE_MS);
+      brokers[0] = await startBroker("rmq", sites[0], workspace);
+      await untilMoreSent();
+    } finally {
+      for (const load of loads) load.isStopped = true;
+    }
+    for (const { driver, topic, acknowledged, ended } of loads) {
+      await ended;
+      await driver.received(topic, ...acknowledged);
+    }
+  },
+);
+
+test("brokers stop cleanly while gRPC clients are connected", options, async () => {
+  const { workspace, nameServer, brokers, client, remoting } = await servers.get();
+  remoting.stop();
+  client.close();
+  const ends = await Promise.all(brokers.map((broker) => broker.stop()));
+  for (const { child } of [nameServer, ...(await clients.started())?.drivers.values() ?? []]) {
+    await child.kill();
+  }
+  await workspace.remove();
+  assert.deepEqual(ends, ["exit code 0", "exit code 0"]);
+});
