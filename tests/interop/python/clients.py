@@ -1,0 +1,74 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Started clients for the endpoint in the first argument. A group has the name of its topic by default."""
+import queue
+import sys
+import time
+
+import rocketmq
+from rocketmq.v5.util import Misc
+
+PATIENCE_SECONDS = 120
+
+# The client would find its own address by connecting a socket to a public DNS server.
+Misc.get_local_ip = staticmethod(lambda: "127.0.0.1")
+
+CONFIG = rocketmq.ClientConfiguration(sys.argv[1], rocketmq.Credentials(), request_timeout=30)
+
+
+def started(client):
+    client.startup()
+    return client
+
+
+def message(topic, body, **fields):
+    result = rocketmq.Message()
+    for name, value in {"topic": topic, "body": body, **fields}.items():
+        setattr(result, name, value)
+    return result
+
+
+def producer(topic, resolve=None):
+    class Checker(rocketmq.TransactionChecker):
+        def check(self, half):
+            return resolve(half)
+
+    return started(rocketmq.Producer(CONFIG, (topic,), Checker()))
+
+
+def simple_consumer(topic, *expression, group=None):
+    subscription = {topic: rocketmq.FilterExpression(*expression)}
+    return started(rocketmq.SimpleConsumer(CONFIG, group or topic, subscription, await_duration=1))
+
+
+def push_consumer(topic, succeeds):
+    """Returns a function that waits for the next deliveries, as (body, attempt)."""
+    deliveries = queue.Queue()
+
+    class Listener(rocketmq.MessageListener):
+        def consume(self, received):
+            deliveries.put((received.body, received.delivery_attempt))
+            return rocketmq.ConsumeResult.SUCCESS if succeeds(received) else rocketmq.ConsumeResult.FAILURE
+
+    started(rocketmq.PushConsumer(CONFIG, topic, Listener(), {topic: rocketmq.FilterExpression()}))
+    return lambda count: [deliveries.get(timeout=PATIENCE_SECONDS) for _ in range(count)]
+
+
+def until(condition):
+    end = time.monotonic() + PATIENCE_SECONDS
+    while not condition():
+        assert time.monotonic() < end, "timed out"
+        time.sleep(0.01)
+
+
+def receive(consumer, count, ack=True):
+    """Waits for at least `count` messages. They stay invisible for longer than any test."""
+    messages = []
+
+    def has_all():
+        messages.extend(consumer.receive(32, 3600))
+        return len(messages) >= count
+
+    until(has_all)
+    for received in messages if ack else []:
+        consumer.ack(received)
+    return messages
