@@ -140,8 +140,13 @@ export async function startApacheNameServer(
 }
 
 /** Starts Apache's broker and waits for its boot line. */
-export async function startApacheBroker(version: ApacheVersion, file: string, home: string): Promise<Child> {
-  const options = { name: `apache-${version}-broker`, home };
+export async function startApacheBroker(
+  version: ApacheVersion,
+  file: string,
+  home: string,
+  systemProperties = {},
+): Promise<Child> {
+  const options = { name: `apache-${version}-broker`, home, systemProperties };
   const child = await startJava(version, "org.apache.rocketmq.broker.BrokerStartup", ["-c", file], options);
   return await booted(child, /^The broker\[.*boot success/);
 }

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the client in Go does, which speaks the same protocol with headers of its own. */
-import { spawnSync } from "node:child_process";
 import { test } from "node:test";
-import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { Child, runToEnd } from "./child.ts";
+import { Child } from "./child.ts";
+import { buildGo, whyNoGo } from "./go_program.ts";
 import { newBrokerSite, startBroker, startNameServer, underTest, Workspace } from "./servers.ts";
-import { lazily, runsAll } from "./suite.ts";
+import { lazily } from "./suite.ts";
 
 const SOURCE = fileURLToPath(new URL("go", import.meta.url));
 const TIMEOUT_MS = 300_000;
@@ -26,10 +25,7 @@ const SCENARIOS: Record<string, string> = {
 
 async function startWorld() {
   const workspace = await Workspace.create();
-  const client = join(workspace.path, "client");
-  // No optimization, debug data or cgo: a new machine also has to compile the standard library.
-  const build = ["build", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", "-o", client, "."];
-  await runToEnd("go", build, { name: "go", cwd: SOURCE, env: { CGO_ENABLED: "0" } });
+  const client = await buildGo(SOURCE, workspace);
   const nameServer = await startNameServer(underTest, workspace);
   const site = await newBrokerSite(workspace, {
     name: "broker-go",
@@ -44,14 +40,7 @@ async function startWorld() {
 
 const world = lazily(startWorld);
 
-function whySkipped(): string | undefined {
-  if (!runsAll) return "it takes long: RMQ_INTEROP=all runs it";
-  if (spawnSync("go", ["version"]).status !== 0) return "go is not installed";
-  const { status, stderr } = spawnSync("go", ["mod", "download"], { cwd: SOURCE, encoding: "utf8" });
-  return status === 0 ? undefined : `the client's source cannot be fetched: ${stderr.split("\n")[0]}`;
-}
-
-const skip = whySkipped();
+const skip = whyNoGo(SOURCE);
 const options = skip ? { skip } : { timeout: TIMEOUT_MS };
 
 for (const [name, what] of Object.entries(SCENARIOS)) {

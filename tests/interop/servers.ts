@@ -156,7 +156,9 @@ export async function startBroker(make: Make, site: BrokerSite, workspace: Works
   const file = join(home, "broker.properties");
   const version = apacheVersionOf(make);
   await writeFile(file, formatProperties({ ...(version && APACHE_PROPERTIES), ...site.properties }));
-  if (version) return startApacheBroker(version, file, home);
+  // Apache takes these keys only as system properties.
+  const tls = Object.entries(site.properties).filter(([key]) => key.startsWith("tls."));
+  if (version) return startApacheBroker(version, file, home, Object.fromEntries(tls));
   return startRmq(["broker", "-c", file], { name: `rmq-broker-${site.name}`, port: site.port });
 }
 
