@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-import { createAdaptorServer } from "@hono/node-server";
+import { getRequestListener } from "@hono/node-server";
 import { once } from "node:events";
-import type { Server } from "node:http";
+import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { listenOn } from "../base/hosts.ts";
-import type { HttpApp } from "./app.ts";
 
 export interface HttpListener {
   readonly port: number;
@@ -12,9 +11,23 @@ export interface HttpListener {
   stop(): Promise<void>;
 }
 
-/** Serves `app`; port 0 picks a free port. @throws Error if the port can't be bound */
-export async function listenHttp(app: HttpApp, host: string, port: number): Promise<HttpListener> {
-  const server = createAdaptorServer({ fetch: app.fetch, overrideGlobalObjects: false }) as Server;
+type Listener = ReturnType<typeof getRequestListener>;
+
+/** PEM files, read once. */
+interface Certificate {
+  readonly certPath: string;
+  readonly keyPath: string;
+}
+
+/** Serves `app`, over HTTPS if given a certificate; port 0 picks a free port. @throws Error if the port can't be bound */
+export async function listenHttp(
+  app: { fetch: Parameters<typeof getRequestListener>[0] },
+  host: string,
+  port: number,
+  certificate?: Certificate,
+): Promise<HttpListener> {
+  const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false });
+  const server = certificate ? await secureServer(certificate, listener) : createServer(listener);
   await listenOn(server, { host, port });
   return {
     port: (server.address() as AddressInfo).port,
@@ -25,4 +38,12 @@ export async function listenHttp(app: HttpApp, host: string, port: number): Prom
       await closed;
     },
   };
+}
+
+async function secureServer(certificate: Certificate, listener: Listener) {
+  const { ServerCertificates } = await import("../base/certificates.ts");
+  const { systemClock } = await import("../base/system_clock.ts");
+  const files = new ServerCertificates(certificate, systemClock, () => {});
+  files.close();
+  return (await import("node:https")).createServer(files.options(), listener);
 }

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+/** @jsxRuntime automatic */
+/** @jsxImportSource hono/jsx */
+/** A message as a row that opens, and in full. Everything that a producer wrote stays text. */
+import { Buffer } from "node:buffer";
+import { formatHost, readBody } from "../../client/admin/message_body.ts";
+import { SHOWN_ELSEWHERE } from "../../client/admin/message_json.ts";
+import type { Found } from "../../client/admin/message_search.ts";
+import { offsetMessageId } from "../../protocol/message/message_id.ts";
+import { Property } from "../../protocol/message/properties.ts";
+import { DLQ_PREFIX, isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { indented, shortened, visible } from "../text/body.ts";
+import { plural, size } from "../text/numbers.ts";
+import { Facts, Link } from "../ui/elements.tsx";
+import type { View } from "../view.ts";
+import { href, withQuery } from "../web/href.ts";
+
+const PREVIEW_CHARS = 200;
+const MAX_BODY_CHARS = 65_536;
+
+export function messageHref([broker, { topic, queueId, queueOffset }]: Found, step = 0): string {
+  return href("messages", topic, broker, queueId, queueOffset + step);
+}
+
+/** Goes through bytes, because a slice of a string would keep the whole body in memory. */
+function preview(text = ""): string {
+  return Buffer.from(visible(shortened(text, PREVIEW_CHARS))).toString();
+}
+
+export function bodyPreview(message: Found[1]): string {
+  const body = readBody(message);
+  return "body" in body ? preview(body.body) : `base64 ${preview(body.bodyBase64)}`;
+}
+
+/** One line. The script fetches the rest when the row is opened. */
+export function messageRow({ t, clock }: View, found: Found, { showsTopic = false } = {}) {
+  const [broker, { topic, queueId, queueOffset, storeTimestampMs, tags, properties, reconsumeTimes }] = found;
+  const reason = `${properties.get(Property.RETRY_TOPIC) ?? ""} · ${
+    t(plural(reconsumeTimes, "attempt"), `尝试 ${reconsumeTimes} 次`)
+  }`;
+  return (
+    <details class="message" data-more={`${messageHref(found)}/detail`}>
+      <summary>
+        <time>{clock(storeTimestampMs)}</time>
+        {showsTopic || isDlqTopic(topic)
+          ? <span>{showsTopic ? topic : preview(reason)}</span>
+          : (
+            <span class="spare">
+              <span class="dim">{broker}/{queueId}</span> {queueOffset}
+            </span>
+          )}
+        <b>{preview(tags)}</b>
+        <span>{preview(properties.get(Property.KEYS))}</span>
+        <code>{bodyPreview(found[1])}</code>
+      </summary>
+      <p class="detail">
+        <a href={messageHref(found)}>{t("Open the message", "打开消息")}</a>
+      </p>
+    </details>
+  );
+}
+
+export function MessageDetail(
+  { view, found, isInRow = false }: { view: View; found: Found; isInRow?: boolean },
+) {
+  const { t, w } = view;
+  const [, message] = found;
+  const path = messageHref(found);
+  const body = readBody(message);
+  const text = "body" in body ? body.body : body.bodyBase64;
+  const resend = isDlqTopic(message.topic)
+    ? withQuery(href("dead-letters", message.topic.slice(DLQ_PREFIX.length), "resend"), {
+      ids: message.messageId,
+    })
+    : `${path}/resend`;
+  return (
+    <div class="detail">
+      <div>
+        <pre tabindex={0}>{visible(indented(shortened(text, MAX_BODY_CHARS)))}</pre>
+        {!("body" in body) && (
+          <small>
+            {t("The body is not text and is shown as Base64. ", "消息体不是文本，以 Base64 显示。")}
+          </small>
+        )}
+        {text.length > MAX_BODY_CHARS && (
+          <small>
+            {t("This is the beginning; the download has all of it.", "仅显示开头，完整内容请下载。")}
+          </small>
+        )}
+        <div class="actions">
+          {"body" in body && (
+            <button type="button" data-copy={`${path}/body`} data-done={t("Copied", "已复制")}>
+              {t("Copy body", "复制消息体")}
+            </button>
+          )}
+          <a class="button" href={`${path}/body`}>{t("Download", "下载")}</a>
+          {view.mayChange && <a class="button" href={resend}>{w.sendAgain}</a>}
+          {isInRow && <a class="button" href={path}>{t("Who consumed it", "消费情况")}</a>}
+        </div>
+      </div>
+      {messageFacts(view, found)}
+    </div>
+  );
+}
+
+function messageFacts({ t, w, dateTime }: View, [broker, message]: Found) {
+  return (
+    <Facts
+      facts={[
+        [w.topic, <Link to="topics" name={message.topic} />],
+        [w.key, message.properties.get(Property.KEYS)],
+        [w.tag, message.tags],
+        [w.messageId, <code>{visible(message.messageId)}</code>],
+        [
+          t("Offset id", "位点 ID"),
+          <code>{offsetMessageId(message.storeHost, message.physicalOffset)}</code>,
+        ],
+        [t("Sent", "发送"), `${dateTime(message.bornTimestampMs)} · ${formatHost(message.bornHost)}`],
+        [
+          t("Stored", "存储"),
+          `${dateTime(message.storeTimestampMs)} · ${broker}/${message.queueId} · ${
+            size(message.body.length)
+          }`,
+        ],
+        [t("Attempts", "尝试次数"), message.reconsumeTimes > 0 && message.reconsumeTimes],
+        ...[...message.properties].filter(([name]) => !SHOWN_ELSEWHERE.has(name)),
+      ]}
+    />
+  );
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Turns the parameters of a page into the queues and messages to read. */
+import { Buffer } from "node:buffer";
+import type { Cluster } from "../../client/admin/cluster.ts";
+import { plainBody } from "../../client/admin/message_body.ts";
+import { type Source, sourcesOf } from "../../client/admin/message_reading.ts";
+import { type Found, messageAt } from "../../client/admin/message_search.ts";
+import type { ReceivedMessage } from "../../client/received_message.ts";
+import { moment, Refusal, type View, wholeNumber } from "../view.ts";
+import { parseCursor, type Selection } from "./scan.ts";
+
+/**
+ * Commands accept any address in place of a broker's name. The console must not connect to a host that a link
+ * names. @throws Refusal
+ */
+export function brokerName(text: string | undefined): string | undefined {
+  if (!text?.includes(":")) return text || undefined;
+  throw new Refusal("Select a broker by name, not by address.", "请按名称而不是地址选择 Broker。");
+}
+
+export async function wantedSources(view: View, cluster: Cluster, topic: string): Promise<Source[]> {
+  const { query, w } = view;
+  const [broker, queue] = query.queue?.split("/") ?? [];
+  const lastOffset = wholeNumber(w.offset, query.offset) ?? Infinity;
+  const before = parseCursor(query.before);
+  const range = {
+    topic,
+    queueId: wholeNumber(w.queue, queue),
+    fromMs: moment(view, query.since),
+    toMs: moment(view, query.until),
+  };
+  const sources = await sourcesOf(cluster, range, { broker: brokerName(broker) });
+  return sources.map((source) => ({
+    ...source,
+    endOffset: Math.min(source.endOffset, lastOffset + 1, before(source) ?? Infinity),
+  }));
+}
+
+export function selectionOf({ query: { tags = "", text, sql } }: View): Selection {
+  // Tags are compared here, because a backward scan needs the times of the other messages too.
+  const wanted = tags.split("||").map((tag) => tag.trim()).filter((tag) => tag !== "" && tag !== "*");
+  return {
+    filter: { sql: sql || undefined },
+    matches: (message) =>
+      (wanted.length === 0 || wanted.includes(message.tags ?? "")) && (!text || contains(message, text)),
+  };
+}
+
+function contains(message: ReceivedMessage, text: string): boolean {
+  const { buffer, byteOffset, length } = plainBody(message) ?? message.body;
+  return Buffer.from(buffer, byteOffset, length).includes(text) ||
+    message.properties.entries().some(([name, value]) => `${name}=${value}`.includes(text));
+}
+
+/** The message at `/messages/TOPIC/BROKER/QUEUE/OFFSET`. */
+export function wantedMessage({ params, w }: View, cluster: Cluster): Promise<Found> {
+  const place = {
+    topic: params.topic,
+    queueId: wholeNumber(w.queue, params.queue)!,
+    offset: wholeNumber(w.offset, params.offset)!,
+  };
+  return messageAt(cluster, place, { broker: brokerName(params.broker) });
+}

@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+import { type BrokerState, brokerState, versionText } from "../../client/admin/broker_state.ts";
+import { runtimeInfo } from "../../client/admin/brokers.ts";
+import { type Broker, type Cluster, inParallel, memberName } from "../../client/admin/cluster.ts";
+import { byName } from "../../client/admin/names.ts";
+import { describeError } from "../../client/admin/sentences.ts";
+import { href } from "../web/href.ts";
+import type { Journal } from "./journal.ts";
+
+/** After this long, a missing broker is taken to be retired. */
+const REMEMBER_MS = 86_400_000;
+
+export interface SeenBroker {
+  readonly broker: Broker;
+  /** Undefined if the broker is gone or did not respond. */
+  readonly state?: BrokerState;
+  readonly version?: string;
+  /** The longest time that storing a message took. */
+  readonly slowestWriteMs?: number;
+  readonly error?: string;
+  /** No longer registered. Name servers forget a broker immediately, so only an observer can tell. */
+  readonly isGone?: true;
+  /** When it was last registered. */
+  readonly seenMs: number;
+}
+
+/** @returns the registered and the recently missing brokers, by member name */
+export async function observeBrokers(
+  cluster: Cluster,
+  known: ReadonlyMap<string, SeenBroker>,
+  journal: Journal,
+): Promise<Map<string, SeenBroker>> {
+  const registered = (await cluster.info()).brokerAddrTable.size === 0 ? [] : await cluster.brokers();
+  const brokers = new Map(
+    await inParallel(registered, async (one) => [memberName(one), await look(one)] as const),
+  );
+  for (const name of brokers.keys()) {
+    if (known.size === 0 || known.has(name) && !known.get(name)!.isGone) continue;
+    journal.add({
+      what: [`Broker ${name} registered`, `Broker ${name} 已注册`],
+      href: href("brokers", name),
+    });
+  }
+  for (const [name, { broker, seenMs, isGone }] of known) {
+    const hasNewRole = registered.some(({ address }) => address === broker.address);
+    if (brokers.has(name) || hasNewRole || Date.now() - seenMs > REMEMBER_MS) continue;
+    brokers.set(name, { broker, seenMs, isGone: true });
+    if (!isGone) {
+      journal.add({ what: [`Broker ${name} is gone`, `Broker ${name} 已离线`], href: href("brokers", name) });
+    }
+  }
+  return new Map([...brokers].sort(([a], [b]) => byName(a, b)));
+}
+
+async function look(broker: Broker): Promise<SeenBroker> {
+  try {
+    const info = await runtimeInfo(broker);
+    return {
+      broker,
+      state: brokerState(info),
+      version: versionText(info),
+      slowestWriteMs: Number(info.get("putMessageEntireTimeMax") ?? 0),
+      seenMs: Date.now(),
+    };
+  } catch (error) {
+    return { broker, error: describeError(error), seenMs: Date.now() };
+  }
+}
+
+/** The responding member with the lowest id of each broker group. */
+export function readersOf(brokers: ReadonlyMap<string, SeenBroker>): Broker[] {
+  const responding = [...brokers.values()].filter(({ state }) => state).map(({ broker }) => broker);
+  return responding.filter(({ name, id }) => !responding.some((one) => one.name === name && one.id < id));
+}

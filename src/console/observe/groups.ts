@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+import { inParallel } from "../../client/admin/cluster.ts";
+import {
+  addLag,
+  type Lag,
+  lagOf,
+  type Membership,
+  membershipOf,
+  NO_LAG,
+} from "../../client/admin/group_facts.ts";
+import { groupConfigs } from "../../client/admin/groups.ts";
+import { byName, byQueue } from "../../client/admin/names.ts";
+import { allConsumeStats } from "../../client/admin/offsets.ts";
+import type { ConsumeStats } from "../../protocol/bodies/consume_stats.ts";
+import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { isSystemGroup } from "../../protocol/topic_name.ts";
+import { href } from "../web/href.ts";
+import { Rate, sum } from "./history.ts";
+import { dueOf, type Polled, type Round } from "./round.ts";
+
+const MAX_POLLED_GROUPS = 500;
+/** Consumers commit every five seconds, so a shorter window would make the rate jump. */
+const RATE_WINDOW_MS = 30_000;
+
+export type Positions = ConsumeStats["offsetTable"];
+
+export class GroupState implements Polled {
+  readonly name: string;
+  readonly isSystem: boolean;
+  readonly rate = new Rate(RATE_WINDOW_MS);
+  config: GroupConfig;
+  /** Whether any broker has consumption disabled. */
+  isPaused = false;
+  topics: ReadonlyMap<string, Positions> = new Map();
+  backlog: Lag = NO_LAG;
+  /** Undefined until the group was polled. */
+  membership: Membership | undefined;
+  lastMember: { readonly clientId: string; readonly seenMs: number } | undefined;
+  askedMs = 0;
+  shownMs = 0;
+
+  constructor(config: GroupConfig) {
+    this.name = config.groupName;
+    this.isSystem = isSystemGroup(this.name);
+    this.config = config;
+  }
+
+  get memberCount(): number | undefined {
+    return this.membership?.members.length;
+  }
+}
+
+export function backlogOf(positions: Positions): Lag {
+  return positions.map(([, position]) => lagOf(position)).reduce(addLag, NO_LAG);
+}
+
+/** @returns the groups that exist now, sorted by name */
+export async function observeGroups(
+  round: Round,
+  known: ReadonlyMap<string, GroupState>,
+): Promise<Map<string, GroupState>> {
+  const { cluster, readers, note } = round;
+  const tables = await cluster.each(readers, groupConfigs);
+  const configs = Map.groupBy(tables.flatMap(([, table]) => [...table.values()]), (one) => one.groupName);
+  const stats = (await cluster.each(readers, allConsumeStats)).map(([, { groups }]) => new Map(groups));
+  const groups = new Map<string, GroupState>();
+  for (const [name, own] of [...configs].sort(([a], [b]) => byName(a, b))) {
+    const group = known.get(name) ?? new GroupState(own[0]);
+    update(
+      group,
+      own,
+      stats.flatMap((table) => table.get(name) ?? []).flatMap((one) => one.offsetTable).sort(byQueue),
+    );
+    groups.set(name, group);
+    if (!group.isSystem && !known.has(name)) {
+      note([`Group ${name} appeared`, `出现新消费组 ${name}`], href("groups", name));
+    }
+  }
+  for (const name of known.keys()) {
+    if (!groups.has(name)) note([`Group ${name} is gone`, `消费组 ${name} 已消失`], "/groups");
+  }
+  const wanted = groups.values().filter(({ isSystem, shownMs }) => !isSystem || shownMs > 0);
+  await inParallel(
+    dueOf(wanted, MAX_POLLED_GROUPS, ({ backlog }) => backlog.lag > 0),
+    (group) => pollMembers(round, group),
+  );
+  return groups;
+}
+
+function update(group: GroupState, configs: readonly GroupConfig[], positions: Positions): void {
+  group.config = configs[0];
+  group.isPaused = configs.some(({ consumeEnable }) => !consumeEnable);
+  group.topics = Map.groupBy(positions, ([{ topic }]) => topic);
+  // Broadcasting consumers keep their offsets themselves, so the brokers' offsets never advance.
+  group.backlog = group.membership?.online?.messageModel === "BROADCASTING" ? NO_LAG : backlogOf(positions);
+  group.rate.sample(performance.now(), sum(positions, ([, one]) => one.consumerOffset), positions.length);
+}
+
+async function pollMembers({ cluster, readers, note }: Round, group: GroupState): Promise<void> {
+  const responding = () =>
+    readers.filter(({ address }) => !cluster.failures.some((one) => one.address === address));
+  const membership = await membershipOf(cluster, responding(), group.name);
+  const { name, memberCount: before = 0 } = group;
+  const count = membership.members.length;
+  group.askedMs = Date.now();
+  group.membership = responding().length === 0 ? undefined : membership;
+  if (count > 0) group.lastMember = { clientId: membership.members[0].clientId, seenMs: group.askedMs };
+  if (count < before) {
+    note(
+      [`Consumers of ${name}: ${before} → ${count}`, `${name} 的消费者：${before} → ${count}`],
+      href("groups", name),
+    );
+  }
+}

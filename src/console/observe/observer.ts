@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Looks at a cluster in rounds, once for all readers, so that pages have their figures before anyone asks. */
+import { systemClock } from "../../base/system_clock.ts";
+import { AllFailedError, type Cluster, type Failure } from "../../client/admin/cluster.ts";
+import { clusterChecks } from "../../client/admin/cluster_checks.ts";
+import type { ClusterFinding } from "../../client/admin/cluster_findings.ts";
+import { describeError } from "../../client/admin/sentences.ts";
+import { observeBrokers, readersOf, type SeenBroker } from "./brokers.ts";
+import { type GroupState, observeGroups } from "./groups.ts";
+import { Histories, History, sum, totalRate } from "./history.ts";
+import { Journal } from "./journal.ts";
+import type { Round } from "./round.ts";
+import { observeTopics, type TopicState } from "./topics.ts";
+
+const ROUND_MS = 5000;
+/** A round is followed by a pause this many times as long, so that brokers spend at most a tenth on it. */
+const PAUSE_PER_WORK = 9;
+/** A round with failures has mostly waited for timeouts, which costs brokers nothing. */
+const MAX_PAUSE_AFTER_FAILURE_MS = 15_000;
+const ROUNDS_PER_CHECK = 3;
+/** How long a page waits for fresh figures. */
+const REFRESH_WAIT_MS = 3000;
+
+export class Observer {
+  readonly journal = new Journal();
+  readonly startedMs = Date.now();
+  brokers = new Map<string, SeenBroker>();
+  topics: ReadonlyMap<string, TopicState> = new Map();
+  groups: ReadonlyMap<string, GroupState> = new Map();
+  findings: readonly (ClusterFinding & { readonly sinceMs: number })[] = [];
+  /** When topics and groups were last read; 0 if never. */
+  takenMs = 0;
+  /** Whether the latest round read topics and groups. */
+  isCurrent = false;
+  /** Why the latest round failed as a whole. */
+  error: string | undefined;
+  failures: readonly Failure[] = [];
+
+  readonly times = new History();
+  readonly totals = { in: new History(), out: new History(), waiting: new History() };
+  readonly topicRates = new Histories();
+  readonly groupRates = new Histories();
+  readonly groupInRates = new Histories();
+  readonly groupLags = new Histories();
+  readonly brokerInRates = new Histories();
+  readonly brokerOutRates = new Histories();
+
+  readonly #cluster: Cluster;
+  readonly #roundMs: number;
+  #roundEnd = Promise.withResolvers<void>();
+  #hurry = Promise.withResolvers<void>();
+  #isLooking = false;
+  #isStopped = false;
+  #roundsUntilCheck = 0;
+  /** The brokers that the last complete round read. */
+  #readerAddresses = "";
+  #brokerStates = "";
+
+  constructor(cluster: Cluster, roundMs = ROUND_MS) {
+    this.#cluster = cluster;
+    this.#roundMs = roundMs;
+  }
+
+  get clusterNames(): string[] {
+    return [...new Set(this.brokers.values().map(({ broker }) => broker.cluster))];
+  }
+
+  get name(): string {
+    return this.clusterNames.join(", ");
+  }
+
+  get hasLooked(): boolean {
+    return this.times.latest !== undefined;
+  }
+
+  get userTopics(): TopicState[] {
+    return [...this.topics.values()].filter(({ kind }) => kind === "user");
+  }
+
+  get userGroups(): GroupState[] {
+    return [...this.groups.values()].filter(({ isSystem }) => !isSystem);
+  }
+
+  /** Messages per second into the topics of a group. */
+  inRateOf(group: GroupState): number | undefined {
+    return totalRate([...group.topics.keys()].flatMap((name) => this.topics.get(name) ?? []));
+  }
+
+  nextRound(): Promise<void> {
+    return this.#roundEnd.promise;
+  }
+
+  /** Starts a round as early as the time budget allows, and waits a moment for it. */
+  async refresh(): Promise<void> {
+    this.#roundsUntilCheck = 0;
+    this.#hurry.resolve();
+    const isOutdated = this.#isLooking && this.hasLooked;
+    await Promise.race([
+      isOutdated ? this.nextRound().then(() => this.nextRound()) : this.nextRound(),
+      sleep(REFRESH_WAIT_MS),
+    ]);
+  }
+
+  /** Runs until `stop`. Never rejects. */
+  async run(): Promise<void> {
+    while (!this.#isStopped) {
+      this.#hurry = Promise.withResolvers();
+      const due = sleep(this.#roundMs);
+      this.#isLooking = true;
+      const pauseMs = await this.#round() * PAUSE_PER_WORK;
+      this.#isLooking = false;
+      this.#record();
+      this.#roundEnd.resolve();
+      this.#roundEnd = Promise.withResolvers();
+      await sleep(this.failures.length > 0 ? Math.min(pauseMs, MAX_PAUSE_AFTER_FAILURE_MS) : pauseMs);
+      await Promise.race([due, this.#hurry.promise]);
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#cluster.close();
+  }
+
+  /** @returns how long brokers were kept busy, in ms */
+  async #round(): Promise<number> {
+    const cluster = this.#cluster.asking();
+    let startMs: number | undefined;
+    try {
+      this.brokers = await observeBrokers(cluster, this.brokers, this.journal);
+      await this.#check();
+      startMs = performance.now();
+      this.isCurrent = await this.#readFigures(cluster);
+      this.error = undefined;
+    } catch (error) {
+      this.isCurrent = false;
+      this.error = error instanceof AllFailedError ? undefined : describeError(error);
+    }
+    this.failures = cluster.failures;
+    return startMs === undefined ? 0 : performance.now() - startMs;
+  }
+
+  /** @returns false if no broker responds; the old figures then stay */
+  async #readFigures(cluster: Cluster): Promise<boolean> {
+    const readers = readersOf(this.brokers);
+    if (readers.length === 0) return false;
+    const addresses = readers.map(({ address }) => address).join();
+    const isComparable = addresses === this.#readerAddresses && this.failures.length === 0;
+    const note: Round["note"] = (what, href) => {
+      if (isComparable && cluster.failures.length === 0) this.journal.add({ what, href });
+    };
+    this.topics = await observeTopics({ cluster, readers, note }, this.topics);
+    this.groups = await observeGroups({ cluster, readers, note }, this.groups);
+    this.#readerAddresses = addresses;
+    this.takenMs = Date.now();
+    return true;
+  }
+
+  /** Runs the checks of `rmq doctor` every few rounds, and whenever a broker has left or returned. */
+  async #check(): Promise<void> {
+    const states = [...this.brokers].map(([name, { state, isGone }]) => [name, !state, isGone]).join();
+    if (--this.#roundsUntilCheck > 0 && states === this.#brokerStates) return;
+    this.#roundsUntilCheck = ROUNDS_PER_CHECK;
+    this.#brokerStates = states;
+    const found = await clusterChecks(this.#cluster.asking());
+    this.findings = found.filter(({ state }) => state !== "ok").map((finding) => {
+      const known = this.findings.find(({ code, check }) => code === finding.code && check === finding.check);
+      return { ...finding, sinceMs: known?.sinceMs ?? Date.now() };
+    });
+  }
+
+  #record(): void {
+    const current = (value: number | undefined) => this.isCurrent ? value : undefined;
+    this.times.push(Date.now());
+    this.totals.in.push(current(totalRate(this.userTopics)));
+    this.totals.out.push(current(totalRate(this.userGroups)));
+    this.totals.waiting.push(current(sum(this.userGroups, ({ backlog }) => backlog.lag)));
+    this.topicRates.record(this.topics, ({ rate }) => current(rate.perSecond));
+    this.groupRates.record(this.groups, ({ rate }) => current(rate.perSecond));
+    this.groupInRates.record(this.groups, (group) => current(this.inRateOf(group)));
+    this.groupLags.record(this.groups, ({ backlog }) => current(backlog.lag));
+    this.brokerInRates.record(this.brokers, ({ state }) => current(state?.inPerSecond));
+    this.brokerOutRates.record(this.brokers, ({ state }) => current(state?.outPerSecond));
+  }
+}
+
+/** Does not keep the process alive. */
+function sleep(ms: number): Promise<void> {
+  return new Promise((resolve) => systemClock.after(ms, resolve));
+}

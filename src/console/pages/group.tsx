@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+/** @jsxRuntime automatic */
+/** @jsxImportSource hono/jsx */
+import { behindMs, consumeTypeText, lagOf } from "../../client/admin/group_facts.ts";
+import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts";
+import { backlogOf, type GroupState, type Positions } from "../observe/groups.ts";
+import { count, plural, UNKNOWN } from "../text/numbers.ts";
+import { Chart } from "../ui/chart.tsx";
+import { Actions, Empty, Link, Section, Title } from "../ui/elements.tsx";
+import { live, type Screen } from "../ui/screen.tsx";
+import { type Column, PAGE_ROWS, PagedTable, Table } from "../ui/table.tsx";
+import type { View } from "../view.ts";
+import { href } from "../web/href.ts";
+import { askMembers, memberTable, ownersOf, queueKey, type Reports } from "./members.tsx";
+import { groupOf, observed } from "./subjects.ts";
+import { groupTrouble, TroubleNotice } from "./troubles.tsx";
+
+const MAX_GUESSES = 5;
+
+export async function groupScreen(view: View): Promise<Screen> {
+  const { name } = await observed(view, groupOf);
+  const exists = () => view.observer.groups.has(name);
+  const details = (reports: Reports) => (
+    <div class="stack">
+      {memberTable(view, groupOf(view), reports)}
+      {queueTable(view, groupOf(view), reports)}
+    </div>
+  );
+  return {
+    title: name,
+    blocks: [
+      live(() => head(view, groupOf(view))),
+      live(() => exists() && charts(view, groupOf(view))),
+      live(() => exists() && <Section title={view.w.topics}>{topicTable(view, groupOf(view))}</Section>),
+      // A stuck consumer takes seconds to time out, and the page must not wait for that.
+      {
+        ...live(async (cluster) => exists() && details(await askMembers(cluster, groupOf(view)))),
+        placeholder: () => details(new Map()),
+      },
+    ],
+  };
+}
+
+function head(view: View, group: GroupState) {
+  const { t, w, observer } = view;
+  const { name, isPaused, config: { retryMaxTimes } } = group;
+  const online = group.membership?.online;
+  const dead = observer.topics.get(dlqTopicOf(name))?.stored ?? 0;
+  const trouble = groupTrouble(view, group);
+  const links = [
+    [t("Move", "重置位点"), "move"],
+    isPaused ? [t("Resume", "恢复消费"), "resume"] : [t("Pause", "暂停消费"), "pause"],
+    [t("Copy offsets", "复制位点"), "clone"],
+    [t("Pop or pull", "消费模式"), "mode"],
+    [w.settings, "settings"],
+    [w.delete, "delete"],
+  ].map(([label, action]) => [label, href("groups", name, action)] as const);
+  const badges = [
+    isPaused && t("paused", "已暂停"),
+    online && consumeTypeText(online.consumeType),
+    online?.messageModel,
+  ];
+  return (
+    <>
+      <Title text={name} actions={<Actions view={view} links={links} />}>
+        {badges.map((badge) => badge && <span class="badge">{badge}</span>)}
+        {t(`Retries up to ${plural(retryMaxTimes, "time")}`, `最多重试 ${retryMaxTimes} 次`)}
+        {dead > 0 && (
+          <>
+            {" · "}
+            <a href={href("dead-letters", name)}>{t(plural(dead, "dead letter"), `${count(dead)} 条死信`)}</a>
+          </>
+        )}
+      </Title>
+      {trouble && <TroubleNotice {...trouble} href={undefined} />}
+    </>
+  );
+}
+
+function charts(view: View, group: GroupState) {
+  const { observer, t, duration } = view;
+  const { name, backlog: { lag }, rate: { perSecond: out } } = group;
+  const incoming = observer.inRateOf(group);
+  const gain = out === undefined || incoming === undefined ? undefined : out - incoming;
+  // Offsets are committed every few seconds, so a healthy group always shows a little lag.
+  const isKeepingUp = lag <= (out ?? 0) * 10;
+  const time = gain !== undefined && gain > 0 && duration(lag / gain * 1000);
+  const outlook = time ? t(`catches up in ${time}`, `预计 ${time}后追平`) : t("not catching up", "未在追赶");
+  const about = href("groups", name);
+  return (
+    <div class="pair">
+      <Chart
+        view={view}
+        about={about}
+        lines={[["waiting", lag, observer.groupLags.get(name)]]}
+        note={gain !== undefined && !isKeepingUp && outlook}
+      />
+      <Chart
+        view={view}
+        about={about}
+        lines={[["in", incoming, observer.groupInRates.get(name)], [
+          "out",
+          out,
+          observer.groupRates.get(name),
+        ]]}
+      />
+    </div>
+  );
+}
+
+function topicTable(view: View, group: GroupState) {
+  const { t, w, duration } = view;
+  if (group.topics.size === 0) return neverConsumed(view, group);
+  const filterOf = (topic: string) =>
+    isRetryTopic(topic)
+      ? t("failed messages, to be retried", "消费失败，等待重试")
+      : group.membership?.online?.subscriptions.get(topic)?.subString ?? UNKNOWN;
+  const columns: Column<[string, Positions]>[] = [
+    [w.topic, ([topic]) => <Link to="topics" name={topic} />],
+    [t("Subscription", "订阅"), ([topic]) => filterOf(topic), "spare wrap dim"],
+    [w.waiting, ([, positions]) => count(backlogOf(positions).lag), "n"],
+    [w.behind, ([, positions]) => duration(behindMs(backlogOf(positions), Date.now())), "n"],
+  ];
+  return <Table columns={columns} rows={retriesLast(group).slice(0, PAGE_ROWS)} keyOf={([topic]) => topic} />;
+}
+
+function retriesLast({ topics }: GroupState): [string, Positions][] {
+  return [...topics].sort(([a], [b]) => Number(isRetryTopic(a)) - Number(isRetryTopic(b)));
+}
+
+function neverConsumed({ t, observer }: View, group: GroupState) {
+  const subscribed = [...group.membership?.online?.subscriptions.keys() ?? []].filter((topic) =>
+    !isRetryTopic(topic)
+  );
+  const words = group.name.toLowerCase().match(/[a-z]{4,}/g) ?? [];
+  const similar = observer.userTopics.map(({ name }) => name).filter((name) =>
+    words.some((word) => name.toLowerCase().includes(word))
+  );
+  const topics = (subscribed.length > 0 ? subscribed : similar).slice(0, MAX_GUESSES);
+  const lead = subscribed.length > 0
+    ? t(" It subscribes to:", "已订阅：")
+    : t(" Topics with a similar name:", "名称相近的主题：");
+  return (
+    <Empty>
+      {t("This group has not committed an offset yet.", "该消费组尚未提交过位点。")}
+      {topics.length > 0 && lead}
+      {topics.map((name) => [" ", <Link to="topics" name={name} />])}
+    </Empty>
+  );
+}
+
+function queueTable(view: View, group: GroupState, reports: Reports) {
+  const { t, w, duration } = view;
+  const owners = ownersOf(reports);
+  const next = ([{ topic, brokerName, queueId }, { consumerOffset, brokerOffset }]: Positions[number]) =>
+    consumerOffset < brokerOffset
+      ? <a href={href("messages", topic, brokerName, queueId, consumerOffset)}>{consumerOffset}</a>
+      : consumerOffset;
+  const owner: Column<Positions[number]> = [
+    w.client,
+    ([queue]) => owners.get(queueKey(queue)) ?? UNKNOWN,
+    "spare wrap dim",
+  ];
+  const columns: Column<Positions[number]>[] = [
+    [w.queue, ([{ topic, brokerName, queueId }]) => (
+      <>
+        {topic} <small>{brokerName}/{queueId}</small>
+      </>
+    )],
+    ...owners.size > 0 ? [owner] : [],
+    [t("Next offset", "消费位点"), next, "n"],
+    [t("End", "最大位点"), ([, { brokerOffset }]) => brokerOffset, "n spare"],
+    [w.waiting, ([, position]) => count(lagOf(position).lag), "n"],
+    [w.behind, ([, position]) => duration(behindMs(lagOf(position), Date.now())), "n spare"],
+  ];
+  const rows = retriesLast(group).flatMap(([, positions]) => positions);
+  return rows.length > 0 && (
+    <Section title={w.queues}>
+      <PagedTable view={view} columns={columns} rows={rows} keyOf={([queue]) => queueKey(queue)} />
+    </Section>
+  );
+}

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+/** @jsxRuntime automatic */
+/** @jsxImportSource hono/jsx */
+import type { Child } from "hono/jsx";
+import { behindMs, lagOf } from "../../client/admin/group_facts.ts";
+import { permsOf } from "../../client/admin/topic_facts.ts";
+import { MessageFilter, messageList, newRowsOf } from "../messages/list.tsx";
+import { backlogOf } from "../observe/groups.ts";
+import { sum } from "../observe/history.ts";
+import type { QueueState, TopicState } from "../observe/topics.ts";
+import { compact, count, plural, UNKNOWN } from "../text/numbers.ts";
+import { Chart } from "../ui/chart.tsx";
+import { Actions, Empty, Link, Section, Title } from "../ui/elements.tsx";
+import { live, once, type Screen } from "../ui/screen.tsx";
+import type { View } from "../view.ts";
+import { href } from "../web/href.ts";
+import { markShown, observed, topicOf } from "./subjects.ts";
+
+const MAX_GROUPS = 20;
+const MAX_NUMBERED_QUEUES = 32;
+const MAX_QUEUES = 256;
+const MAX_HEAT = 4;
+
+export async function topicScreen(view: View): Promise<Screen> {
+  const topic = await observed(view, topicOf);
+  return {
+    title: topic.name,
+    blocks: [
+      live(() => head(view, topicOf(view))),
+      live(() => view.observer.topics.has(topic.name) && figures(view, topicOf(view))),
+      once(() => <MessageFilter view={view} topic={topic} />),
+      once((cluster) => messageList(view, cluster, topic.name)),
+    ],
+    newRows: newRowsOf(view, topic.name),
+  };
+}
+
+function head(view: View, { name, configs, messageType, stored, lastMessageMs }: TopicState) {
+  const { t, w, ago } = view;
+  const queues = sum(configs, ([, config]) => config.readQueueNums);
+  const links = [
+    [t("Send a message", "发送消息"), href("topics", name, "send")],
+    [t("Recall", "撤回"), href("topics", name, "recall")],
+    [w.settings, href("topics", name, "settings")],
+    [w.delete, href("topics", name, "delete")],
+  ] as const;
+  const facts = [
+    t(
+      `${plural(queues, "queue")} on ${plural(configs.length, "broker")}`,
+      `${configs.length} 个 Broker，${queues} 个队列`,
+    ),
+    t(`${count(stored)} stored`, `存量 ${count(stored)}`),
+    ...lastMessageMs > 0 ? [t(`last message ${ago(lastMessageMs)}`, `最近消息 ${ago(lastMessageMs)}`)] : [],
+  ];
+  return (
+    <Title text={name} actions={<Actions view={view} links={links} />}>
+      <span class="badge">{messageType}</span>
+      <span class="badge">{permsOf(configs)}</span>
+      {facts.join(" · ")}
+    </Title>
+  );
+}
+
+function figures(view: View, topic: TopicState) {
+  const history = view.observer.topicRates.get(topic.name);
+  return (
+    <div class="pair uneven">
+      <Chart view={view} lines={[["in", topic.rate.perSecond, history]]} about={href("topics", topic.name)} />
+      <Section title={view.t("Waiting in each queue", "各队列堆积")}>{lagMatrix(view, topic)}</Section>
+    </div>
+  );
+}
+
+/** Groups by queues. One stuck queue, or a skewed key, stands out as a darker cell. */
+function lagMatrix({ observer, t, w, duration }: View, topic: TopicState) {
+  const groups = observer.userGroups.flatMap((group) => {
+    const positions = group.topics.get(topic.name);
+    return positions ? [{ group, positions, backlog: backlogOf(positions) }] : [];
+  }).sort((a, b) => b.backlog.lag - a.backlog.lag);
+  const queues = topic.queues.slice(0, MAX_QUEUES);
+  const isDense = queues.length > MAX_NUMBERED_QUEUES;
+  const cells = (cell: (queue: QueueState) => Child) => (
+    <div class={isDense ? "cells dense" : "cells"}>{queues.map(cell)}</div>
+  );
+  const cell = (queue: QueueState, value: number | undefined, style: string) => (
+    <i class={style} title={`${queue.broker}/${queue.queueId}: ${count(value)}`}>
+      {!isDense && (value === undefined ? UNKNOWN : compact(value))}
+    </i>
+  );
+  const row = ({ group, positions, backlog }: typeof groups[number]) => {
+    const lags = new Map(
+      positions.map(([queue, position]) => [`${queue.brokerName}/${queue.queueId}`, lagOf(position).lag]),
+    );
+    return (
+      <tr data-key={group.name}>
+        <th scope="row">
+          <Link to="groups" name={markShown(group).name} />
+        </th>
+        <td class="n">{count(backlog.lag)}</td>
+        <td class="n">{duration(behindMs(backlog, Date.now()))}</td>
+        <td>
+          {cells((queue) => {
+            const lag = lags.get(`${queue.broker}/${queue.queueId}`);
+            return cell(queue, lag, `h${Math.min(MAX_HEAT, Math.floor(Math.log10(lag || 1)))}`);
+          })}
+        </td>
+      </tr>
+    );
+  };
+  return (
+    <>
+      <table class="matrix">
+        <thead>
+          <tr>
+            <th>{w.group}</th>
+            <th class="n">{w.waiting}</th>
+            <th class="n">{w.behind}</th>
+            <th>
+              {isDense || queues.length === 0
+                ? w.queues
+                : cells(({ broker, queueId }) => <i>{queueId === 0 && <small>{broker}</small>}{queueId}</i>)}
+            </th>
+          </tr>
+        </thead>
+        <tbody>
+          {groups.slice(0, MAX_GROUPS).map(row)}
+          <tr class="dim" data-key="stored messages">
+            <th scope="row">{w.stored}</th>
+            <td class="n">{count(topic.stored)}</td>
+            <td></td>
+            <td>{!isDense && cells((queue) => cell(queue, queue.maxOffset - queue.minOffset, "plain"))}</td>
+          </tr>
+        </tbody>
+      </table>
+      {groups.length === 0 && <Empty>{t("No group consumes this topic.", "没有消费组订阅此主题。")}</Empty>}
+      {(groups.length > MAX_GROUPS || topic.queues.length > MAX_QUEUES) && (
+        <Empty>
+          {t(
+            `Limited to ${MAX_GROUPS} groups and ${MAX_QUEUES} queues. A group's page has all its queues.`,
+            `最多显示 ${MAX_GROUPS} 个消费组和 ${MAX_QUEUES} 个队列，完整队列见消费组页面。`,
+          )}
+        </Empty>
+      )}
+    </>
+  );
+}
