@@ -143,7 +143,7 @@ function accountOf(settings: BrokerSettings | NameServerSettings): ClusterOption
   if (accessKey || file) {
     throw new UsageError("consoleAccessKey and consoleSecretKeyFile must be used together.");
   }
-  return undefined;
+  return settings.innerCredentials ?? settings.initialUser;
 }
 
 /** Reports readiness and waits until the process is asked to stop. Then stops the console, if there is one. */

@@ -16,7 +16,9 @@ export const consoleArea = area("Web console", {
   consoleCertPath: key(text("path"), "").as("consoleCertPath").doc("PEM certificate chain, to serve HTTPS."),
   consoleKeyPath: key(text("path"), "").as("consoleKeyPath").doc("PEM private key of that certificate."),
   consoleAccessKey: key(text(), "").as("consoleAccessKey")
-    .doc("Account that collects the figures. If empty, that of innerClientAuthenticationCredentials."),
+    .doc(
+      "Account that collects the figures. If empty, innerClientAuthenticationCredentials or initAuthenticationUser.",
+    ),
   consoleSecretKeyFile: key(text("path"), "").as("consoleSecretKeyFile").doc(
     "File with that account's password.",
   ),
