@@ -79,7 +79,7 @@ const ORDER: Record<string, readonly string[]> = {
     "files durability unsupported_requests.ts call.ts",
     "ground.ts",
   ],
-  cli: ["run.ts", "admin server", "process store", "command"],
+  cli: ["run.ts", "server", "admin", "process store", "command"],
 };
 
 /** All folders may import the types of these files. */

@@ -16,6 +16,7 @@ import { accessArea } from "./keys/security.ts";
 import { indexArea, logArea, queueArea, storePathArea } from "./keys/store_files.ts";
 import { threadArea, waitingArea } from "./keys/threads.ts";
 import { delayArea, timerArea } from "./keys/timers.ts";
+import { consoleArea } from "./keys/console.ts";
 import { haProtection, haProtectionArea, tlsArea, tlsSettings } from "./keys/tls.ts";
 import { topicArea } from "./keys/topics.ts";
 import { transactionArea } from "./keys/transactions.ts";
@@ -48,6 +49,7 @@ export const brokerAreas = [
   tlsArea,
   haProtectionArea,
   observationArea,
+  consoleArea,
   coldDataArea,
   threadArea,
   waitingArea,

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { keysOf, settingsOf, type ValuesOf } from "./key.ts";
+import { consoleArea } from "./keys/console.ts";
 import { controllerArea } from "./keys/controller.ts";
 import {
   nameServerArea,
@@ -18,6 +19,7 @@ export const nameServerAreas = [
   nameServerLookupArea,
   nameServerAccessArea,
   tlsArea,
+  consoleArea,
   controllerArea,
 ] as const;
 

@@ -249,6 +249,7 @@ test("standalone runs both, keeps everything in its directory, and tells the bro
   const store = join(directory, "standalone");
   const args = [
     "standalone",
+    "--set=consolePort=0",
     "--store",
     store,
     "--namesrv-port",

@@ -40,6 +40,14 @@ test("without a file everything has Apache's default", () => {
     notifyMinBrokerIdChanged: false,
     nsaddrHttpPort: 0,
     nsaddrHttpAddresses: [],
+    consolePort: undefined,
+    consoleBindAddress: "127.0.0.1",
+    consoleUrl: "",
+    consoleCertPath: "",
+    consoleKeyPath: "",
+    consoleAccessKey: "",
+    consoleSecretKeyFile: "",
+    consoleReadOnly: false,
   });
   assert.deepEqual(warnings, []);
 });

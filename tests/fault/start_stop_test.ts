@@ -22,7 +22,10 @@ test("standalone takes and gives a message, stops on SIGTERM, and still has it a
   const nameServers = `127.0.0.1:${nameServerPort}`;
   const ports = ["--namesrv-port", `${nameServerPort}`, "--set", `listenPort=${port}`];
   const start = () =>
-    startRmq(["standalone", "--store", store, "--set", "grpcServerPort=-1", ...ports], { name: "rmq", port });
+    startRmq(
+      ["standalone", "--set=consolePort=0", "--store", store, "--set", "grpcServerPort=-1", ...ports],
+      { name: "rmq", port },
+    );
   let rmq: Child | undefined;
   try {
     rmq = await start();

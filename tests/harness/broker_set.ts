@@ -112,18 +112,17 @@ export interface BrokerSet {
 /** @param pairs the configuration of both brokers, `key=value` in Apache's names */
 export async function newBrokerSet(...pairs: string[]): Promise<BrokerSet> {
   const directory = mkdtempSync(join(tmpdir(), "rmq-set-"));
-  const nameServer = await startNameServer(
-    loadNameServerConfiguration({
-      overriding: [sourceOfPairs("test", [
-        "listenPort=0",
-        "bindAddress=127.0.0.1",
-        `kvConfigPath=${join(directory, "kvConfig.json")}`,
-        `configStorePath=${join(directory, "namesrv.properties")}`,
-        "supportActingMaster=true",
-        "notifyMinBrokerIdChanged=true",
-      ])],
-    }).configuration.settings,
-  );
+  const { configuration } = loadNameServerConfiguration({
+    overriding: [sourceOfPairs("test", [
+      "listenPort=0",
+      "bindAddress=127.0.0.1",
+      `kvConfigPath=${join(directory, "kvConfig.json")}`,
+      `configStorePath=${join(directory, "namesrv.properties")}`,
+      "supportActingMaster=true",
+      "notifyMinBrokerIdChanged=true",
+    ])],
+  });
+  const nameServer = await startNameServer(configuration.settings, { config: liveConfig(configuration) });
   const client = new RemotingClient();
   const members: Member[] = [];
   const member = async (name: string, ...own: string[]) => {

@@ -3,7 +3,8 @@ import type { ReceivedMessage } from "../../client/received_message.ts";
 import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
 import { plainBody } from "../../client/admin/message_body.ts";
 import { adminCommand, brokerOptions, type Context, numberOption, topicOperand } from "./command.ts";
-import { MESSAGE_JSON, messageJson, messageLine, showMessage } from "./message_text.ts";
+import { messageJson } from "../../client/admin/message_json.ts";
+import { MESSAGE_JSON, messageLine, showMessage } from "./message_text.ts";
 import { timeRange } from "../command/time_range.ts";
 import type { Given } from "../command/args.ts";
 import {

@@ -2,7 +2,8 @@
 import { setTimeout } from "node:timers/promises";
 import { UsageError } from "../../base/usage_error.ts";
 import { adminCommand, brokerOptions, type Context, numberOption, topicOperand } from "./command.ts";
-import { MESSAGE_JSON, messageJson, messageLine } from "./message_text.ts";
+import { messageJson } from "../../client/admin/message_json.ts";
+import { MESSAGE_JSON, messageLine } from "./message_text.ts";
 import { OutputClosedError } from "../command/output.ts";
 import { describeError } from "../../client/admin/sentences.ts";
 import { timeRange } from "../command/time_range.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Formats messages as text and JSON. */
 import type { ReceivedMessage } from "../../client/received_message.ts";
-import { offsetMessageId } from "../../protocol/message/message_id.ts";
+import { messageJson, SHOWN_ELSEWHERE } from "../../client/admin/message_json.ts";
 import { Property } from "../../protocol/message/properties.ts";
-import { formatHost, readBody } from "../../client/admin/message_body.ts";
+import { readBody } from "../../client/admin/message_body.ts";
 import { asWord, formatTime } from "../command/text.ts";
 import { cutTo } from "../command/columns.ts";
 import { printable } from "../../base/printable.ts";
@@ -14,41 +14,6 @@ export const MESSAGE_JSON =
   `{"topic", "broker", "queueId", "queueOffset", "messageId", "offsetMessageId", "tags", "keys",
   "bornMs", "bornHost", "storedMs", "storeHost", "reconsumeTimes", "properties": {name: text},
   "body" (or "bodyBase64" if binary)}`;
-
-export function messageJson(message: ReceivedMessage, broker: string) {
-  return {
-    topic: message.topic,
-    broker,
-    queueId: message.queueId,
-    queueOffset: message.queueOffset,
-    messageId: message.messageId || offsetIdOf(message),
-    offsetMessageId: offsetIdOf(message),
-    tags: message.tags ?? null,
-    keys: message.properties.get(Property.KEYS) ?? null,
-    bornMs: message.bornTimestampMs,
-    bornHost: formatHost(message.bornHost),
-    storedMs: message.storeTimestampMs,
-    storeHost: formatHost(message.storeHost),
-    reconsumeTimes: message.reconsumeTimes,
-    properties: Object.fromEntries(message.properties),
-    ...readBody(message),
-  };
-}
-
-function offsetIdOf(message: ReceivedMessage): string {
-  return offsetMessageId(message.storeHost, message.physicalOffset);
-}
-
-/** Properties that have their own line or are only noise. */
-const SHOWN_ELSEWHERE: ReadonlySet<string> = new Set([
-  Property.KEYS,
-  Property.TAGS,
-  Property.UNIQ_KEY,
-  Property.WAIT,
-  Property.CLUSTER,
-  Property.MSG_REGION,
-  Property.TRACE_ON,
-]);
 
 export async function showMessage(out: Output, message: ReceivedMessage, broker: string): Promise<void> {
   const facts = messageJson(message, broker);

@@ -42,7 +42,7 @@ export const logOptions = {
 export type LogOptions = { readonly [N in keyof typeof logOptions]?: string | undefined };
 
 /** Names the log file for categories that have no file of their own. */
-export type LogRole = "broker" | "namesrv";
+export type LogRole = "broker" | "namesrv" | "console";
 
 /** Categories with a file of their own. [RMQ rmq.broker.logback.xml] */
 const OWN_FILES: Readonly<Record<string, string>> = {
@@ -84,10 +84,17 @@ export async function configureLogging(
     }))
     : [];
   await configure({
-    sinks,
+    sinks: { ...sinks, changes: hasFiles ? sinks[`${role}.log`] : errors },
     loggers: [
       { category: "rmq", lowestLevel, sinks: hasFiles ? ["errors", `${role}.log`] : ["errors"] },
       ...own,
+      // Changes made in the console are recorded at every log level, and also without log files.
+      {
+        category: ["rmq", "console", "changes"],
+        lowestLevel: "info",
+        parentSinks: "override",
+        sinks: ["changes"],
+      },
       { category: ["logtape", "meta"], lowestLevel: "error", sinks: ["errors"] },
     ],
     reset: true,

@@ -13,6 +13,7 @@ import { UsageError } from "../../base/usage_error.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { type GrpcDefault, grpcServers } from "./grpc.ts";
+import { openOwnConsole, serve } from "./console.ts";
 import { liveConfig } from "./live_config.ts";
 import { logAssumptions } from "../process/assumptions.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
@@ -83,9 +84,13 @@ running brokers, use \`rmq broker list\`, \`status\`, \`config get\`, \`config s
       grpc: given["enable-proxy"] ? "on" : "off",
     });
     if (broker === undefined) return 0;
-    surroundings.ready?.(`broker ${broker.name} serves at ${broker.address}`);
-    await surroundings.stopRequested;
-    await broker.stop();
+    try {
+      const { settings } = configuration;
+      const running = await openOwnConsole(settings, settings.nameServerAddresses);
+      await serve(running, `broker ${broker.name} serves at ${broker.address}`, surroundings);
+    } finally {
+      await broker.stop();
+    }
     return 0;
   },
 };

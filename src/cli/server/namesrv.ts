@@ -9,6 +9,7 @@ import { type NameServer, startNameServer } from "../../namesrv/name_server.ts";
 import { describeOptions, parseOptions } from "../command/args.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
+import { openOwnConsole, serve } from "./console.ts";
 import { liveConfig } from "./live_config.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
 import { markNameServer } from "../process/running.ts";
@@ -52,9 +53,16 @@ SIGTERM or SIGINT stops it.
     if (given.printConfigItem) return print(configuration.print("all")), 0;
     if (readFile !== undefined) print(`load config properties file OK, ${readFile}\n`);
     const nameServer = await runNameServer(configuration, surroundings);
-    surroundings.ready?.("name server serves");
-    await surroundings.stopRequested;
-    await nameServer.stop();
+    try {
+      const ownAddress = nameServer.address.replace(/^0\.0\.0\.0:/, "127.0.0.1:");
+      await serve(
+        await openOwnConsole(configuration.settings, [ownAddress]),
+        "name server serves",
+        surroundings,
+      );
+    } finally {
+      await nameServer.stop();
+    }
     return 0;
   },
 };

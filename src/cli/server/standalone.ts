@@ -8,6 +8,8 @@ import type { Source } from "../../config/resolve.ts";
 import { sourceOfKey, sourceOfPairs } from "../../config/sources.ts";
 import { describeOptions, type Given, parseOptions } from "../command/args.ts";
 import { banner } from "./banner.ts";
+import { DEFAULT_CONSOLE_PORT } from "../../config/keys/console.ts";
+import { openOwnConsole } from "./console.ts";
 import { runBroker } from "./broker.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
@@ -41,6 +43,7 @@ ${describeOptions(options)}
 Remoting clients connect to 127.0.0.1:9876, and gRPC clients to 127.0.0.1:8081 (grpcServerPort; -1: off).
 For clients on other machines set brokerIP1 to the address of this one.
 listenPort sets the broker's port: --set listenPort=20911.
+The web console is at http://127.0.0.1:${DEFAULT_CONSOLE_PORT} (consolePort; 0: off).
 `,
   async run(args, surroundings) {
     const given = parseOptions(options, args);
@@ -49,10 +52,12 @@ listenPort sets the broker's port: --set listenPort=20911.
     const servers = await startStandalone(given, surroundings);
     if (servers === undefined) return 0;
     try {
+      const running = await openOwnConsole(servers.settings, [servers.nameServers], DEFAULT_CONSOLE_PORT);
       // Standard output has only Apache's boot lines, which scripts read.
-      surroundings.complain(banner(servers));
+      surroundings.complain(banner({ ...servers, consoleUrl: running?.url }));
       surroundings.ready?.("name server and broker serve");
       await surroundings.stopRequested;
+      await running?.stop();
     } finally {
       await servers.stop();
     }
@@ -90,7 +95,13 @@ export async function startStandalone(
   }
   if (broker === undefined) return undefined;
   const stop = () => broker.stop().finally(() => nameServer.stop());
-  return { nameServers, broker, storeDirectory: draft.settings.storeDirectory, stop };
+  return {
+    nameServers,
+    broker,
+    storeDirectory: draft.settings.storeDirectory,
+    settings: draft.settings,
+    stop,
+  };
 }
 
 function nameServerConfiguration(

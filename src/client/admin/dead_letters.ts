@@ -13,6 +13,9 @@ import type { ReceivedMessage } from "../received_message.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { DLQ_PREFIX, dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 
+/** Roughly what the properties and fields of a decoded message take. */
+const LETTER_OVERHEAD_BYTES = 2048;
+
 /** The groups that have a dead-letter topic, sorted by name. */
 export async function deadLetterGroups(
   cluster: Cluster,
@@ -36,6 +39,8 @@ export interface ResendRequest {
   readonly toMs?: number | undefined;
   /** Send to the original topic, and thus to all of its groups. */
   readonly isToTopic?: boolean;
+  /** Limits the memory that the selected letters take. */
+  readonly maxBytes?: number;
 }
 
 export interface Resend {
@@ -47,12 +52,17 @@ export interface Resend {
 /** @throws Error if nothing matches, or the group would not receive the copies */
 export async function previewResend(
   cluster: Cluster,
-  { group, ids = [], fromMs = 0, toMs = Infinity, isToTopic = false }: ResendRequest,
+  { group, ids = [], fromMs = 0, toMs = Infinity, isToTopic = false, maxBytes = Infinity }: ResendRequest,
 ): Promise<Resend> {
   const isSelected = (message: ReceivedMessage) =>
     (ids.length === 0 || ids.includes(message.messageId) || ids.includes(originalIdOf(message))) &&
     message.storeTimestampMs >= fromMs && message.storeTimestampMs < toMs;
-  const letters = await readTopic(cluster, dlqTopicOf(group), isSelected);
+  let bytes = 0;
+  const fits = ({ body }: ReceivedMessage) => (bytes += body.length + LETTER_OVERHEAD_BYTES) <= maxBytes;
+  const letters = await readTopic(cluster, dlqTopicOf(group), (one) => isSelected(one) && fits(one));
+  if (bytes > maxBytes) {
+    throw new Error("too many dead letters at once; select a shorter time, or use `rmq dlq resend`.");
+  }
   if (letters.length === 0) throw new Error(`${group} has no matching dead letters.`);
   if (!isToTopic) await requireRetryTopic(cluster, group);
   return { group, letters, isToTopic };
@@ -133,7 +143,7 @@ const DROPPED_PROPERTIES: ReadonlySet<string> = new Set([
 ]);
 
 /** The user's properties, plus the original topic and message ID. */
-function propertiesOf(letter: ReceivedMessage, isToTopic: boolean): Record<string, string> {
+export function propertiesOf(letter: ReceivedMessage, isToTopic: boolean): Record<string, string> {
   const properties = Object.fromEntries(
     [...letter.properties].filter(([name]) => !DROPPED_PROPERTIES.has(name)),
   );

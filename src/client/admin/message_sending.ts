@@ -28,7 +28,7 @@ export function applySend(cluster: Cluster, message: OutgoingMessage): Promise<S
   return withProducer(cluster, (producer) => producer.send(message));
 }
 
-async function withProducer<T>(cluster: Cluster, use: (producer: Producer) => Promise<T>): Promise<T> {
+export async function withProducer<T>(cluster: Cluster, use: (producer: Producer) => Promise<T>): Promise<T> {
   const producer = new Producer(cluster.producerOptions);
   try {
     return await use(producer);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A consumer's response to GET_CONSUMER_RUNNING_INFO. [RMQ ConsumerRunningInfo] */
 import { parseJsonObject } from "../java_json.ts";
-import { asBoolean, asInteger, asNumber, asObject, asText, asTextMap } from "./json_fields.ts";
+import { asArray, asBoolean, asInteger, asNumber, asObject, asText, asTextMap } from "./json_fields.ts";
 import { type MessageQueue, queueKeyedEntries } from "./message_queue.ts";
 
 export interface ConsumerRunningInfo {
@@ -11,6 +11,8 @@ export interface ConsumerRunningInfo {
   readonly queues: readonly (readonly [MessageQueue, ProcessQueueInfo])[];
   /** By topic. */
   readonly statuses: ReadonlyMap<string, ConsumeStatus>;
+  /** The filter expression by topic. */
+  readonly subscriptions: ReadonlyMap<string, string>;
   /** Thread dumps, if requested. */
   readonly jstack: string | undefined;
 }
@@ -65,6 +67,11 @@ export function decodeConsumerRunningInfo(body: Uint8Array | null): ConsumerRunn
     properties: asTextMap(object.properties),
     queues,
     statuses: new Map(statuses),
+    subscriptions: new Map(
+      asArray(object.subscriptionSet).map(asObject).map((
+        one,
+      ) => [asText(one.topic, ""), asText(one.subString, "*")]),
+    ),
     jstack: asText(object.jstack) || undefined,
   };
 }

@@ -34,6 +34,7 @@ export async function shell([command, ...args]: readonly string[], cwd: string):
 
 export const STANDALONE = [
   "standalone",
+  "--set=consolePort=0",
   "--namesrv-port=0",
   "--set=listenPort=0",
   "--set=bindAddress=127.0.0.1",
