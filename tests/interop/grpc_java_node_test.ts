@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The official Java and Node.js gRPC clients against two brokers. The scenarios run concurrently. */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { adminPeer } from "../../src/client/admin/ask.ts";
@@ -9,7 +10,7 @@ import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
 import { until } from "../harness/until.ts";
 import { PATIENCE_MS } from "./child.ts";
-import { type Driver, installJava, installNode, type StartDriver } from "./grpc/driver.ts";
+import { type Driver, installJava, installNode, type StartDriver, startNode } from "./grpc/driver.ts";
 import { LEASE_MS, SCENARIOS } from "./grpc/scenarios.ts";
 import { freePort } from "./ports.ts";
 import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
@@ -63,7 +64,7 @@ const clients = lazily(async () => {
   const groupRetryPolicy = { type: "EXPONENTIAL", exponentialRetryPolicy: { initial: 1000, max: 1000 } };
   for (const { name, type, isOnOneBroker } of CASES) {
     for (const admin of admins) {
-      if (!isOnOneBroker || admin === admins[0]) await createTopic(admin, name, type, 2);
+      if (!isOnOneBroker || admin === admins[0]) await createTopic(admin, name, type, 3);
       await createGroup(admin, name, {
         retryMaxTimes: 1,
         consumeMessageOrderly: type === "FIFO",
@@ -86,6 +87,23 @@ const clients = lazily(async () => {
 
 CASES.forEach(({ language, title }, at) => {
   test(`gRPC client in ${language}: ${title}`, options, async () => await (await clients.get()).runs[at]);
+});
+
+test("the README's program prints its message and exits", options, async () => {
+  const { workspace, sites, admins } = await servers.get();
+  await createTopic(admins[0], "hello");
+  const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8");
+  const credentials = JSON.stringify({ accessKey: ROOT.accessKey, accessSecret: ROOT.secretKey });
+  const settings = `"127.0.0.1:${
+    sites[0].properties.grpcServerPort
+  }", requestTimeout: 60000, sessionCredentials: ${credentials}`;
+  const program = /```js\n([^`]*rocketmq-client-nodejs[^`]*)```/.exec(readme)![1].replace(
+    '"127.0.0.1:8081"',
+    settings,
+  );
+  assert.ok(program.includes(settings));
+  const child = startNode(workspace.path, "--input-type=module", "--eval", program);
+  assert.deepEqual([await child.ended, child.tail()], ["exit code 0", "  node| hello from Node.js"]);
 });
 
 /** Sends in four loops until stopped, and records which sends succeeded. */

@@ -151,14 +151,15 @@ class Receive implements Call<PopResult> {
     const { broker, renewals } = this.#context;
     const messages = poppedMessages(this.#query.topic, broker.settings().brokerName, result);
     const fates = messages.map((message) => this.#fateOf(message));
-    this.#respond(
-      fates.includes("deliver") ? OK : NO_MESSAGE,
-      messages.filter((_, at) => fates[at] === "deliver"),
-    );
+    const delivered = messages.filter((_, at) => fates[at] === "deliver");
+    if (delivered.length > 0) this.#respond(OK, delivered);
+    const withheld: Promise<void>[] = [];
     messages.forEach(({ handle }, at) => {
-      if (fates[at] !== "deliver") void this.#withhold(handle, fates[at]);
+      if (fates[at] !== "deliver") withheld.push(this.#withhold(handle, fates[at]));
       else if (this.#query.renews) renewals.add(this.#query, handle, result.popTime);
     });
+    // After an empty response a FIFO client repeats its attempt id, which would pop unsettled messages again.
+    if (delivered.length === 0) void Promise.all(withheld).then(() => this.stopWaiting());
   }
 
   /** Also decompresses a message that is to be delivered. */

@@ -14,6 +14,8 @@ import { serverSettings } from "./client_settings.ts";
 import { nameOf, subscriptionOf } from "./resources.ts";
 import { OK } from "./status.ts";
 
+const MAX_SESSIONS_PER_CLIENT = 16;
+
 export class Session {
   readonly channel: ClientChannel;
   /** The client's long polls. */
@@ -118,6 +120,7 @@ export class Sessions {
 
   add(session: Session): Session {
     const { call } = session.channel;
+    this.allOf(call).at(-MAX_SESSIONS_PER_CLIENT)?.channel.close();
     this.#byClient.set(clientKeyOf(call), [...this.allOf(call), session]);
     session.channel.onClose(() => {
       const rest = this.allOf(call).filter((other) => other !== session);

@@ -51,7 +51,10 @@ public class Driver {
         var message = PROVIDER.newMessageBuilder().setTopic(topic).setBody(body.getBytes(UTF_8))
             .setTag("tag").setKeys("key").addProperty("p", "值");
         if (kind.equals("group")) message.setMessageGroup(value);
-        if (kind.equals("at")) message.setDeliveryTimestamp(Long.parseLong(value));
+        if (kind.equals("at") || kind.equals("recalled")) message.setDeliveryTimestamp(Long.parseLong(value));
+        if (kind.equals("recalled")) {
+            return producer.recallMessage(topic, producer.send(message.build()).getRecallHandle()).getMessageId();
+        }
         if (!kind.equals("transaction")) return producer.send(message.build()).getMessageId();
         var transaction = producer.beginTransaction();
         var receipt = producer.send(message.build(), transaction);

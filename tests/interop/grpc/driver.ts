@@ -18,22 +18,23 @@ import { Child, PATIENCE_MS, runToEnd } from "../child.ts";
 const JAVA_VERSION = "5.0.8";
 const NODE_VERSION = "1.0.8";
 const here = fileURLToPath(new URL(".", import.meta.url));
+const prefix = join(here, "../../../node_modules/.cache", `rocketmq-client-nodejs-${NODE_VERSION}`);
 
 export type StartDriver = (home: string, endpoint: string, ...declaredTopic: string[]) => Driver;
 
 export async function installNode(): Promise<StartDriver> {
-  const prefix = join(here, "../../../node_modules/.cache", `rocketmq-client-nodejs-${NODE_VERSION}`);
-  const NODE_PATH = join(prefix, "node_modules");
   if (!existsSync(join(prefix, "package-lock.json"))) {
     const options = ["--prefix", prefix, "--ignore-scripts", "--no-audit", "--prefer-offline"];
     await runToEnd("npm", ["install", ...options, `rocketmq-client-nodejs@${NODE_VERSION}`], { name: "npm" });
   }
-  return (HOME, endpoint, ...topic) => {
-    const args = [join(here, "driver.cjs"), endpoint, ROOT.accessKey, ROOT.secretKey, ...topic];
-    return new Driver(
-      new Child("node", args, { name: "node", env: { HOME, NODE_PATH, no_grpc_proxy: "127.0.0.1" } }),
-    );
-  };
+  return (home, endpoint, ...topic) =>
+    new Driver(startNode(home, join(here, "driver.cjs"), endpoint, ROOT.accessKey, ROOT.secretKey, ...topic));
+}
+
+/** Runs Node.js where it finds the client. @param HOME takes the client's logs */
+export function startNode(HOME: string, ...args: string[]): Child {
+  const env = { HOME, NODE_PATH: join(prefix, "node_modules"), no_grpc_proxy: "127.0.0.1" };
+  return new Child("node", args, { name: "node", cwd: prefix, env });
 }
 
 export async function installJava(): Promise<StartDriver> {

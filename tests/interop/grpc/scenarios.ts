@@ -107,7 +107,6 @@ export const SCENARIOS: Record<string, Scenario> = {
   recall: {
     title: "a recalled message does not arrive",
     type: "DELAY",
-    only: "Node",
     isOnOneBroker: true,
     async run({ driver, name }) {
       await driver.run("push", name, name);
@@ -122,9 +121,10 @@ export const SCENARIOS: Record<string, Scenario> = {
     only: "Node",
     isOnOneBroker: true,
     async run({ driver, name }) {
-      for (const priority of ["0", "1", "0", "1"]) await driver.send(name, priority, "priority", priority);
+      // The client mistakes priority 0 for none.
+      for (const priority of ["1", "2", "1", "2"]) await driver.send(name, priority, "priority", priority);
       await driver.run("simple", name, name, 4);
-      assert.deepEqual(bodies(await driver.received(name)), ["1", "1", "0", "0"]);
+      assert.deepEqual(bodies(await driver.received(name)), ["2", "2", "1", "1"]);
     },
   },
   transaction: {
