@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { deflateSync } from "node:zlib";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { type AdminPeer, ask } from "../../src/client/admin/ask.ts";
+import { Cluster } from "../../src/client/admin/cluster.ts";
+import { applyResend, previewResend } from "../../src/client/admin/dead_letters.ts";
 import { consumerRunningInfo, onlineGroup } from "../../src/client/admin/groups.ts";
 import { Consumer, type ReceivedMessage } from "../../src/client/mod.ts";
 import { FilterType } from "../../src/grpc/generated/definition_pb.ts";
@@ -120,8 +122,8 @@ grpcTest(
 
 grpcTest(
   "a message is retried as often as its group allows, then becomes a dead letter",
-  [],
-  async ({ admin, client }) => {
+  ["autoCreateSubscriptionGroup=false"],
+  async ({ admin, client, cluster, defer }) => {
     await createTopic(admin, "t");
     await createGroup(admin, "g", { retryMaxTimes: 1 });
     await createGroup(admin, "reader", { retryMaxTimes: 0 });
@@ -134,6 +136,14 @@ grpcTest(
     assert.deepEqual(await client.receive("t", "g", LONG), []);
     const { topic, messageId } = (await client.next("%DLQ%g", "reader"))[0].systemProperties.deadLetterQueue;
     assert.deepEqual([topic, messageId], ["t", "id-1"]);
+
+    const view = new Cluster({ nameServers: cluster.nameServer.address, timeoutMs: admin.timeoutMs });
+    defer(() => view.close());
+    for (const isToTopic of [false, true]) {
+      const { resent } = await applyResend(view, await previewResend(view, { group: "g", isToTopic }));
+      assert.deepEqual(resent.map((one) => one.topic), [isToTopic ? "t" : "%RETRY%g_t"]);
+      assert.deepEqual((await client.next("t", "g")).map(attemptOf), ["x 1"]);
+    }
   },
 );
 
@@ -234,3 +244,16 @@ grpcTest(
     assert.equal(await telemetry.ended, "14 the broker is stopping");
   },
 );
+
+grpcTest("a FIFO consumer that repeats its attempt id does not duplicate a dead letter", [
+  "flushDiskType=SYNC_FLUSH",
+], async ({ admin, client }) => {
+  await createTopic(admin, "t", "FIFO");
+  await createGroup(admin, "g", { consumeMessageOrderly: true, retryMaxTimes: 0 });
+  for (const body of ["a", "b"]) await client.send("t", body, { messageGroup: "order-1" });
+  await change(client, (await client.next("t", "g", { batchSize: 1 }))[0], 0);
+  const repeated = { batchSize: 1, attemptId: "same" };
+  assert.deepEqual(await client.receive("t", "g", repeated), []);
+  assert.deepEqual((await client.receive("t", "g", repeated)).map(attemptOf), ["b 1"]);
+  assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["a"]);
+});

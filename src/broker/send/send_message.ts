@@ -15,7 +15,7 @@ import {
   Property,
   removeProperty,
 } from "../../protocol/message/properties.ts";
-import { dlqTopicOf, isRetryTopic, RETRY_PREFIX } from "../../protocol/message/retry_topic.ts";
+import { dlqTopicOf, isRetryTopic, normalTopicOf, RETRY_PREFIX } from "../../protocol/message/retry_topic.ts";
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -291,6 +291,9 @@ class Sender {
 
   /** Redirects a message for a retry topic to the dead-letter topic once its retries are used up. */
   #checkRetry(draft: MessageDraft, send: SendRequest, version: number): MessageDraft {
+    // A dead letter that returns to its pop retry topic, whose name is not that of a group.
+    const origin = send.reconsumeTimes === 0 ? draft.propertyMap.get(Property.ORIGIN_GROUP) : undefined;
+    if (origin !== undefined && normalTopicOf(send.topic, origin) !== send.topic) return draft;
     const groupName = send.topic.slice(RETRY_PREFIX.length);
     const group = this.#options.groups.find(groupName);
     if (group === undefined) {

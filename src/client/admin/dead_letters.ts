@@ -11,7 +11,7 @@ import { oneTopic, topicFacts, UnknownTopicError } from "./topic_facts.ts";
 import { Producer } from "../producer.ts";
 import type { ReceivedMessage } from "../received_message.ts";
 import { Property } from "../../protocol/message/properties.ts";
-import { DLQ_PREFIX, dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { DLQ_PREFIX, dlqTopicOf, normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 
 /** Roughly what the properties and fields of a decoded message take. */
 const LETTER_OVERHEAD_BYTES = 2048;
@@ -64,7 +64,9 @@ export async function previewResend(
     throw new Error("too many dead letters at once; select a shorter time, or use `rmq dlq resend`.");
   }
   if (letters.length === 0) throw new Error(`${group} has no matching dead letters.`);
-  if (!isToTopic) await requireRetryTopic(cluster, group);
+  if (!isToTopic && letters.some((letter) => targetOf(letter, group, false) === retryTopicOf(group))) {
+    await requireRetryTopic(cluster, group);
+  }
   return { group, letters, isToTopic };
 }
 
@@ -75,7 +77,7 @@ export async function applyResend(cluster: Cluster, { group, letters, isToTopic 
   try {
     for (const letter of letters) {
       const messageId = letter.messageId;
-      const topic = isToTopic ? letter.properties.get(Property.RETRY_TOPIC) : retryTopicOf(group);
+      const topic = targetOf(letter, group, isToTopic);
       const body = plainBody(letter);
       try {
         if (topic === undefined) throw new Error("the original topic is unknown");
@@ -96,6 +98,14 @@ export async function applyResend(cluster: Cluster, { group, letters, isToTopic 
     producer.stop();
   }
   return { resent, failed };
+}
+
+/** The dead letter of a gRPC consumer may come from a pop retry topic, which only its group reads. */
+function targetOf(letter: ReceivedMessage, group: string, isToTopic: boolean): string | undefined {
+  const source = letter.properties.get(Property.RETRY_TOPIC);
+  const original = source && normalTopicOf(source, group);
+  if (isToTopic) return original;
+  return original === source ? retryTopicOf(group) : source;
 }
 
 async function requireRetryTopic(cluster: Cluster, group: string): Promise<void> {
