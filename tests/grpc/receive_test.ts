@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { deflateSync } from "node:zlib";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { Durability } from "../../src/broker/durability/durability.ts";
 import { type AdminPeer, ask } from "../../src/client/admin/ask.ts";
 import { Cluster } from "../../src/client/admin/cluster.ts";
 import { applyResend, previewResend } from "../../src/client/admin/dead_letters.ts";
@@ -245,15 +246,23 @@ grpcTest(
   },
 );
 
-grpcTest("a FIFO consumer that repeats its attempt id does not duplicate a dead letter", [
-  "flushDiskType=SYNC_FLUSH",
-], async ({ admin, client }) => {
-  await createTopic(admin, "t", "FIFO");
-  await createGroup(admin, "g", { consumeMessageOrderly: true, retryMaxTimes: 0 });
-  for (const body of ["a", "b"]) await client.send("t", body, { messageGroup: "order-1" });
-  await change(client, (await client.next("t", "g", { batchSize: 1 }))[0], 0);
-  const repeated = { batchSize: 1, attemptId: "same" };
-  assert.deepEqual(await client.receive("t", "g", repeated), []);
-  assert.deepEqual((await client.receive("t", "g", repeated)).map(attemptOf), ["b 1"]);
-  assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["a"]);
-});
+grpcTest(
+  "a FIFO consumer that repeats its attempt id does not duplicate a dead letter",
+  [],
+  async ({ admin, client, defer }) => {
+    // A slow disk, so that the second receive could overtake the dead letter.
+    const { when } = Durability.prototype;
+    Durability.prototype.when = function (...args) {
+      setTimeout(() => when.apply(this, args), 100);
+    };
+    defer(() => Durability.prototype.when = when);
+    await createTopic(admin, "t", "FIFO");
+    await createGroup(admin, "g", { consumeMessageOrderly: true, retryMaxTimes: 0 });
+    for (const body of ["a", "b"]) await client.send("t", body, { messageGroup: "order-1" });
+    await change(client, (await client.next("t", "g", { batchSize: 1 }))[0], 0);
+    const repeated = { batchSize: 1, attemptId: "same" };
+    assert.deepEqual(await client.receive("t", "g", repeated), []);
+    assert.deepEqual((await client.receive("t", "g", repeated)).map(attemptOf), ["b 1"]);
+    assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["a"]);
+  },
+);
