@@ -21,6 +21,8 @@ export interface TestBrokerOptions {
 export interface TestBroker extends AsyncDisposable {
   /** The `host:port` to give to producers and consumers. */
   readonly nameServers: string;
+  /** The endpoint for gRPC clients; undefined with `grpcServerPort: -1`. */
+  readonly grpcAddress: string | undefined;
   readonly brokerAddress: string;
   /** A temporary directory. */
   readonly storeDirectory: string;
@@ -33,6 +35,7 @@ const PRESETS = {
   brokerName: "broker-a",
   bindAddress: "127.0.0.1",
   listenPort: 0,
+  grpcServerPort: 0,
   mappedFileSizeCommitLog: 64 << 20,
   maxHashSlotNum: 50_000,
   maxIndexNum: 200_000,
@@ -58,6 +61,7 @@ export async function startTestBroker(
     await createTopics(topics, broker.address, nameServers);
     return {
       nameServers,
+      grpcAddress: broker.grpcAddress,
       brokerAddress: broker.address,
       storeDirectory: store.directory,
       stop,
