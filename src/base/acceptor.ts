@@ -34,6 +34,8 @@ export interface AcceptorOptions {
   /** Addresses and networks whose PROXY headers are believed. A header from elsewhere is refused. */
   trustedProxies?: readonly string[] | undefined;
   counts?: AcceptCounts | undefined;
+  /** Leaves this port out of `counts.accepted`, which tells operators whether plain clients remain. */
+  isInternal?: boolean;
   silentTimeoutMs?: number | undefined;
   maxSilent?: number;
   maxHandshakes?: number;
@@ -222,7 +224,8 @@ export class Acceptor {
   }
 
   #onSecure(socket: TLSSocket): void {
-    socket.on("error", ignore);
+    // Deno leaves the socket open after a damaged record.
+    socket.on("error", () => socket.destroy());
     const caller = this.#callers.handshake.get(beneath(socket));
     if (caller === undefined) return void socket.destroy();
     socket.allowHalfOpen = caller.socket.allowHalfOpen = caller.allowHalfOpen;
@@ -242,7 +245,7 @@ export class Acceptor {
     const isSecure = secure !== undefined;
     caller.bytes = NO_BYTES;
     this.#forget(caller);
-    this.#counts.accepted[isSecure ? "tls" : "plain"]++;
+    if (!this.#options.isInternal) this.#counts.accepted[isSecure ? "tls" : "plain"]++;
     const alpn = secure?.alpnProtocol || undefined;
     this.#options.onConnection(secure ?? socket, { remote, isSecure, alpn, first });
   }

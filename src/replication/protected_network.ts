@@ -67,6 +67,7 @@ export class ProtectedNetwork implements Network {
       clock: this.#clock,
       counts: this.#counts,
       tls: this.#protection.tls?.server ?? { mode: "disabled" },
+      isInternal: true,
       maxSilent: MAX_UNPROVEN,
       maxHandshakes: MAX_UNPROVEN,
       onConnection: (socket, accepted) =>

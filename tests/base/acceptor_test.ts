@@ -47,6 +47,12 @@ async function echoesToOpenssl(port: number, ...args: string[]): Promise<boolean
   return isEchoed;
 }
 
+async function relay(forward: (client: Socket) => unknown) {
+  const server = createServer((client) => forward(client.on("error", () => {}).unref()));
+  await listenOn(server, { host, port: 0 });
+  return { port: (server.address() as AddressInfo).port, [Symbol.dispose]: () => void server.close() };
+}
+
 async function echoServer(options: Partial<AcceptorOptions> = {}) {
   const [clock, counts] = [new ManualClock(), new AcceptCounts()];
   const accepted: Accepted[] = [];
@@ -75,8 +81,8 @@ async function echoServer(options: Partial<AcceptorOptions> = {}) {
       const socket = kept(connectTls({ host, port, rejectUnauthorized: false, ...more }));
       return socket.once("secureConnect", () => socket.write("hi"));
     },
-    ask(tls?: ClientTls) {
-      const socket: Socket = kept(connector(tls)({ host, port }, () => socket.write("hi")));
+    ask(tls?: ClientTls, open = connector(tls)) {
+      const socket: Socket = kept(open({ host, port }, () => socket.write("hi")));
       return reply(socket);
     },
     async [Symbol.asyncDispose]() {
@@ -124,6 +130,19 @@ test("a client verifies the server's chain, and its name if asked", () =>
     assert.match(await named.ask({}), /is not trusted/);
     assert.equal(await selfSigned.ask(ANY_SERVER), "hi");
     assert.match(await selfSigned.ask({ trustCertPath }), /is not trusted/);
+  }));
+
+test("an untrusted peer does not become trusted by resuming a session", () =>
+  withAuthority(async (ca) => {
+    const own = new Authority(ca.directory, "other").issue("stranger");
+    for (const protocols of [["TLSv1.2"], ["TLSv1.3"]]) {
+      const tls = { ...own, protocols, clientAuth: "optional", trustCertPath: ca.certPath } as const;
+      await using server = await echoServer({ tls });
+      const [verifying, stranger] = [connector({}), connector({ ...own, ...ANY_SERVER })];
+      for (let round = 0; round < 3; round++) assert.equal(await server.ask(undefined, stranger), "closed");
+      assert.equal(await server.ask(ANY_SERVER), "hi");
+      for (let round = 0; round < 3; round++) assert.match(await server.ask({}, verifying), /is not trusted/);
+    }
   }));
 
 test("client certificates are required, optional or not verified", () =>
@@ -288,6 +307,16 @@ test("a peer that leaves or sends garbage is forgotten before its deadline", asy
   assert.match(lines.join("\n"), /^closed a connection from 127.0.0.1: the TLS handshake failed.*$/);
 });
 
+test("a damaged record closes an established connection", async () => {
+  await using server = await echoServer();
+  const upstream = server.open().on("error", () => {});
+  using proxy = await relay((client) => client.pipe(upstream).pipe(client));
+  assert.equal(await reply(server.openTls({ port: proxy.port })), "hi");
+  // The client must not see the alert, or it would close the connection itself.
+  upstream.unpipe().resume().write(`\x17\x03\x03\x00\x20${"x".repeat(32)}`);
+  await until(() => upstream.destroyed);
+});
+
 test("a trusted proxy names the client, even byte by byte", async () => {
   await using server = await echoServer({ trustedProxies: ["2001:db8::/32", "127.0.0.0/8"] });
   const ipv6 = `20010db8${"0".repeat(23)}7`;
@@ -316,14 +345,12 @@ test("a trusted proxy names the client, even byte by byte", async () => {
 
 test("TLS may follow a PROXY header in the same packet", async () => {
   await using server = await echoServer({ trustedProxies: [host], tls: { mode: "enforcing" } });
-  const proxy = createServer((client) => {
-    client.on("error", () => {}).once("data", (hello) => {
+  using proxy = await relay((client) => {
+    client.once("data", (hello) => {
       client.pipe(server.open(Buffer.concat([Buffer.from(V1), hello]))).pipe(client);
     });
   });
-  await listenOn(proxy, { host, port: 0 });
-  const answer = await reply(server.openTls({ port: (proxy.address() as AddressInfo).port }));
-  proxy.close();
+  const answer = await reply(server.openTls({ port: proxy.port }));
   assert.deepEqual([answer, server.accepted[0].remote], ["hi", { host: "192.0.2.7", port: 4711 }]);
 });
 
