@@ -138,6 +138,7 @@ function slaveOperations(master: Operations, parts: BrokerParts): Operations {
     endTransaction: whileActing(RequestCode.END_TRANSACTION, parts.endElsewhere),
     pop: whileActing(RequestCode.POP_MESSAGE, master.pop),
     ack: whileActing(RequestCode.ACK_MESSAGE, master.ack),
+    mergedAck: whileActing(RequestCode.ACK_MESSAGE, master.mergedAck),
     batchAck: whileActing(RequestCode.BATCH_ACK_MESSAGE, master.batchAck),
     changeInvisibleTime: whileActing(RequestCode.CHANGE_MESSAGE_INVISIBLETIME, master.changeInvisibleTime),
   };

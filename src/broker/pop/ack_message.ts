@@ -14,9 +14,10 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { type Handler, LATER } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { type Call, encodeSuccess, handlerOf, type Operation, RequestCall } from "../call.ts";
+import { type Call, encodeSuccess, handlerOf, type Operation, operationOf, RequestCall } from "../call.ts";
 import { asResponseError, mapStoreErrors } from "../durability/put_outcome.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
+import { type AckCall, type Acks, type AckSink, mergingAcks } from "./ack_merger.ts";
 import type { PopConsumption } from "./consumption.ts";
 import { requireAckTarget } from "./pop_target.ts";
 
@@ -45,7 +46,7 @@ export function popAckHandlers(
   ];
 }
 
-export function ack(options: PopAckOptions, message: AckRequest, call: Call<void>): void {
+export function ack(options: PopAckOptions, message: AckRequest, call: Call<void>, sink?: AckSink): void {
   const { consumerGroup: group, topic, queueId, extraInfo, offset } = message;
   requireAckTarget(options, topic, queueId);
   const minOffset = options.store.minOffset(topic, queueId);
@@ -62,12 +63,27 @@ export function ack(options: PopAckOptions, message: AckRequest, call: Call<void
     ackInOrder(options, batch, offset);
     return call.answer();
   }
+  options.pop.requireReviveQueue(reviveQueueId);
+  const acks = { batch, invisibleMs, reviveQueueId, offsets: [offset] };
+  if (sink === undefined) storeAcks(options, acks, call);
+  else sink(acks, call);
+}
+
+/** Like `ack`, but acks of one checkpoint that arrive together share a record. */
+export function mergedAckOperation(options: PopAckOptions): Operation<AckRequest, void> {
+  const sink = mergingAcks((acks, call) => storeAcks(options, acks, call));
+  return operationOf(options, (_, message, call) => ack(options, message, call, sink));
+}
+
+function storeAcks(options: PopAckOptions, acks: Acks, call: AckCall): void {
   const { pop } = options;
-  pop.requireReviveQueue(reviveQueueId);
-  const endOffset = pop.buffer.ack(batch, [offset])
-    ? 0
-    : mapStoreErrors(() => pop.reviveLog.appendAck(batch, invisibleMs, offset, reviveQueueId)).endOffset;
-  pop.inFlight.subtract(topic, group, queueId, popTimeMs, 1);
+  const { batch, invisibleMs, reviveQueueId, offsets } = acks;
+  const append = () =>
+    offsets.length === 1
+      ? pop.reviveLog.appendAck(batch, invisibleMs, offsets[0], reviveQueueId)
+      : pop.reviveLog.appendBatchAck(batch, invisibleMs, offsets, reviveQueueId);
+  const endOffset = pop.buffer.ack(batch, offsets) ? 0 : mapStoreErrors(append).endOffset;
+  pop.inFlight.subtract(batch.topic, batch.group, batch.queueId, batch.popTimeMs, offsets.length);
   answerWhenStored(options, call, endOffset);
 }
 
@@ -138,7 +154,7 @@ function ackInOrder({ offsets, store, pop }: PopAckOptions, batch: PoppedBatch, 
 }
 
 /** @param endOffset 0 if nothing was written */
-function answerWhenStored({ pop }: PopAckOptions, call: Call<void>, endOffset: number): void {
+function answerWhenStored({ pop }: PopAckOptions, call: AckCall, endOffset: number): void {
   if (endOffset === 0) return call.answer();
   pop.durability.when(endOffset, true, (outcome) => {
     if (outcome instanceof Error) call.fail(asResponseError(outcome));

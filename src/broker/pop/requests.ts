@@ -13,7 +13,14 @@ import type { ConsumerFilters } from "../filter/consumer_filters.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Topics } from "../topics/topics.ts";
-import { ack, type AckRequest, batchAck, type BatchAcks, popAckHandlers } from "./ack_message.ts";
+import {
+  ack,
+  type AckRequest,
+  batchAck,
+  type BatchAcks,
+  mergedAckOperation,
+  popAckHandlers,
+} from "./ack_message.ts";
 import {
   changeInvisibleTime,
   type InvisibleTimeResult,
@@ -45,6 +52,8 @@ export const POPS_NOT_ON_VIP_PORT: readonly number[] = [
 export interface PopOperations {
   readonly pop: Operation<PopRequest, PopResult>;
   readonly ack: Operation<AckRequest, void>;
+  /** Like `ack`, for clients that can't batch: acks that arrive together share a record. */
+  readonly mergedAck: Operation<AckRequest, void>;
   readonly batchAck: Operation<BatchAcks, void>;
   readonly changeInvisibleTime: Operation<ChangeInvisibleTimeRequest, InvisibleTimeResult>;
 }
@@ -54,6 +63,7 @@ export function popOperations(parts: PopParts): PopOperations {
   return {
     pop: popOperation({ ...parts, reader, hold, durability, isPaused: () => parts.pop.isPaused }),
     ack: operationOf(parts, ack),
+    mergedAck: mergedAckOperation(parts),
     batchAck: operationOf(parts, batchAck),
     changeInvisibleTime: operationOf(parts, changeInvisibleTime),
   };

@@ -46,7 +46,7 @@ export function ackMessage({ broker, renewals }: Context, call: GrpcCall, bytes:
       settle();
     });
     try {
-      broker.ack(targetOf(requireLive(broker, parseLease(topic, group, handle))), acked);
+      broker.mergedAck(targetOf(requireLive(broker, parseLease(topic, group, handle))), acked);
     } catch (error) {
       acked.fail(error);
     }
