@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { atMost } from "../../src/base/at_most.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 
-test("work is waited for until its time is over, and no timer is left", async () => {
+test("atMost() waits for work until the timeout, and leaves no timer", async () => {
   const clock = new ManualClock();
   const waiting = atMost(clock, 100, new Promise(() => {}));
   clock.advance(100);

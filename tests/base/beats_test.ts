@@ -29,7 +29,7 @@ describe("Beats", () => {
     });
   });
 
-  test("what was begun at different moments is called together", () => {
+  test("tasks started at different times run together", () => {
     beats.every(200, note("a"));
     clock.advance(30);
     beats.every(200, note("b"));
@@ -40,7 +40,7 @@ describe("Beats", () => {
     assert.equal(wakeUps, 4);
   });
 
-  test("long periods end together with others, at halves of the wall clock's seconds", () => {
+  test("long periods align to half seconds of the wall clock", () => {
     clock = new ManualClock(1_700_000_000_130);
     beginMs = -130;
     beats = new Beats(clock);
@@ -52,7 +52,7 @@ describe("Beats", () => {
     assert.deepEqual(seen, ["a 1000", "a 1500", "b 1500", "a 2000", "a 2500", "b 2500"]);
   });
 
-  test("where one takes long, others are served before the next, and none is called twice", () => {
+  test("the event loop gets a turn between slow tasks, and no task runs twice", () => {
     for (const name of ["a", "b", "c"]) {
       beats.every(100, () => {
         note(name)();
@@ -66,7 +66,7 @@ describe("Beats", () => {
     assert.equal(wakeUps, 3);
   });
 
-  test("after a pause each is called once, and then goes on", () => {
+  test("after a stall each task runs once, then resumes its period", () => {
     beats.every(100, note("a"));
     beats.every(250, note("b"));
     clock.holdUp(1234);
@@ -74,7 +74,7 @@ describe("Beats", () => {
     assert.deepEqual(seen, ["a 1234", "b 1234", "a 1400", "a 1500", "b 1500", "a 1600"]);
   });
 
-  test("one that has ended is not called, also where another one ends it", () => {
+  test("a cancelled task does not run, even if another task cancels it", () => {
     beats.every(100, () => second.cancel());
     const second = beats.every(100, note("second"));
     const third = beats.every(100, note("third"));
@@ -97,7 +97,7 @@ describe("Beats", () => {
   });
 });
 
-test("the system's clock calls again and again, after short and long periods, until it is told to end", async () => {
+test("the system clock repeats short and long periods until cancelled", async () => {
   let short = 0;
   let long = 0;
   const beginMs = performance.now();

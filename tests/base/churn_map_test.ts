@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { ChurnMap } from "../../src/base/churn_map.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 
-test("it holds what a Map holds, in the same order, whatever comes and goes", () => {
+test("ChurnMap has the entries and order of a Map under random insertions and deletions", () => {
   const random = new SeededRandom(1);
   const map = new Map<number, number>();
   const passing = new ChurnMap<number, number>();
@@ -30,7 +30,7 @@ test("it holds what a Map holds, in the same order, whatever comes and goes", ()
   assert.deepEqual([...passing.values()], [...map.values()]);
 });
 
-test("entries may be deleted while somebody goes through them", () => {
+test("entries may be deleted during iteration", () => {
   const passing = new ChurnMap<number, string>();
   for (let key = 0; key < 100; key++) passing.set(key, "");
   const seen: number[] = [];
@@ -43,7 +43,7 @@ test("entries may be deleted while somebody goes through them", () => {
   assert.equal(passing.size, 0);
 });
 
-test("what was deleted leaves memory with the next new garbage, also after a long life", {
+test("a minor collection frees deleted values, even in a long-lived map", {
   skip: process.versions.bun === undefined && "only Bun tells",
 }, async () => {
   const runtime = "bun:jsc";

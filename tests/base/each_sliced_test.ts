@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers";
 import { eachSliced } from "../../src/base/each_sliced.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 
-test("work over many items lets the loop have its turn, when it has taken a while", async () => {
+test("a long iteration yields to the event loop", async () => {
   for (const isLong of [true, false]) {
     const clock = new ManualClock();
     const seen: unknown[] = [];
@@ -18,7 +18,7 @@ test("work over many items lets the loop have its turn, when it has taken a whil
   }
 });
 
-test("work that takes several slices leaves the loop to others between them, for as long as is asked", async () => {
+test("an iteration pauses between slices for the requested time", async () => {
   const clock = new ManualClock();
   const seen: number[] = [];
   const done = eachSliced(clock, [1, 2, 3], (item) => {

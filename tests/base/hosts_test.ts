@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { listenOn } from "../../src/base/hosts.ts";
 
-test("a process that may have no sockets of IPv6 listens on those of IPv4", async () => {
+test("a process that can't open IPv6 sockets listens on IPv4", async () => {
   const server = createServer();
   const listen = server.listen.bind(server) as (options: object) => typeof server;
   server.listen = ((options: { host: string }) => {

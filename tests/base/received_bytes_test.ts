@@ -6,7 +6,7 @@ import { ReceivedBytes } from "../../src/base/received_bytes.ts";
 const BYTES = 65_536;
 
 describe("received bytes", () => {
-  test("are there until the last of their readers is done", () => {
+  test("stay valid until the last reader is done", () => {
     const chunk = new Uint8Array(BYTES).fill(7);
     const received = ReceivedBytes.of(chunk);
     received.retain();
@@ -18,7 +18,7 @@ describe("received bytes", () => {
     assert.equal(chunk.length, 0);
   });
 
-  test("stay where somebody may keep a part of them", () => {
+  test("are not freed if a reader may keep a slice", () => {
     const chunk = new Uint8Array(BYTES).fill(7);
     const received = ReceivedBytes.of(chunk);
     received.keep();
@@ -26,7 +26,7 @@ describe("received bytes", () => {
     assert.equal(chunk[BYTES - 1], 7);
   });
 
-  test("stay where they are a part of others, or few", () => {
+  test("are not freed if they are small or part of a larger buffer", () => {
     const all = new Uint8Array(2 * BYTES).fill(7);
     ReceivedBytes.of(all.subarray(0, BYTES)).release();
     assert.equal(all[BYTES], 7);

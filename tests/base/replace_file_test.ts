@@ -22,7 +22,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-test("replaceFile() makes the file and its directories, and leaves nothing beside it", () => {
+test("replaceFile() creates the file and its directories, and leaves no temporary file", () => {
   const path = join(directory, "a", "b", "file");
   replaceFile(path, "one");
   replaceFile(path, new TextEncoder().encode("two"));
@@ -30,7 +30,7 @@ test("replaceFile() makes the file and its directories, and leaves nothing besid
   assert.deepEqual(readdirSync(join(directory, "a", "b")), ["file"]);
 });
 
-test("replaceFile() keeps the content before as a backup, if there was any", () => {
+test("replaceFile() keeps the previous content as a backup", () => {
   const path = join(directory, "file");
   replaceFile(path, "one", `${path}.bak`);
   assert.deepEqual(readdirSync(directory), ["file"]);
@@ -38,7 +38,7 @@ test("replaceFile() keeps the content before as a backup, if there was any", () 
   assert.deepEqual([path, `${path}.bak`].map((file) => readFileSync(file, "utf8")), ["two", "one"]);
 });
 
-test("replaceFile() leaves a good backup alone where the file is empty", () => {
+test("replaceFile() keeps a good backup if the file is empty", () => {
   const path = join(directory, "file");
   writeFileSync(path, "");
   writeFileSync(`${path}.bak`, "good");
@@ -46,7 +46,7 @@ test("replaceFile() leaves a good backup alone where the file is empty", () => {
   assert.deepEqual([path, `${path}.bak`].map((file) => readFileSync(file, "utf8")), ["new", "good"]);
 });
 
-test("replaceFile() lets nobody read or write a file who could not before, and all who could", () => {
+test("replaceFile() preserves permissions", () => {
   const path = join(directory, "file");
   replaceFile(path, "one");
   for (const mode of [0o600, 0o664]) {
@@ -56,7 +56,7 @@ test("replaceFile() lets nobody read or write a file who could not before, and a
   }
 });
 
-test("where replaceFile() fails the file is as it was, and no neighbour is left", () => {
+test("a failed replaceFile() leaves the file unchanged and no temporary file", () => {
   const path = join(directory, "file");
   replaceFile(path, "one");
   const backup = join(directory, "backup");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWorthATry } from "../../src/base/retries.ts";
 
-test("what fails time and again is tried ever more seldom, but never given up", () => {
+test("repeated failures back off, but retries never stop", () => {
   const tried = (from: number, to: number) => {
     const all = [];
     for (let failures = from; failures < to; failures++) if (isWorthATry(failures)) all.push(failures);

@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import { Slices } from "../../src/base/slices.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 
-test("of several works that take long, only one goes on in each turn", async () => {
+test("only one long job resumes in each turn", async () => {
   const clock = new ManualClock();
   let stepCount = 0;
   const work = async () => {

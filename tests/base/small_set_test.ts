@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SmallSet } from "../../src/base/small_set.ts";
 
-test("it holds each item once, in the order in which they came", () => {
+test("each item is held once, in insertion order", () => {
   const set = new SmallSet(["b", "a", "b"]);
   set.add("c");
   set.add("a");
@@ -20,7 +20,7 @@ test("it holds each item once, in the order in which they came", () => {
   assert.equal(new SmallSet().size, 0);
 });
 
-test("who goes through it sees what was there when he began", () => {
+test("an iterator sees the items as they were when it started", () => {
   const set = new SmallSet([1, 2, 3]);
   const seen: number[] = [];
   for (const item of set) {

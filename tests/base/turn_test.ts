@@ -61,7 +61,7 @@ describe("atEndOfTurn()", () => {
     assert.deepEqual(seen, ["write 1", "write 2"]);
   });
 
-  test("goes on with the other callbacks when one throws", async () => {
+  test("runs the remaining callbacks when one throws", async () => {
     const seen: string[] = [];
     atEndOfTurn("write", () => {
       throw new Error("broken");
@@ -88,7 +88,7 @@ describe("sendNow()", () => {
     assert.deepEqual(seen, ["send 1", "write", "send 2"]);
   });
 
-  test("does nothing while sends run: they come to all that wait", async () => {
+  test("does nothing while sends are running, since that run covers all pending sends", async () => {
     const seen: string[] = [];
     atEndOfTurn("send", () => {
       seen.push("send 1");

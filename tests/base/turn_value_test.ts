@@ -10,7 +10,7 @@ function setUp() {
   return { clock, time: new TurnValue(() => clock.monotonicMs()) };
 }
 
-test("while a turn goes on that has an end to wait for, the clock is asked once", async () => {
+test("the clock is read once in a turn that has deferred work", async () => {
   const { clock, time } = setUp();
   atEndOfTurn("write", () => {});
   const seen = [time.value];
@@ -21,7 +21,7 @@ test("while a turn goes on that has an end to wait for, the clock is asked once"
   assert.equal(time.value, 1001);
 });
 
-test("the time never stands still where nothing is put off: who knows when the next turn ends", async () => {
+test("the time is not cached without deferred work, since no end of turn would clear it", async () => {
   const { clock, time } = setUp();
   assert.equal(time.value, 1000);
   clock.nowMs += 60_000;
@@ -33,7 +33,7 @@ test("the time never stands still where nothing is put off: who knows when the n
   await setImmediate();
 });
 
-test("what is forgotten is read again in the same turn", async () => {
+test("an invalidated value is read again in the same turn", async () => {
   const { clock, time } = setUp();
   atEndOfTurn("write", () => {});
   assert.equal(time.value, 1000);

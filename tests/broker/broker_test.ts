@@ -113,7 +113,7 @@ function onDisk(): Machine & { directory: string } {
   return { ...machine(diskFiles, directory.path), directory: directory.path };
 }
 
-/** Nothing of a broker is left in the process. */
+/** Asserts that no timer or open file has leaked. */
 function assertNothingLeft({ files, clock }: Machine): void {
   assert.equal(clock.live.size, 0, "no timer is left");
   if (files instanceof MemoryFiles) assert.deepEqual(files.openPaths, []);
@@ -168,7 +168,7 @@ class Client {
   }
 }
 
-/** A port that somebody else has. */
+/** Occupies a port. */
 async function takenPort(): Promise<{ port: number; free(): Promise<void> }> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -190,7 +190,7 @@ describe("a broker that starts and stops", () => {
     await assert.rejects(RawPeer.connect(broker.port));
   });
 
-  test("gives what it stored before", async () => {
+  test("serves stored messages after a restart", async () => {
     const one = inMemory();
     const first = await one.start();
     const sent = await (await Client.connect(first)).send();
@@ -202,7 +202,7 @@ describe("a broker that starts and stops", () => {
     assert.equal((await client.send()).fields!.queueOffset, String(Number(sent.fields!.queueOffset) + 1));
   });
 
-  test("answers the pulls that wait when it stops", async () => {
+  test("answers held pulls when it stops", async () => {
     const one = inMemory();
     const broker = await one.start();
     const client = await Client.connect(broker);
@@ -213,7 +213,7 @@ describe("a broker that starts and stops", () => {
     assert.equal((await waiting).code, 19);
   });
 
-  test("takes further calls of stop() for the first one", async () => {
+  test("treats repeated calls of stop() as one", async () => {
     const one = inMemory();
     const broker = await one.start();
     const first = broker.stop();
@@ -222,7 +222,7 @@ describe("a broker that starts and stops", () => {
     await first;
   });
 
-  test("gives everything back although something can't be written, and says so", async () => {
+  test("releases everything and reports the error if a write fails", async () => {
     const one = inMemory();
     const broker = await one.start();
     const client = await Client.connect(broker);
@@ -236,7 +236,7 @@ describe("a broker that starts and stops", () => {
     assert.equal(one.files.stat("/store/abort"), undefined);
   });
 
-  test("waits for name servers that can't be reached no longer than they are tried once", async () => {
+  test("serves and stops although its name server is unreachable", async () => {
     const { port, free } = await takenPort();
     await free();
     const one = inMemory();
@@ -272,7 +272,7 @@ describe("a broker that can't start says why, and leaves nothing behind", () => 
     await taken.free();
   });
 
-  test("another broker of this process has its store", async () => {
+  test("another broker in this process has locked its store", async () => {
     const one = onDisk();
     const first = await one.start();
     const timersOfFirst = one.clock.live.size;
@@ -295,7 +295,7 @@ describe("a broker that can't start says why, and leaves nothing behind", () => 
     }
   });
 
-  test("a table can't be read after a crash, of which the next start has to know", async () => {
+  test("a table can't be read after a crash; the store stays marked as crashed", async () => {
     const one = inMemory();
     const table = "/store/config/consumerOffset.json";
     one.files.makeDirectory("/store/config");
@@ -309,7 +309,7 @@ describe("a broker that can't start says why, and leaves nothing behind", () => 
     assert.equal(one.files.stat("/store/abort"), undefined);
   });
 
-  test("its store has queues of static topics, whose numbers are not those that clients use", async () => {
+  test("its store has queues of static topics", async () => {
     const one = inMemory();
     const path = "/store/config/topicQueueMapping.json";
     const write = (hostedQueues: string) => {
@@ -327,15 +327,15 @@ describe("a broker that can't start says why, and leaves nothing behind", () => 
     await one.start();
   });
 
-  test("its address is none", async () => {
+  test("its address is invalid", async () => {
     const one = inMemory();
     await assert.rejects(one.start("brokerIP1=no such host"), /brokerIP1/);
     assertNothingLeft(one);
   });
 });
 
-describe("a broker that may only be read from", () => {
-  test("refuses sends and serves pulls", async () => {
+describe("a read-only broker", () => {
+  test("rejects sends and serves pulls", async () => {
     const one = inMemory();
     const first = await one.start();
     await (await Client.connect(first)).send();
@@ -346,7 +346,7 @@ describe("a broker that may only be read from", () => {
   });
 });
 
-test("a broker goes to other name servers when namesrvAddr is changed", async () => {
+test("a broker switches name servers when namesrvAddr changes", async () => {
   const cluster = await startTestCluster();
   const { configuration } = loadNameServerConfiguration({
     overriding: [sourceOfPairs("test", [
@@ -380,7 +380,7 @@ test("a broker goes to other name servers when namesrvAddr is changed", async ()
 });
 
 describe("a broker with SYNC_FLUSH", () => {
-  test("answers a send when it is flushed, and shows nobody what is not", async () => {
+  test("acknowledges and delivers a message only after it is flushed", async () => {
     const one = inMemory();
     const client = await Client.connect(await one.start("flushDiskType=SYNC_FLUSH"));
     await client.send();
@@ -407,7 +407,7 @@ describe("a broker with SYNC_FLUSH", () => {
     await eventually(async () => (await client.send()).code === 0);
   });
 
-  test("after a sync that failed refuses every send, and goes on to serve consumers", async () => {
+  test("rejects every send after a failed sync, but still serves consumers", async () => {
     const one = inMemory();
     const broker = await one.start("flushDiskType=SYNC_FLUSH");
     const client = await Client.connect(broker);
@@ -433,7 +433,7 @@ describe("a broker with SYNC_FLUSH", () => {
 
 describe("a broker whose disk is full", () => {
   test(
-    "refuses sends, serves consumers, and takes messages again when there is space",
+    "rejects sends, serves consumers, and accepts messages again when space is freed",
     { timeout: 300_000 },
     async () => {
       const one = inMemory();
@@ -450,7 +450,7 @@ describe("a broker whose disk is full", () => {
         answer = await client.send();
       }
       assert.equal(answer.code, 0);
-      assert.equal(answer.fields!.queueOffset, "1", "what was refused took no offset");
+      assert.equal(answer.fields!.queueOffset, "1", "rejected sends use no offset");
     },
   );
 });

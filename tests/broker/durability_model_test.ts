@@ -129,7 +129,7 @@ describe("each send is settled once, neither early nor late:", () => {
             }
             model.write();
             model.clock.advance(FLUSH_TIMEOUT_MS);
-            assert.ok(model.sent.every(({ outcome }) => outcome !== undefined), "somebody waits for ever");
+            assert.ok(model.sent.every(({ outcome }) => outcome !== undefined), "a send was never settled");
             model.durability.stop();
           }),
           { numRuns: Number(process.env.RMQ_RUNS ?? 300) },

@@ -66,7 +66,7 @@ test("a transactional message that is checked and committed", async () => {
   await pass(100);
   const { fields } = connection.notifications[connection.notifications.length - 1];
   const { tranStateTableOffset, commitLogOffset } = fields!;
-  assert.notEqual(tranStateTableOffset, "0", "it was stored anew");
+  assert.notEqual(tranStateTableOffset, "0", "the half message was stored again");
   const committed = await broker.connection.ask(broker.dispatch, {
     code: RequestCode.END_TRANSACTION,
     fields: {

@@ -192,7 +192,7 @@ test("each broadcast client starts at the first message of a recreated topic", a
 });
 
 for (const who of ["another client", "itself, which had it before,"]) {
-  test(`a client that has just taken a queue over is told of a reset, though ${who} still waits there`, async () => {
+  test(`a client that has just taken a queue over is notified of a reset, though ${who} still waits there`, async () => {
     const { broker, ask, makeAndSend } = await started();
     await makeAndSend();
     const now = await pulling(broker);

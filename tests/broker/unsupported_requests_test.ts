@@ -12,7 +12,7 @@ test("requests of ACL 1.0 and for another timer engine are refused by name", () 
   assert.deepEqual(codes.filter((code) => !refused.has(code)), []);
 });
 
-test("what is not built is refused with a sentence, each code once", async () => {
+test("each unsupported request code has one handler, which rejects it with a reason", async () => {
   const dispatch = new Dispatch(new Map(unsupportedRequestHandlers()));
   assert.equal(dispatch.codes.length, unsupportedRequestHandlers().length);
   for (const code of dispatch.codes) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The long campaign (`deno task test:fault`): every test that makes something fail, with thousands of seeds and dozens
- * of kills, and at the end the sum of what was tried. `SEEDS`, `KILLS` and `STRIDE` change how much.
+ * The long campaign (`deno task test:fault`): runs every fault test with thousands of seeds and dozens of
+ * kills, then prints the totals. `SEEDS`, `KILLS` and `STRIDE` set its size.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";

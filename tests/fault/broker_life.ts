@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A broker that lives on a disk in memory: producers, a consumer group and an administrator use it at random, it dies,
- * is started again, and each time what it answers is compared with what it had promised. Everything follows from one
- * seed.
+ * Simulates a broker on an in-memory disk. Producers, a consumer group and an administrator use it at random.
+ * After each crash and restart, its state is compared with what it acknowledged. One seed determines the run.
  */
 import assert from "node:assert/strict";
 import { Perm } from "../../src/protocol/bodies/topic_config.ts";
@@ -37,15 +36,15 @@ const HOUR_MS = 3_600_000;
 const GROUP = "readers";
 const RETRY_TOPIC = `%RETRY%${GROUP}`;
 const DELAYS_MS = [1000, 5000, 10_000];
-/** After so long without a death ASYNC flush has flushed: the thorough interval, a round, and the steps of the clock. */
+/** The longest that ASYNC flush takes: the thorough interval, one round, and the clock's steps. */
 const FLUSHED_AFTER_MS = 10_000 + 500 + 1000;
 
-/** Something that was acknowledged. */
+/** An acknowledged write. */
 interface Promised {
   readonly atMs: number;
-  /** Its sender waited for the flush where the broker flushes. */
+  /** The producer waited for the flush, if the broker flushes synchronously. */
   readonly waits: boolean;
-  /** Was there when a start had synced what it found. */
+  /** Survived a restart, which syncs what it recovers. */
   isDurable: boolean;
 }
 
@@ -62,7 +61,7 @@ interface Message {
   acknowledged: Promised & { readonly physicalOffset: number; readonly queueOffset: number } | undefined;
 }
 
-/** One place of a queue, and what a consumer saw there. */
+/** The message that a consumer saw at one queue offset. */
 interface Seen {
   readonly physicalOffset: number;
   readonly id: number;
@@ -93,22 +92,22 @@ export class BrokerLife {
   #broker!: MemoryBroker;
 
   #messages = new Map<number, Message>();
-  /** What a death took; it must not come back. */
+  /** Messages lost in a crash; they must not reappear. */
   #lost = new Set<number>();
   /** Topics with their queue counts. */
   #topics = new Map<string, number>([["Orders", 2]]);
-  /** Those of them that keep a batch as one record. */
+  /** Topics that store a batch as one record. */
   #batched = new Set<string>();
-  /** Topics whose deletion was asked for: nothing is promised of them. */
+  /** Topics whose deletion was requested; no guarantee applies to them. */
   #gone = new Set<string>();
   #deleting: string | undefined;
   #groups = new Map<string, number>();
-  /** Messages that a consumer gave back, and that have to come again. */
+  /** Messages that a consumer sent back, which must be redelivered. */
   #back = new Map<number, Promised & { readonly logEnd: number }>();
-  /** Of `#back`: what has come again. */
+  /** The messages in `#back` that were redelivered. */
   #cameBack = new Set<number>();
   #hasRetryTopic = false;
-  /** Given back at any time. */
+  /** Every message that was ever sent back. */
   #wasGivenBack = new Set<number>();
   /** By queue, by offset. */
   #seen = new Map<string, Map<number, Seen>>();
@@ -147,7 +146,7 @@ export class BrokerLife {
     ]);
   }
 
-  /** Starts the broker, which may die a few times on the way, and checks what it has. */
+  /** Starts the broker, which may crash a few times during startup, and checks its state. */
   async start(dyingOdds = 0): Promise<void> {
     for (;;) {
       const dies = this.#random.next() < dyingOdds;
@@ -176,7 +175,7 @@ export class BrokerLife {
     }
   }
 
-  /** Ends process or machine, at once or at some change of the disk that is soon to come. */
+  /** Kills the process or cuts the power, now or at one of the next disk changes. */
   async die(): Promise<void> {
     if (this.#random.next() < 0.75) this.#files.dieAt(this.#files.changeCount + this.#random.between(0, 60));
     await this.use(this.#random.between(0, 20));
@@ -184,7 +183,7 @@ export class BrokerLife {
     this.#bury("died");
   }
 
-  /** Stops in order; then the store holds together, and is left as it is. */
+  /** Stops cleanly and checks that the store is consistent. */
   async stop(): Promise<void> {
     await this.#broker.stop();
     this.#tell("stopped");
@@ -199,7 +198,7 @@ export class BrokerLife {
     this.#clock = new ManualClock(this.#clock.nowMs() + this.#random.between(1, 5000));
   }
 
-  /** Everything that is there is consumed from the committed offsets on, and then compared. */
+  /** Consumes everything from the committed offsets, then checks the result. */
   async finish(): Promise<void> {
     this.#isEnding = true;
     await this.#pass(12_000);
@@ -241,7 +240,7 @@ export class BrokerLife {
     }
   }
 
-  // Use
+  // Actions
 
   async #act(): Promise<void> {
     const random = this.#random;
@@ -337,7 +336,7 @@ export class BrokerLife {
     return { atMs: this.#clock.nowMs(), waits, isDurable: false };
   }
 
-  /** Pulls from a queue, processes what comes, gives something back, then commits. */
+  /** Pulls from a queue, sends some messages back, then commits. */
   async #consume(topic: string, queueId: number): Promise<void> {
     const random = this.#random;
     const name = `${topic}/${queueId}`;
@@ -362,7 +361,7 @@ export class BrokerLife {
     );
     assert.ok(!this.#lost.has(id), `${name}: message ${id} was lost, and is back`);
     if (record.topic === RETRY_TOPIC) {
-      assert.ok(this.#wasGivenBack.has(id), `message ${id} comes again, and nobody gave it back`);
+      assert.ok(this.#wasGivenBack.has(id), `message ${id} was redelivered but never sent back`);
       this.#cameBack.add(id);
     } else {
       assert.deepEqual([record.topic, record.queueId], [message.topic, message.queueId]);
@@ -409,7 +408,7 @@ export class BrokerLife {
   async #commit(topic: string, queueId: number, offset: number): Promise<void> {
     const fields = { consumerGroup: GROUP, topic, queueId: String(queueId), commitOffset: String(offset) };
     const response = await this.#broker.askSoon({ code: RequestCode.UPDATE_CONSUMER_OFFSET, fields });
-    // without an answer it may count all the same
+    // The request may take effect even without a response.
     this.#committed.set(`${topic}/${queueId}`, offset);
     if (response === undefined) this.#mustBeDead();
     else assert.equal(response.code, ResponseCode.SUCCESS, response.remark ?? "");
@@ -450,7 +449,7 @@ export class BrokerLife {
     this.#groups.set(group, retryMaxTimes);
   }
 
-  /** An administrator who gets no answer tries again when the broker is back. */
+  /** An administrator who gets no response retries after the restart. */
   async #deleteTopic(topic: string): Promise<void> {
     this.#topics.delete(topic);
     this.#gone.add(topic);
@@ -501,7 +500,7 @@ export class BrokerLife {
     assert.ok(this.#files.isDead, "a request was not answered");
   }
 
-  // Death
+  // Crashes
 
   #bury(event: string): void {
     const random = this.#random;
@@ -510,7 +509,7 @@ export class BrokerLife {
     this.counts[isPowerCut ? "powerCuts" : "kills"]++;
     this.#wasPowerCut ||= isPowerCut;
     const left = this.#files.kill();
-    // Files that were deleted may be back after the power cut; what was deleted with them is not.
+    // A power cut may restore deleted files, but not the data that was deleted with them.
     const starts = left.list(`${STORE}/commitlog`).map(Number);
     this.#onLogStart(Math.min(...starts, Infinity));
     this.#files = isPowerCut ? left.crash(random) : left;
@@ -519,14 +518,14 @@ export class BrokerLife {
     this.#tell(`${event}${isPowerCut ? ", power cut" : ""}, down for ${downMs} ms`);
   }
 
-  /** Whether the death may have taken something that was promised. */
+  /** Whether the crash was allowed to lose an acknowledged write. */
   #mayBeLost(promised: Promised): boolean {
     if (!this.#wasPowerCut || promised.isDurable) return false;
     if (this.#isSync && promised.waits) return false;
     return promised.atMs > this.#lastAliveMs - FLUSHED_AFTER_MS;
   }
 
-  /** Of messages that expired or whose topic was deleted nothing is promised. */
+  /** No guarantee covers expired messages or deleted topics. */
   #isExempt({ topic, acknowledged }: Message): boolean {
     return this.#gone.has(topic) || acknowledged!.physicalOffset < this.#highestMinOffset;
   }
@@ -562,7 +561,7 @@ export class BrokerLife {
     this.#highestMinOffset = offset;
   }
 
-  /** Every acknowledged message is at its place; where some may be lost, what is left is a prefix of the log. */
+  /** Every acknowledged message is at its offset. If losses are allowed, a prefix of the log remains. */
   async #checkAcknowledged(present: ReadonlyMap<string, readonly MessageRecord[]>): Promise<void> {
     const acknowledged = [...this.#messages.values()]
       .filter((message) => message.acknowledged !== undefined)
@@ -584,7 +583,7 @@ export class BrokerLife {
         continue;
       }
       if (firstLost !== undefined) {
-        // its place has gone to a message that was never acknowledged, or is in doubt itself
+        // Its offset was reused by a message that is unacknowledged or in doubt itself.
         const isOther = bodyOf(record) !== message.body;
         assert.ok(isOther, `message ${firstLost.id} is lost, but ${message.id} behind it is there`);
       }
@@ -598,7 +597,7 @@ export class BrokerLife {
     }
   }
 
-  /** What was sent, not acknowledged, and is not there, must never be. */
+  /** An unacknowledged message that is missing must never appear later. */
   #buryOthers(present: ReadonlyMap<string, readonly MessageRecord[]>): void {
     const ids = new Set([...present.values()].flatMap((records) => records.map(idOf)));
     for (const message of this.#messages.values()) {
@@ -607,7 +606,7 @@ export class BrokerLife {
     }
   }
 
-  /** Records without holes, each sent and none lost before, and everything that a consumer had seen. */
+  /** Queues have no gaps, no unknown or previously lost messages, and everything that consumers saw. */
   #checkQueue(name: string, records: readonly MessageRecord[]): void {
     const ids = new Set<string>();
     for (const [index, record] of records.entries()) {
@@ -659,7 +658,7 @@ export class BrokerLife {
     }
   }
 
-  /** A group is never ahead of its queue, nor of what it committed; after a stop it is where it was. */
+  /** A consumer offset never exceeds its queue or its commits, and a clean stop preserves it. */
   async #checkCommitted(topic: string, queueId: number): Promise<void> {
     const name = `${topic}/${queueId}`;
     const fields = { consumerGroup: GROUP, topic, queueId: String(queueId), setZeroIfNotFound: "false" };
@@ -693,7 +692,7 @@ export class BrokerLife {
     assert.equal(message.acknowledged!.queueOffset, end, `${topic}/${queueId}: the next message`);
   }
 
-  /** Looks at the store as `rmq store verify` does. */
+  /** Checks the store as `rmq store verify` does. */
   async #verify(state: "clean" | "unclean"): Promise<void> {
     const findings = new Findings();
     const reader = memoryReader(this.#files);
@@ -705,7 +704,7 @@ export class BrokerLife {
     assert.deepEqual(wrong.map(({ kind, file, what }) => `${kind} ${file}: ${what}`), []);
   }
 
-  // What the checks ask
+  // Queries for the checks
 
   /** All records of a queue. */
   async #read(topic: string, queueId: number): Promise<MessageRecord[]> {
@@ -714,7 +713,7 @@ export class BrokerLife {
     let tries = 100;
     for (let next = await this.#offset(RequestCode.GET_MIN_OFFSET, topic, queueId); next < end;) {
       const response = await this.#must(pullRequest(topic, queueId, next));
-      // its log file was deleted just now, and the queue has followed, or will in a moment
+      // Its log file was just deleted; the queue is trimmed shortly afterwards.
       const isGoing = response.code === ResponseCode.PULL_RETRY_IMMEDIATELY ||
         response.code === ResponseCode.PULL_OFFSET_MOVED;
       if (isGoing && records.length === 0 && tries-- > 0) {
@@ -730,7 +729,7 @@ export class BrokerLife {
     return records;
   }
 
-  /** The message at a place of the log; the one with that number, where there is a batch. */
+  /** The message at a physical offset. In a batch, the queue offset selects it. */
   async #view(physicalOffset: number, queueOffset: number): Promise<MessageRecord | undefined> {
     const fields = { offset: String(physicalOffset) };
     const response = await this.#must({ code: RequestCode.VIEW_MESSAGE_BY_ID, fields });
@@ -787,7 +786,7 @@ function placeOf({ topic, queueId }: Message): string {
   return `${topic}/${queueId}`;
 }
 
-/** The messages of a pull, as clients take them apart. */
+/** The messages of a pull, with batches expanded as clients do. */
 function messagesIn(response: Response): MessageRecord[] {
   return recordsIn(response).flatMap(partsOf);
 }

@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The whole broker through kills and power cuts: what was acknowledged is consumed at least once, delayed messages and
- * those that were given back too, no group is ever ahead of the messages that it has seen, and tables, queues, index
- * and progress agree with the log.
+ * The whole broker under kills and power cuts. Acknowledged messages, including delayed and retried ones, are
+ * consumed at least once. No group skips a message. Tables, queues, index and offsets agree with the log.
  *
- * `SEEDS=2000` tries so many lives; `SEED=7` repeats one, and tells its story.
+ * `SEEDS=2000` sets the number of runs; `SEED=7` repeats one and prints its steps.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -25,7 +24,7 @@ async function liveAndDie(life: BrokerLife, random: SeededRandom): Promise<void>
 }
 
 for (const flushDiskType of ["SYNC_FLUSH", "ASYNC_FLUSH"]) {
-  const name = `under ${flushDiskType} no death of the broker breaks a promise`;
+  const name = `under ${flushDiskType} no broker crash breaks a guarantee`;
   test(name, { timeout: 24 * 3_600_000 }, async () => {
     const file = "tests/fault/broker_life_test.ts";
     const totals = await eachSeed({ file, filter: `under ${flushDiskType}`, seeds: 60 }, (random) => {

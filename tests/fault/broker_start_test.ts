@@ -32,7 +32,7 @@ async function start(files: MemoryFiles) {
   });
 }
 
-test("an offset that is cut to its queue's end is written so before anybody is served", async () => {
+test("a clamped consumer offset is saved before clients are served", async () => {
   const files = new MemoryFiles();
   const parts = await BrokerParts.open({ files });
   parts.createTopic("Orders");

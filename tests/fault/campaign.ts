@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What seeded tests share: the loop over seeds, a failure that says how to repeat it, and the count of what was tried,
- * which `all.ts` (`deno task test:fault`) prints at its end.
+ * Shared by seeded tests: loops over seeds, shows how to reproduce a failure, and collects the counts that
+ * `all.ts` (`deno task test:fault`) prints.
  */
 import { appendFileSync } from "node:fs";
 import process from "node:process";
 import { SeededRandom } from "../harness/seeded_random.ts";
 
-/** Numbers by their names, such as `{ powerCuts: 3 }`. */
+/** Named counters, such as `{ powerCuts: 3 }`. */
 export type Counts = Record<string, number>;
 
-/** What runs under one seed. */
+/** The run of one seed. */
 export interface SeededRun {
   /** The steps of the run, for debugging a failure. */
   readonly story: readonly string[];
@@ -28,7 +28,7 @@ export interface SeedOptions {
 }
 
 /**
- * Runs under one seed after the other: `SEEDS` of them, or the one that `SEED` names, which then tells its story.
+ * Runs `SEEDS` seeds in turn, or only `SEED`, whose steps are then printed.
  * @returns the sums of all counts, which have been reported
  * @throws an error that holds the command for the seed that failed
  */

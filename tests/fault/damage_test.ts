@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Stores with damage anywhere in any file: bits turned over, sectors lost, files cut short, emptied, removed, mixed up,
- * and files that do not belong there. A broker that starts on one has every whole message in front of the damage; what
- * it lacks it has told, with the file, or `rmq store verify` tells it; and nothing that stood behind a cut end of the
- * log comes back. A broker that does not start says why in a sentence.
+ * Stores with random damage: flipped bits, lost sectors, and truncated, emptied, removed, swapped or stray
+ * files. A broker that starts serves every intact message before the damage. Its log or `rmq store verify`
+ * reports each loss, and nothing past a truncated end reappears. A broker that can't start gives a clear
+ * error.
  *
- * `SEEDS=2000` tries so many stores; `SEED=7` repeats one, and tells its story.
+ * `SEEDS=2000` sets the number of runs; `SEED=7` repeats one and prints its steps.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -38,7 +38,7 @@ const CONFIG = memoryBrokerConfig([
   "maxIndexNum=40",
   "messageDelayLevel=1s",
 ]);
-/** Names of errors that hold a sentence for an operator; others are slips in the code. */
+/** Errors that are meant for an operator; any other error is a bug. */
 const TOLD = ["Error", "StoreCorruptError", "ConfigFileError", "CheckpointError"];
 
 interface Acknowledged {
@@ -58,12 +58,14 @@ class DamagedStore {
   #broker!: MemoryBroker;
   readonly #acknowledged: Acknowledged[] = [];
   #sentCount = 0;
-  /** Where the log is damaged; a part without end where it may be shorter now. Nowhere: other files are. */
+  /**
+   * The damaged range of the log, open-ended if it may be truncated. Empty if only other files are damaged.
+   */
   #from = Infinity;
   #to = 0;
   #path = "";
   #said: string[] = [];
-  /** A first log file that is gone looks like one that had expired; the end of the last one is a crash's to take. */
+  /** A missing first log file looks expired, and a missing end of the last file looks like a crash. */
   #looksUsual = false;
 
   constructor(random: SeededRandom) {
@@ -100,7 +102,7 @@ class DamagedStore {
     try {
       await logged(() => this.#start());
     } catch (error) {
-      // A start after a clean stop does not read the log; the walk after the crash did.
+      // A start after a clean stop does not read the log; crash recovery does.
       assert.ok(!wasKilled && found.some((line) => line.includes(LOG)), (error as Error).stack);
       this.counts.refused++;
       return this.#checkRefusal(error as Error);
@@ -169,7 +171,7 @@ class DamagedStore {
     if (sizeBytes === 0) return;
     const content = this.#files.read(path);
     for (let count = this.#random.between(1, 4); count > 0; count--) {
-      // rather where something is than in the zeros behind it
+      // Prefer the data to the zeros after it.
       const used = content.findLastIndex((byte) => byte !== 0) + 1;
       const at = this.#random.between(0, Math.max(1, used) - 1);
       this.#files.damage(path, at, Uint8Array.of(content[at] ^ (1 << this.#random.between(0, 7))));
@@ -220,7 +222,7 @@ class DamagedStore {
     if (this.#files.stat(foreign) !== undefined) return;
     const file = this.#files.create(foreign, this.#random.between(0, 300));
     file.close();
-    // it may be taken for a part of the log only where it has a part's name
+    // The file can be mistaken for a log segment only if it has a segment's name.
     this.#note("foreign", foreign, 0, foreign.startsWith(LOG) && /[0-9]{20}$/.test(foreign) ? Infinity : 0);
     this.#path = foreign;
   }
@@ -242,7 +244,7 @@ class DamagedStore {
     assert.deepEqual(this.#files.openPaths, [], "files left open");
   }
 
-  /** @returns bodies that the log does not have any more */
+  /** @returns the bodies that are missing from the log */
   async #check(found: readonly string[]): Promise<Set<string>> {
     const lost = new Set<string>();
     const end = await this.#logEnd();
@@ -259,7 +261,7 @@ class DamagedStore {
         assert.ok(isIn, `${name} stood in front of the damage, and is gone`);
       }
       if (!isIn) {
-        assert.ok(isTold || this.#looksUsual, `${name} is gone, and nobody says why`);
+        assert.ok(isTold || this.#looksUsual, `${name} is lost, and the loss was not reported`);
         continue;
       }
       if (isHit) continue;
@@ -275,14 +277,14 @@ class DamagedStore {
     return lost;
   }
 
-  /** A consumer gets to the end of its queue, whatever there is on the way. */
+  /** A consumer reaches the end of its queue despite the damage. */
   async #consumeAll(queueId: number): Promise<void> {
     const fields = { topic: "Orders", queueId: String(queueId) };
     const max = Number((await this.#ask({ code: RequestCode.GET_MAX_OFFSET, fields })).fields!.offset);
     let next = 0;
     for (let pulls = 0; next < max; pulls++) {
       const { code, remark, fields } = await this.#pull(queueId, next);
-      // told at the start
+      // Reported at startup.
       if (code === ResponseCode.TOPIC_NOT_EXIST) return;
       assert.ok(pulls < 200, `a consumer stays at ${next} of ${max} in queue ${queueId}: ${code} ${remark}`);
       if (fields?.nextBeginOffset !== undefined) next = Number(fields.nextBeginOffset);
@@ -297,7 +299,7 @@ class DamagedStore {
     }
   }
 
-  /** What `rmq store verify` says to be wrong. */
+  /** The problems that `rmq store verify` reports. */
   async #verify(): Promise<string[]> {
     const findings = new Findings();
     const reader = memoryReader(this.#files);
@@ -362,7 +364,7 @@ function listFiles(files: MemoryFiles, directory: string): string[] {
   });
 }
 
-test("a store with damage anywhere starts with all that is whole, or says why not", {
+test("a store with damage anywhere starts with its intact messages, or reports why not", {
   timeout: 24 * 3_600_000,
 }, async () => {
   const options = { file: "tests/fault/damage_test.ts", filter: "damage anywhere", seeds: 100 };

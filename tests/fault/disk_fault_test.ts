@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Stores on disks that fail now and then: full, broken, out of descriptors, at every kind of call.
+ * Stores on disks that fail at random calls: no space, I/O errors, no file descriptors.
  *
- * `SEEDS=5000` tries so many lives; `SEED=7` repeats one, and tells its story.
+ * `SEEDS=5000` sets the number of runs; `SEED=7` repeats one and prints its steps.
  */
 import { test } from "node:test";
 import type { SeededRandom } from "../harness/seeded_random.ts";
@@ -31,7 +31,7 @@ async function liveWithFaults(life: StoreLife, random: SeededRandom): Promise<vo
 }
 
 for (const flushMode of ["SYNC", "ASYNC"] as const) {
-  test(`under ${flushMode} flush no fault of the disk loses what was promised, and most pass`, {
+  test(`under ${flushMode} flush no disk fault loses a durable message, and most are transient`, {
     timeout: 24 * 3_600_000,
   }, async () => {
     const file = "tests/fault/disk_fault_test.ts";

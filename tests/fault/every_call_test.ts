@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A broker goes through the same small day again and again, and each time another one of its calls to the disk fails:
- * the first that writes, the second, and so on to the last, and so for each kind of call and error, once, or from then
- * on until somebody mends the disk. So no place where it writes is left out: log, queues, index, checkpoint, tables,
- * progress, marks of a clean stop.
+ * Repeats one short workload (a "day"), failing a different disk call each time: the first write, the second,
+ * and so on, for each kind of call and error. A fault occurs once or lasts until the disk is repaired. This
+ * covers every write: log, queues, index, checkpoint, tables, offsets and the clean-stop marker.
  *
  * By default one call in twelve; `STRIDE=1` tries all.
  */
@@ -26,7 +25,7 @@ const STRIDE = Number(process.env.STRIDE ?? 12);
 const HOUR_MS = 3_600_000;
 const HOURS = Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";");
 const GROUP = "readers";
-/** The log takes nothing more after these, until a restart has checked it. */
+/** After these errors the log rejects writes until a restart. */
 const UNTIL_RESTART = /flushing the CommitLog failed|could not be cut|can't be written: E(IO|ACCES)/;
 
 const CONFIGS = ["SYNC_FLUSH", "ASYNC_FLUSH"].map((flushDiskType) => ({
@@ -50,11 +49,11 @@ const CONFIGS = ["SYNC_FLUSH", "ASYNC_FLUSH"].map((flushDiskType) => ({
 interface Failure {
   readonly operation: Operation;
   readonly code: "ENOSPC" | "EIO" | "EMFILE" | "EACCES";
-  /** Calls of the kind let through before. */
+  /** How many calls of this kind succeed first. */
   readonly skip: number;
-  /** Until somebody mends it; otherwise once. */
+  /** The fault lasts until the disk is repaired, instead of occurring once. */
   readonly lasts: boolean;
-  /** Of a write: what gets through before it fails. */
+  /** How much a write stores before it fails. */
   readonly writtenBytes: number;
   /** The day begins with a recovery. */
   readonly isAfterCrash: boolean;
@@ -69,7 +68,7 @@ class Day {
   #fault: Fault = { hits: 0, remove() {} };
   #broker: MemoryBroker | undefined;
   readonly #acknowledged = new Set<string>();
-  /** Those that were to be delayed; they come late where nothing can be stored for a while. */
+  /** Delayed messages; they arrive late if the store rejects writes for a while. */
   readonly #delayed = new Set<string>();
   readonly #topics = new Set<string>();
   #sentCount = 0;
@@ -81,7 +80,7 @@ class Day {
     this.#failure = failure;
   }
 
-  /** @returns whether the call that was to fail was ever made */
+  /** @returns whether the workload reached the failing call */
   async live(): Promise<boolean> {
     if (this.#failure.isAfterCrash) await this.#dieBefore();
     const { lasts, operation, code, skip, writtenBytes } = this.#failure;
@@ -125,7 +124,7 @@ class Day {
     this.#fault.remove();
   }
 
-  /** A start that the disk spoils says so, leaves nothing open, and succeeds when the disk is well. */
+  /** A start that hits the fault reports it, leaks nothing, and succeeds once the disk is repaired. */
   async #start(): Promise<void> {
     try {
       this.#broker = await MemoryBroker.start(this.#config, this.#files, this.#clock);
@@ -200,7 +199,7 @@ class Day {
     });
   }
 
-  /** What is in the queue is whole and in order; what was acknowledged and has not expired is among it. */
+  /** The queue is intact and in order, and has every acknowledged message that has not expired. */
   async #checkMessages(when: string): Promise<void> {
     const min = await this.#offset(RequestCode.GET_MIN_OFFSET);
     const max = await this.#offset(RequestCode.GET_MAX_OFFSET);
@@ -208,7 +207,7 @@ class Day {
     let last: string | undefined;
     for (let next = min; next < max;) {
       const response = await this.#pull(next);
-      // a disk that can't be read may be read again later
+      // A read error may be transient.
       if (response.code === ResponseCode.SYSTEM_ERROR && this.#fault.hits > 0) return;
       assert.equal(response.code, ResponseCode.SUCCESS, `${when}: ${response.code} ${response.remark}`);
       for (const record of recordsIn(response)) {
@@ -225,7 +224,7 @@ class Day {
     );
   }
 
-  /** With a disk that is well, messages are taken again, unless only a restart can tell what the log holds. */
+  /** Sends resume once the disk is repaired, unless the log needs a restart. */
   async #checkTaken(): Promise<void> {
     const hits = this.#fault.hits;
     let { code, remark } = await this.#send();
@@ -238,7 +237,7 @@ class Day {
     assert.match(remark!, UNTIL_RESTART, `nothing is taken though the disk is well: ${remark}`);
   }
 
-  /** A stop tells what it could not write. */
+  /** A stop reports failed writes. */
   async #stop(): Promise<void> {
     try {
       await this.#broker!.stop();
@@ -304,7 +303,7 @@ const SHAPES = [
 for (const { flushDiskType, config } of CONFIGS) {
   for (const { operation, codes } of KINDS) {
     const name =
-      `under ${flushDiskType} any ${operation} may fail: nothing acknowledged is lost, and work goes on`;
+      `under ${flushDiskType} any ${operation} may fail: nothing acknowledged is lost, and the broker recovers`;
     test(name, { timeout: 600_000 }, async () => {
       let failures = 0;
       let first = 0;

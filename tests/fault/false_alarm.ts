@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { logged } from "../harness/logged.ts";
 
 /**
- * Opens a store that nobody has damaged. If it says that queues have lost what was durable it walks its whole log for
- * nothing, and that may be many gigabytes.
+ * Opens an undamaged store, which must not report lost queue entries: a false alarm scans the whole log.
  */
 export async function openedWithoutAlarm<T>(open: () => Promise<T>): Promise<T> {
   let opened: T;

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The broker's process is killed with SIGKILL while everything goes on at once: messages come in, log files are so small
- * that one is made and an old one deleted several times a second, topics are created, a group commits, all tables are
- * written; and killed again, a few times, while it recovers from that. After each start every acknowledged message that
- * has not expired is at its place with its bytes, every topic that was acknowledged exists, and no group is ahead; at
- * the end `rmq store verify` finds nothing wrong.
+ * Kills the broker with SIGKILL while messages arrive, log files roll and expire several times a second,
+ * topics are created, a group commits and tables are saved; then kills it during recovery. After each start,
+ * every unexpired acknowledged message is intact at its offset, every acknowledged topic exists, and no group
+ * is ahead. Finally `rmq store verify` must pass.
  *
- * `KILLS=50` makes a campaign of it; `RMQ_EXECUTABLE` names the executable to be killed.
+ * `KILLS=50` sets the number of kills; `RMQ_EXECUTABLE` names the executable to test.
  */
 import assert from "node:assert/strict";
 import { readdirSync, statSync, utimesSync } from "node:fs";
@@ -142,7 +141,7 @@ class Life {
     });
   }
 
-  /** A group that is always at the end of what was acknowledged. */
+  /** A group that keeps committing the last acknowledged offset. */
   async #commit(): Promise<void> {
     await this.#untilGone(async (client) => {
       await delay(5);
@@ -159,7 +158,7 @@ class Life {
       };
       const request = { code: RequestCode.UPDATE_CONSUMER_OFFSET, fields };
       const { code, remark } = await client.request(this.#site.address, request, REQUEST_TIMEOUT_MS);
-      // the group is made by the heartbeat of a consumer, or by an administrator
+      // Only a consumer's heartbeat or an administrator creates the group.
       assert.equal(code, ResponseCode.SUCCESS, remark ?? "");
     });
   }
@@ -200,12 +199,12 @@ class Life {
     }
   }
 
-  /** What the last life made to expire goes first: a reader would be in its way. */
+  /** Waits for the deletion of files that expired in the last run, which would race with a reader. */
   async #expired(): Promise<void> {
     const directory = join(this.#site.storePath, "commitlog");
     const hasExpired = () => {
       const oldest = join(directory, readdirSync(directory).sort()[0]);
-      // The broker may delete it between the two looks.
+      // The broker may delete the file between the two calls.
       const stat = statSync(oldest, { throwIfNoEntry: false });
       return stat === undefined || stat.mtimeMs < HOUR_MS;
     };
@@ -213,7 +212,7 @@ class Life {
       assert.ok(this.#broker.isRunning, `the broker ended by itself\n${this.#broker.tail()}`);
       await delay(10);
     }
-    // queues follow the log's start a moment later: until then the first message that they tell of is gone
+    // Queues are trimmed shortly after the log; until then their first entry points to a deleted message.
     const { topic } = this.#ledger;
     for (let queueId = 0; queueId < QUEUES; queueId++) {
       await eventually(async () => {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The broker's process is killed with SIGKILL in the middle of its work, again and again on the same store. After each
- * start every message that was ever acknowledged must be at its place, with its bytes.
+ * Repeatedly kills a busy broker with SIGKILL. After each start, every acknowledged message must be intact at
+ * its offset.
  *
- * By default a few kills under the load of a small sender. `KILLS=50` makes a campaign of it, with the native load
- * generator (built with cargo) as sender and verifier. `KILL_SEED` repeats the moments, as far as time repeats.
+ * The default is a few kills under light load. `KILLS=50` runs a campaign with the native load generator
+ * (built with cargo) as sender and verifier. `KILL_SEED` repeats the timing of the kills approximately.
  */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -35,7 +35,7 @@ for (const flushDiskType of ["ASYNC_FLUSH", "SYNC_FLUSH"]) {
   }
 }
 
-/** Log files so small that many a kill comes while one is full and the next one made. */
+/** Small log files, so that many kills hit a rollover. */
 const SMALL_FILES = { mappedFileSizeCommitLog: 1 << 20, mappedFileSizeConsumeQueue: 20 * 500 };
 
 async function withSite(
@@ -59,7 +59,7 @@ async function withSite(
   }
 }
 
-/** Waits for something that another process brings about, as long as the broker lives. */
+/** Waits for a condition while the broker is running. */
 async function waitUntil(condition: () => boolean, broker: Child): Promise<void> {
   while (!condition()) {
     assert.ok(broker.isRunning, `the broker ended by itself\n${broker.tail()}`);
@@ -100,7 +100,7 @@ async function killUnderSmallLoad(
   }
   assert.ok(
     !existsSync(join(site.storePath, "abort")),
-    "a broker that was stopped takes its abort file away",
+    "a clean stop removes the abort file",
   );
 }
 

@@ -23,7 +23,7 @@ export interface Acknowledged {
   readonly physicalOffset: number;
 }
 
-/** What was sent and acknowledged so far, over all lives of the broker. */
+/** The messages sent and acknowledged so far, across restarts. */
 export class Ledger {
   readonly topic: string;
   readonly queueCount: number;
@@ -150,7 +150,7 @@ export async function readQueue(
   }
 }
 
-/** PullSysFlag: the request says itself what it subscribes to. */
+/** PullSysFlag: the request carries its subscription. */
 const SUBSCRIPTION_GIVEN = 4;
 
 function decodeRecords(body: Uint8Array): MessageRecord[] {
@@ -165,10 +165,9 @@ function decodeRecords(body: Uint8Array): MessageRecord[] {
 }
 
 /**
- * What is wrong with the queues of a broker, given all their records from their first offsets on (0 unless told;
- * what was before has expired): nothing if every acknowledged
- * message is at its place with the right bytes, offsets have no holes, and no message is stored twice or altered.
- * Messages that were sent but never acknowledged may be there or not.
+ * Finds the faults in a broker's queues, given all unexpired records (from offset 0 by default). Every
+ * acknowledged message must be intact at its offset, with no gaps or duplicates. Unacknowledged messages may
+ * be present or not.
  */
 export function faults(
   ledger: Ledger,
@@ -209,7 +208,7 @@ export function faults(
   return found;
 }
 
-/** The number whose body these bytes are, if they are one's. */
+/** The number of the message with this body, if there is one. */
 function numberOf(body: Uint8Array): number | undefined {
   if (body.length < MIN_BODY_BYTES) return undefined;
   const number = new DataView(body.buffer, body.byteOffset).getUint32(0);

@@ -19,12 +19,12 @@ function sample(): { ledger: Ledger; queues: MessageRecord[][] } {
   return { ledger, queues };
 }
 
-test("faults() finds none where everything is in its place, an unacknowledged message included", () => {
+test("faults() accepts intact queues that include an unacknowledged message", () => {
   const { ledger, queues } = sample();
   assert.deepEqual(faults(ledger, queues), []);
 });
 
-test("faults() does not miss an unacknowledged message", () => {
+test("faults() accepts the loss of an unacknowledged message", () => {
   const { ledger, queues } = sample();
   queues[0].pop();
   assert.deepEqual(faults(ledger, queues), []);
@@ -36,7 +36,7 @@ test("faults() reports an acknowledged message that is lost", () => {
   assert.deepEqual(faults(ledger, queues), ["message 3, acknowledged at queue 1, offset 1: lost"]);
 });
 
-test("faults() reports a hole, and the messages behind it as moved", () => {
+test("faults() reports a gap, and the messages after it as moved", () => {
   const { ledger, queues } = sample();
   queues[1].shift();
   assert.deepEqual(faults(ledger, queues), [
@@ -63,7 +63,7 @@ test("faults() reports a message that is stored twice", () => {
   ]);
 });
 
-test("faults() reports another physical offset than the acknowledged one", () => {
+test("faults() reports a physical offset that differs from the acknowledged one", () => {
   const { ledger, queues } = sample();
   queues[0][0].physicalOffset += 1;
   assert.deepEqual(faults(ledger, queues), ["message 0: physical offset 1, acknowledged 0"]);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Old files of the log, as an operator sees it: when they go, when not, and what consumers and producers are told. */
+/** Log retention: when files are deleted, and what consumers and producers see. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RequestCode } from "../../src/protocol/request_code.ts";
@@ -90,7 +90,7 @@ class OldFiles {
     });
   }
 
-  /** Time in which the cleaner looks several times. */
+  /** Lets the cleaner run several times. */
   async pass(ms = 40_000): Promise<void> {
     for (; ms > 0; ms -= 500) {
       this.clock.advance(500);
@@ -99,7 +99,7 @@ class OldFiles {
   }
 }
 
-test("deleteWhen: what has expired goes in that hour, and in no other", async () => {
+test("deleteWhen: expired files are deleted only in that hour", async () => {
   const old = await OldFiles.open("deleteWhen=04");
   old.clock.advance(2 * HOUR_MS);
   await old.pass();
@@ -110,7 +110,7 @@ test("deleteWhen: what has expired goes in that hour, and in no other", async ()
   await old.broker.stop();
 });
 
-test("fileReservedTime: what has not expired stays in the hour of deleteWhen", async () => {
+test("fileReservedTime: unexpired files are kept in the hour of deleteWhen", async () => {
   const old = await OldFiles.open("deleteWhen=16");
   old.clock.advance(HOUR_MS);
   await old.pass();
@@ -118,7 +118,7 @@ test("fileReservedTime: what has not expired stays in the hour of deleteWhen", a
   await old.broker.stop();
 });
 
-test("diskMaxUsedSpaceRatio: above it, what has expired goes at any hour", async () => {
+test("diskMaxUsedSpaceRatio: above it, expired files are deleted at any hour", async () => {
   const old = await OldFiles.open("deleteWhen=04", "diskMaxUsedSpaceRatio=60");
   old.clock.advance(2 * HOUR_MS);
   old.fillDisk(50);
@@ -130,7 +130,7 @@ test("diskMaxUsedSpaceRatio: above it, what has expired goes at any hour", async
   await old.broker.stop();
 });
 
-test("diskSpaceCleanForciblyRatio: above it, the oldest files go though they have not expired", async () => {
+test("diskSpaceCleanForciblyRatio: above it, the oldest files are deleted before they expire", async () => {
   const old = await OldFiles.open("deleteWhen=04", "diskSpaceCleanForciblyRatio=80");
   old.fillDisk(75);
   await old.pass();
@@ -142,7 +142,7 @@ test("diskSpaceCleanForciblyRatio: above it, the oldest files go though they hav
   await old.broker.stop();
 });
 
-test("cleanFileForciblyEnable=false: files that have not expired stay, and a full disk takes no message until there is room", async () => {
+test("cleanFileForciblyEnable=false: files that have not expired stay, and a full disk rejects sends until space is freed", async () => {
   const old = await OldFiles.open("cleanFileForciblyEnable=false", "diskSpaceWarningLevelRatio=90");
   old.fillDisk(95);
   await old.pass();
@@ -157,7 +157,7 @@ test("cleanFileForciblyEnable=false: files that have not expired stay, and a ful
   await old.broker.stop();
 });
 
-test("a consumer whose next message was deleted is told where the queue begins now, and goes on from there", async () => {
+test("a consumer whose next message was deleted resumes at the new start of the queue", async () => {
   const old = await OldFiles.open("deleteWhen=04;17");
   const first = recordsIn(await old.pull(0));
   assert.equal(first[0].queueOffset, 0);

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The broker's process is killed with SIGKILL, again and again, while messages are sent, popped and acknowledged, and
- * some are popped by consumers that forget them. Every one that was ever acknowledged to its sender must be
- * acknowledged by a consumer in the end.
+ * Repeatedly kills the broker with SIGKILL while messages are sent, popped, and acknowledged or abandoned.
+ * Every message that was acknowledged to its producer must eventually be consumed.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -52,7 +51,7 @@ class Load {
     }
   }
 
-  /** Consumes until everything has been, or something is lost: the rest would have come long before. */
+  /** Consumes until every message has arrived, or the rest is so late that it counts as lost. */
   async drain(address: string): Promise<void> {
     const requests = new PopRequests(address, "pops");
     const endMs = Date.now() + 120_000;
@@ -96,7 +95,7 @@ class Load {
       for (const message of messages) {
         const dice = random.next();
         if (dice < 0.6) {
-          // it may have been taken for acknowledged even if no answer comes
+          // The ack may take effect even without a response.
           this.consumed.add(message.body);
           await requests.ack(message, GROUP);
         } else if (dice < 0.7) {

@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Popped messages through kills and power cuts, on a disk in memory: what was acknowledged to its sender is popped
- * until a consumer acknowledges it, and in order nothing is passed over. Where brokers only stop, nothing that was
- * acknowledged in time comes again.
+ * POP under kills and power cuts, on an in-memory disk. A stored message is redelivered until a consumer
+ * acknowledges it, and ordered pops skip nothing. Clean stops never redeliver a message acknowledged in time.
  *
- * `SEEDS=2000` tries so many lives; `SEED=7` repeats one, and tells its story.
+ * `SEEDS=2000` sets the number of runs; `SEED=7` repeats one and prints its steps.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -23,11 +22,11 @@ const QUEUES = 2;
 class PopLife {
   readonly story: string[] = [];
   readonly counts = { sent: 0, popped: 0, kills: 0, powerCuts: 0, stops: 0 };
-  /** Bodies whose senders know that they are stored. */
+  /** Bodies that were acknowledged to their producers. */
   readonly #sent = new Set<string>();
-  /** Bodies for which an acknowledgement was on its way. */
+  /** Bodies for which an ack was sent. */
   readonly #consumed = new Set<string>();
-  /** Bodies whose acknowledgement was answered, in time. */
+  /** Bodies whose ack succeeded in time. */
   readonly #settled = new Set<string>();
   readonly #random: SeededRandom;
   readonly #flushDiskType: string;
@@ -83,7 +82,7 @@ class PopLife {
     await this.use(random.between(0, 20));
     const isPowerCut = random.next() < 0.6;
     this.#files = isPowerCut ? this.#files.crash(random) : this.#files.kill();
-    // Under ASYNC flush a power cut may take what was acknowledged; what is left must be consumed all the same.
+    // Under ASYNC flush a power cut may lose acknowledged messages; the rest must still be consumed.
     if (isPowerCut && this.#flushDiskType === "ASYNC_FLUSH") this.#sent.clear();
     this.#hasDied = true;
     this.#clock = new ManualClock(this.#clock.nowMs() + random.between(1, 5000));
@@ -102,7 +101,7 @@ class PopLife {
     await this.open();
   }
 
-  /** Consumes all that comes, until nothing has come for longer than anything stays invisible. */
+  /** Consumes until nothing has arrived for longer than any invisible time. */
   async finish(): Promise<void> {
     for (let quietMs = 0; quietMs < 30_000;) {
       const found = await this.#drain(TOPIC, "G", {}) + await this.#drain(ORDERED, "O", { order: "true" });
@@ -121,7 +120,7 @@ class PopLife {
     assert.deepEqual(this.#files.openPaths, [], "files left open");
   }
 
-  /** What the log still has was sent, whoever was told. */
+  /** Every message in the log counts as sent, acknowledged or not. */
   async #findWhatIsLeft(): Promise<void> {
     const { parts } = this.#broker;
     for (const body of await parts.bodies(ORDERED)) this.#sent.add(body);
@@ -263,7 +262,7 @@ async function liveAndDie(life: PopLife, random: SeededRandom): Promise<void> {
 }
 
 for (const flushDiskType of ["SYNC_FLUSH", "ASYNC_FLUSH"]) {
-  const name = `under ${flushDiskType} no death of the broker makes a popped message stay away`;
+  const name = `under ${flushDiskType} no crash loses a popped message`;
   test(name, { timeout: 24 * 3_600_000 }, async () => {
     const file = "tests/fault/pop_life_test.ts";
     const totals = await eachSeed({ file, filter: `under ${flushDiskType}`, seeds: 25 }, (random) => {

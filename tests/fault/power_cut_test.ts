@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Stores that die at any moment, by a kill or a power cut, also while they are opened, and go on.
+ * Stores that recover from kills and power cuts at any time, including during recovery.
  *
- * `SEEDS=5000` tries so many lives; `SEED=7` repeats one, and tells its story.
+ * `SEEDS=5000` sets the number of runs; `SEED=7` repeats one and prints its steps.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -38,7 +38,7 @@ async function liveAndDie(life: StoreLife, random: SeededRandom): Promise<void> 
 }
 
 for (const flushMode of ["SYNC", "ASYNC"] as const) {
-  test(`under ${flushMode} flush no death loses what was promised, nor brings back what was lost`, {
+  test(`under ${flushMode} flush no crash loses a durable message or restores a lost one`, {
     timeout: 24 * 3_600_000,
   }, async () => {
     const file = "tests/fault/power_cut_test.ts";

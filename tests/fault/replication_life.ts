@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A master, its slaves, their disks and the network between them in one process. Everything that happens follows
- * from one seed: messages come, bytes move, connections break, processes are killed and machines lose power at any
- * change of a disk. All the while the promises of replication are checked, and at the end, on a network that is well
- * again, that every slave has caught up, or refuses to follow for a reason.
+ * Simulates a master, its slaves, their disks and their network. One seed determines the sends, transfers,
+ * broken connections, kills and power cuts. The replication guarantees are checked throughout. Finally the
+ * network is repaired, and every slave must catch up or have a valid reason not to follow.
  */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -54,16 +53,16 @@ class ProcessClock implements Clock {
   }
 }
 
-/** A machine with its disk, and the process on it while there is one. */
+/** A machine with its disk and, while it runs, its process. */
 class Machine {
   files: MemoryFiles;
   clock: ProcessClock | undefined;
   store: MessageStore | undefined;
   slowness: SyncHold | undefined;
   keepsFilesMs = 72 * HOUR_MS;
-  /** What a sender may be told that this machine has: the highest offset that its policy has called safe. */
+  /** The highest offset that this machine's flush policy has reported as safe. */
   safeOffset = 0;
-  /** A power cut may have taken what was only written: nothing is promised of what was safe before. */
+  /** A power cut may have lost unflushed data, so earlier guarantees are void. */
   mayHaveLost = false;
 
   constructor(
@@ -102,7 +101,7 @@ class Machine {
         consumeQueueFlushIntervalMs: 700,
         consumeQueueFlushThoroughIntervalMs: 3000,
         pullMaxCountOnDisk: 32,
-        // Where files are deleted at all, soon, and at any hour.
+        // If files expire at all, they do so quickly and at any hour.
         cleanIntervalMs: 3000,
         deleteAtHours: Array.from({ length: 24 }, (_, hour) => hour),
         fileReservedHours: this.keepsFilesMs / HOUR_MS,
@@ -116,7 +115,7 @@ class Machine {
     return store;
   }
 
-  /** What is safe now by the policy of this machine's disk. */
+  /** The offset that is safe under this machine's flush policy. */
   safeNow(): number {
     return this.#safeOffsetOf(this.store!);
   }
@@ -134,11 +133,11 @@ class Machine {
   }
 }
 
-/** A message of which a sender was told that it is stored. */
+/** An acknowledged message. */
 interface Promised {
   readonly physicalOffset: number;
   readonly bytes: Buffer;
-  /** Slaves that had it then, and must have it as long as they keep what their policy calls safe. */
+  /** Slaves that had the message then, and must keep it as their flush policy promises. */
   readonly holders: Machine[];
 }
 
@@ -219,7 +218,7 @@ export class ReplicationLife {
     await this.#fate(this.#slaves[random.between(0, this.#slaves.length - 1)].machine);
   }
 
-  /** Something is about to happen to a machine, or it is started again. */
+  /** Schedules a fault on a machine, or restarts it. */
   async #fate(machine: Machine): Promise<void> {
     const random = this.#random;
     if (!machine.isAlive) {
@@ -232,7 +231,7 @@ export class ReplicationLife {
     else this.#die(machine);
   }
 
-  /** Syncs take until it is well again. */
+  /** Blocks syncs until the disk recovers. */
   #slowDown(machine: Machine): void {
     if (machine.slowness === undefined) machine.slowness = machine.files.holdSyncs();
     else machine.speedUp();
@@ -358,7 +357,7 @@ export class ReplicationLife {
       try {
         const { physicalOffset, endOffset } = store!.append(message);
         this.#durability!.when(endOffset, true, (outcome) => {
-          // Whoever calls this back goes on whatever it throws.
+          // The caller of this callback swallows exceptions.
           try {
             if (!files.isDead) this.#onAnswer(store!, physicalOffset, endOffset, outcome);
           } catch (error) {
@@ -372,7 +371,7 @@ export class ReplicationLife {
     if (random.next() < 0.7) await turnEnds();
   }
 
-  /** A sender is told that its message is stored: then a slave has it, by what its own policy calls safe. */
+  /** When a send is acknowledged, a slave must have the message safe under its own flush policy. */
   #onAnswer(store: MessageStore, physicalOffset: number, endOffset: number, outcome: Outcome): void {
     if (outcome !== "STORED") return;
     this.acknowledgedCount++;
@@ -381,7 +380,7 @@ export class ReplicationLife {
     const reached = this.#slaves.map(({ machine }) => machine).filter(({ safeOffset }) =>
       safeOffset >= endOffset
     );
-    // One that has a message there may have another one: its master had lost it, and gave its place away.
+    // A slave may have a different message there, if the master lost that one and reused its offset.
     const holders = reached.filter((machine) =>
       machine.isAlive &&
       Buffer.compare(machine.store!.readRecord(physicalOffset) ?? Buffer.alloc(0), bytes) === 0
@@ -397,7 +396,7 @@ export class ReplicationLife {
     });
   }
 
-  /** What slaves have said that they have, they have. */
+  /** Slaves have everything that they reported. */
   #checkPromises(): void {
     for (const { machine } of this.#slaves) {
       if (!machine.isAlive) continue;
@@ -418,7 +417,7 @@ export class ReplicationLife {
     }
   }
 
-  /** Now and then between two actions: what consumers of a slave see. */
+  /** Occasionally checks what the consumers of a slave see. */
   #observe(): void {
     for (const { machine, slave } of this.#slaves) {
       if (!machine.isAlive) continue;
@@ -440,9 +439,9 @@ export class ReplicationLife {
     else this.#network.join();
   }
 
-  // The end
+  // Final checks
 
-  /** Everything is well again: then every slave follows and has all, or it says why not, and is right. */
+  /** Repairs everything. Each slave must then catch up, or give a valid reason not to follow. */
   async #end(): Promise<void> {
     this.#tell("all is well from now on");
     this.#network.join();
@@ -455,7 +454,7 @@ export class ReplicationLife {
     await this.#settle();
     await this.#send(3);
     await this.#settle();
-    // One that began with the last file is believed when nobody can wait for earlier ones any more.
+    // A slave that started at the last file counts only once no send can be waiting for earlier files.
     this.#pass(2 * SLAVE_TIMEOUT_MS);
     this.#checkPromises();
     for (const process of this.#slaves) await this.#checkSlave(process);
@@ -503,7 +502,7 @@ export class ReplicationLife {
     await this.#checkSameQueues(ours, theirs);
   }
 
-  /** No queue of what consumers are shown has a gap. */
+  /** No queue that consumers see has a gap. */
   #checkQueues(store: MessageStore): void {
     for (const topic of store.topics()) {
       for (const queueId of store.queueIdsOf(topic)) {

@@ -2,7 +2,7 @@
 /**
  * Masters and slaves whose network breaks and whose machines die.
  *
- * `SEEDS=5000` tries so many lives; `SEED=7` repeats one, and tells its story.
+ * `SEEDS=5000` sets the number of runs; `SEED=7` repeats one and prints its steps.
  */
 import process from "node:process";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { eachSeed } from "./campaign.ts";
 import { ReplicationLife } from "./replication_life.ts";
 
 test(
-  "what a SYNC_MASTER has acknowledged is on a slave, whatever breaks, and slaves catch up or say why not",
+  "a SYNC_MASTER acknowledges only replicated messages, and slaves catch up or report why not",
   {
     timeout: 24 * 3_600_000,
   },

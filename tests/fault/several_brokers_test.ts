@@ -32,7 +32,7 @@ async function newSite(directory: string, brokerName: string, nameServers: strin
   return { file, store, port };
 }
 
-test("brokers of one process take messages, and stop together", OPTIONS, async () => {
+test("brokers in one process accept messages and stop together", OPTIONS, async () => {
   const directory = await mkdtemp(join(tmpdir(), "rmq-several-"));
   const children: Child[] = [];
   const start = async (args: string[], options: { name: string; port: number }) => {
@@ -75,7 +75,7 @@ test("brokers of one process take messages, and stop together", OPTIONS, async (
   }
 });
 
-test("when one of them can't serve, the process ends, the others in good order", OPTIONS, async () => {
+test("if one broker can't start, the others stop cleanly and the process exits", OPTIONS, async () => {
   const directory = await mkdtemp(join(tmpdir(), "rmq-several-"));
   const occupier = createServer();
   let brokers: Child | undefined;

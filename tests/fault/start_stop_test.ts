@@ -13,7 +13,7 @@ import { spawnRmq, startRmq } from "../interop/rmq.ts";
 
 const TIMEOUT_MS = 300_000;
 
-test("standalone takes and gives a message, stops on SIGTERM, and still has it after", {
+test("standalone stores and delivers a message, and keeps it across SIGTERM and a restart", {
   timeout: TIMEOUT_MS,
 }, async () => {
   const store = await mkdtemp(join(tmpdir(), "rmq-start-stop-"));
@@ -60,7 +60,7 @@ test("a master that waits for its slave after a power cut ends on SIGTERM, and t
   const sets = [`storePathRootDir=${store}`, `listenPort=${port}`, "brokerIP1=127.0.0.1"];
   let rmq: Child | undefined;
   try {
-    // What a machine leaves that lost its power.
+    // The state after a power cut.
     await mkdir(join(store, "rmq"));
     const slaves = { bootId: "an earlier one", slaves: [`127.0.0.1:${slavePort}`] };
     await writeFile(join(store, "rmq", "slaves.json"), JSON.stringify(slaves));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A store that lives on a disk in memory: it is used at random, dies, is opened again, and each time what it
- * holds is compared with what was ever appended to it. Everything follows from one seed.
+ * Simulates a store on an in-memory disk. After random use, each crash and each reopening, its content is
+ * compared with everything that was appended. One seed determines the run.
  */
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers";
@@ -22,10 +22,10 @@ const DIRECTORY = "/root/store";
 const HOUR_MS = 3_600_000;
 const HOST = { ip: Uint8Array.of(127, 0, 0, 1), port: 10911 };
 const DELAY_LEVELS_MS = [1000, 5000];
-/** Topics that are deleted now and then; what is left of them is only looked at message by message. */
+/** Topics that are deleted at random; their remaining messages are only checked individually. */
 const PASSING_TOPIC = "passing";
 
-/** A message that the store has taken. */
+/** A message that the store accepted. */
 interface Taken {
   readonly topic: string;
   readonly queueId: number;
@@ -38,7 +38,7 @@ interface Taken {
   readonly key: string;
   readonly body: string;
   isAcknowledged: boolean;
-  /** Its sender was told that it is not stored. */
+  /** The send was reported as failed. */
   isRefused: boolean;
 }
 
@@ -49,11 +49,11 @@ interface Draft extends MessageDraft {
 
 export interface LifeOptions {
   flushMode: "SYNC" | "ASYNC";
-  /** How likely the disk begins to fail before an action. */
+  /** The probability that a disk fault starts before an action. */
   faultOdds?: number;
 }
 
-/** What a disk may fail to do, and how it says so. */
+/** Disk operations that may fail, with their error codes. */
 const FAULTS = [
   { operation: "write", codes: ["ENOSPC", "EIO", "EDQUOT"] },
   { operation: "create", codes: ["ENOSPC", "EIO", "EMFILE"] },
@@ -65,16 +65,16 @@ const FAULTS = [
   { operation: "syncDirectory", codes: ["EIO", "EMFILE"] },
   { operation: "makeDirectory", codes: ["ENOSPC"] },
 ] as const;
-/** Not `abort`: what is written to it takes the place of what is there. */
+/** Excludes `abort`, which is overwritten in place. */
 const FAULT_PATHS = [/commitlog/, /commitlog/, /consumequeue/, /index/, /checkpoint/, /^(?!.*abort)/];
 
-/** One directory, through all of its stores' lives. */
+/** One store directory across restarts. */
 export class StoreLife {
   readonly #random: SeededRandom;
   readonly #flushMode: "SYNC" | "ASYNC";
   readonly #faultOdds: number;
   #faults: { code: string; fault: Fault }[] = [];
-  /** Whether the disk has failed in another way than for want of descriptors, which always passes, in this life. */
+  /** Whether this run had a disk fault other than a lack of descriptors, which is always transient. */
   #wasBroken = false;
   readonly #given: Partial<StoreOptions>;
   #files: MemoryFiles;
@@ -82,12 +82,12 @@ export class StoreLife {
   #store!: MessageStore;
   /** What must be in the log, in its order, expired messages included. */
   #taken: Taken[] = [];
-  /** Bodies of what a death or an error took. */
+  /** Bodies lost to a crash or an error. */
   #lost = new Set<string>();
   /** By queue: how far consumers have seen it. */
   #seen = new Map<string, number>();
   #sentCount = 0;
-  /** Files of the log that were deleted may be back after a power cut; what was deleted with them is not. */
+  /** A power cut may restore deleted log files, but not the data that was deleted with them. */
   #highestMinOffset = 0;
   readonly story: string[] = [];
   readonly counts = { kills: 0, powerCuts: 0, deathsWhileStarting: 0, callsFailed: 0 };
@@ -132,7 +132,7 @@ export class StoreLife {
     return this.#store;
   }
 
-  /** Opens the store; with some luck it dies a few times on the way. */
+  /** Opens the store, which may crash a few times during recovery. */
   async open(dyingOdds = 0): Promise<void> {
     const random = this.#random;
     for (;;) {
@@ -167,7 +167,7 @@ export class StoreLife {
     }
   }
 
-  /** Ends the process or the machine, at once or at some change of the disk that is soon to come. */
+  /** Kills the process or cuts the power, now or at one of the next disk changes. */
   async die(): Promise<void> {
     const random = this.#random;
     if (random.next() < 0.8) this.#files.dieAt(this.#files.changeCount + random.between(0, 30));
@@ -175,7 +175,7 @@ export class StoreLife {
     this.#bury("died");
   }
 
-  /** The disk is well again. @returns how many calls had failed */
+  /** Repairs the disk. @returns how many calls had failed */
   mend(): number {
     let hits = 0;
     for (const { code, fault } of this.#faults.splice(0)) {
@@ -187,7 +187,7 @@ export class StoreLife {
     return hits;
   }
 
-  /** What was promised must be readable, whatever has failed since; and who can take messages again does. */
+  /** Acknowledged messages must be readable after any fault, and writes must resume if they can. */
   async checkAlive(): Promise<void> {
     for (let round = 0; round < 3; round++) await this.#pass(1000);
     const store = this.#store;
@@ -211,7 +211,7 @@ export class StoreLife {
     assert.ok(mayRefuse || await this.#takesAgain(), `${reason}: nothing is taken though the disk is well`);
   }
 
-  /** Ends process or machine where nothing is going on. */
+  /** Kills the process or cuts the power while the store is idle. */
   endAtOnce(): void {
     this.#bury("ended");
   }
@@ -222,7 +222,7 @@ export class StoreLife {
     await this.open();
   }
 
-  /** Stops the store properly. @returns whether it ended before it died */
+  /** Stops the store cleanly. @returns whether the stop finished before a crash */
   async stop(): Promise<boolean> {
     const closed = this.#store.close();
     while (!this.#files.isDead && !await isSettled(closed)) this.#clock.advance(10);
@@ -237,7 +237,7 @@ export class StoreLife {
     return this.#files.stat(`${DIRECTORY}/abort`) === undefined;
   }
 
-  /** Compares what the store holds with what it has taken. */
+  /** Compares the store's content with the messages that it accepted. */
   async check(): Promise<void> {
     const store = this.#store;
     this.#highestMinOffset = Math.max(this.#highestMinOffset, store.minPhysicalOffset);
@@ -293,7 +293,7 @@ export class StoreLife {
       path,
       skip: random.between(0, 3),
       times: random.next() < 0.7 ? 1 : random.between(2, 40),
-      // What lies within one page of a small file is written as a whole or not at all.
+      // A write within one page of a small file is atomic.
       writtenBytes: /commitlog|consumequeue/.test(path.source) ? random.between(0, 300) : 0,
     };
     this.#tell(`${rule.code} at ${operation} of ${rule.path}, ${rule.times} times after ${rule.skip}`);
@@ -380,7 +380,7 @@ export class StoreLife {
     try {
       const appended = drafts.length === 1 ? [store.append(drafts[0])] : store.appendBatch(drafts);
       for (const [index, { topic, queueId, key, text: body, properties, propertyMap }] of drafts.entries()) {
-        // Nothing that was refused can come back once the log goes on in its place.
+        // A rejected message can't reappear once the log has overwritten it.
         while (this.#taken.at(-1)?.isRefused) this.#forget(this.#taken.pop()!);
         const level = Math.min(Number(propertyMap.get(Property.DELAY) ?? 0), DELAY_LEVELS_MS.length);
         const tagsCode = level > 0
@@ -431,7 +431,7 @@ export class StoreLife {
     if (notes.some((note) => /recovery may take much longer/.test(note))) this.#mayAlarm = true;
   }
 
-  /** Reads as a consumer would: whoever has seen a message under SYNC flush must find it again. */
+  /** Reads as a consumer would. Under SYNC flush, a message that was read must survive. */
   async #readSomewhere(): Promise<void> {
     const { topic, queueId } = this.#draft();
     const store = this.#store;
@@ -453,16 +453,16 @@ export class StoreLife {
     this.#seen.set(`${topic} ${queueId}`, maxOffset);
   }
 
-  // Death
+  // Crashes
 
-  /** What has to be there after a death. */
+  /** What must survive a crash. */
   #survivesUpTo = 0;
   #wasPowerCut = false;
-  /** Whether a topic was deleted while the disk did not let the store note it: that looks like damage. */
+  /** Whether a disk fault kept a topic's deletion from being recorded, which looks like damage. */
   #mayAlarm = false;
 
   #bury(event: string): void {
-    // A process that is killed at once after a failed sync has no time to say so: the page cache must go too.
+    // A process killed right after a failed sync can't record the failure, so drop the page cache too.
     const isTooLate = this.#files.isDead && this.#store?.refusal?.reason === "SYNC_FAILED";
     const isPowerCut = this.#random.next() < 0.7 || isTooLate;
     const { flushedOffset, writtenOffset } = this.#store ?? { flushedOffset: 0, writtenOffset: 0 };
@@ -559,7 +559,7 @@ export class StoreLife {
     for (const message of queue.slice(minOffset)) {
       const { physicalOffset, endOffset, tagsCode, queueOffset } = message;
       const entry = store.queueEntry(topic, queueId, queueOffset);
-      // Entries of delayed messages that are made again count from the store time, which the clock may be behind.
+      // Rebuilt entries of delayed messages count from the store time, which may be ahead of the clock.
       assert.deepEqual(
         topic === SCHEDULE_TOPIC ? entry && { ...entry, tagsCode } : entry,
         { physicalOffset, size: endOffset - physicalOffset, tagsCode },
@@ -592,7 +592,7 @@ export class StoreLife {
     }
   }
 
-  /** Sizes and names are as Apache wants them, and nothing stands behind the log's end. */
+  /** File sizes and names are as Apache expects, and no data follows the log's end. */
   #checkFiles(): void {
     const files = this.#files;
     const { commitLogFileBytes, consumeQueueFileBytes } = this.#given;
@@ -626,7 +626,7 @@ function nameOf({ topic, queueId, queueOffset, physicalOffset, endOffset }: Take
   return `${topic}/${queueId}/${queueOffset} (bytes ${physicalOffset} to ${endOffset})`;
 }
 
-/** Whether an error comes from the disk, whose faults readers may be told of. */
+/** Whether an error is a disk fault, which readers are allowed to see. */
 function isOfDisk(error: unknown): boolean {
   return typeof (error as { code?: unknown }).code === "string" &&
     (error as Error).name === "MemoryFileError";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The broker's process is killed with SIGKILL, again and again, while timed messages are sent, wait and are delivered.
- * Every one that was ever acknowledged must come, and none before its time.
+ * Repeatedly kills the broker with SIGKILL while timed messages are sent, wait and are delivered. Every
+ * acknowledged message must be delivered, and none early.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -69,7 +69,7 @@ async function sendUntilGone(address: string, random: SeededRandom, due: Map<str
   }
 }
 
-/** Keys of what has come, each with the time at which it was stored. */
+/** The keys of the delivered messages, with their store times. */
 async function arrivals(address: string): Promise<Map<string, number>> {
   const came = new Map<string, number>();
   for (const { body, storeTimestampMs } of await readQueue(address, TOPIC, 0)) {
@@ -80,7 +80,7 @@ async function arrivals(address: string): Promise<Map<string, number>> {
 }
 
 for (const flushDiskType of ["ASYNC_FLUSH", "SYNC_FLUSH"]) {
-  test(`every timed message acknowledged under ${flushDiskType} comes, through ${KILLS} kills`, {
+  test(`every timed message acknowledged under ${flushDiskType} is delivered, through ${KILLS} kills`, {
     timeout: 300_000,
   }, async () => {
     const seed = Number(process.env.KILL_SEED ?? Math.floor(Math.random() * 2 ** 32));

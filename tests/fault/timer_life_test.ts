@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Timed messages through kills, power cuts and a clock that is set back, on a disk in memory: what was acknowledged
- * comes at least once, and never before its time; what was taken back long before does not come.
+ * Timed messages under kills, power cuts and a clock that is set back, on an in-memory disk. An acknowledged
+ * message is delivered at least once and never early. A message recalled well in advance is not delivered.
  *
- * `SEEDS=2000` tries so many lives; `SEED=7` repeats one.
+ * `SEEDS=2000` sets the number of runs; `SEED=7` repeats one.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -26,9 +26,9 @@ interface Sent {
   readonly dueMs: number;
   isAcknowledged: boolean;
   recallHandle: string | undefined;
-  /** Someone asked for it to be taken back; it may come or not. */
+  /** A recall was requested, so delivery is optional. */
   isTakenBack: boolean;
-  /** Its time had come when the clock was set back: it may be on its way already. */
+  /** The message was due when the clock was set back, so it may be in flight. */
   wasDue: boolean;
 }
 
@@ -42,7 +42,7 @@ class TimerLife {
   #clock = new ManualClock();
   #broker!: BrokerParts;
   #sentCount = 0;
-  /** In all. */
+  /** A total over the whole run. */
   #setBackMs = 0;
   readonly story: string[] = [];
   readonly counts = { acknowledged: 0, powerCuts: 0, kills: 0, damages: 0 };
@@ -62,7 +62,7 @@ class TimerLife {
     ];
   }
 
-  /** Starts; with some luck it dies a few times on the way. */
+  /** Starts the broker, which may crash a few times during startup. */
   async open(dyingOdds = 0): Promise<void> {
     for (;;) {
       const dies = this.#random.next() < dyingOdds;
@@ -108,7 +108,7 @@ class TimerLife {
     await this.open();
   }
 
-  /** Lets everything come, and then compares. */
+  /** Waits for all deliveries, then checks them. */
   async finish(): Promise<void> {
     await this.#pass(40_000 + this.#setBackMs);
     const came = await this.#arrivals();
@@ -135,7 +135,7 @@ class TimerLife {
     const isPowerCut = random.next() < 0.7;
     this.counts[isPowerCut ? "powerCuts" : "kills"]++;
     this.#files = isPowerCut ? this.#files.crash(random) : this.#files.kill();
-    // Under ASYNC flush a power cut may take what was acknowledged; what is left must come all the same.
+    // Under ASYNC flush a power cut may lose acknowledged messages; the rest must still be delivered.
     if (isPowerCut && this.#flushDiskType === "ASYNC_FLUSH") {
       for (const sent of this.#sent.values()) sent.isAcknowledged = false;
     }
@@ -184,7 +184,7 @@ class TimerLife {
     void this.#broker.connection.ask(this.#broker.dispatch, { code: RequestCode.RECALL_MESSAGE, fields });
   }
 
-  /** Of what is derived from the messages; not of the checkpoint, which nothing tells from a true one. */
+  /** Affects derived files only: a damaged checkpoint is indistinguishable from a valid one. */
   #damage(): void {
     const random = this.#random;
     const files = this.#files;
@@ -207,7 +207,7 @@ class TimerLife {
     }
   }
 
-  /** What has come, none of it too early. */
+  /** The delivered messages. Asserts that none was early. */
   async #arrivals(): Promise<Set<string>> {
     const came = new Set<string>();
     for (const record of await this.#recordsIn(TOPIC)) {
@@ -269,7 +269,7 @@ async function liveAndDie(life: TimerLife, random: SeededRandom): Promise<void> 
 }
 
 for (const flushDiskType of ["SYNC_FLUSH", "ASYNC_FLUSH"]) {
-  const name = `under ${flushDiskType} no death makes a timed message stay away, or come too early`;
+  const name = `under ${flushDiskType} no crash loses a timed message or delivers it early`;
   test(name, { timeout: 24 * 3_600_000 }, async () => {
     const file = "tests/fault/timer_life_test.ts";
     const totals = await eachSeed({ file, filter: `under ${flushDiskType}`, seeds: 40 }, (random) => {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Transactions through kills and power cuts, on a disk in memory: of what was acknowledged, whatever its producer
- * commits, by itself or when it is asked, comes at least once; what it rolls back never comes. Producers come and
- * go, decide twice or not at all, and lose questions.
+ * Transactions under kills and power cuts, on an in-memory disk. An acknowledged message that is committed,
+ * directly or after a check, is delivered at least once; one that is rolled back never is. Producers connect
+ * and disconnect, decide twice or not at all, and miss checks.
  *
- * `SEEDS=2000` tries so many lives; `SEED=7` repeats one.
+ * `SEEDS=2000` sets the number of runs; `SEED=7` repeats one.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -28,7 +28,7 @@ interface Half {
   readonly body: string;
   readonly isCommitted: boolean;
   isAcknowledged: boolean;
-  /** As the last answer or question said. */
+  /** From the last send response or transaction check. */
   place: { queueOffset: string; physicalOffset: string } | undefined;
 }
 
@@ -102,7 +102,7 @@ class TransactionLife implements SeededRun {
     });
   }
 
-  /** By itself; perhaps again, perhaps with a place that the half has left. */
+  /** Ends a transaction without a check, possibly twice or with an outdated offset. */
   #decide(): void {
     const half = this.#halves[this.#random.between(0, this.#halves.length - 1)];
     if (half?.place === undefined) return;
@@ -140,7 +140,7 @@ class TransactionLife implements SeededRun {
     });
   }
 
-  /** @param answers how many of a hundred questions are answered */
+  /** @param answers the percentage of checks that are answered */
   #answer(answers: number): void {
     for (const { code, fields, body } of this.#producer?.notifications.splice(0) ?? []) {
       assert.equal(code, RequestCode.CHECK_TRANSACTION_STATE);

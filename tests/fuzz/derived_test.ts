@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What is derived from a record (queue entries, index, what those are told who wait) does not depend on who derives
- * it: the store that appended it, one that copies its log, or either after a kill. RMQ_LONG=1 tries many more records.
+ * The queue entries, index entries and notifications of a record are the same on a master, on a replica, and
+ * on either after a kill. RMQ_LONG=1 tries many more records.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -58,7 +58,7 @@ function properties(random: SeededRandom): string {
   return Array.from({ length: count }, () => PIECES[random.between(0, PIECES.length - 1)]).join("");
 }
 
-/** What a listener was told, as text. */
+/** The notifications of a listener, as text. */
 function listen(store: MessageStore): string[] {
   const told: string[] = [];
   store.onArrival((topic, queueId, queueOffset, tagsCode, storeTimestampMs, properties) =>
@@ -92,7 +92,7 @@ const kinds: [string, Partial<StoreOptions>][] = [
   ["with checksums", { appendRecordCrc: true }],
 ];
 for (const [what, given] of kinds) {
-  test(`a store, its copy, and both after a kill derive the same of records ${what}`, async () => {
+  test(`a store, its copy, and both after a kill derive the same data from records ${what}`, async () => {
     const seed = Math.floor(Math.random() * 0x7fffffff);
     const random = new SeededRandom(seed);
     const clock = new ManualClock();

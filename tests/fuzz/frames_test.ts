@@ -6,7 +6,7 @@ import fc from "fast-check";
 import { FrameCutter } from "../../src/remoting/frame.ts";
 import { FrameError } from "../../src/remoting/errors.ts";
 
-/** The frames of a stream and where it broke, by the plainest reading. */
+/** Reference implementation: the frames of a stream, and where it is malformed. */
 function cutSimply(stream: Buffer): { frames: string[]; isBroken: boolean } {
   const frames: string[] = [];
   for (let at = 0; at + 4 <= stream.length;) {
@@ -60,7 +60,7 @@ const chunkSizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 8 }), fc.integer(
   maxLength: 8,
 });
 
-/** Streams that a version of the code got wrong, or could easily. */
+/** Regression and edge cases. */
 const seeds: Record<string, [Buffer, number[]]> = {
   "length field split over four chunks": [Buffer.from("0000000401020304", "hex"), [1]],
   "frame that ends with its chunk, then a split length": [
@@ -79,7 +79,7 @@ describe("FrameCutter", () => {
     test(`seed: ${name}`, () => assert.deepEqual(cut(bytes, sizes), cutSimply(bytes)));
   }
 
-  test("cuts any stream in any chunks as it would be cut in one piece", () => {
+  test("yields the same frames however a stream is chunked", () => {
     fc.assert(
       fc.property(
         stream,

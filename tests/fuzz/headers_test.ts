@@ -23,7 +23,7 @@ function makeFrame(type: number, header: Uint8Array, body: Uint8Array): Buffer {
   return frame;
 }
 
-/** Reads a frame that may be broken: either a command whose parts are what they should be, or a FrameError. */
+/** Reads a possibly malformed frame, which must yield a well-typed command or a FrameError. */
 function readAny(frame: Buffer): Command | undefined {
   let command: Command;
   try {
@@ -67,7 +67,7 @@ const anyHeader = fc.record({
   serializeTypeCurrentRPC: fc.constantFrom("JSON", "ROCKETMQ"),
 }, { requiredKeys: [] });
 
-/** Headers that a version of the code got wrong, or could easily. */
+/** Regression and edge cases. */
 const seeds: Record<string, string> = {
   "value nested beyond the stack": `{"extFields":{"a":${"[".repeat(200_000)}${"]".repeat(200_000)}}}`,
   "remark nested beyond the stack": `{"remark":${'{"a":'.repeat(200_000)}1${"}".repeat(200_000)}}`,

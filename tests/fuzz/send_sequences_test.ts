@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Several senders at once, on connections whose peers are slow and whose bytes come in any pieces, to two brokers that
- * differ in nothing but that one of them has fast paths. A sender's messages differ a little from one to the next, while
- * topics, settings and the disk change. Both brokers must store and answer the same bytes, each request once; every
- * message must be what its own sender said, where its answer says, and still be there after a power cut if it was
- * flushed. `RMQ_STEPS=20000` tries for minutes, `RMQ_SEED` repeats what has failed.
+ * Concurrent producers on slow, fragmented connections send to two brokers, of which only one has fast paths.
+ * Consecutive messages differ slightly, while topics, settings and the disk change. Both brokers must store
+ * and respond with the same bytes, once per request. Every message must be intact at its acknowledged offset,
+ * and survive a power cut if it was flushed. `RMQ_STEPS=20000` runs for minutes; `RMQ_SEED` repeats a
+ * failure.
  */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -26,11 +26,11 @@ import { StoredSends } from "./stored_sends.ts";
 
 const STEPS = Number(process.env.RMQ_STEPS ?? 200);
 const TOPICS = ["T", "U", "Topic_of_another_length"];
-/** Of `BrokerParts`. */
+/** Must match `BrokerParts`. */
 const LOG_FILE_BYTES = 1 << 20;
-/** Where a log begins: also so that offsets soon need more than 31, 32 and 52 bits. */
+/** Start offsets of the log, some just below 31, 32 and 52 bits. */
 const LOG_STARTS = [0, 2 ** 31 - LOG_FILE_BYTES, 2 ** 32 - LOG_FILE_BYTES, 2 ** 52 - LOG_FILE_BYTES];
-/** A connection that was paused may take half as many until something can be seen of its going on. */
+/** A paused connection may take half this many turns to resume visibly. */
 const QUIET_TURNS = 12;
 
 /** A broker, and the sockets of its peers. */
@@ -53,7 +53,7 @@ class Side {
     this.connections[index] = new SocketConnection(socket.asSocket(), { dispatch, clock, limits });
   }
 
-  /** Bytes come in, in memory of their own; those of a socket that is paused wait. */
+  /** Delivers a copy of the bytes, or queues it while the socket is paused. */
   bring(index: number, bytes: Buffer): void {
     this.#unread[index].push(Uint8Array.from(bytes));
     this.deliver(index);
@@ -66,7 +66,7 @@ class Side {
     }
   }
 
-  /** Brings what may come now. @returns what grows as long as anything happens */
+  /** Delivers pending bytes. @returns a counter that grows while there is activity */
   progress(): number {
     for (const index of this.sockets.keys()) this.deliver(index);
     const takenBytes = this.sockets.reduce((sum, socket) => sum + socket.takenBytes, 0);
@@ -84,7 +84,7 @@ class Side {
     const log = Buffer.alloc(store.writtenOffset - this.#logEnd);
     for (let at = 0; at < log.length;) {
       const count = await store.readLog(log, at, this.#logEnd + at, log.length - at);
-      // What fills the end of a file.
+      // The filler at the end of a file.
       at += count === 0 ? log.length : count;
     }
     this.#logEnd = store.writtenOffset;
@@ -92,7 +92,7 @@ class Side {
   }
 }
 
-/** Answers to one sender: there must be two of each, alike. Those that wait for a flush may come in another order. */
+/** Both brokers must give a producer identical responses. Waiting for a flush may reorder them. */
 class AnswerPairs {
   readonly #single = new Map<number, Buffer>();
   readonly #cutters = [new FrameCutter(), new FrameCutter()];
@@ -147,7 +147,7 @@ afterEach(async () => {
   for (const broker of brokers.splice(0)) await broker.close();
 });
 
-/** Something happens to both brokers. One that may not be written to may be again with the next disturbance. */
+/** Applies a random event to both brokers. The next event may make a read-only broker writable again. */
 function disturb(random: SeededRandom): (parts: BrokerParts) => void {
   const topic = TOPICS[random.between(0, TOPICS.length - 1)];
   const queueCount = random.between(1, 4);
@@ -179,7 +179,7 @@ function disturb(random: SeededRandom): (parts: BrokerParts) => void {
   }
 }
 
-/** Shows no more of long texts than where they begin to differ. */
+/** Shows only where long texts start to differ. */
 function assertEqual(short: Buffer, long: Buffer, what: string): void {
   if (short.equals(long)) return;
   let at = 0;
@@ -190,7 +190,7 @@ function assertEqual(short: Buffer, long: Buffer, what: string): void {
   );
 }
 
-/** Cuts the power, and looks whether what senders were told of is there when the broker is started again. */
+/** Cuts the power, restarts the broker and checks the acknowledged messages. */
 async function cutPower(
   { parts }: Side,
   pairs: readonly string[],
@@ -212,7 +212,7 @@ interface Campaign {
 
 async function run(campaign: Campaign, random: SeededRandom) {
   const { pairs, senderCount } = campaign;
-  /** The last of several senders closes its connection now and then, whatever is under way. */
+  /** The last producer closes its connection at random, even with requests in flight. */
   const hasty = senderCount > 1 ? senderCount - 1 : undefined;
   const logStart = LOG_STARTS[random.between(0, LOG_STARTS.length - 1)];
   const sides = [await open(true, campaign, logStart), await open(false, campaign, logStart)];
@@ -290,7 +290,7 @@ async function run(campaign: Campaign, random: SeededRandom) {
   assert.equal(
     answers.reduce((sum, { count }) => sum + count, 0),
     askedCount,
-    "not each request is answered",
+    "a request got no response",
   );
   assert.ok(answers.every(({ isEven }) => isEven), "some are answered by one side only");
   assert.ok(stored.count > askedCount / 10, `only ${stored.count} of ${askedCount} were stored`);
@@ -305,7 +305,7 @@ const FLUSHED = ["flushDiskType=SYNC_FLUSH"];
 const FEW = { inFlightRequests: 4, inFlightBodyBytes: 10_000, unsentPauseBytes: 3000 };
 const CAMPAIGNS: readonly Campaign[] = [
   { what: "a broker as it comes", pairs: [], limits: {}, senderCount: 4 },
-  // Of several that wait either may go on first.
+  // Paused connections may resume in any order.
   { what: "one sender, few requests at a time", pairs: [], limits: FEW, senderCount: 1 },
   { what: "each flushed, until the power is cut", pairs: FLUSHED, limits: {}, senderCount: 4 },
 ];

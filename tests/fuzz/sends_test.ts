@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Frames of sends as clients make them, changed at random, go to two brokers that differ in nothing but that one of
- * them has fast paths. What these take must be stored and answered by the other one in the same bytes; what they
- * don't take must have left no trace. RMQ_LONG=1 tries many more.
+ * Randomly mutated send frames go to two brokers, of which only one has fast paths. If a fast path accepts a
+ * frame, both brokers must store and respond with the same bytes; otherwise it must leave no trace.
+ * RMQ_LONG=1 tries many more.
  */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -24,7 +24,7 @@ import { turns } from "../harness/until.ts";
 const ROUNDS = process.env.RMQ_LONG === "1" ? 100_000 : 1500;
 const KEY = "7F0000010000000000000000000000AB";
 
-/** One who sends frames, and keeps the bytes that come back. */
+/** Sends frames and collects the response bytes. */
 class FramePeer implements FastPeer {
   readonly id = 1;
   readonly remote = hostAddress("127.0.0.1", 5555);
@@ -36,7 +36,7 @@ class FramePeer implements FastPeer {
   readonly #writer = new ByteWriter();
   #frame: Buffer = Buffer.alloc(0);
 
-  /** Frames must not change a byte around them, so they lie between others. */
+  /** Surrounds the frame with guard bytes, which must not change. */
   short(dispatch: Dispatch, frame: Buffer): boolean {
     const around = Buffer.concat([Buffer.alloc(7, 0x7b), frame, Buffer.alloc(7, 0x22)]);
     this.#frame = around;
@@ -65,13 +65,13 @@ class FramePeer implements FastPeer {
     writeResponse(this.#writer, request, response);
   }
 
-  /** What came back since it was last asked. */
+  /** The bytes received since the last call. */
   taken(): string {
     return Buffer.concat(this.#writer.take().pieces).toString("latin1");
   }
 
   request(): Promise<Command> {
-    throw new Error("nobody asks this peer");
+    throw new Error("unexpected request to this peer");
   }
 
   notify(): void {}
@@ -163,7 +163,7 @@ function batch(random: SeededRandom): { header: string; body: Buffer } {
   return { header: header(320, fields, random), body: encodeBatch(parts) };
 }
 
-/** Pieces that mean something to one reader or the other. */
+/** Fragments that are significant to one of the parsers. */
 const PIECES = [
   ...[
     '"',
@@ -212,7 +212,7 @@ function mutated(text: string, random: SeededRandom): string {
   for (let changes = random.between(1, 3); changes > 0; changes--) {
     const at = random.between(0, text.length);
     const kind = random.next();
-    // A member begins behind a comma: there whole ones fit.
+    // A whole JSON member can be inserted after a comma.
     const comma = text.indexOf(",", at) + 1;
     const piece = PIECES[random.between(0, PIECES.length - 1)];
     if (kind < 0.3) text = text.slice(0, at) + piece + text.slice(at);
@@ -224,7 +224,7 @@ function mutated(text: string, random: SeededRandom): string {
   return text;
 }
 
-/** The header again as its sender's next one: of the same length, with other digits and now and then anything. */
+/** The producer's next header: the same length, different digits, and occasionally a random change. */
 function next(text: string, random: SeededRandom): string {
   for (let changes = random.between(0, 4); changes > 0; changes--) {
     const digits = [...text.matchAll(/[0-9]/g)];

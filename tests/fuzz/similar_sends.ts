@@ -6,7 +6,7 @@ import { encodeBatch } from "../../src/protocol/batch_body.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import type { SeededRandom } from "../harness/seeded_random.ts";
 
-/** What a sender says of a message. */
+/** A message as its producer sent it. */
 export interface Sent {
   readonly topic: string;
   readonly queueId: string;
@@ -24,7 +24,7 @@ export class Sender {
   /** The messages of each request, by its `opaque`. */
   readonly asked = new Map<number, readonly string[]>();
 
-  /** @param sent gets what is said of each message, by its number, which its body repeats */
+  /** @param sent receives each message by its number, which its body repeats */
   constructor(
     readonly port: number,
     readonly random: SeededRandom,
@@ -48,7 +48,7 @@ export class Sender {
     };
   }
 
-  /** The next frame, like the last one but for a little. */
+  /** The next frame, slightly different from the last. */
   next(): Buffer {
     const { random } = this;
     const id = `${this.sent.size}`.padStart(8, "0");

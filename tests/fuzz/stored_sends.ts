@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What became of the messages of several senders: what the log holds of each, and what its sender was told. */
+/** Compares the messages that producers sent with the log and with the responses. */
 import assert from "node:assert/strict";
 import type { Buffer } from "node:buffer";
 import { parseOffsetMessageId } from "../../src/protocol/message/message_id.ts";
@@ -14,17 +14,17 @@ type Place = Pick<MessageRecord, "physicalOffset" | "queueOffset" | "queueId">;
 
 export class StoredSends {
   readonly #places = new Map<string, Place>();
-  /** Messages whose sender was told that they are as safe as they can be. */
+  /** Messages that were acknowledged as durable. */
   readonly #promised: string[] = [];
 
-  /** @param sent what senders say of each message, by its number, which its body repeats */
+  /** @param sent each message by its number, which its body repeats */
   constructor(readonly sent: ReadonlyMap<string, Sent>) {}
 
   get count(): number {
     return this.#places.size;
   }
 
-  /** Looks at what is new in the log: each message is what its own sender said, and there once. */
+  /** Checks that each new message in the log is intact and stored once. */
   addRecords(log: Buffer): void {
     for (let at = 0; at + 8 <= log.length;) {
       const record = decodeRecord(log, at);
@@ -48,7 +48,7 @@ export class StoredSends {
     }
   }
 
-  /** Looks whether messages are where the answer to their request says. */
+  /** Checks that messages are at the offsets in their response. */
   addAnswer({ code, fields }: Command, ids: readonly string[]): void {
     if (code !== ResponseCode.SUCCESS || ids.length === 0) return;
     const told = fields!.msgId.split(",").map((msgId, index) => ({
@@ -60,7 +60,7 @@ export class StoredSends {
     this.#promised.push(...ids.filter((id) => this.sent.get(id)!.properties.WAIT !== "false"));
   }
 
-  /** Looks whether a store that was opened after a power cut holds what senders were told of. */
+  /** Checks that the acknowledged messages survived a power cut. */
   checkPromised(store: Pick<MessageStore, "readMessage">): void {
     for (const id of this.#promised) {
       const place = this.#places.get(id)!;

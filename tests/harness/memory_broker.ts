@@ -22,7 +22,7 @@ export const STORE = "/store";
 
 /** A network without other hosts. */
 const NO_SLAVES: Network = {
-  connect: () => Promise.reject(new Error("nobody is there")),
+  connect: () => Promise.reject(new Error("connection refused")),
   listen: (_host, port) => Promise.resolve({ port, close: () => Promise.resolve() }),
 };
 

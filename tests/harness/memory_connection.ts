@@ -154,7 +154,7 @@ export class MemoryConnection implements FastPeer {
       const end = at + 4 + bytes.readInt32BE(at);
       const { opaque, code, remark, fields } = readFrame(bytes, at, end);
       const request = this.#short.get(opaque);
-      if (request === undefined) throw new Error(`an answer to ${opaque}, which nobody has asked`);
+      if (request === undefined) throw new Error(`a response to unknown request ${opaque}`);
       const response: Response = { code };
       if (remark !== null) response.remark = remark;
       if (fields !== null) response.fields = fields;

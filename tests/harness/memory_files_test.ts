@@ -131,7 +131,7 @@ test("replace() survives a power cut at every one of its steps: old or new conte
   }
 });
 
-test("the same seed leaves the same", () => {
+test("the same seed gives the same result", () => {
   const run = () => {
     const files = newFiles();
     const file = durableFile(files, 64 * 512);
@@ -208,7 +208,7 @@ test("after a failed sync, a later one does not make the lost pages durable", as
   assert.deepEqual([...found].sort(), ["01", "11"]);
 });
 
-test("faults hit the calls that they name, as often as told", () => {
+test("a fault hits the matching calls, the given number of times", () => {
   const files = newFiles();
   const file = files.create(PATH, 10);
   const fault = files.fail({
@@ -231,7 +231,7 @@ test("faults hit the calls that they name, as often as told", () => {
   assert.equal(files.stat("/store/other"), undefined);
 });
 
-test("a full disk takes the pages that fit, and again what is removed frees", () => {
+test("a full disk accepts the pages that fit, and removing a file frees space", () => {
   const files = newFiles({ capacityBytes: 3 * 4096 });
   const file = files.create(PATH, 2 ** 30);
   assert.throws(() => file.writeAt(new Uint8Array(5 * 4096).fill(1), 100), { code: "ENOSPC" });
@@ -244,7 +244,7 @@ test("a full disk takes the pages that fit, and again what is removed frees", ()
   other.writeAt(Uint8Array.of(1), 0);
 });
 
-test("a gibibyte of which little is written costs little", () => {
+test("a sparse gibibyte takes little memory", () => {
   const files = newFiles();
   const file = files.create(PATH, 2 ** 30);
   file.writeAt(Uint8Array.of(1), 2 ** 30 - 1);
@@ -252,7 +252,7 @@ test("a gibibyte of which little is written costs little", () => {
   assert.equal(totalBytes - freeBytes, 4096);
 });
 
-test("openPaths tells which files were left open", () => {
+test("openPaths lists the open files", () => {
   const files = newFiles();
   const one = files.create(PATH, 1);
   files.create("/store/other", 1).close();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Takes a store's lock as Apache RocketMQ takes it, says so, and keeps it until its input ends.
+// Locks a store as Apache RocketMQ does, prints the result, and holds the lock until its input ends.
 import java.io.RandomAccessFile;
 import java.nio.channels.FileLock;
 

@@ -79,13 +79,13 @@ function java(): Holder {
   return new Holder("java", [JAVA_HOLDER, path]);
 }
 
-test("lockFile() makes the file with the content that Apache writes", async () => {
+test("lockFile() creates the file with the content that Apache writes", async () => {
   const lock = await lockFile(path);
   assert.equal(readFileSync(path, "latin1"), "lock");
   lock.release();
 });
 
-test("lockFile() refuses a directory that this process has, also by another name, until it is released", async () => {
+test("lockFile() rejects a directory that this process has locked, under any path, until it is released", async () => {
   const lock = await lockFile(path);
   const alias = `${directory}-alias`;
   symlinkSync(directory, alias);
@@ -100,7 +100,7 @@ test("lockFile() refuses a directory that this process has, also by another name
   (await lockFile(path)).release();
 });
 
-test("lockFile() tells which process has the directory", async () => {
+test("lockFile() names the process that holds the lock", async () => {
   const other = ours();
   const [, pid] = (await other.said).split(" ");
   await assert.rejects(lockFile(path), (error: Error) => {
@@ -135,11 +135,11 @@ test("the lock stays when the process opens, syncs and closes the file elsewhere
   lock.release();
 });
 
-test("lockFile() passes on what the system says of the path", async () => {
+test("lockFile() passes on system errors for the path", async () => {
   await assert.rejects(lockFile(join(directory, "missing", "lock")), { code: "ENOENT" });
 });
 
-test("findLockHolder() tells who has the file, and takes and makes nothing", async () => {
+test("findLockHolder() names the holder without locking or creating anything", async () => {
   assert.equal(await findLockHolder(path), undefined);
   assert.equal(existsSync(path), false);
   const other = ours();
@@ -152,19 +152,19 @@ test("findLockHolder() tells who has the file, and takes and makes nothing", asy
   chmodSync(path, 0o644);
   const lock = await lockFile(path);
   assert.equal((await findLockHolder(path))?.pid, process.pid);
-  // Had it opened the file, the lock that tells others our number would be gone.
+  // Opening the file would have dropped the lock that reveals this process's id.
   assert.match(await ours().said, new RegExp(`^REFUSED .*process ${process.pid} `));
   lock.release();
 });
 
-test("findLockHolder() tells of Java", JAVA_OPTIONS, async () => {
+test("findLockHolder() finds a Java process", JAVA_OPTIONS, async () => {
   const other = java();
   assert.match(await other.said, /^LOCKED/);
   assert.match((await findLockHolder(path))!.description, /^process \d+ \(java\)$/);
   await other.release();
 });
 
-test("Java is refused what we hold, until we release it", JAVA_OPTIONS, async () => {
+test("Java can't take the lock until rmq releases it", JAVA_OPTIONS, async () => {
   const lock = await lockFile(path);
   assert.equal(await java().said, "REFUSED");
   lock.release();
@@ -173,7 +173,7 @@ test("Java is refused what we hold, until we release it", JAVA_OPTIONS, async ()
   await other.release();
 });
 
-test("we are refused what Java holds, until it ends", JAVA_OPTIONS, async () => {
+test("rmq can't take the lock until the Java process exits", JAVA_OPTIONS, async () => {
   const other = java();
   const [, pid] = (await other.said).split(" ");
   await assert.rejects(lockFile(path), new RegExp(`process ${pid} \\(java\\)`));
@@ -184,7 +184,7 @@ test("we are refused what Java holds, until it ends", JAVA_OPTIONS, async () => 
 const IS_LINUX = { skip: process.platform !== "linux" && "locks of open files are Linux's" };
 
 test(
-  "a lock that a dying process still holds, though nobody knows its number any more, is waited for",
+  "lockFile() waits for a dying process whose id is no longer reported",
   IS_LINUX,
   async () => {
     const fcntl = await loadFcntl();

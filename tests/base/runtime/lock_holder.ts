@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A process of its own for the tests of the lock: takes it, says so, and keeps it until its input ends. */
+/** Child process of the lock tests: takes the lock, prints the result, and holds it until its input ends. */
 import process from "node:process";
 import { lockFile } from "../../../src/base/runtime/file_lock.ts";
 

@@ -6,12 +6,12 @@ import process from "node:process";
 import { test } from "node:test";
 import { syncFileSystem } from "../../../src/base/runtime/sync_file_system.ts";
 
-test("a file system is synced where the system tells of errors, which Linux does", async () => {
+test("a file system is synced on Linux, which reports sync errors", async () => {
   const isDone = await syncFileSystem(tmpdir());
   if (process.platform === "linux") assert.equal(isDone, true);
   else assert.equal(isDone, false);
 });
 
-test("a place that is not there is an error", { skip: process.platform !== "linux" }, async () => {
+test("a missing path is an error", { skip: process.platform !== "linux" }, async () => {
   await assert.rejects(syncFileSystem(join(tmpdir(), "there is no such place")), /ENOENT/);
 });

@@ -9,7 +9,7 @@ import { sourceOfPairs } from "../../../src/config/sources.ts";
 import { withDirectory } from "../../config/temp_directory.ts";
 import { testMachine } from "../../config/test_machine.ts";
 
-test("whoever changes a key is told when it counts, and what undoes it", () =>
+test("changing a key reports when it takes effect and what would override it", () =>
   withDirectory((directory) => {
     const pairs = [`storePathRootDir=${directory}`, "flushDiskType=ASYNC_FLUSH"];
     const overriding = [sourceOfPairs("--set", pairs)];

@@ -34,13 +34,13 @@ async function withNameServer(pairs: string[], check: (port: number, printed: st
   }
 }
 
-test("a name server says so when it serves, as Apache does", () =>
+test("a name server prints Apache's startup line", () =>
   withNameServer([], async (port, printed) => {
     const line = `The Name Server boot success. serializeType=JSON, address 127.0.0.1:${port}\n`;
     assert.equal(await Promise.resolve(printed), line);
   }));
 
-test("with nsaddrHttpPort it tells clients over HTTP where it is", async () => {
+test("with nsaddrHttpPort it serves its address over HTTP", async () => {
   const port = await freePort();
   const url = `http://127.0.0.1:${port}/rocketmq/nsaddr`;
   await withNameServer([`nsaddrHttpPort=${port}`], async (ownPort) => {
