@@ -15,7 +15,7 @@ import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import type { Command } from "../../src/remoting/command.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
-import { type Sending, sendRequest } from "../harness/broker_parts.ts";
+import { type Sending, sendRequest } from "../harness/requests.ts";
 import { startTestCluster, type TestCluster } from "../harness/cluster.ts";
 import { RawPeer, type RawRequest, requestFrame } from "../remoting/raw_peer.ts";
 import { settled, until } from "../harness/until.ts";

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { after, afterEach, describe, test } from "node:test";
-import { type Clock, type Timer } from "../../src/base/clock.ts";
+import type { Clock, Timer } from "../../src/base/clock.ts";
 import { systemClock } from "../../src/base/system_clock.ts";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
 import { liveConfig } from "../../src/cli/server/live_config.ts";
@@ -12,11 +12,14 @@ import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { startNameServer } from "../../src/namesrv/name_server.ts";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
+import { PullSysFlag } from "../../src/protocol/message/sys_flag.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Command } from "../../src/remoting/command.ts";
 import { diskFiles } from "../../src/store/files/disk_files.ts";
 import type { Files } from "../../src/store/files/files.ts";
-import { type Sending, sendRequest } from "../harness/broker_parts.ts";
+import { pullCommand, type Sending, sendRequest } from "../harness/requests.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
 import { temporaryDirectory } from "../harness/store.ts";
@@ -150,21 +153,9 @@ class Client {
     return this.askLater({ code, fields, body: body ?? undefined });
   }
 
-  pull(queueOffset = 0, sysFlag = 4): Promise<Command> {
-    return this.askLater({
-      code: RequestCode.PULL_MESSAGE,
-      fields: {
-        consumerGroup: "g",
-        topic: "T",
-        queueId: "0",
-        queueOffset: String(queueOffset),
-        maxMsgNums: "32",
-        sysFlag: String(sysFlag),
-        commitOffset: "0",
-        suspendTimeoutMillis: "15000",
-        subVersion: "0",
-      },
-    });
+  pull(queueOffset = 0, sysFlag: number = PullSysFlag.SUBSCRIPTION): Promise<Command> {
+    const header = { queueOffset: String(queueOffset), sysFlag: String(sysFlag) };
+    return this.askLater(pullCommand({ group: "g", topic: "T", header }));
   }
 }
 
@@ -182,7 +173,7 @@ describe("a broker that starts and stops", () => {
     const broker = await one.start();
     assert.ok(one.files.stat("/store/abort"));
     const client = await Client.connect(broker);
-    assert.equal((await client.send()).code, 0);
+    assert.equal((await client.send()).code, ResponseCode.SUCCESS);
     await broker.stop();
     assertNothingLeft(one);
     assert.equal(one.files.stat("/store/abort"), undefined);
@@ -197,7 +188,7 @@ describe("a broker that starts and stops", () => {
     await first.stop();
     const client = await Client.connect(await one.start());
     const pulled = await client.pull();
-    assert.equal(pulled.code, 0);
+    assert.equal(pulled.code, ResponseCode.SUCCESS);
     assert.equal(pulled.fields!.nextBeginOffset, "1");
     assert.equal((await client.send()).fields!.queueOffset, String(Number(sent.fields!.queueOffset) + 1));
   });
@@ -207,10 +198,10 @@ describe("a broker that starts and stops", () => {
     const broker = await one.start();
     const client = await Client.connect(broker);
     await client.send();
-    const waiting = client.pull(1, 6);
+    const waiting = client.pull(1, PullSysFlag.SUBSCRIPTION | PullSysFlag.SUSPEND);
     await settled(() => client.peer.received.length, 50);
     await broker.stop();
-    assert.equal((await waiting).code, 19);
+    assert.equal((await waiting).code, ResponseCode.PULL_NOT_FOUND);
   });
 
   test("treats repeated calls of stop() as one", async () => {
@@ -229,7 +220,10 @@ describe("a broker that starts and stops", () => {
     await client.send();
     const fields = { consumerGroup: "g", topic: "T", queueId: "0", commitOffset: "1" };
     await client.pull();
-    assert.equal((await client.ask({ code: RequestCode.UPDATE_CONSUMER_OFFSET, fields })).code, 0);
+    assert.equal(
+      (await client.ask({ code: RequestCode.UPDATE_CONSUMER_OFFSET, fields })).code,
+      ResponseCode.SUCCESS,
+    );
     one.files.fail({ operation: "create", code: "ENOSPC", path: /consumerOffset/, times: 100 });
     await assert.rejects(broker.stop(), /consumerOffset/);
     assertNothingLeft(one);
@@ -237,11 +231,10 @@ describe("a broker that starts and stops", () => {
   });
 
   test("serves and stops although its name server is unreachable", async () => {
-    const { port, free } = await takenPort();
-    await free();
+    const port = await freePort();
     const one = inMemory();
     const broker = await one.start(`namesrvAddr=127.0.0.1:${port}`);
-    assert.equal((await (await Client.connect(broker)).send()).code, 0);
+    assert.equal((await (await Client.connect(broker)).send()).code, ResponseCode.SUCCESS);
     await broker.stop();
     assertNothingLeft(one);
   });
@@ -258,7 +251,7 @@ describe("a broker that can't start says why, and leaves nothing behind", () => 
     assertNothingLeft(one);
     assert.equal(one.files.stat("/store/abort"), undefined);
     await taken.free();
-    assert.equal((await (await Client.connect(await one.start())).send()).code, 0);
+    assert.equal((await (await Client.connect(await one.start())).send()).code, ResponseCode.SUCCESS);
   });
 
   test("the port for older clients is in use", async () => {
@@ -279,7 +272,7 @@ describe("a broker that can't start says why, and leaves nothing behind", () => 
     await assert.rejects(one.start(), /in use|another/);
     assert.equal(one.clock.live.size, timersOfFirst);
     assert.ok(existsSync(join(one.directory, "abort")));
-    assert.equal((await (await Client.connect(first)).send()).code, 0);
+    assert.equal((await (await Client.connect(first)).send()).code, ResponseCode.SUCCESS);
     await first.stop();
     assert.ok(!existsSync(join(one.directory, "abort")));
     await one.start();
@@ -340,9 +333,9 @@ describe("a read-only broker", () => {
     const first = await one.start();
     await (await Client.connect(first)).send();
     await first.stop();
-    const client = await Client.connect(await one.start("brokerPermission=4"));
-    assert.equal((await client.send()).code, 16);
-    assert.equal((await client.pull()).code, 0);
+    const client = await Client.connect(await one.start(`brokerPermission=${Perm.READ}`));
+    assert.equal((await client.send()).code, ResponseCode.NO_PERMISSION);
+    assert.equal((await client.pull()).code, ResponseCode.SUCCESS);
   });
 });
 
@@ -364,7 +357,10 @@ test("a broker switches name servers when namesrvAddr changes", async () => {
     };
     const change = async (value: string) => {
       const body = new TextEncoder().encode(`namesrvAddr=${value}\n`);
-      assert.equal((await broker.ask({ code: RequestCode.UPDATE_BROKER_CONFIG, body })).code, 0);
+      assert.equal(
+        (await broker.ask({ code: RequestCode.UPDATE_BROKER_CONFIG, body })).code,
+        ResponseCode.SUCCESS,
+      );
     };
     assert.deepEqual([await isKnownTo(former), await isKnownTo(latter)], [true, false]);
     await change(`${cluster.nameServer.address};${other.address}`);
@@ -389,10 +385,10 @@ describe("a broker with SYNC_FLUSH", () => {
     await until(() => syncs.waitingCount > 0);
     await settled(() => client.peer.received.length, 50);
     assert.equal(client.peer.received.length, 1);
-    assert.equal((await client.pull(1)).code, 19);
+    assert.equal((await client.pull(1)).code, ResponseCode.PULL_NOT_FOUND);
     syncs.release();
-    assert.equal((await sent).code, 0);
-    assert.equal((await client.pull(1)).code, 0);
+    assert.equal((await sent).code, ResponseCode.SUCCESS);
+    assert.equal((await client.pull(1)).code, ResponseCode.SUCCESS);
   });
 
   test("answers FLUSH_DISK_TIMEOUT when the disk takes too long", async () => {
@@ -401,10 +397,10 @@ describe("a broker with SYNC_FLUSH", () => {
     await client.send();
     const syncs = one.files.holdSyncs();
     const answer = await client.send();
-    assert.equal(answer.code, 10);
+    assert.equal(answer.code, ResponseCode.FLUSH_DISK_TIMEOUT);
     assert.equal(answer.fields!.queueOffset, "1");
     syncs.release();
-    await eventually(async () => (await client.send()).code === 0);
+    await eventually(async () => (await client.send()).code === ResponseCode.SUCCESS);
   });
 
   test("rejects every send after a failed sync, but still serves consumers", async () => {
@@ -414,20 +410,20 @@ describe("a broker with SYNC_FLUSH", () => {
     await client.send();
     one.files.fail({ operation: "sync", code: "EIO", path: /commitlog/ });
     const answers = await Promise.all([client.send(), client.send()]);
-    assert.deepEqual(answers.map((answer) => answer.code), [14, 14]);
+    for (const { code } of answers) assert.equal(code, ResponseCode.SERVICE_NOT_AVAILABLE);
     for (let i = 0; i < 3; i++) {
       const refused = await client.send();
-      assert.equal(refused.code, 14);
+      assert.equal(refused.code, ResponseCode.SERVICE_NOT_AVAILABLE);
       assert.match(refused.remark!, /flush/);
     }
     const pulled = await client.pull();
-    assert.deepEqual([pulled.code, pulled.fields!.maxOffset], [0, "1"]);
+    assert.deepEqual([pulled.code, pulled.fields!.maxOffset], [ResponseCode.SUCCESS, "1"]);
     await broker.stop();
     assertNothingLeft(one);
     assert.ok(one.files.stat("/store/abort"), "the next start has to check the store");
     const next = await Client.connect(await one.start());
-    assert.equal((await next.pull()).code, 0);
-    assert.equal((await next.send()).code, 0);
+    assert.equal((await next.pull()).code, ResponseCode.SUCCESS);
+    assert.equal((await next.send()).code, ResponseCode.SUCCESS);
   });
 });
 
@@ -441,15 +437,15 @@ describe("a broker whose disk is full", () => {
       await client.send();
       const full = one.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/, times: 1000 });
       const refused = await client.send();
-      assert.equal(refused.code, 14);
+      assert.equal(refused.code, ResponseCode.SERVICE_NOT_AVAILABLE);
       assert.match(refused.remark!, /full/);
-      assert.equal((await client.pull()).code, 0);
+      assert.equal((await client.pull()).code, ResponseCode.SUCCESS);
       full.remove();
       let answer = await client.send();
-      for (const endMs = Date.now() + 8000; answer.code !== 0 && Date.now() < endMs;) {
+      for (const endMs = Date.now() + 8000; answer.code !== ResponseCode.SUCCESS && Date.now() < endMs;) {
         answer = await client.send();
       }
-      assert.equal(answer.code, 0);
+      assert.equal(answer.code, ResponseCode.SUCCESS);
       assert.equal(answer.fields!.queueOffset, "1", "rejected sends use no offset");
     },
   );

@@ -9,7 +9,8 @@ import { parseOffsetMessageId } from "../../src/protocol/message/message_id.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
-import { BrokerParts, propertiesOf } from "../harness/broker_parts.ts";
+import { BrokerParts } from "../harness/broker_parts.ts";
+import { propertiesOf } from "../harness/requests.ts";
 import { bodyBytes } from "../harness/memory_connection.ts";
 import { recordsOf } from "../harness/store.ts";
 

@@ -14,7 +14,7 @@ import { parseOffsetMessageId } from "../../src/protocol/message/message_id.ts";
 import { PullSysFlag, SysFlag } from "../../src/protocol/message/sys_flag.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { CURRENT_VERSION } from "../../src/protocol/version.ts";
-import { bodyOf, recordsIn, sendRequest } from "../harness/broker_parts.ts";
+import { bodyOf, recordsIn, sendRequest } from "../harness/requests.ts";
 import { memoryBrokerConfig } from "../harness/memory_broker.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";

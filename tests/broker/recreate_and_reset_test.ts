@@ -2,16 +2,23 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseJsonObject } from "../../src/protocol/java_json.ts";
+import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
-import { sendRequest } from "../harness/broker_parts.ts";
+import { sendRequest } from "../harness/requests.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig, STORE } from "../harness/memory_broker.ts";
 import { bodyBytes, MemoryConnection } from "../harness/memory_connection.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
 import { turns, until } from "../harness/until.ts";
 
-const TOPIC = { topic: "T", defaultTopic: "TBW102", readQueueNums: "1", writeQueueNums: "1", perm: "6" };
+const TOPIC = {
+  topic: "T",
+  defaultTopic: "TBW102",
+  readQueueNums: "1",
+  writeQueueNums: "1",
+  perm: String(Perm.READ | Perm.WRITE),
+};
 const POSITION = { consumerGroup: "g", topic: "T", queueId: "0" };
 const TABLE = `${STORE}/config/consumerOffset.json`;
 const config = memoryBrokerConfig(["autoCreateSubscriptionGroup=true"]);

@@ -10,7 +10,7 @@ import { RemotingClient } from "../../src/remoting/client.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { RemotingServer } from "../../src/remoting/server.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
-import { sendRequest } from "../harness/broker_parts.ts";
+import { sendRequest } from "../harness/requests.ts";
 import { mutualTlsKeys, pairsOf, tlsArguments, withAuthority } from "../harness/certificates.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { logged } from "../harness/logged.ts";

@@ -17,7 +17,7 @@ import { Findings } from "../../src/store/inspect/findings.ts";
 import { readLayout } from "../../src/store/inspect/layout.ts";
 import { verifyStore } from "../../src/store/inspect/verify.ts";
 import { SCHEDULE_TOPIC } from "../../src/store/dispatch/queue_tags.ts";
-import { bodyOf, recordsIn, sendRequest } from "../harness/broker_parts.ts";
+import { bodyOf, recordsIn, sendRequest } from "../harness/requests.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import {
   MemoryBroker,

@@ -18,7 +18,7 @@ import type { Response } from "../../src/remoting/command.ts";
 import { Findings } from "../../src/store/inspect/findings.ts";
 import { readLayout } from "../../src/store/inspect/layout.ts";
 import { verifyStore } from "../../src/store/inspect/verify.ts";
-import { bodyOf, recordsIn, sendRequest } from "../harness/broker_parts.ts";
+import { bodyOf, recordsIn, sendRequest } from "../harness/requests.ts";
 import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig, memoryReader, STORE } from "../harness/memory_broker.ts";

@@ -13,7 +13,7 @@ import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
-import { bodyOf, recordsIn, sendRequest } from "../harness/broker_parts.ts";
+import { bodyOf, recordsIn, sendRequest } from "../harness/requests.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig, STORE } from "../harness/memory_broker.ts";
 import type { IncomingRequest } from "../harness/memory_connection.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
-import { recordsIn, sendRequest } from "../harness/broker_parts.ts";
+import { recordsIn, sendRequest } from "../harness/requests.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig, STORE } from "../harness/memory_broker.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";

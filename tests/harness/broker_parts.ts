@@ -1,28 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The parts of a broker that messages and consumers pass through, put together as the broker does it, but on
- * memory files, with a clock moved by hand and without sockets.
+ * The parts of a broker that messages pass through, for tests that inspect them or start services by hand.
+ * Other tests use the whole broker of memory_broker.ts.
  */
 import { Clients } from "../../src/broker/clients/clients.ts";
 import { heartbeatHandlers } from "../../src/broker/clients/heartbeat.ts";
 import { QueueLocks } from "../../src/broker/clients/queue_locks.ts";
 import { Durability } from "../../src/broker/durability/durability.ts";
-import { JsonFile } from "../../src/broker/files/json_file.ts";
+import { appendTargets } from "../../src/broker/failover/open.ts";
 import { UnreadablePlaces } from "../../src/broker/files/unreadable_places.ts";
 import { ConsumerFilters } from "../../src/broker/filter/consumer_filters.ts";
 import { Subscription } from "../../src/broker/filter/subscription.ts";
-import { Groups } from "../../src/broker/groups/groups.ts";
+import { type Ground, openGround } from "../../src/broker/ground.ts";
+import type { Groups } from "../../src/broker/groups/groups.ts";
+import { openGroups } from "../../src/broker/groups/open.ts";
 import { ConsumerOffsets } from "../../src/broker/offsets/consumer_offsets.ts";
-import { PullHold } from "../../src/broker/pull/pull_hold.ts";
+import { openPull } from "../../src/broker/pull/open.ts";
+import type { PullHold } from "../../src/broker/pull/pull_hold.ts";
 import { pullHandlers, pullOperation } from "../../src/broker/pull/pull_message.ts";
 import { queryMessageHandlers } from "../../src/broker/pull/query_message.ts";
-import { ReadRules } from "../../src/broker/pull/read_rules.ts";
+import type { ReadRules } from "../../src/broker/pull/read_rules.ts";
 import { adminTimerHandlers } from "../../src/broker/schedule/admin_timer.ts";
-import { DelayDelivery } from "../../src/broker/schedule/delay_delivery.ts";
-import { withDelay } from "../../src/broker/schedule/delay_levels.ts";
-import { DueMessages, toReadQueue } from "../../src/broker/schedule/due_messages.ts";
+import type { DelayDelivery } from "../../src/broker/schedule/delay_delivery.ts";
+import { openSchedule } from "../../src/broker/schedule/open.ts";
 import { recallHandlers, recallOperation } from "../../src/broker/schedule/recall_message.ts";
-import { Timers } from "../../src/broker/schedule/timers.ts";
+import type { Timers } from "../../src/broker/schedule/timers.ts";
 import { FastBatches } from "../../src/broker/send/fast/fast_batch.ts";
 import { FastPuts } from "../../src/broker/send/fast/fast_put.ts";
 import { FastSends } from "../../src/broker/send/fast/fast_send.ts";
@@ -38,24 +40,22 @@ import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import type { BrokerSettings } from "../../src/config/broker_settings.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { Perm } from "../../src/protocol/bodies/topic_config.ts";
-import { encodeProperties, parseProperties } from "../../src/protocol/message/properties.ts";
-import { decodeRecord, type MessageRecord } from "../../src/protocol/message/record.ts";
+import type { MessageRecord } from "../../src/protocol/message/record.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";
-import { hostAddress } from "../../src/remoting/host_address.ts";
 import type { MessageStore } from "../../src/store/message_store.ts";
 import type { MessageDraft } from "../../src/store/types.ts";
 import { ManualClock } from "./manual_clock.ts";
-import { bodyBytes, MemoryConnection } from "./memory_connection.ts";
+import { MemoryConnection } from "./memory_connection.ts";
 import { MemoryFiles } from "./memory_files.ts";
+import { pullCommand, type Pulling, type Sending, sendRequest } from "./requests.ts";
 import { bodiesOf } from "./store.ts";
 import { until } from "./until.ts";
 
 const STORE = "/store";
 /** The size of the timer wheel: about two and a half hours. */
 export const TIMER_SLOTS = 10_000;
-const STORE_HOST = hostAddress("10.1.2.3", 10911);
 
 export interface BrokerPartsOptions {
   /** The broker's configuration, `key=value` in Apache's names. */
@@ -67,43 +67,6 @@ export interface BrokerPartsOptions {
   /** How much of the log's end counts as in memory. */
   inMemoryBytes?: number;
 }
-
-/** The parameters of a send; the defaults are those of a current Java client. */
-export interface Sending {
-  topic: string;
-  body?: string | Uint8Array | null;
-  properties?: Record<string, string>;
-  /** Header fields by their long names; `undefined` leaves one out. */
-  header?: Record<string, string | undefined>;
-  code?: number;
-  oneway?: boolean;
-  version?: number;
-}
-
-/** The parameters of a pull. */
-export interface Pulling {
-  group: string;
-  topic: string;
-  header?: Record<string, string | undefined>;
-  code?: number;
-}
-
-/** Letters of SEND_MESSAGE_V2. */
-const V2: Record<string, string> = {
-  producerGroup: "a",
-  topic: "b",
-  defaultTopic: "c",
-  defaultTopicQueueNums: "d",
-  queueId: "e",
-  sysFlag: "f",
-  bornTimestamp: "g",
-  flag: "h",
-  properties: "i",
-  reconsumeTimes: "j",
-  unitMode: "k",
-  maxReconsumeTimes: "l",
-  batch: "m",
-};
 
 export class BrokerParts {
   readonly files: MemoryFiles;
@@ -138,6 +101,7 @@ export class BrokerParts {
     const { configuration } = loadBrokerConfiguration({
       overriding: [sourceOfPairs("test", [
         "brokerName=broker-a",
+        "brokerIP1=10.1.2.3",
         `storePathRootDir=${STORE}`,
         "mappedFileSizeCommitLog=1048576",
         "mappedFileSizeConsumeQueue=2000",
@@ -150,41 +114,40 @@ export class BrokerParts {
     const { settings } = configuration;
     const inMemoryBytes = options.inMemoryBytes ?? 1 << 30;
     let parts: BrokerParts | undefined;
+    // `close` stops the parts itself.
+    const ground = await openGround({
+      files,
+      clock,
+      settings: () => parts?.settings ?? settings,
+      onStop() {},
+    });
     const { store, topics } = await openStore(
       { ...settings, files, clock, maxOpenFiles: 64, inMemoryBytes },
-      () => {
-        const now = () => parts?.settings ?? settings;
-        return Topics.open({ ...settings, files, clock, directory: `${STORE}/config`, settings: now });
-      },
+      () => Topics.open({ ...settings, ...ground }),
     );
-    return parts = new BrokerParts(files, clock, settings, store, topics, options.isSlave ?? false);
+    return parts = new BrokerParts({ ...ground, files, clock }, store, topics, options.isSlave ?? false);
   }
 
   private constructor(
-    files: MemoryFiles,
-    clock: ManualClock,
-    settings: BrokerSettings,
+    ground: Ground & { files: MemoryFiles; clock: ManualClock },
     store: MessageStore,
     topics: Topics,
     isSlave: boolean,
   ) {
+    const { files, clock, directory, storeHost, settings: now } = ground;
+    const settings = this.settings = now();
     this.files = files;
     this.clock = clock;
-    this.settings = settings;
     this.store = store;
-    const directory = `${STORE}/config`;
-    files.makeDirectory(directory);
-    const now = () => this.settings;
-    const common = { files, clock, directory, settings: now };
     this.topics = topics;
-    const groups = this.groups = Groups.open({ ...common, lightQueues: settings.lightQueues });
+    files.makeDirectory(directory);
+    const groups = this.groups = openGroups(ground);
     const flushIntervalMs = settings.consumerOffsetFlushIntervalMs;
-    const offsets = this.offsets = ConsumerOffsets.open({
-      ...{ files, clock, directory, flushIntervalMs, lightQueues: settings.lightQueues },
-    });
-    const clients = this.clients = new Clients({ clock, settings: now });
+    const offsets = this.offsets = ConsumerOffsets.open({ ...settings, ...ground, flushIntervalMs });
+    const clients = this.clients = new Clients(ground);
     const filters = this.filters = ConsumerFilters.open({
-      ...{ ...settings, ...common },
+      ...settings,
+      ...ground,
       isOnline: (group, topic) => clients.subscription(group, topic) !== undefined,
       lastStoreTimestampMs: () => store.lastStoreTimestampMs,
       wasStoppedCleanly: store.directory.wasLeftCleanly,
@@ -194,46 +157,32 @@ export class BrokerParts {
     }
     this.locks = new QueueLocks({ clock });
     const durability = this.durability = new Durability({ ...settings, store, clock });
-    const hold = this.hold = new PullHold(store, clock);
-    const rules = this.rules = new ReadRules({
-      isSlave,
-      masterServes: () => this.masterServes(),
-      isResetAtMaster: (...queue) => offsets.isResetAtMaster(...queue),
-      isHot: (topic, queueId, queueOffset) => store.isHot(topic, queueId, queueOffset),
-      settings: now,
+    const masterServes = () => this.masterServes();
+    const { hold, rules } = openPull({ ...ground, isSlave }, { store, offsets }, {
+      get masterServes() {
+        return masterServes();
+      },
     });
+    this.hold = hold;
+    this.rules = rules;
     const isSystemTopic = (topic: string) => topics.isSystemTopic(topic);
     const statistics = this.statistics = new Statistics({ clock, isSystemTopic });
     files.makeDirectory(`${STORE}/rmq`);
     const unreadable = this.unreadable = new UnreadablePlaces({ ...settings, files, clock, store });
-    const due = new DueMessages({ topics, clock, settings: now });
-    const append = (draft: MessageDraft) => due.append(store, draft);
-    this.delay = new DelayDelivery({
-      ...settings,
-      store,
-      append,
-      clock,
-      unreadable,
-      file: new JsonFile(files, clock, `${directory}/delayOffset.json`),
-      whenStored: (endOffset, settle) => durability.when(endOffset, true, settle),
-    });
-    this.timers = new Timers({
-      ...{ store, files, clock, settings: now, storeDirectory: STORE, slotCount: TIMER_SLOTS },
-      whenStored: (endOffset, settle) => durability.when(endOffset, true, settle),
-      hasTopic: (topic) => topics.get(topic) !== undefined,
-      unreadable,
-      append,
-    });
+    const targets = appendTargets(ground, store, durability, () => Promise.resolve(undefined));
+    const withSmallWheel = { ...targets, timers: { ...targets.timers, slotCount: TIMER_SLOTS } };
+    const { delay, timers, asStored } = openSchedule(ground, { topics, unreadable }, withSmallWheel);
+    this.delay = delay;
+    this.timers = timers;
     const timed = (draft: MessageDraft) => this.timers.draftFor(draft);
     this.transactions = openTransactions({
-      ...{ store, offsets, topics, clients, durability, statistics, unreadable, ...common },
-      storeHost: STORE_HOST,
+      ...{ store, offsets, topics, clients, durability, statistics, unreadable, ...ground },
       brokerName: settings.brokerName,
-      asStored: (draft) => timed(withDelay(toReadQueue(topics, draft), settings.delayLevelsMs.length)),
+      asStored,
     });
     const sends = {
       ...{ store, durability, topics, groups, statistics, settings: now },
-      storeHost: STORE_HOST,
+      storeHost,
       delayLevelCount: settings.delayLevelsMs.length,
     };
     const hasLocks = (group: string) => this.locks.hasLiveLock(group);
@@ -257,7 +206,7 @@ export class BrokerParts {
         ...heartbeatHandlers({ clock, clients, groups, topics, filters, settings: now }),
         ...endTransactionHandlers(this.transactions.end, this.transactions.resumeCheck),
         ...replyHandlers({
-          ...{ store, durability, topics, statistics, clock, settings: now, storeHost: STORE_HOST },
+          ...{ store, durability, topics, statistics, clock, settings: now, storeHost },
           connectionOf: (clientId) => clients.connectionOf(clientId),
         }),
       ]),
@@ -265,7 +214,7 @@ export class BrokerParts {
     if (isSlave) return;
     const puts = new FastPuts({
       ...{ store, durability, topics, statistics, clock, clusterName, settings: now },
-      ...{ storeHost: STORE_HOST, putTimes: { record: () => {} } },
+      ...{ storeHost, putTimes: { record: () => {} } },
     });
     this.dispatch.useFastPaths(new FastSends(puts), new FastBatches(puts));
   }
@@ -349,70 +298,4 @@ export class BrokerParts {
   async #visible(): Promise<void> {
     await until(() => this.store.dispatchedOffset === this.store.maxPhysicalOffset);
   }
-}
-
-/** A request as `MemoryConnection.ask` takes it. */
-export function sendRequest(sending: Sending) {
-  const { topic, body = "hello", properties = {}, header = {}, version } = sending;
-  const code = sending.code ?? RequestCode.SEND_MESSAGE_V2;
-  const isV1 = code === RequestCode.SEND_MESSAGE || code === RequestCode.SEND_REPLY_MESSAGE;
-  const fields: Record<string, string> = {};
-  const long: Record<string, string | undefined> = {
-    producerGroup: "pg",
-    topic,
-    defaultTopic: "TBW102",
-    defaultTopicQueueNums: "4",
-    queueId: "0",
-    sysFlag: "0",
-    bornTimestamp: "1600000000000",
-    flag: "0",
-    properties: encodeProperties(Object.entries(properties)),
-    reconsumeTimes: "0",
-    unitMode: "false",
-    batch: "false",
-    ...header,
-  };
-  for (const [name, value] of Object.entries(long)) {
-    if (value !== undefined) fields[isV1 ? name : V2[name] ?? name] = value;
-  }
-  return { code, version, fields, body: typeof body === "string" ? new TextEncoder().encode(body) : body };
-}
-
-function pullCommand({ group, topic, header, code }: Pulling) {
-  const fields: Record<string, string> = {};
-  const given: Record<string, string | undefined> = {
-    consumerGroup: group,
-    topic,
-    queueId: "0",
-    queueOffset: "0",
-    maxMsgNums: "32",
-    sysFlag: "4",
-    commitOffset: "0",
-    suspendTimeoutMillis: "15000",
-    subVersion: "0",
-    ...header,
-  };
-  for (const [name, value] of Object.entries(given)) if (value !== undefined) fields[name] = value;
-  return { code: code ?? RequestCode.PULL_MESSAGE, fields };
-}
-
-/** The messages in the body of a response. */
-export function recordsIn(response: Response): MessageRecord[] {
-  const bytes = bodyBytes(response);
-  const records: MessageRecord[] = [];
-  for (let at = 0; at < bytes.length;) {
-    const record = decodeRecord(bytes, at);
-    if (typeof record === "string") throw new Error(`no record at ${at}: ${record}`);
-    records.push(record);
-    at += record.totalBytes;
-  }
-  return records;
-}
-
-export function bodyOf(record: MessageRecord): string {
-  return new TextDecoder().decode(record.body);
-}
-
-export function propertiesOf(record: MessageRecord): Record<string, string> {
-  return Object.fromEntries(parseProperties(record.properties));
 }

@@ -21,7 +21,7 @@ import type { Command } from "../../src/remoting/command.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
 import { freeBrokerPort } from "../interop/ports.ts";
-import { type Sending, sendRequest } from "./broker_parts.ts";
+import { type Sending, sendRequest } from "./requests.ts";
 import { eventually } from "./until.ts";
 
 /** A member of a broker set: its directory and port, and its broker while running. */
