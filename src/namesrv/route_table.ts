@@ -460,8 +460,8 @@ export class RouteTable {
   /** A join is reported to the existing members, a departure to all remaining ones. */
   #reportMinId(group: Group, cause: { offlineBrokerAddr?: string; haBrokerAddr?: string | undefined }): void {
     const minBrokerId = smallestId(group);
-    const everybody = cause.offlineBrokerAddr !== undefined || group.brokerAddrs.size === 1;
-    const receivers = [...group.brokerAddrs].filter(([id]) => everybody || id !== minBrokerId);
+    const notifiesAll = cause.offlineBrokerAddr !== undefined || group.brokerAddrs.size === 1;
+    const receivers = [...group.brokerAddrs].filter(([id]) => notifiesAll || id !== minBrokerId);
     this.#onMinBrokerIdChange({
       brokerName: group.brokerName,
       minBrokerId,

@@ -22,7 +22,8 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { FakeNameServer } from "./fake_name_server.ts";
 import { Buffer } from "node:buffer";
 import { systemClock } from "../../src/base/system_clock.ts";
-import { sendRequest } from "../harness/broker_parts.ts";
+import { sendRequest } from "../harness/requests.ts";
+import { DEAD_ADDRESS } from "../harness/dead_address.ts";
 import golden from "../golden/compressed_bodies.json" with { type: "json" };
 
 const text = (message: ReceivedMessage) => new TextDecoder().decode(message.body);
@@ -202,7 +203,7 @@ describe("producer, consumer and admin calls against a broker", () => {
     await admin.createTopic("Half", 1);
     await producer.send({ topic: "Half", body: "a" });
     const nameServer = await FakeNameServer.serve({
-      "a-gone": "127.0.0.1:1",
+      "a-gone": DEAD_ADDRESS,
       "broker-a": cluster.broker.address,
     });
     const received: string[] = [];

@@ -16,6 +16,7 @@ import { type Handler, LATER } from "../../src/remoting/request.ts";
 import type { RemotingServer } from "../../src/remoting/server.ts";
 import { until } from "../harness/until.ts";
 import { FakeNameServer, serve } from "./fake_name_server.ts";
+import { DEAD_ADDRESS } from "../harness/dead_address.ts";
 
 const STOPPED_EARLY = fileURLToPath(new URL("./stopped_early.ts", import.meta.url));
 
@@ -30,7 +31,7 @@ const success = () => ({ code: ResponseCode.SUCCESS });
 async function clusterOf(codes: readonly number[], gone: readonly string[] = []): Promise<FakeNameServer> {
   const broker = await serve(Object.fromEntries(codes.map((code) => [code, success])));
   cleanups.push(() => broker.close());
-  const addresses = [...gone.map((name) => [name, "127.0.0.1:1"]), ["b", `127.0.0.1:${broker.port}`]];
+  const addresses = [...gone.map((name) => [name, DEAD_ADDRESS]), ["b", `127.0.0.1:${broker.port}`]];
   const nameServer = await FakeNameServer.serve(Object.fromEntries(addresses));
   cleanups.push(() => nameServer.server.close());
   return nameServer;

@@ -10,6 +10,7 @@ import { startTestCluster, type TestCluster } from "../harness/cluster.ts";
 import { TcpProxy } from "../harness/tcp_proxy.ts";
 import { until } from "../harness/until.ts";
 import { FakeNameServer } from "./fake_name_server.ts";
+import { DEAD_ADDRESS } from "../harness/dead_address.ts";
 
 const text = (message: ReceivedMessage) => new TextDecoder().decode(message.body);
 
@@ -158,7 +159,7 @@ describe("consumers that pop", () => {
 
   test("a member refreshes the route until it finds its moved broker", async () => {
     await topicWith("Moved", ["a"]);
-    const nameServer = await FakeNameServer.serve({ "broker-a": "127.0.0.1:1" });
+    const nameServer = await FakeNameServer.serve({ "broker-a": DEAD_ADDRESS });
     const seen: string[] = [];
     const one = member("Moved", {
       nameServers: nameServer.address,

@@ -9,6 +9,7 @@ import type { Response } from "../../src/remoting/command.ts";
 import { LATER } from "../../src/remoting/request.ts";
 import { logged } from "../harness/logged.ts";
 import { FakeNameServer, serve } from "./fake_name_server.ts";
+import { DEAD_ADDRESS } from "../harness/dead_address.ts";
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
@@ -112,13 +113,13 @@ test("request() sends even while one broker does not respond", async () => {
 
 test("a failed send refreshes the route, also for a new topic", async () => {
   const server = await serve({ [RequestCode.SEND_MESSAGE_V2]: stored, [RequestCode.HEART_BEAT]: stored });
-  const nameServer = await FakeNameServer.serve({ a: "127.0.0.1:1" });
+  const nameServer = await FakeNameServer.serve({ a: DEAD_ADDRESS });
   nameServer.missing = "New";
   cleanups.push(...[server, nameServer.server].map((each) => () => each.close()));
   for (const topic of ["T", "New"]) {
     const producer = new Producer({ nameServers: nameServer.address, group: "g", retries: 0 });
     cleanups.push(() => producer.stop());
-    nameServer.brokers = { a: "127.0.0.1:1" };
+    nameServer.brokers = { a: DEAD_ADDRESS };
     await assert.rejects(producer.send({ topic, body: "m" }), /can't connect/);
     nameServer.brokers = { a: `127.0.0.1:${server.port}` };
     await producer.send({ topic, body: "m" });

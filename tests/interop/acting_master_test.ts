@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Stock Java clients while a master is away and its slave does its work: delayed messages and transactions that were
- * pending there come from another master, and groups that pop go on at the slave. RMQ_LONG=1: clients of 4.9.7, and
- * brokers of Apache in each place.
+ * Stock Java clients with an acting master: pending delayed messages and transactions are delivered through
+ * another master, and POP consumers continue at the slave. RMQ_LONG=1 adds 4.9.7 clients and Apache brokers
+ * in each role.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -29,7 +29,7 @@ const PROPERTIES = {
   slaveReadEnable: true,
 };
 
-/** Consumers look for their share every second. */
+/** Consumers rebalance every second. */
 const HURRY = { "rocketmq.client.rebalance.waitInterval": "1000" };
 
 const world = lazily(async () => {
@@ -73,7 +73,7 @@ async function withCluster(
       await driver.admin("updateTopic", ...target, "-t", topic, "-r", "2", "-w", "2");
     }
     await driver.mustRun("AwaitQueues", { namesrv: nameServer.address, topic, count: 4 });
-    // a slave that has never heard how far its master is does nothing for it
+    // A slave does not act until it has copied its master's progress.
     const isTold = () => pair.slave.table("delayOffset.json").then(() => true, () => false);
     if (makes.slave === undefined) await eventually(isTold);
     await use({ pair, namesrv: nameServer.address, cluster: common.cluster });
@@ -86,7 +86,7 @@ async function withCluster(
 const unique = (texts: readonly string[]) => [...new Set(texts)].sort();
 const bodies = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix} ${i}`);
 
-/** Versions of clients; the makes of the master that is killed, of the other one, and of the slave. */
+/** Client versions, and the implementations of the killed master, the other master and the slave. */
 const AWAY: readonly (readonly [ApacheVersion, Make, Make, Make?])[] = [
   ["5.4.0", "rmq", "rmq"],
   ...isLong

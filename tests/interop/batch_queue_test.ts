@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A topic that keeps batches as one record each (`queue.type=BatchCQ`): stock clients at a broker of either make, and
- * its store, which one writes and the other goes on with.
+ * A topic that stores each batch as one record (`queue.type=BatchCQ`), with stock clients. Apache and rmq
+ * take turns on the store.
  */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -28,7 +28,7 @@ const isLong = process.env.RMQ_LONG === "1";
 const BATCHES = 4;
 const ROUND_MESSAGES = 10 + BATCHES;
 const ROUND_UNITS = 2 * BATCHES;
-/** So few that files roll. */
+/** Small enough that files roll. */
 const UNITS_PER_FILE = 10;
 const MAKES: readonly Make[] = ["rmq", "apache-5.4.0", "rmq", "apache-5.4.0"];
 const UNIT_BYTES = 46;
@@ -58,7 +58,7 @@ interface Turn {
   readonly dump: readonly string[];
 }
 
-/** A broker of each make in turn has the store, and adds a round of batches. Those in the middle are killed. */
+/** Each broker in turn opens the store and adds a round of batches. Those in the middle are killed. */
 async function chain(): Promise<Turn[]> {
   const { workspace, driver, nameServer } = await world.get();
   const name = "batches";
@@ -113,7 +113,7 @@ async function chain(): Promise<Turn[]> {
   return turns;
 }
 
-/** Not where a body was saved, in a directory of the client, nor rates. */
+/** Drops rates and the paths of saved bodies. */
 function comparable(printed: string): string[] {
   return printed.split("\n").map((line) => line.trim().replace(/\s+/g, " "))
     .filter((line) => line !== "" && !/Body Path|TPS/i.test(line));
@@ -143,7 +143,7 @@ async function dump(site: BrokerSite): Promise<string[]> {
   return out.trim().split("\n");
 }
 
-/** What both makes answer alike. */
+/** The part of the output on which Apache and rmq agree. */
 function answers({ lines }: Looked): unknown[] {
   return lines.map(({ kind, fields }) => [kind, fields]);
 }
@@ -219,7 +219,7 @@ interopTest("push consumers get each message of a batch", { needs: ["5.4.0"], is
       expected([0, 1, 2, 3, 4, 5]),
       "a refused one comes again alone",
     );
-    // Apache's queue knows no tags of what is in a batch, and gives such a consumer nothing
+    // Apache's queue has no tags for a batch, so such a consumer receives nothing.
     if (underTest === "rmq") {
       assert.deepEqual(await consume("Odd", { tags: "odd", wanted: 3 }), expected([1, 3, 5]));
     }
@@ -246,7 +246,7 @@ for (const make of masters) {
       const { address } = pair.master.site;
       const words = ["-r", "1", "-w", "1", "-a", "+queue.type=BatchCQ"];
       await driver.admin("updateTopic", "-n", namesrv, "-b", address, "-t", topic, ...words);
-      // a single one comes first: its record does not tell the kind of its queue
+      // A single message comes first, because its record does not reveal the queue's type.
       await driver.mustRun("SendMany", { namesrv, topic, group: "g", prefix: "first", count: 1 });
       await driver.mustRun("SendBatches", { namesrv, topic, group: "g", count: BATCHES, prefix: "s" });
       await pair.caughtUp();

@@ -50,7 +50,7 @@ function assertShared(result: Result): void {
 /** For scenarios on the broker that deletes old files at once; its topics are created by hand. */
 const OLD = { cluster: "ClusterOld" };
 
-/** Consumers look for their share by themselves so long after they have last done so, less what a scenario takes in between. */
+/** The consumers' own rebalance interval, minus the time that a scenario takes. */
 const LOOK_PERIOD_MS = 18_000;
 
 const CASES: Case[] = [
@@ -538,7 +538,7 @@ async function startWorld(): Promise<World> {
       autoCreateTopicEnable: false, // or else the clients' topics would have queues here too
       mappedFileSizeCommitLog: 1 << 20,
       fileReservedTime: 0,
-      // a log file goes only when the queues are durable that were made of it
+      // A log file is deleted only after its queue entries are durable.
       flushConsumeQueueThoroughInterval: 1000,
       deleteWhen: Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";"),
     },

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A topic that the real Apache RocketMQ compacts (`cleanup.policy=COMPACTION`), in a store that we have for a while: it
- * is read, takes nothing that Apache would not show afterwards, and goes on there.
+ * rmq opens a store with a topic that Apache compacts (`cleanup.policy=COMPACTION`). It serves reads and
+ * rejects sends, which Apache would not show later. Apache then continues with the topic.
  */
 import assert from "node:assert/strict";
 import { Driver, type Result } from "./driver.ts";
@@ -11,10 +11,10 @@ import { interopTest, lazily } from "./suite.ts";
 const MAKES: readonly Make[] = ["apache-5.4.0", "rmq", "apache-5.4.0"];
 
 interface Turn {
-  /** What mqadmin says to the wish for another such topic. */
+  /** The output of mqadmin when asked to create another compacted topic. */
   readonly created: string;
   readonly sent: Result;
-  /** Places of the topic's messages. */
+  /** Offsets of the topic's messages. */
   readonly read: readonly string[];
   readonly status: readonly string[];
 }

@@ -59,7 +59,7 @@ async function look(make: Make, driver: Driver, workspace: Workspace, servers: C
     const [{ msgId: deadId }] = (await driver.mustRun("GiveUp", dead)).all("DEAD");
     held.push(driver.hold("HoldClients", dead));
     for (const one of held) await one.printed("RECV");
-    // The retry topic is the last to have a position.
+    // The retry topic is the last to get a consumer offset.
     for (const group of [GROUP, DEAD_GROUP]) {
       const settled = new RegExp(`%RETRY%${group}[^]*Diff Total: 0`);
       await driver.adminUntil(settled, "consumerProgress", "-g", group, "-n", namesrv);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Filter expressions and properties to try them on: sound ones, broken ones, and all that lies between. */
+/** Valid, invalid and borderline filter expressions, with properties to evaluate them on. */
 import { SeededRandom } from "../harness/seeded_random.ts";
 
 export interface FilterCase {
@@ -7,7 +7,7 @@ export interface FilterCase {
   readonly propertySets: readonly ReadonlyMap<string, string>[];
 }
 
-/** What is easily got wrong. */
+/** Edge cases. */
 const CHOSEN = [
   ...[
     "a",
@@ -448,7 +448,7 @@ function unary(random: SeededRandom, depth: number): string {
   ])();
 }
 
-/** Takes something away, or puts something in. */
+/** Makes a random deletion or insertion. */
 function damage(random: SeededRandom, text: string): string {
   const at = random.between(0, text.length);
   const rest = text.slice(at + random.between(0, 3));

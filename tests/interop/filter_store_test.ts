@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A store whose queue entries are extended by bit maps, in the hands of brokers of both makes in turn: tags and filters
- * are read from what the other has written, also for a group that was away when messages came.
+ * Apache and rmq take turns on a store whose queue entries have filter bit maps. Each reads the other's tags
+ * and filters, including for a group that was offline when the messages arrived.
  */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -25,7 +25,7 @@ const PROPERTIES = {
 };
 const APACHE: Make = "apache-5.4.0";
 const ROUND = 120;
-/** To and fro, with a kill, where there is time for it. */
+/** Long runs switch back again and include a kill. */
 const TURNS: readonly [Make, "stop" | "kill"][] = process.env.INTEROP_LONG === "1"
   ? [[underTest, "stop"], [APACHE, "stop"], [underTest, "kill"], [APACHE, "stop"]]
   : [[APACHE, "stop"], [underTest, "kill"]];
@@ -84,7 +84,7 @@ interopTest(
         await turn(make, end, async () => {
           const blueFrom = round === 0 ? 0 : sent - ROUND;
           if (round === 0) await send();
-          // What came while the group was away, and the other make had the store.
+          // The messages that the other broker stored while the group was offline.
           const all = { group: `group_all_${round}`, expression: "i IS NOT NULL" };
           const tag = { group: `group_tag_${round}`, tag: "Tag1" };
           await Promise.all([

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Apache's own filter classes and ours, asked the same: which expressions are refused, and what each message gets. */
+/** Compares Apache's filter classes with rmq's: which expressions are rejected, and which messages match. */
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -14,7 +14,7 @@ const sorted = (texts: readonly string[]) => [...texts].sort();
 const unique = (texts: readonly string[]) => [...new Set(texts)];
 const bodies = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix} ${i}`);
 
-/** Consumers look for their share, and refresh their locks, every second. */
+/** Consumers rebalance and refresh their locks every second. */
 const HURRY = {
   "rocketmq.client.rebalance.waitInterval": "1000",
   "rocketmq.client.rebalance.lockInterval": "1000",
@@ -93,7 +93,7 @@ for (const version of VERSIONS) {
   );
 }
 
-/** In each queue none came for the first time before one that was sent earlier. */
+/** First deliveries in each queue follow the order of the sends. */
 function assertQueueOrder(result: Result): void {
   const placeOf = new Map(
     result.all("SENT").map(({ body, brokerName, queueId }) => [body, `${brokerName}:${queueId}`]),

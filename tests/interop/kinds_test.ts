@@ -19,7 +19,7 @@ import {
 } from "./servers.ts";
 import { interopTest, lazily, presentVersions, VERSIONS } from "./suite.ts";
 
-/** Who has the store after the kill. */
+/** The broker that opens the store after the kill. */
 const SECOND = (process.env.INTEROP_SECOND ?? underTest) as Make;
 
 interface World {

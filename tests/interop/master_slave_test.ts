@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Masters and slaves of both makes: the log is the same, byte for byte, and tables follow; then Java consumers go on
- * at the slave when the master is killed, and come back to it.
+ * Apache and rmq as master and slave: the logs are identical and the tables are copied. Java consumers fail
+ * over to the slave when the master is killed, and return to it.
  *
- * By default each make of Apache is seen once in each role; RMQ_LONG=1 runs all pairs, and waits for the tables of a
- * slave of 5.x, which it copies for the first time a minute after its start.
+ * By default each Apache version runs once in each role. RMQ_LONG=1 runs all pairs, and waits for a 5.x
+ * slave's first copy of the tables, a minute after its start.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -60,7 +60,7 @@ async function makeTopic(
   await driver.mustRun("AwaitQueues", { namesrv, topic, count });
 }
 
-/** A topic with 4 queues at this broker alone, a group with positions in it. */
+/** Creates a topic with 4 queues on this broker only, and a group with offsets in it. */
 async function fill(driver: Driver, namesrv: string, name: string, address: string): Promise<void> {
   await makeTopic(driver, namesrv, address, name, 4);
   await driver.mustRun("SendMany", { namesrv, topic: name, prefix: name, count: 20, bytes: 500_000 });
@@ -90,7 +90,7 @@ async function assertShown(driver: Driver, namesrv: string, { master, slave }: P
   }
 }
 
-/** The positions of the group in a table of `topic@group` keys. */
+/** The group's offsets in a table of `topic@group` keys. */
 function positions(text: string, name: string): [queueId: number, offset: number][] {
   return parseOffsets(parseJsonObject(text))
     .filter(({ group, topic }) => group === `g_${name}` && topic === name)
@@ -269,7 +269,7 @@ for (const version of VERSIONS.filter(() => isLong)) {
       await eventually(async () => await positionAt(slave) > 0);
       const consumed = await positionAt(slave);
       await master.stop();
-      // one that is ahead of what the master knows: as if it had consumed on here
+      // An offset ahead of the master's, as if the group had continued at the slave.
       await slave.api(client).commitOffset(`g_${topic}`, topic, 0, consumed + 3);
       await master.start(`apache-${version}`);
       assert.equal(await positionAt(master), consumed);
@@ -293,7 +293,7 @@ for (const version of VERSIONS.filter(() => isLong)) {
       await pair.caughtUp();
       await eventually(async () => (await slave.api(pair.client).topics()).topics.has(topic));
       await master.kill();
-      // it begins only now: without someone in the master's place there is nobody who gives it locks
+      // This consumer starts only now: it needs an acting master for its locks.
       const consumed = await driver.mustRun("ConsumeSlowly", { ...args, expect: 40, orderly: 1, pauseMs: 5 });
       for (const queueId of ["0", "1"]) {
         const received = consumed.column("RECV", "queueOffset", { queueId }).map(Number);

@@ -33,7 +33,7 @@ const IGNORED = /RMQ_SYS_ROCKSDB_TRANS_|TOOLS_CONSUMER/;
 /** Keys that `rmq` does not show: one holds secrets, one has no value unless it is set. */
 const HIDDEN_KEYS = ["metricsGrpcExporterHeader", "inSyncReplicas"];
 
-/** What one make's tool printed, by the step. */
+/** The tool's output for Apache or rmq, by step. */
 interface Session {
   readonly side: Side;
   readonly printed: Map<Step, string>;
@@ -71,7 +71,7 @@ async function startCluster(make: Make, driver: Driver, workspace: Workspace): P
   const sent = await driver.mustRun("SendMany", { ...common, prefix: "k", count: 10 });
   const held = driver.hold("HoldClients", common);
   await held.printed("RECV");
-  // The retry topic is the last to have a position.
+  // The retry topic is the last to get a consumer offset.
   const settled = new RegExp(`%RETRY%${GROUP}[^]*Diff Total: 0`);
   await driver.adminUntil(settled, "consumerProgress", "-g", GROUP, "-n", namesrv);
   await driver.adminUntil(/ JAVA /, "producerConnection", "-g", `p_${TOPIC}`, "-t", TOPIC, "-n", namesrv);

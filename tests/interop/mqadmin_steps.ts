@@ -8,7 +8,7 @@ export const TOPIC = "TopicQ";
 export const GROUP = "GroupQ";
 const CLONE = "CloneQ";
 
-/** One make's servers, and what is known of the messages in them. */
+/** Apache's or rmq's servers, and the known messages in them. */
 export interface Side {
   readonly make: Make;
   readonly namesrv: string;
@@ -32,7 +32,7 @@ export type Agreement = "text" | "values" | "kinds" | "keys" | "refused" | "bett
 export interface Step {
   readonly words: (side: Side) => readonly string[];
   readonly agreement: Agreement;
-  /** Both makes make the tool throw, with the same sentence. */
+  /** The tool throws the same error against Apache and rmq. */
   readonly fails?: boolean;
   /** Only these lines are looked at. */
   readonly lines?: RegExp;
@@ -92,7 +92,7 @@ const GROUPS = [
   step("text", `producerConnection -g NoGroup -t ${TOPIC}`, fails),
   // Others are of tools that have just ended.
   step("text", "producer -b {broker}", { lines: new RegExp(`p_${TOPIC}`) }),
-  // Makes a group's positions, not the group: that it needs for the next ones.
+  // Creates the group's offsets but not the group, which the next steps need.
   step("text", `cloneGroupOffset -s ${GROUP} -d ${CLONE} -t ${TOPIC}`, fails),
   step("text", `resetOffsetByTime -g ${CLONE} -t ${TOPIC} -s 0`, fails),
   step("values", `updateSubGroup -g ${CLONE} -c ${CLUSTER} -r 7 -q 2`),
@@ -111,7 +111,7 @@ const MESSAGES = [
   step("text", `queryMsgById -t ${TOPIC} -i {offsetMsgId} -g ${GROUP} -d nobody`, fails),
   step("text", `queryMsgByUniqueKey -t ${TOPIC} -i {msgId}`),
   step("text", `queryMsgByUniqueKey -t ${TOPIC} -i 7F0000010001AAAAAAAA00000000FFFF`, fails),
-  step("text", "queryMsgTraceById -i {msgId}", fails), // nobody traces here
+  step("text", "queryMsgTraceById -i {msgId}", fails), // tracing is off
   step("kinds", `printMsg -t ${TOPIC} -d true`),
   // Which queue has the clients' own message differs.
   step("kinds", `printMsgByQueue -t ${TOPIC} -a ${BROKER} -i 0 -p true -d true`, { lines: /KEYS=k-/ }),

@@ -2,8 +2,8 @@
 /**
  * The stock mqadmin tool of two generations, on what it prints: it ends with 0 whatever happens.
  *
- * Each version goes through one session with a topic and a group of its own; most of it runs at the same time, and what
- * changes the cluster for everybody comes last, one version after the other. Topics are not created automatically here.
+ * Each version runs one session with its own topic and group. Most steps run concurrently; cluster-wide
+ * changes come last, one version at a time. Automatic topic creation is off.
  */
 import assert from "node:assert/strict";
 import { readdir, rm, rmdir } from "node:fs/promises";
@@ -205,7 +205,7 @@ async function lookAround(session: Session, site: BrokerSite): Promise<void> {
   await session.run("consumeAfterReset", "ConsumeSome", { expect: 2 });
 }
 
-/** What others would notice: permissions, settings, and the end of the topic and the group. */
+/** Steps that affect other sessions: permissions, settings, and deleting the topic and the group. */
 async function changeTheCluster(session: Session, site: BrokerSite): Promise<void> {
   const { topic, group } = session;
   await session.admin("wipeWritePerm", "wipeWritePerm", "-b", BROKER);
@@ -314,7 +314,7 @@ const CHECKS: Check[] = [
     },
   },
   {
-    name: "a send to a topic nobody created is refused with TOPIC_NOT_EXIST (17) where auto-create is off",
+    name: "a send to an unknown topic is rejected with TOPIC_NOT_EXIST (17) where auto-create is off",
     check(session) {
       const result = session.result("unknownTopic");
       assert.equal(result.failure, undefined);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Brokers and name servers of all makes together: every broker registers with every name server, and clients find every
- * broker through each of them. Then one after the other goes away.
+ * A mixed cluster of Apache and rmq: every broker registers with every name server, and clients find every
+ * broker through each. Then the servers stop one by one.
  */
 import assert from "node:assert/strict";
 import type { ApacheVersion } from "./apache.ts";

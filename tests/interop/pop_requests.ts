@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Single requests of POP consumption to a broker of either make, and what it answers. */
+/** Sends individual POP requests to an Apache or rmq broker. */
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { encodeBatchAckRequest } from "../../src/protocol/bodies/batch_ack.ts";
 import type { Fields } from "../../src/protocol/header.ts";
@@ -79,7 +79,7 @@ export class PopRequests {
     return { code, remark, fields: fields ?? {}, messages };
   }
 
-  /** Pops until there were `count` messages, or none for so long. */
+  /** Pops until `count` messages have arrived, or until the timeout passes without one. */
   async popAll(
     topic: string,
     group: string,

@@ -38,7 +38,7 @@ const world = lazily(async (): Promise<World> => {
   return { workspace, nameServer: await startNameServer(underTest, workspace) };
 });
 
-/** A broker at a site, by any make, with a topic of one queue. */
+/** An Apache or rmq broker at a site, with a topic of one queue. */
 class Place {
   readonly site: BrokerSite;
   readonly workspace: Workspace;
@@ -46,7 +46,7 @@ class Place {
 
   static async open(name: string, more: Record<string, boolean> = {}): Promise<Place> {
     const { workspace, nameServer } = await world.get();
-    // A read ends where the part of a queue ends that is on the disk: answers would depend on when it was written.
+    // A read stops at the end of a queue's written part, so responses would depend on flush timing.
     const properties = { flushIntervalConsumeQueue: 60_000, ...more };
     const options = { name, cluster: CLUSTER, namesrv: nameServer.address, properties };
     return new Place(await newBrokerSite(workspace, options), workspace);
@@ -184,7 +184,7 @@ pushTest("the mode that mqadmin sets is kept as Apache keeps it", ({ modes }) =>
   });
 });
 
-// ---- the same requests to both makes
+// ---- the same requests to Apache and rmq
 
 /** What a broker answered, without what differs from run to run. */
 type Script = Record<string, unknown>;
@@ -302,7 +302,7 @@ async function scriptInOrder(
   await createTopic(requests, "Ordered");
   await requests.send("Ordered", ["o0", "o1", "o2", "o3"]);
   const inOrder = { order: "true", maxMsgNums: "2" };
-  /** What is blocked is given as soon as the invisible time is over. */
+  /** Blocked messages are delivered as soon as the invisible time ends. */
   const popWhenGiven = async (given: Record<string, string>) => {
     for (;;) {
       const answer = await requests.pop("Ordered", "O", given);
@@ -336,13 +336,13 @@ interopTest("POP requests are answered as Apache 5.4.0 answers them", { needs: [
 
 // ---- directories with messages in flight
 
-/** Pops from one make, of which some are acknowledged, and goes on with the other. */
+/** Pops from one broker, acknowledges some messages, and continues with the other broker. */
 interface Exchange {
   readonly came: readonly PoppedMessage[];
   readonly ordered: readonly string[];
 }
 
-/** What was popped and not acknowledged, and the two last ones, which nobody had popped. */
+/** The unacknowledged messages, and the last two, which were never popped. */
 const LEFT = ["m1", "m3", "m5", "m6", "m7"];
 
 const exchanges = [
@@ -377,7 +377,7 @@ async function runExchange({ from, to, end }: typeof exchanges[number]): Promise
       invisibleTime: "8000",
     });
     assert.equal((await before.ack(ordered.messages[0], "O")).code, ResponseCode.SUCCESS);
-    // what a kill takes is what was written at intervals: offsets and batches in order, which come again then
+    // A kill loses periodically saved state (offsets and ordered batches), which causes redelivery.
     if (end === "kill") await place.kill();
     else await place.stop();
   } finally {

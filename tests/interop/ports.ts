@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Free ports for server processes. A port is chosen long before its server binds it, so that each one is claimed by a
- * UDP socket of the same number, which nobody else has a use for and the system takes back with the process.
+ * Free ports for server processes. A port is chosen long before its server binds it, so a UDP socket with the
+ * same number claims it until the process exits.
  */
 import { createSocket, type Socket } from "node:dgram";
 import { createServer } from "node:net";
@@ -9,7 +9,7 @@ import { createServer } from "node:net";
 const claims: Socket[] = [];
 
 /**
- * A port P such that P + offset can be bound now for every given offset, and is given to nobody else.
+ * A port P such that P + offset is free and claimed for every given offset.
  *
  * Chosen below the range the kernel hands out to outgoing connections, so that a client's socket cannot take it while
  * the server is starting or being restarted.

@@ -18,7 +18,7 @@ export type Make = "rmq" | `apache-${ApacheVersion}`;
 /** The server that the tests are about. */
 export const underTest: Make = parseMake(process.env.INTEROP_SERVER ?? "rmq");
 
-/** The Apache version of a make, or undefined for `rmq`. */
+/** The Apache version of a server, or undefined for `rmq`. */
 export function apacheVersionOf(make: Make): ApacheVersion | undefined {
   return make === "rmq" ? undefined : make.slice("apache-".length) as ApacheVersion;
 }

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The same timed and transactional messages sent to this broker and to Apache's: what consumers are given is the same,
- * property by property, and so is what each counts of them. (Not messages that are both: Apache 5.4.0 lets the half
- * message wait, where nobody looks for it.)
+ * Sends the same timed and transactional messages to rmq and Apache, and compares the delivered properties
+ * and the metrics. No message is both: Apache 5.4.0 delays the half message and then can't find it.
  */
 import assert from "node:assert/strict";
 import { AdminApi, Consumer, Producer, type ReceivedMessage } from "../../src/client/mod.ts";
@@ -20,7 +19,7 @@ interface Seen {
   readonly sysFlag: number;
   readonly reconsumeTimes: number;
   readonly properties: Record<string, string>;
-  /** How many milliseconds after its moment it was stored; only of messages that asked for one. */
+  /** For a timed message, how many milliseconds after its due time it was stored. */
   readonly lateMs: number | undefined;
 }
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A store in which the real Apache RocketMQ has put every kind of record: single and batch-sent messages, compressed
- * ones, those that were consumed in vain and come again, transactions committed, rolled back and open, messages of an
- * IPv6 client. Apache is killed, ours has the store, then Apache again: each shows the same messages at the same places,
- * answers administrators alike, and leaves the others' records as they are.
+ * Apache writes every kind of record: single, batched, compressed and retried messages; committed,
+ * rolled-back and open transactions; messages from an IPv6 client. Apache is killed, then rmq opens the
+ * store, then Apache again. Each shows the same messages, offsets and admin output, and leaves existing
+ * records unchanged.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -30,12 +30,12 @@ const PROPERTIES = {
   maxHashSlotNum: 100,
   maxIndexNum: 500,
   messageDelayLevel: "1s 1s 1s 1s 1s",
-  // nobody asks about open transactions: each question is another record
+  // No transaction checks: each would add a record.
   transactionCheckInterval: 600_000,
 };
 const BULK = 200;
 const BULK_BYTES = 6000;
-/** Three messages that come again twice each. */
+/** Three messages, each retried twice. */
 const RETRIES = 6;
 
 const world = lazily(() => startWorld("rmq"));
@@ -120,7 +120,7 @@ async function chain(version: ApacheVersion): Promise<Chain> {
     committed = (await driver.mustRun("Committed", { namesrv, topic: retry, group })).all("COMMITTED")
       .map((fields) => JSON.stringify(fields));
     const seen = await look();
-    // tables are written at intervals; what is compared must have been
+    // Tables are saved periodically; wait for those that are compared.
     await eventually(() => isWritten(site));
     return seen;
   });
@@ -259,7 +259,7 @@ for (const version of VERSIONS) {
   });
 }
 
-/** What brokers say of what is stored; what they count since their start, and what they are called, differs. */
+/** Statistics of the stored data. Names and counters since startup differ between brokers. */
 function assertSamePrint(one: Seen, other: Seen): void {
   for (const command of Object.keys(one.printed)) {
     const [a, b] = [one, other].map((seen) => comparable(command, seen.printed[command]));
@@ -268,7 +268,7 @@ function assertSamePrint(one: Seen, other: Seen): void {
   }
 }
 
-/** Not the time of the oldest message, which 4.9.7 does not tell. */
+/** Omits the time of the oldest message, which 4.9.7 does not report. */
 const STORED_FACTS = /^(commitLogMinOffset|dispatchBehindBytes)\b/;
 
 function comparable(command: string, printed: string): string[] {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * One store directory, opened by brokers of both makes in turn. For each Apache version there are two directories: one
- * that Apache has made and one that the broker under test has made. Files are so small that log, queues and index roll.
+ * Apache and rmq take turns on a store directory. Each Apache version has two directories: one created by
+ * Apache and one by the broker under test. Small files make the log, queues and index roll.
  *
  * Each directory goes through its steps once; every test looks at one property of one step.
  */
@@ -59,7 +59,7 @@ class Directory {
     return `Delayed_${this.site.name}`;
   }
 
-  /** Runs a broker of this make on the directory while `use` works with it; `end` says how it goes away. */
+  /** Runs a broker on the directory during `use`, then stops or kills it according to `end`. */
   async with<T>(make: Make, end: "stop" | "kill", use: () => Promise<T>): Promise<T> {
     return await withBroker(this.world, make, this.site, end, use);
   }
@@ -107,7 +107,7 @@ class Directory {
       .join(",");
     const left = this.#sentToGroup - this.#consumedUpTo;
     const namesrv = ["-n", nameServer.address];
-    // A group that nobody knows yet; what a kill has made come twice counts once.
+    // A new group. Duplicates caused by a kill count once.
     const group = `${this.args.group}_look_${prefixes.length}`;
     const delayed = { ...this.args, topic: this.delayedTopic, group, expect: prefixes.length };
     const [bulk, byKey, route, groupConfig, consumed, due] = await Promise.all([

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a SYNC_MASTER of either make has acknowledged is on its slave of either make when the master is killed; and
- * whichever of them was killed, their logs are the same afterwards, byte for byte.
+ * Messages that a SYNC_MASTER acknowledged are on its slave after a kill, with Apache or rmq in either role.
+ * Whichever is killed, the logs end up identical.
  *
  * Starts of Apache brokers take their time: pairs with 4.9.7 are tried with RMQ_LONG=1 only.
  */
@@ -23,7 +23,7 @@ const world = lazily(async () => {
   return { workspace, nameServer: await startNameServer("rmq", workspace) };
 });
 
-/** Senders that never stop of themselves, and remember what they were told. */
+/** Producers that send until stopped, and record the results. */
 class Load {
   readonly #producer: Producer;
   readonly #topic: string;
@@ -53,7 +53,7 @@ class Load {
     }
   }
 
-  /** Resolves when so many more messages were acknowledged. */
+  /** Resolves when the given number of further messages has been acknowledged. */
   async more(count: number): Promise<void> {
     const target = this.acknowledged.length + count;
     await until(() => this.acknowledged.length >= target);
@@ -75,7 +75,7 @@ async function withPair(
   const pair = await newPair(workspace, {
     ...{ name, cluster: "C", namesrv: nameServer.address },
     properties: { registerNameServerPeriod: 10_000 },
-    // Without it an Apache master of 5.x waits for nobody.
+    // Without this, an Apache 5.x master does not wait for slaves.
     master: {
       brokerRole: "SYNC_MASTER",
       ...(makes.master === "apache-5.4.0" ? { inSyncReplicas: 2, totalReplicas: 2 } : {}),

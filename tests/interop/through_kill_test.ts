@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Ways to consume, in the middle of each of which the broker is killed with SIGKILL and comes back: nothing is
- * skipped, queues keep their order, retries are counted on. Stock Java clients of two generations.
+ * Kills and restarts the broker during each kind of consumption, with two generations of stock Java clients.
+ * No message is skipped, queues keep their order, and retry counts continue.
  */
 import assert from "node:assert/strict";
 import type { ApacheVersion } from "./apache.ts";
@@ -32,7 +32,7 @@ interface Kind {
   readonly check: (result: Result) => void;
 }
 
-/** Every message came, and in each queue none before one that was sent earlier. */
+/** Every message arrived, in order within its queue. */
 function assertQueueOrder(result: Result): void {
   const received = result.all("RECV");
   assert.deepEqual(sorted(unique(received.map(({ body }) => body))), sorted(result.column("SENT", "body")));
@@ -123,7 +123,7 @@ const KINDS: readonly Kind[] = [
   },
 ];
 
-/** Consumers look for their share, and refresh their locks, every second. */
+/** Consumers rebalance and refresh their locks every second. */
 const HURRY = {
   "rocketmq.client.rebalance.waitInterval": "1000",
   "rocketmq.client.rebalance.lockInterval": "1000",

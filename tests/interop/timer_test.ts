@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Timed messages in one store directory that brokers of both makes open in turn, after clean stops and `kill -9`, while
- * messages wait in it: what was acknowledged comes, whoever has the directory then, and never before its time.
+ * Apache and rmq take turns on a store with pending timed messages, after clean stops and `kill -9`. Every
+ * acknowledged message is delivered, and none early.
  */
 import assert from "node:assert/strict";
 import { type Result } from "./driver.ts";
@@ -25,7 +25,7 @@ class Directory {
     this.#args = { namesrv: world.nameServer.address, topic: `Later_${suffix}`, group: `Group_${suffix}` };
   }
 
-  /** Runs a broker of this make on the directory while `use` works with it; `end` says how it goes away. */
+  /** Runs a broker on the directory during `use`, then stops or kills it according to `end`. */
   async with<T>(make: Make, end: "stop" | "kill", use: () => Promise<T>): Promise<T> {
     return await withBroker(this.#world, make, this.site, end, use);
   }
@@ -36,7 +36,7 @@ class Directory {
     await driver.admin("updateTopic", ...args, "-r", "2", "-w", "2");
   }
 
-  /** @param recall number of the message that is taken back */
+  /** @param recall the number of the message to recall */
   async send(prefix: string, delaysMs: readonly number[], recall = -1): Promise<void> {
     const args = { ...this.#args, prefix, delaysMs: delaysMs.join(","), recall };
     await this.#world.driver.mustRun("TimerSend", args);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Store directories with open transactions that change hands between brokers of both makes: what is settled stays
- * so, what is open is asked about by the one who has the directory now.
+ * Apache and rmq take turns on a store with open transactions. Settled transactions stay settled, and the
+ * next broker checks the open ones.
  */
 import assert from "node:assert/strict";
 import type { ApacheVersion } from "./apache.ts";
@@ -16,7 +16,7 @@ const bodies = (prefix: string, count: number) => Array.from({ length: count }, 
 
 const world = lazily(() => startWorldOfAll(HURRY));
 
-/** The first broker must not ask: it would be a matter of luck how often. */
+/** The first broker must not check transactions: the number of checks would be unpredictable. */
 const SILENT = { transactionCheckInterval: 3_600_000 };
 const ASKING = { transactionTimeOut: 1000, transactionCheckInterval: 1000 };
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Transactions, and requests with replies, of stock Java clients of two generations: every outcome, questions, and
- * `kill -9` while transactions are open.
+ * Transactions and request-reply with two generations of stock Java clients: every outcome, transaction
+ * checks, and `kill -9` while transactions are open.
  */
 import assert from "node:assert/strict";
 import { Driver, type Result } from "./driver.ts";
@@ -13,7 +13,7 @@ const sorted = (texts: readonly string[]) => [...texts].sort();
 const unique = (texts: readonly string[]) => [...new Set(texts)];
 const bodies = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix} ${i}`);
 
-/** Short periods, so that questions come within seconds. */
+/** Short intervals, so that checks start within seconds. */
 const PROPERTIES = { transactionTimeOut: 1000, transactionCheckInterval: 1000 };
 
 const world = lazily(() => startWorldOfAll(HURRY));
@@ -212,7 +212,7 @@ for (const version of VERSIONS) {
     assert.equal(result.failure, undefined);
     const received = unique(result.column("RECV", "body").filter((body) => !body.startsWith("plain")));
     assert.deepEqual(sorted(received), sorted([...bodies("commit", 4), ...bodies("open", 4)]));
-    // decisions are sent one-way: the last ones may have died with the broker, and are asked for
+    // Decisions are one-way, so the kill may have lost the last ones; checks recover them.
     const asked = new Set(result.column("CHECKED", "body"));
     assert.deepEqual(bodies("open", 4).filter((body) => !asked.has(body)), []);
   });

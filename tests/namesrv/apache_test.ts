@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The same requests, in the same order, as a name server of Apache RocketMQ 5.4.0 was asked. */
+/** Replays requests recorded against an Apache RocketMQ 5.4.0 name server. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";

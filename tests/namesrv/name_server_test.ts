@@ -46,7 +46,7 @@ function connect(): { api: NameServerApi; client: RemotingClient } {
   return { client, api: NameServerApi.at(client, server!.address) };
 }
 
-/** Asks again until the answer is as wanted: for effects of which nobody is told. */
+/** Polls for an effect that has no notification. */
 async function until(isSo: () => Promise<boolean>): Promise<void> {
   while (!await isSo()) await new Promise((resolve) => setTimeout(resolve, 2));
 }
@@ -152,7 +152,7 @@ test("the key-value table outlives the process", async () => {
   assert.equal(await connect().api.getKv("N", "k"), "é");
 });
 
-test("after stop() nobody is connected and nobody can connect", async () => {
+test("stop() closes all connections and the port", async () => {
   const nameServer = await start();
   const { api, client } = connect();
   await api.topics();

@@ -7,7 +7,7 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { type Handler, LATER, type Request } from "../../src/remoting/request.ts";
-import { sendRequest } from "../harness/broker_parts.ts";
+import { sendRequest } from "../harness/requests.ts";
 import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig } from "../harness/memory_broker.ts";

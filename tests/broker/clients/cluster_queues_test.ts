@@ -55,5 +55,5 @@ test("unused routes are evicted", async () => {
   const queues = new ClusterQueues(clock, () => Promise.resolve(route(at(`asked ${++asked}`, 1))));
   for (let i = 0; i <= 10_000; i++) await queues.of(`T${i}`);
   assert.equal((await queues.of("T10000"))![0].brokerName, "asked 10001");
-  assert.equal((await queues.of("T0"))![0].brokerName, "asked 10002", "the oldest made room");
+  assert.equal((await queues.of("T0"))![0].brokerName, "asked 10002", "the oldest was evicted");
 });

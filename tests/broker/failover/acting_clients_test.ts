@@ -25,7 +25,7 @@ import {
 } from "./two_sets.ts";
 
 test(
-  "open transactions are handed to another master, which asks their producer",
+  "open transactions are forwarded to another master, which checks them",
   { timeout: TIMEOUT_MS },
   withTwoSets(
     async ({ set, master, slave, other }) => {
@@ -73,7 +73,7 @@ test(
         "committed later",
         "new",
       ]);
-      assert.equal(asked.length, askedCount, "the master that is back asks nobody again");
+      assert.equal(asked.length, askedCount, "the returning master repeats no check");
       producer.stop();
     },
     ...ASKING_SOON,
@@ -81,7 +81,7 @@ test(
 );
 
 test(
-  "groups pop from the slave, acknowledge there, and what they don't acknowledge comes again",
+  "groups pop and acknowledge at the slave, and unacknowledged messages are redelivered",
   { timeout: TIMEOUT_MS },
   withTwoSets(async ({ set, master, slave, other }) => {
     const pops = (member: Member, name: string) => new PopRequests(member.address, name);
@@ -127,7 +127,7 @@ test(
 );
 
 test(
-  "of two slaves the one with the smaller id acts, the other when that is gone",
+  "the slave with the lowest id acts as master, and the next takes over when it stops",
   { timeout: TIMEOUT_MS },
   withTwoSets(async ({ set, other }) => {
     const second = await set.member("second", "brokerRole=SLAVE", "brokerId=2");

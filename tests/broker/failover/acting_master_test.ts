@@ -79,7 +79,7 @@ test("a slave does not act if name servers list a master or a smaller id, or don
   assert.equal(acting.isActing, true);
   world.ids = undefined;
   await looks(3);
-  assert.equal(acting.isActing, true, "nobody says otherwise");
+  assert.equal(acting.isActing, true, "no name server contradicts it");
   await acting.stop();
 });
 

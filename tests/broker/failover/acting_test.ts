@@ -24,9 +24,10 @@ import {
   TIMEOUT_MS,
   withTwoSets,
 } from "./two_sets.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 test(
-  "delayed and timed messages come while their master is away, and are not forgotten when it is back",
+  "delayed and timed messages are delivered while their master is offline, and after it returns",
   { timeout: TIMEOUT_MS },
   withTwoSets(async ({ set, master, slave, other }) => {
     await send(set, "delivered", { DELAY: "1" });
@@ -53,7 +54,7 @@ test(
 );
 
 test(
-  "whoever is killed, every message comes, before its master is back or after",
+  "every message is delivered, whichever broker is killed",
   { timeout: TIMEOUT_MS },
   withTwoSets(
     async ({ set, master, slave, other }) => {
@@ -128,7 +129,7 @@ test(
 );
 
 test(
-  "a slave pauses only for who may be its master, and only as long as that is there",
+  "a slave pauses only for a plausible master, and only while that master is reachable",
   { timeout: TIMEOUT_MS },
   withTwoSets(async ({ set, master, other }) => {
     await followed(set);
@@ -136,13 +137,13 @@ test(
     await eventually(() => isActing(set));
     const client = new RemotingClient();
     const announce = (masterAddress: string, brokerName?: string) => {
-      const fields = { masterHaAddress: "127.0.0.1:9", masterFlushOffset: "0", masterAddress };
+      const fields = { masterHaAddress: DEAD_ADDRESS, masterFlushOffset: "0", masterAddress };
       return client.request(set.slave.address, {
         code: RequestCode.EXCHANGE_BROKER_HA_INFO,
         fields: brokerName === undefined ? fields : { ...fields, brokerName },
       }, 10_000);
     };
-    assert.notEqual((await announce("127.0.0.1:9")).code, ResponseCode.SUCCESS, "nobody answers there");
+    assert.notEqual((await announce(DEAD_ADDRESS)).code, ResponseCode.SUCCESS, "the address is unreachable");
     assert.notEqual(
       (await announce(other.address)).code,
       ResponseCode.SUCCESS,
@@ -159,7 +160,7 @@ test(
 );
 
 test(
-  "what no other master takes waits, for one that comes or for its own",
+  "messages that no master accepts wait until one is available",
   { timeout: TIMEOUT_MS },
   withTwoSets(async ({ set, master, slave, other }) => {
     await master.admin.createTopic("Only_here", QUEUE_COUNT);
@@ -174,7 +175,7 @@ test(
     await master.stop();
     const offsets = async () => (await slave.api.delayOffsets()).offsetTable as Record<string, number>;
     await eventually(() => Promise.resolve(Date.now() > allDueMs + 500));
-    assert.deepEqual(await offsets(), {}, "all are due, and nobody takes them");
+    assert.deepEqual(await offsets(), {}, "all are due, and no master accepts them");
     await other.start();
     await eventually(async () => (await bodiesAt(set, other)).length === 3);
     assert.deepEqual(await bodiesAt(set, other), ["a", "b", "timed"]);

@@ -39,7 +39,7 @@ function escaping() {
     send({ body, topic }) {
       const text = new TextDecoder().decode(body);
       assert.equal(topic, HALF);
-      if (world.refused.has(text)) return Promise.reject(new Error("nobody takes it"));
+      if (world.refused.has(text)) return Promise.reject(new Error("no master accepts it"));
       sent.push(text);
       return Promise.resolve({ address: `at ${text}`, fields: null });
     },

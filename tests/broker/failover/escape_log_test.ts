@@ -21,7 +21,7 @@ function newLog() {
     clock,
     send: ({ topic }) =>
       new Promise<void>((resolve, reject) => {
-        sent.push({ topic, store: resolve, fail: () => reject(new Error("nobody takes it")) });
+        sent.push({ topic, store: resolve, fail: () => reject(new Error("no master accepts it")) });
       }),
   });
   const outcomes: string[] = [];
@@ -75,7 +75,7 @@ test("a rejected topic is retried after a backoff, with nothing else in flight",
   assert.throws(() => append("b"), StoreRefusedError);
   append("other", "U");
   clock.advance(500);
-  assert.throws(() => append("b"), StoreRefusedError, "while something is under way");
+  assert.throws(() => append("b"), StoreRefusedError, "while a message is in flight");
   sent[1].store();
   await turns(1);
   append("b");
@@ -146,7 +146,7 @@ test("a topic that is due for a retry is not starved by others", async () => {
   await turns(1);
   append("other", "U");
   clock.advance(500);
-  assert.throws(() => append("a"), StoreRefusedError, "while something is under way");
+  assert.throws(() => append("a"), StoreRefusedError, "while a message is in flight");
   assert.throws(() => append("next", "U"), StoreRefusedError, "it would be so for ever");
   sent[1].store();
   await turns(1);

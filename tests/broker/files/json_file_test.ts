@@ -270,9 +270,9 @@ describe("JsonFile.writeInPieces()", () => {
       order.push("second");
       yield "}";
     }
-    setImmediate(() => order.push("somebody else"));
+    setImmediate(() => order.push("other work"));
     await file.writeInPieces(pieces());
-    assert.deepEqual(order, ["first", "somebody else", "second"]);
+    assert.deepEqual(order, ["first", "other work", "second"]);
   });
 
   test("does not overwrite a later write()", async () => {

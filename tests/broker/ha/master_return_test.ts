@@ -685,7 +685,7 @@ test("progress from a diverged log is ignored", async () => {
   assert.deepEqual(
     [0, 1, 2, 3].map((queueId) => offsets.query("g", "T", queueId)),
     [-1, 9, 10, -1],
-    "this master's messages from 10 on were given to nobody",
+    "this master's messages from 10 on were never delivered",
   );
   assert.equal(offsets.query("h", "T", 0), 0);
 });

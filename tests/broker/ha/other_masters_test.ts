@@ -151,7 +151,7 @@ test("a master steps down for a promoted slave at a new address", async () => {
     assert.deepEqual(
       [replaced.length, others.count],
       [count, 1],
-      "not with another log, nor where nobody knows which of the two replaced the other last, nor to one that was made " +
+      "not with another log, nor if it is unknown which of the two replaced the other last, nor to one that was made " +
         "the master before it",
     );
     others.stop();

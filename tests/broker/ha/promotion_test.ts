@@ -27,6 +27,7 @@ import {
   TIMEOUT_MS,
   withSet,
 } from "../slave/set_steps.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 test("a promoted slave delivers pending messages and repeats none", {
   timeout: TIMEOUT_MS,
@@ -76,14 +77,14 @@ test("a promoted slave delivers pending messages and repeats none", {
   ));
 
 test(
-  "a slave that is started while no name server answers goes on with its master",
+  "a slave that starts without a name server still follows its master",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
       await startWithMessages(set);
       await set.slave.stop();
       assert.equal((await set.send(set.master, "T")).code, ResponseCode.SUCCESS);
-      await set.slave.start({}, "namesrvAddr=127.0.0.1:9");
+      await set.slave.start({}, `namesrvAddr=${DEAD_ADDRESS}`);
       await set.caughtUp();
       assert.equal(await set.slave.admin.maxOffset("T", 0), 4);
     }),
@@ -127,7 +128,7 @@ test("a master with a new disk does not start beside its former slave that was p
   }));
 
 test(
-  "a slave that was refused for the length of its files follows when that is mended, and complains no more",
+  "a slave with the wrong log file size follows once it is corrected, without further errors",
   {
     timeout: TIMEOUT_MS,
   },
@@ -152,7 +153,7 @@ test(
 );
 
 test(
-  "a slave with another log than its master's serves nobody after a restart either, while the master is away",
+  "a diverged slave serves no consumers, even after a restart while the master is offline",
   {
     timeout: TIMEOUT_MS,
   },
@@ -193,7 +194,7 @@ test(
 );
 
 test(
-  "a former master does without its successor only when it has followed that one as a slave",
+  "a former master starts without its successor only after following it as a slave",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -219,7 +220,7 @@ test(
 );
 
 test(
-  "messages of a topic that was deleted and made again do not come back at the slave",
+  "old messages of a recreated topic do not reappear at the slave",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -242,7 +243,7 @@ test(
 );
 
 test(
-  "a group that has read a topic misses nothing at the slave when it was deleted and made again",
+  "a group misses no message of a recreated topic at the slave",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -286,7 +287,11 @@ test("a partitioned master whose slave was promoted steps down on reconnecting",
       const promoted = ["brokerRole=ASYNC_MASTER", "brokerId=0"];
       await slave.start({}, ...promoted);
       assert.equal((await set.send(slave, "T")).code, ResponseCode.SUCCESS);
-      assert.equal((await set.send(master, "T")).code, ResponseCode.SUCCESS, "nobody can know of it yet");
+      assert.equal(
+        (await set.send(master, "T")).code,
+        ResponseCode.SUCCESS,
+        "the master has not noticed yet",
+      );
 
       way.weather = {};
       await eventually(async () => {
@@ -410,11 +415,11 @@ test("a slave does not become a second master while name servers are unreachable
     const asMaster = ["brokerRole=ASYNC_MASTER", "brokerId=0"];
     await startWithMessages(set);
     await slave.stop();
-    const nobody = "namesrvAddr=127.0.0.1:1";
-    await assert.rejects(slave.start({}, ...asMaster, nobody), /is the master of broker-a now/);
+    const noNameServer = `namesrvAddr=${DEAD_ADDRESS}`;
+    await assert.rejects(slave.start({}, ...asMaster, noNameServer), /is the master of broker-a now/);
     await slave.start();
     await eventually(async () => (await set.haStatus(slave)).haClientRuntimeInfo.lastReadTimestamp > 0);
     await slave.stop();
     await master.stop();
-    await slave.start({}, ...asMaster, nobody);
+    await slave.start({}, ...asMaster, noNameServer);
   }));

@@ -39,7 +39,7 @@ test("a returning master adopts the offsets committed on its slave", {
   }));
 
 test(
-  "a group that was reset at the master meanwhile is not moved by what it has committed at the slave",
+  "an offset reset at the master overrides commits at the slave",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -68,7 +68,7 @@ test(
 );
 
 test(
-  "what a master has lost it takes back from its slave before it serves anybody",
+  "a master restores lost data from its slave before it serves clients",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -153,7 +153,7 @@ test("a master that has lost its disk gets all that its slave has, also with syn
   }));
 
 test(
-  "queues of which all messages have expired go on with their numbers at a master that has lost its disk",
+  "fully expired queues keep their offsets at a master that has lost its disk",
   {
     timeout: TIMEOUT_MS,
   },
@@ -189,7 +189,7 @@ test(
 );
 
 test(
-  "queues of which a slave has no message go on with their numbers when it becomes the master",
+  "queues that are empty at a slave keep their offsets when it becomes the master",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -215,7 +215,7 @@ test(
 );
 
 test(
-  "an empty master takes nothing away from a slave that it did not know of",
+  "an empty master does not erase the data of a slave that it did not know",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {

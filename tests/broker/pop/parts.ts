@@ -10,13 +10,8 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";
 import { Dispatch } from "../../../src/remoting/dispatch.ts";
 import { hostAddress } from "../../../src/remoting/host_address.ts";
-import {
-  bodyOf,
-  BrokerParts,
-  type BrokerPartsOptions,
-  propertiesOf,
-  recordsIn,
-} from "../../harness/broker_parts.ts";
+import { BrokerParts, type BrokerPartsOptions } from "../../harness/broker_parts.ts";
+import { bodyOf, propertiesOf, recordsIn } from "../../harness/requests.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { until } from "../../harness/until.ts";
 

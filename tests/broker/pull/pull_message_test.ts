@@ -9,7 +9,8 @@ import { javaHashCode } from "../../../src/protocol/message/java_string.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";
-import { bodyOf, BrokerParts, type Pulling, recordsIn } from "../../harness/broker_parts.ts";
+import { BrokerParts } from "../../harness/broker_parts.ts";
+import { bodyOf, type Pulling, recordsIn } from "../../harness/requests.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { until } from "../../harness/until.ts";
 
@@ -561,7 +562,7 @@ describe("a held pull", () => {
     assert.equal(held.response!.code, ResponseCode.TOPIC_NOT_EXIST);
   });
 
-  test("is told of a reset at once", async () => {
+  test("is notified of a reset at once", async () => {
     await send("a", "b");
     const held = hold({ queueOffset: "2" });
     broker.offsets.reset("g", "T", 0, 1);

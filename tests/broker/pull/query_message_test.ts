@@ -6,7 +6,8 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";
 import { MAX_FRAME_BYTES } from "../../../src/remoting/frame.ts";
-import { bodyOf, BrokerParts, recordsIn } from "../../harness/broker_parts.ts";
+import { BrokerParts } from "../../harness/broker_parts.ts";
+import { bodyOf, recordsIn } from "../../harness/requests.ts";
 import { bodyBytes } from "../../harness/memory_connection.ts";
 
 let broker: BrokerParts;

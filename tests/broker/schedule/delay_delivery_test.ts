@@ -5,13 +5,8 @@ import { setImmediate } from "node:timers/promises";
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { decodeRecord } from "../../../src/protocol/message/record.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
-import {
-  bodyOf,
-  BrokerParts,
-  type BrokerPartsOptions,
-  propertiesOf,
-  recordsIn,
-} from "../../harness/broker_parts.ts";
+import { BrokerParts, type BrokerPartsOptions } from "../../harness/broker_parts.ts";
+import { bodyOf, propertiesOf, recordsIn } from "../../harness/requests.ts";
 import { badEntry, badRecord } from "../../harness/bad_sector.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";

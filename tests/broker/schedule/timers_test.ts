@@ -14,13 +14,8 @@ import { PendingTimers } from "../../../src/store/timer/pending_timers.ts";
 import { UnitMagic } from "../../../src/store/timer/timer_unit.ts";
 import { asBuffer } from "../../../src/protocol/message/record.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
-import {
-  bodyOf,
-  BrokerParts,
-  type BrokerPartsOptions,
-  propertiesOf,
-  TIMER_SLOTS,
-} from "../../harness/broker_parts.ts";
+import { BrokerParts, type BrokerPartsOptions, TIMER_SLOTS } from "../../harness/broker_parts.ts";
+import { bodyOf, propertiesOf } from "../../harness/requests.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { endlessWorks } from "../../harness/endless_works.ts";
 import { bodyBytes } from "../../harness/memory_connection.ts";

@@ -8,7 +8,8 @@ import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 import type { Response } from "../../../src/remoting/command.ts";
 import { RemotingIoError } from "../../../src/remoting/errors.ts";
-import { bodyOf, BrokerParts, propertiesOf } from "../../harness/broker_parts.ts";
+import { BrokerParts } from "../../harness/broker_parts.ts";
+import { bodyOf, propertiesOf } from "../../harness/requests.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { turns } from "../../harness/until.ts";
 

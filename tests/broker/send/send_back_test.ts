@@ -7,7 +7,8 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { Version } from "../../../src/protocol/version.ts";
 import type { Response } from "../../../src/remoting/command.ts";
-import { bodyOf, BrokerParts, propertiesOf } from "../../harness/broker_parts.ts";
+import { BrokerParts } from "../../harness/broker_parts.ts";
+import { bodyOf, propertiesOf } from "../../harness/requests.ts";
 import { draft } from "../../harness/store.ts";
 
 let broker: BrokerParts;

@@ -10,7 +10,8 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { Version } from "../../../src/protocol/version.ts";
 import type { Response } from "../../../src/remoting/command.ts";
-import { bodyOf, BrokerParts, propertiesOf, sendRequest } from "../../harness/broker_parts.ts";
+import { BrokerParts } from "../../harness/broker_parts.ts";
+import { bodyOf, propertiesOf, sendRequest } from "../../harness/requests.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 
 let broker: BrokerParts;

@@ -90,7 +90,7 @@ test("connections that break anywhere, also within a frame, cost no acknowledged
   }));
 
 test(
-  "a slow network delays answers, and the slave is not taken for gone",
+  "a slow network delays responses, but does not disconnect the slave",
   { timeout: TIMEOUT_MS },
   () =>
     withLink(

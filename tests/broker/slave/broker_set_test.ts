@@ -22,7 +22,7 @@ import { eventually, until } from "../../harness/until.ts";
 import { bodiesAt, copyTables, pull, send, TIMEOUT_MS, withSet } from "./set_steps.ts";
 
 test(
-  "a slave has its master's messages, topics, groups and positions",
+  "a slave has its master's messages, topics, groups and consumer offsets",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -72,7 +72,7 @@ test("a slave rejects master-only requests", { timeout: TIMEOUT_MS }, () =>
   }));
 
 test(
-  "consumers go on at the slave when the master is gone, and come back to it",
+  "consumers fail over to the slave and return to the master",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -104,7 +104,7 @@ test(
 );
 
 test(
-  "a topic that the master had no time to tell of can be read at the slave",
+  "a topic can be read at the slave even if its metadata was not copied in time",
   { timeout: TIMEOUT_MS },
   () =>
     withSet(async (set) => {
@@ -193,7 +193,7 @@ test("enableAutoInSyncReplicas lowers the quorum, down to minInSyncReplicas", {
       const { master, slave } = set;
       const auto = ["brokerRole=SYNC_MASTER", "enableAutoInSyncReplicas=true"];
       await master.start({}, ...auto, "minInSyncReplicas=1");
-      assert.equal((await set.send(master, "T")).code, ResponseCode.SUCCESS, "nobody else is there");
+      assert.equal((await set.send(master, "T")).code, ResponseCode.SUCCESS, "no other broker is running");
       await slave.start();
       await set.caughtUp();
       await eventually(async () => (await set.haStatus(master)).inSyncSlaveNums === 1);
@@ -275,7 +275,7 @@ test("with enableSlaveActingMaster, a slave acts as master until the master retu
 
       await master.stop();
       await eventually(async () => await masterInRoute() === slave.address);
-      assert.equal((await route()).queueDatas[0].perm, Perm.READ, "nobody is to send there");
+      assert.equal((await route()).queueDatas[0].perm, Perm.READ, "producers must not send there");
       await eventually(isActive);
       const body = encodeJson({
         ...{ clientId: "c", consumerGroup: "g", onlyThisBroker: false },

@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
-import { bodyOf, BrokerParts, type BrokerPartsOptions, recordsIn } from "../../harness/broker_parts.ts";
+import { BrokerParts, type BrokerPartsOptions } from "../../harness/broker_parts.ts";
+import { bodyOf, recordsIn } from "../../harness/requests.ts";
 
 /** A broker whose queue T/0 holds these messages. */
 async function holding(bodies: readonly string[], options: BrokerPartsOptions = {}) {

@@ -67,7 +67,7 @@ test("drift after a crash is corrected where possible", () => {
   metrics.add("A", -2);
   metrics.add("B", 5);
   metrics.correct(4);
-  assert.deepEqual([...metrics.counts()], [["A", 0], ["B", 5]], "whose they are nobody knows");
+  assert.deepEqual([...metrics.counts()], [["A", 0], ["B", 5]], "their topics are unknown");
   metrics.correct(4);
   assert.equal(metrics.countOf("B"), 4);
   metrics.correct(0);

@@ -6,13 +6,8 @@ import { offsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { decodeRecord, type MessageRecord } from "../../../src/protocol/message/record.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";
-import {
-  bodyOf,
-  BrokerParts,
-  type BrokerPartsOptions,
-  propertiesOf,
-  recordsIn,
-} from "../../harness/broker_parts.ts";
+import { BrokerParts, type BrokerPartsOptions } from "../../harness/broker_parts.ts";
+import { bodyOf, propertiesOf, recordsIn } from "../../harness/requests.ts";
 import { MessageIllegalError } from "../../../src/store/types.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { badEntry, badRecord } from "../../harness/bad_sector.ts";

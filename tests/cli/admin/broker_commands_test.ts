@@ -8,7 +8,8 @@ import { replicationRows } from "../../../src/cli/admin/broker_replication.ts";
 import { Cluster } from "../../../src/client/admin/cluster.ts";
 import { Producer } from "../../../src/client/producer.ts";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
-import { DEAD_ADDRESS, register, Rmq, terminal } from "./rmq.ts";
+import { register, Rmq, terminal } from "./rmq.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 describe("rmq broker and rmq cluster", () => {
   let cluster: TestCluster;
@@ -277,7 +278,7 @@ test("config set with a broker's name changes its master only, unless slaves are
 test("--order on one broker keeps the topic's other brokers in the queue list", async () => {
   const cluster = await startTestCluster();
   const rmq = new Rmq(cluster.nameServer.address);
-  const unregister = await register(cluster.nameServer.address, "broker-0", 0, "127.0.0.1:1");
+  const unregister = await register(cluster.nameServer.address, "broker-0", 0, DEAD_ADDRESS);
   const kept = async () => (await rmq.json("kv", "list", "ORDER_TOPIC_CONFIG")).table;
   const ofOne = ["--order", "-b", "broker-a"];
   try {
@@ -362,7 +363,10 @@ describe("a partly unavailable cluster", () => {
     assert.match(listed.out, /^DefaultCluster +broker-a /m);
     assert.match(
       listed.err,
-      /^rmq broker list: broker-dead \(127\.0\.0\.1:9\): can't connect to 127\.0\.0\.1:9: .*\n$/,
+      new RegExp(
+        String
+          .raw`^rmq broker list: broker-dead \(${DEAD_ADDRESS}\): can't connect to ${DEAD_ADDRESS}: .*\n$`,
+      ),
     );
     const asJson = await rmq.run(["topic", "create", "partly", "--json"]);
     assert.equal(asJson.status, 1);
@@ -376,7 +380,10 @@ describe("a partly unavailable cluster", () => {
   test("no table is printed if every broker fails", async () => {
     const { status, out, err } = await rmq.run(["topic", "list", "-b", "broker-dead"]);
     assert.deepEqual([status, out], [1, ""]);
-    assert.match(err, /^rmq topic list: broker-dead \(127\.0\.0\.1:9\): can't connect/);
+    assert.match(
+      err,
+      new RegExp(String.raw`^rmq topic list: broker-dead \(${DEAD_ADDRESS}\): can't connect`),
+    );
   });
 
   test("queries skip an unreachable name server; changes report it", async () => {
@@ -385,7 +392,7 @@ describe("a partly unavailable cluster", () => {
     const put = await rmq.run(["kv", "put", "space", "key", "value", ...both]);
     assert.equal(put.status, 1);
     assert.equal(put.out, `Set key in space on ${cluster.nameServer.address}.\n`);
-    assert.match(put.err, /^rmq kv put: 127\.0\.0\.1:9: can't connect/);
+    assert.match(put.err, new RegExp(`^rmq kv put: ${DEAD_ADDRESS}: can't connect`));
   });
 
   test("a broker can be queried by address without a name server", async () => {
@@ -395,7 +402,7 @@ describe("a partly unavailable cluster", () => {
     assert.equal(await rmq.ok("topic", "list", "alone", "-q", ...alone), "alone\n");
     assert.match(
       await rmq.fails("broker", "status", "-b", DEAD_ADDRESS, "-n", DEAD_ADDRESS),
-      /127\.0\.0\.1:9: can't/,
+      new RegExp(`${DEAD_ADDRESS}: can't`),
     );
   });
 
@@ -412,7 +419,10 @@ describe("a partly unavailable cluster", () => {
     assert.deepEqual([status, out], [1, ""]);
     assert.match(
       err,
-      /cannot reach a name server at 127\.0\.0\.1:9 \(.*\)\. Set the address with -n or NAMESRV_ADDR\.\n$/,
+      new RegExp(
+        String
+          .raw`cannot reach a name server at ${DEAD_ADDRESS} \(.*\)\. Set the address with -n or NAMESRV_ADDR\.\n$`,
+      ),
     );
   });
 

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { Rmq } from "./rmq.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 describe("completion", () => {
   let cluster: TestCluster;
@@ -55,7 +56,7 @@ describe("completion", () => {
   });
 
   test("an unreachable cluster gives no completions and no error", async () => {
-    assert.deepEqual(await offered("topic", "show", "-n", "127.0.0.1:9", ""), []);
+    assert.deepEqual(await offered("topic", "show", "-n", DEAD_ADDRESS, ""), []);
   });
 
   test(

@@ -9,6 +9,7 @@ import { describeClusterFinding } from "../../../src/client/admin/cluster_findin
 import { newBrokerSet } from "../../harness/broker_set.ts";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { Rmq } from "./rmq.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 interface Check {
   code: string;
@@ -89,13 +90,13 @@ describe("rmq doctor", () => {
   });
 
   test("an unreachable name server is a problem, with advice", async () => {
-    const { status, of } = await checks("-n", "127.0.0.1:9");
+    const { status, of } = await checks("-n", DEAD_ADDRESS);
     assert.equal(status, 1);
-    const [nameServer] = of("name server 127.0.0.1:9");
+    const [nameServer] = of(`name server ${DEAD_ADDRESS}`);
     assert.equal(nameServer.state, "problem");
     assert.match(nameServer.advice!, /Start the name server/);
-    const { of: local } = await checks("--local", "-n", "127.0.0.1:9");
-    assert.deepEqual(local("name server 127.0.0.1:9"), []);
+    const { of: local } = await checks("--local", "-n", DEAD_ADDRESS);
+    assert.deepEqual(local(`name server ${DEAD_ADDRESS}`), []);
   });
 
   test("an invalid configuration is a problem", async () => {

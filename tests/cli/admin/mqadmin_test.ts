@@ -8,6 +8,7 @@ import { Consumer } from "../../../src/client/consumer.ts";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { until } from "../../harness/until.ts";
 import { Rmq } from "./rmq.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 test("every alias leads to a command, and no name occurs twice", async () => {
   for (const { name, command } of ALIASES) assert.ok(await findCommand(command), `${name}: ${command}`);
@@ -22,7 +23,7 @@ describe("rmq admin", () => {
 
   before(async () => {
     cluster = await startTestCluster();
-    rmq = new Rmq("127.0.0.1:9");
+    rmq = new Rmq(DEAD_ADDRESS);
     address = cluster.nameServer.address;
   });
 

@@ -109,9 +109,6 @@ export function terminal(columns: number, hasColours = false) {
   return { terminal: { columns, rows: 24, hasColours } };
 }
 
-/** Nothing listens there: ports below 1024 are not given to tests. */
-export const DEAD_ADDRESS = "127.0.0.1:9";
-
 /** Registers a fake broker. @returns a function that disconnects it */
 export async function register(nameServer: string, brokerName: string, brokerId: number, address: string) {
   const client = new RemotingClient();

@@ -8,6 +8,7 @@ import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Rmq } from "./rmq.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 const main = fileURLToPath(new URL("../../../src/main.ts", import.meta.url));
 const runtimeArgs = "Deno" in globalThis ? ["run", "-A"] : ["run"];
@@ -38,7 +39,7 @@ function start(...args: string[]): Promise<Server> {
 }
 
 describe("rmq shutdown", () => {
-  const rmq = new Rmq("127.0.0.1:9");
+  const rmq = new Rmq(DEAD_ADDRESS);
   const children: ChildProcess[] = [];
   let directory: string;
 

@@ -6,7 +6,8 @@ import { TopScreen } from "../../../src/cli/admin/top_screen.ts";
 import { type Snapshot, topRates } from "../../../src/client/admin/snapshot.ts";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { until } from "../../harness/until.ts";
-import { DEAD_ADDRESS, register, Rmq, terminal } from "./rmq.ts";
+import { register, Rmq, terminal } from "./rmq.ts";
+import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 
 const plain = { colour: (text: string) => text };
 

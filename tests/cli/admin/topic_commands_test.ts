@@ -105,7 +105,7 @@ describe("rmq topic", () => {
     await rmq.ok("group", "create", "late");
     await rmq.ok("message", "send", "shrunk", "x", "--queue", "1");
     await rmq.ok("message", "send", "shrunk", "x", "--queue", "3", "--repeat", "2");
-    await rmq.ok("topic", "update", "shrunk", "--queues", "3"); // nobody consumes it
+    await rmq.ok("topic", "update", "shrunk", "--queues", "3"); // no group consumes it
     await rmq.ok("topic", "update", "shrunk", "--queues", "4");
     await rmq.ok("offset", "reset", "late", "shrunk", "--to", "earliest", "--yes");
     assert.match(

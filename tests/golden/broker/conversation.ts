@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What clients may ask a broker, with usual and odd values, in an order in which one thing follows from another.
- * `record.ts` asks a real Apache broker and keeps what it says; `tests/broker/apache_test.ts` asks ours and compares.
- * What differs on purpose is not asked.
+ * A sequence of broker requests with ordinary and odd values. `record.ts` records the responses of an Apache
+ * broker; `tests/broker/apache_test.ts` compares rmq's. Intended differences are left out.
  */
 import { encodeProperties } from "../../../src/protocol/message/properties.ts";
 import { decodeRecord } from "../../../src/protocol/message/record.ts";
@@ -10,10 +9,10 @@ import { decodeRecord } from "../../../src/protocol/message/record.ts";
 type Fields = Record<string, string>;
 
 export interface Step {
-  /** What makes it different from the others; unique. */
+  /** The unique name of the step. */
   name: string;
   code: number;
-  /** May follow from what was answered to former steps, which are found by their names. */
+  /** May depend on the responses to earlier steps, looked up by name. */
   fields: (answers: ReadonlyMap<string, Fields>) => Fields;
   body?: string;
 }
@@ -69,7 +68,7 @@ function step(what: string, code: number, usual: Given, given: Given, body?: str
   return { name: [what, ...differing].join(" "), code, fields: () => fields, body };
 }
 
-/** The same with different values. */
+/** Variants of a request with different values. */
 const each = (make: (given: Given) => Step, ...given: Given[]) => given.map((one) => make(one));
 
 const topic = (name: string, queueCount: number, perm = 6) =>
@@ -156,7 +155,7 @@ function end(half: string, given: Given = {}): Step {
   };
 }
 
-/** A consumer could not deal with the message that was sent at `sent`, the name of a step. */
+/** Sends back the message of the step named `sent`. */
 function sendBack(sent: string, given: Given = {}): Step {
   const usual = { group: "g", originTopic: "T", delayLevel: 0, unitMode: false, maxReconsumeTimes: 16 };
   const asked = step(`send back ${sent}`, 36, usual, given);
@@ -184,7 +183,7 @@ export const steps: readonly Step[] = [
   })),
   ...Array.from({ length: 8 }, (_, n) => send(`p${n}`, { b: "P" }, { TAGS: "AB"[n % 2] })),
 
-  // What is sent.
+  // Sends.
   ...each(sendX, { e: 2 }, { e: 99 }, { b: "" }, { b: "a b" }, { b: "x".repeat(128) }),
   sendX({ b: "None", c: "None" }),
   ...each(sendX, { b: "SCHEDULE_TOPIC_XXXX" }, { b: "RMQ_SYS_TRANS_HALF_TOPIC" }, { b: "SELF_TEST_TOPIC" }),
@@ -192,7 +191,7 @@ export const steps: readonly Step[] = [
   ...["259201", "x"].map((seconds) => send("for later", {}, { TIMER_DELAY_SEC: seconds })),
   send("too long", {}, { a: "x".repeat(32_767) }),
 
-  // What is pulled.
+  // Pulls.
   ...[1, 39, 40, 41, 1000, -1, LONG_MAX].map((queueOffset) => pull({ queueOffset })),
   ...[0, -1, 1, 10_000].map((maxMsgNums) => pull({ maxMsgNums })),
   ...[-1, 1, 2].flatMap((queueId) => [pull({ queueId }), pull({ queueId, queueOffset: 5 })]),
@@ -202,7 +201,7 @@ export const steps: readonly Step[] = [
   ...["off", "new", "a b", "", "x".repeat(121)].map((consumerGroup) => pull({ consumerGroup })),
   ...["topic", "queueId", "queueOffset"].map((name) => pull({ [name]: null })),
 
-  // Progress.
+  // Consumer offsets.
   ...each(query, {}, { queueId: 1 }, { topic: "None" }, { consumerGroup: "none" }),
   ...[true, false].map((setZeroIfNotFound) => query({ setZeroIfNotFound })),
   ...[3, 2, 0, 100, -1].flatMap((commitOffset) => [
@@ -220,7 +219,7 @@ export const steps: readonly Step[] = [
     )
   ),
 
-  // What a group has said that it wants.
+  // Subscriptions.
   pull({ consumerGroup: "s", sysFlag: 0 }, "before heartbeats: pull"),
   heartbeat("c1", { subString: "A", tagsSet: ["A"], codeSet: [65], subVersion: 5 }),
   ...[0, 5, 6].map((subVersion) => pull({ consumerGroup: "s", sysFlag: 0, subVersion })),
@@ -235,7 +234,7 @@ export const steps: readonly Step[] = [
   step("unregister", 35, { clientID: "c1" }, { consumerGroup: "s" }),
   step("members after that", 38, {}, { consumerGroup: "s" }),
 
-  // Queues that one member has for itself.
+  // Queue locks.
   ...[lock(41, "a", 0, 1), lock(41, "b", 1), lock(42, "b", 0), lock(42, "a", 0), lock(41, "b", 0, 1)],
   ...[lock(42, "a", 0, 1), lock(42, "b", 0, 1)],
 
@@ -246,7 +245,7 @@ export const steps: readonly Step[] = [
   end("third", { fromTransactionCheck: true }),
   pull({ queueId: 1 }, "after two commits: pull"),
 
-  // Messages that come again.
+  // Retries.
   ...each((given) => sendBack("m1", given), { group: "a b" }, { offset: 1 }, { delayLevel: -1 }),
   sendBack("m2", { maxReconsumeTimes: 0 }),
   ...each(sendX, { b: "%RETRY%g", j: 16 }, { b: "%RETRY%g", j: 17 }, { b: "%RETRY%g", j: 4, l: 3 }),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * What a name server is asked, and what Apache's answered: `record.ts` asks a real one and keeps the answers
- * beside the requests; `tests/namesrv/apache_test.ts` asks ours and compares.
+ * A sequence of name server requests. `record.ts` records Apache's responses; `tests/namesrv/apache_test.ts`
+ * compares rmq's.
  */
 
 /** One request, or the end of a connection. */
@@ -14,7 +14,7 @@ export interface Step {
   version?: number;
   /** Text, or anything that is written as JSON. */
   body?: unknown;
-  /** The words of the answer are Apache's own affair; its code is not. */
+  /** Compare the response code, but not the wording. */
   anyRemark?: boolean;
 }
 
@@ -146,7 +146,7 @@ const STATIC_T1 = {
 const plain: Scenario = {
   settings: {},
   steps: [
-    // Nobody is there.
+    // No broker is registered.
     clusterInfo(),
     route("T1"),
     ask(105),
@@ -157,7 +157,7 @@ const plain: Scenario = {
     members("a"),
     ask(999),
 
-    // A broker comes: not with one topic alone, then with all.
+    // A first registration is rejected with a single topic, and accepted with all.
     register({ ...MASTER, topics: { T1: {} } }),
     register({ ...MASTER, filterServers: ["10.0.0.1:31000"] }),
     route("T1"),
@@ -192,7 +192,7 @@ const plain: Scenario = {
     ask(904, { clusterName: "C", brokerAddr: "10.0.0.1:10911", brokerName: "a" }),
     ask(904, { clusterName: "C", brokerAddr: "10.0.0.9:10911", brokerName: "x" }),
 
-    // Writing is taken away and given back.
+    // Write permission is revoked and restored.
     ask(205, { brokerName: "a" }),
     ask(205, { brokerName: "x" }),
     route("T2"),
@@ -248,7 +248,7 @@ const plain: Scenario = {
     register({ ...MASTER, counter: 2 }),
     route("T1"),
 
-    // What is wrong is refused.
+    // Invalid requests.
     register({ ...MASTER, header: { bodyCrc32: "1" } }),
     { ...register(MASTER), body: "no JSON", anyRemark: true },
     { ...register({ ...MASTER, header: { compressed: "true" } }), body: "no zlib", anyRemark: true },
@@ -279,7 +279,7 @@ const plain: Scenario = {
     route("T1"),
     route("T1", { version: 300 }),
 
-    // Brokers go: one by one, then by the end of a connection.
+    // Brokers leave: by unregistering, then by disconnecting.
     unregister("a", 0, "10.0.0.3:10911"),
     members("a"),
     unregister("a", 0, "10.0.0.1:10911"),

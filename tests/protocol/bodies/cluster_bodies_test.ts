@@ -15,7 +15,7 @@ import { MalformedError } from "../../../src/protocol/header.ts";
 const bytes = (text: string) => new TextEncoder().encode(text);
 const text = (body: Uint8Array) => new TextDecoder().decode(body);
 
-test("cluster information has both tables even when nobody is there", () => {
+test("cluster information has both tables even without brokers", () => {
   const empty = encodeClusterInfo({ brokerAddrTable: new Map(), clusterAddrTable: new Map() });
   assert.equal(text(empty), '{"brokerAddrTable":{},"clusterAddrTable":{}}');
 });

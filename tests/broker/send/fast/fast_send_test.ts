@@ -5,12 +5,8 @@ import { encodeBatch } from "../../../../src/protocol/batch_body.ts";
 import { encodeProperties } from "../../../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
-import {
-  BrokerParts,
-  type BrokerPartsOptions,
-  propertiesOf,
-  type Sending,
-} from "../../../harness/broker_parts.ts";
+import { BrokerParts, type BrokerPartsOptions } from "../../../harness/broker_parts.ts";
+import { propertiesOf, type Sending } from "../../../harness/requests.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { turns } from "../../../harness/until.ts";
 import fc from "fast-check";

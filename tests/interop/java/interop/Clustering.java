@@ -24,7 +24,7 @@ public class Clustering implements Scenario {
         run.await("the queues of both", () -> run.queueCount(first) == share && run.queueCount(second) == share);
         run.sendAll(run.producer(), run.messages("shared", 40));
         run.await("all deliveries", () -> seen.size() >= (broadcasting ? 80 : 40));
-        Thread.sleep(500); // whoever gets more than its share does so now
+        Thread.sleep(500); // time for surplus deliveries to arrive
     }
 
     /** For variants of this scenario. */

@@ -8,7 +8,7 @@ import org.apache.rocketmq.client.consumer.MessageSelector;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 
-/** Consumes what an expression or a tag selects, until so many have come and nothing is left. */
+/** Consumes by expression or tag until the expected count has arrived and no backlog is left. */
 public final class FilteredConsume implements Scenario {
     @Override
     public void run(Run run) throws Exception {

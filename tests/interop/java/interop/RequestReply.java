@@ -12,7 +12,7 @@ import org.apache.rocketmq.client.utils.MessageUtil;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** Requests as messages, and replies to them: synchronous, asynchronous, and one to which nobody replies. */
+/** Request-reply messaging: synchronous, asynchronous, and a request without a reply. */
 public final class RequestReply implements Scenario {
     @Override
     public void run(Run run) throws Exception {

@@ -7,7 +7,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
-/** A transaction that is given up after so many questions; an operator has its producer asked again, and now it commits. */
+/** A transaction is abandoned after too many checks; an operator resumes the checks, and it commits. */
 @SuppressWarnings("deprecation")
 public final class ResumeTransaction implements Scenario {
     private static final String GIVEN_UP = "TRANS_CHECK_MAX_TIME_TOPIC";

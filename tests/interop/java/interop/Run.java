@@ -60,7 +60,7 @@ public final class Run implements AutoCloseable {
         this.args = args;
     }
 
-    /** Waits until the one who started the run says to go on. */
+    /** Waits until the test releases the scenario. */
     public void awaitRelease() throws InterruptedException {
         waitsFor = "being released";
         released.await();
@@ -210,7 +210,7 @@ public final class Run implements AutoCloseable {
         for (Message message : messages) send(producer, message);
     }
 
-    /** Sends, and prints the result. A client that has not found the way to a broker in seconds is told to look again. */
+    /** Sends and prints the result. Retries if the client times out while looking for a broker. */
     public void send(DefaultMQProducer producer, Message message) throws Exception {
         while (true) {
             try {
@@ -235,8 +235,8 @@ public final class Run implements AutoCloseable {
     }
 
     /**
-     * Waits until the consumer has all that is in the topic behind it, and the broker knows: a consumer that ends reports
-     * its positions without waiting for an answer.
+     * Waits until the consumer has consumed the whole topic and the broker has its offsets. A consumer that
+     * shuts down commits without waiting for a response.
      */
     public void awaitPositions(DefaultMQPushConsumer consumer, String topic) throws Exception {
         OffsetStore positions = consumer.getDefaultMQPushConsumerImpl().getOffsetStore();
@@ -251,8 +251,8 @@ public final class Run implements AutoCloseable {
     }
 
     /**
-     * The same for the only consumer of a topic that began with its first message, when it has {@code count} behind it:
-     * while a master is away nobody tells where its queues end.
+     * Waits until the topic's only consumer, which started at the first message, has committed {@code count}
+     * messages. Queue ends can't be queried while the master is offline.
      */
     public void awaitPositions(DefaultMQPushConsumer consumer, int count) throws Exception {
         OffsetStore positions = consumer.getDefaultMQPushConsumerImpl().getOffsetStore();
@@ -289,7 +289,7 @@ public final class Run implements AutoCloseable {
         return count;
     }
 
-    /** Apache may tell of a message a moment before it gives it. */
+    /** Apache may report a message's offset shortly before the message can be pulled. */
     @SuppressWarnings("deprecation")
     private PullResult pullOn(DefaultMQPullConsumer consumer, MessageQueue queue, long offset) throws Exception {
         PullResult[] result = new PullResult[1];

@@ -6,7 +6,7 @@ import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.message.Message;
 
-/** Sends to a topic nobody created, then reads all of it with a pull consumer. */
+/** Sends to a topic that does not exist yet, then reads all of it with a pull consumer. */
 public final class SendSync implements Scenario {
     @Override
     public void run(Run run) throws Exception {

@@ -14,10 +14,10 @@ import org.apache.rocketmq.common.message.MessageExt;
  * "check-commit", "check-rollback" when it is asked; "open" ones stay undecided until {@link #decideOpen}.
  */
 final class Transactions implements TransactionListener {
-    /** Questions that a producer has answered. */
+    /** Transaction checks that a producer has answered. */
     final AtomicInteger questions = new AtomicInteger();
     volatile boolean decideOpen;
-    /** For so long nobody asks about what is decided at once: how fast that is told depends on the machine. */
+    /** Check immunity of transactions that are decided at once, since a busy machine delays the decision. */
     private final int immunitySeconds;
     private final Run run;
 

@@ -7,7 +7,7 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageQueue;
 
-/** Where topics are not created automatically: a send to a topic nobody created. {@code known} is one that exists. */
+/** Sends to an unknown topic with automatic creation off. {@code known} is an existing topic. */
 public final class UnknownTopic implements Scenario {
     @Override
     public void run(Run run) throws Exception {

@@ -11,8 +11,8 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Delayed messages and transactions that are undecided at first; says SENT_ALL when all are sent, and ends when all
- * that must come has come, whatever happens to the brokers meanwhile.
+ * Sends delayed messages and undecided transactions, prints SENT_ALL, and ends when all expected messages
+ * have arrived, whatever happens to the brokers.
  */
 public final class WhileAway implements Scenario {
     @Override
