@@ -37,13 +37,15 @@ function roleOf(name: string): number {
 
 /** A header field. It is validated once, however many requests take it from HPACK's table. */
 export class Field {
-  readonly byteCount: number;
   readonly isValid: boolean;
 
   constructor(readonly name: string, readonly value: string, readonly role = roleOf(name)) {
-    this.byteCount = name.length + value.length + OVERHEAD_BYTES;
     this.isValid = role === Role.TE
       ? value === "trailers"
       : role !== Role.FORBIDDEN && !INVALID_IN_VALUE.test(value);
+  }
+
+  get byteCount(): number {
+    return this.name.length + this.value.length + OVERHEAD_BYTES;
   }
 }

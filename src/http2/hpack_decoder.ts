@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Buffer } from "node:buffer";
+import { recurringText } from "../base/recurring_text.ts";
 import { hpackError, limitError } from "./errors.ts";
 import { Field } from "./field.ts";
 import { HpackTable } from "./hpack_table.ts";
-import { decodeHuffman } from "./huffman.ts";
+import { decodeHuffman, type ToText } from "./huffman.ts";
 
 // The first set bit says what follows. The bits below it begin an integer.
 const INDEXED = 0x80;
@@ -12,6 +13,9 @@ const SIZE_UPDATE = 0x20;
 const NEVER_INDEXED = 0x10;
 const HUFFMAN = 0x80;
 const MAX_INTEGER_BITS = 28;
+
+const toName: ToText = (bytes, start, end) => recurringText(bytes, "latin1", start, end);
+const toValue: ToText = (bytes, start, end) => bytes.toString("latin1", start, end);
 
 /** Decodes the header blocks of one connection, which must all pass through it in order (RFC 7541). */
 export class HpackDecoder {
@@ -55,15 +59,15 @@ export class HpackDecoder {
 
   #literal(bytes: Buffer, indexMask: number): Field {
     const index = this.#integer(bytes, indexMask);
-    if (index === 0) return new Field(this.#string(bytes), this.#string(bytes));
+    if (index === 0) return new Field(this.#string(bytes, toName), this.#string(bytes, toValue));
     const { name, role } = this.#table.at(index);
-    return new Field(name, this.#string(bytes), role);
+    return new Field(name, this.#string(bytes, toValue), role);
   }
 
-  #string(bytes: Buffer): string {
+  #string(bytes: Buffer, toText: ToText): string {
     const isHuffman = bytes[this.#at] & HUFFMAN;
     const start = this.#advance(this.#integer(bytes, HUFFMAN - 1));
-    return isHuffman ? decodeHuffman(bytes, start, this.#at) : bytes.toString("latin1", start, this.#at);
+    return isHuffman ? decodeHuffman(bytes, start, this.#at, toText) : toText(bytes, start, this.#at);
   }
 
   #integer(bytes: Buffer, mask: number): number {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The loads of the gRPC benchmark. Only calls that the server answers with OK count. */
-import type { Buffer } from "node:buffer";
+import { Buffer } from "node:buffer";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { processCpuSeconds, processMemory } from "../machine.ts";
@@ -127,12 +127,14 @@ export function receive(
   shape: Shape,
   seconds: number,
   backlog: number,
+  acksInFlight: number,
 ): Promise<Result> {
-  const group = `${topic}-group`;
+  const group = `${topic}-${acksInFlight}`;
   const request = receiveRequest(topic, group);
   const acks = new AckRequests(topic, group);
   return runLoops(target, shape, simpleConsumerSettings(topic, group), (channel, meter, done) => {
     const endMs = performance.now() + seconds * 1000;
+    const waiting: Buffer[] = [];
     let askedMs = 0, ackCount = 0;
     function next() {
       askedMs = performance.now();
@@ -140,13 +142,17 @@ export function receive(
       else channel.call("ReceiveMessage", request, onReceived);
     }
     function onReceived(response: Buffer) {
-      acks.forEach(response, (ack) => (ackCount++, channel.call("AckMessage", ack, onAcked)));
+      acks.forEach(response, (ack) => {
+        if (ackCount++ < acksInFlight) channel.call("AckMessage", ack, onAcked);
+        else waiting.push(Buffer.from(ack));
+      });
       if (ackCount > 0) return;
       meter.failedCount++;
       next();
     }
     function onAcked(response: Buffer) {
       meter.record(response, performance.now() - askedMs);
+      if (waiting.length > 0) channel.call("AckMessage", waiting.shift()!, onAcked);
       if (--ackCount === 0) next();
     }
     next();

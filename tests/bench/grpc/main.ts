@@ -10,6 +10,7 @@ import { machineFacts } from "../machine.ts";
 import { rmqPeer } from "../peers.ts";
 import { inWorkshop } from "../session.ts";
 import { idleConsumerBytes, receive, type Result, send } from "./loads.ts";
+import { BATCH_SIZE } from "./messages.ts";
 import { type Make, startServer } from "./servers.ts";
 
 const HELP = `deno task bench:grpc [options]
@@ -25,6 +26,7 @@ const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 const MANY = { connections: 8, window: 32 };
 const SINGLE = { connections: 1, window: 1 };
 const RECEIVERS = { connections: 8, window: 1 };
+const RECEIVER_THREADS = { connections: 8, window: 8 };
 const WARM_UP_TOPICS = ["warm-up-1", "warm-up-2"];
 
 type Results = Record<string, Result>;
@@ -39,7 +41,7 @@ async function measure(
   const stepSeconds = warmUpSeconds / WARM_UP_TOPICS.length / 2;
   for (const topic of WARM_UP_TOPICS) {
     const sent = await send(server, topic, MANY, stepSeconds);
-    const received = await receive(server, topic, RECEIVERS, stepSeconds, sent.okCount);
+    const received = await receive(server, topic, RECEIVERS, stepSeconds, sent.okCount, BATCH_SIZE);
     console.log(
       `${make}, ${topic}: ${count(sent.messagesPerSecond)} sends/s, ${
         count(received.messagesPerSecond)
@@ -50,7 +52,22 @@ async function measure(
   return {
     "send, 8 × 32": many,
     "send, 1 × 1": await send(server, "measured", SINGLE, seconds),
-    "receive and ack, 8 × 1": await receive(server, "measured", RECEIVERS, seconds, many.okCount),
+    "receive, ack together, 8 × 1": await receive(
+      server,
+      "measured",
+      RECEIVERS,
+      seconds,
+      many.okCount,
+      BATCH_SIZE,
+    ),
+    "receive, ack in turn, 8 × 8": await receive(
+      server,
+      "measured",
+      RECEIVER_THREADS,
+      seconds,
+      many.okCount,
+      1,
+    ),
   };
 }
 

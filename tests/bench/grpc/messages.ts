@@ -5,7 +5,8 @@ import { Buffer } from "node:buffer";
 export const BROKER_NAME = "bench";
 export const OK = 20000;
 export const MESSAGE_NOT_FOUND = 40401;
-export const ID_DIGITS = 34;
+export const BATCH_SIZE = 32;
+const ID_DIGITS = 34;
 const PREFIX_BYTES = 5;
 const LENGTH_DELIMITED = 2;
 
@@ -46,13 +47,13 @@ export const producerSettings = (topic: string) =>
 export const simpleConsumerSettings = (topic: string, group: string) =>
   request({ 2: { 1: 3, 4: seconds(3), 6: { 1: resource(group), 2: { 1: resource(topic), 2: ALL_TAGS } } } });
 
-/** Up to 32 messages, invisible for 5 minutes, with a long poll of 20 seconds. */
+/** One batch, invisible for 5 minutes, with a long poll of 20 seconds. */
 export const receiveRequest = (topic: string, group: string) =>
   request({
     1: resource(group),
     2: { 1: resource(topic), 4: { 1: BROKER_NAME } },
     3: ALL_TAGS,
-    4: 32,
+    4: BATCH_SIZE,
     5: seconds(300),
     7: seconds(20),
   });
