@@ -8,7 +8,12 @@ import type { PoppedBatch } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import { ackRequest } from "../../protocol/headers/pop.ts";
-import { decodeReceipt, ORDER_REVIVE_QUEUE, topicOfFlag } from "../../protocol/pop_receipt.ts";
+import {
+  type CheckPointName,
+  decodeReceipt,
+  ORDER_REVIVE_QUEUE,
+  topicOfFlag,
+} from "../../protocol/pop_receipt.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -28,7 +33,10 @@ export interface PopAckOptions {
   pop: PopConsumption;
 }
 
-export type AckRequest = HeaderOf<typeof ackRequest>;
+export type AckRequest = HeaderOf<typeof ackRequest> & {
+  /** `extraInfo` decoded, if the caller has done that already. */
+  readonly receipt?: CheckPointName;
+};
 export type BatchAcks = ReturnType<typeof decodeBatchAckRequest>;
 
 export function popAckHandlers(
@@ -57,7 +65,8 @@ export function ack(options: PopAckOptions, message: AckRequest, call: Call<void
       `offset is illegal, key:${topic}@${queueId}, commit:${offset}, store:${minOffset}~${maxOffset}`,
     );
   }
-  const { startOffset, popTimeMs, invisibleMs, reviveQueueId, brokerName } = decodeReceipt(extraInfo);
+  const { startOffset, popTimeMs, invisibleMs, reviveQueueId, brokerName } = message.receipt ??
+    decodeReceipt(extraInfo);
   const batch = { topic, group, queueId, startOffset, popTimeMs, brokerName };
   if (reviveQueueId === ORDER_REVIVE_QUEUE) {
     ackInOrder(options, batch, offset);

@@ -63,8 +63,8 @@ function decodeRequest(bytes: Buffer) {
   let group = "";
   const entries: Entry[] = [];
   for (const reader = new Reader(bytes); reader.next() && entries.length <= MAX_ENTRIES;) {
-    if (reader.field === RequestField.GROUP) group = reader.stringAt(RESOURCE_NAME);
-    else if (reader.field === RequestField.TOPIC) topic = reader.stringAt(RESOURCE_NAME);
+    if (reader.field === RequestField.GROUP) group = reader.stringAt(RESOURCE_NAME, "name");
+    else if (reader.field === RequestField.TOPIC) topic = reader.stringAt(RESOURCE_NAME, "name");
     else if (reader.field === RequestField.ENTRIES) {
       const id = reader.stringAt(EntryField.MESSAGE_ID);
       entries.push({ id, handle: reader.stringAt(EntryField.RECEIPT_HANDLE), status: OK });

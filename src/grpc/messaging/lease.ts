@@ -33,8 +33,11 @@ const PERMANENT_FAILURES: readonly number[] = [
   ResponseCode.INVALID_PARAMETER,
 ];
 
-export function handleOf(receipt: PopReceipt, physicalOffset: number): string {
-  return `${encodeReceipt(receipt)} ${physicalOffset}`;
+/** Makes the handles of one checkpoint, which differ only in their last two fields. */
+export function handlesOf(receipt: PopReceipt): (queueOffset: number, physicalOffset: number) => string {
+  const text = encodeReceipt(receipt);
+  const prefix = text.slice(0, text.lastIndexOf(" ") + 1);
+  return (queueOffset, physicalOffset) => `${prefix}${queueOffset} ${physicalOffset}`;
 }
 
 /** @throws StatusError */
@@ -72,13 +75,15 @@ export function asHandleError(error: unknown): unknown {
 }
 
 /** The message of a lease, as the broker's operations name it. */
-export function targetOf({ topic, group, retry, queueId, queueOffset, handle }: Lease) {
+export function targetOf(lease: Lease) {
+  const { topic, group, retry, queueId, queueOffset, handle } = lease;
   return {
     consumerGroup: group,
     topic: topicOfFlag(topic, group, retry)!,
     queueId,
     offset: queueOffset,
     extraInfo: handle,
+    receipt: lease,
   };
 }
 
@@ -99,7 +104,7 @@ export async function changeLease(
     popTimeMs: result.popTime,
     invisibleMs: result.invisibleTime,
   };
-  return handleOf({ ...lease, ...changed }, lease.physicalOffset);
+  return handlesOf({ ...lease, ...changed })(lease.queueOffset, lease.physicalOffset);
 }
 
 /** Stores the dead letter first, and only then acknowledges the message. */

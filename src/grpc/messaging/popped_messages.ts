@@ -5,7 +5,7 @@ import { parseProperties } from "../../protocol/message/properties.ts";
 import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { decodeOffsetInfo, RetryFlag, retryFlagOf } from "../../protocol/pop_receipt.ts";
 import type { DeliveredMessage } from "./delivered_message.ts";
-import { handleOf } from "./lease.ts";
+import { handlesOf } from "./lease.ts";
 
 export interface PoppedMessage extends DeliveredMessage {
   /** As stored, until the receiver decompresses it. */
@@ -22,7 +22,7 @@ export function poppedMessages(topic: string, brokerName: string, result: PopRes
   const messages: PoppedMessage[] = [];
   for (const [queue, offsets] of decodeOffsetInfo(result.msgOffsetInfo ?? "")) {
     const [retry, queueId] = queue.split("@");
-    const receipt = {
+    const handleOf = handlesOf({
       startOffset: starts.get(queue)![0],
       popTimeMs: result.popTime,
       invisibleMs: result.invisibleTime,
@@ -32,17 +32,16 @@ export function poppedMessages(topic: string, brokerName: string, result: PopRes
       brokerName,
       queueId: Number(queueId),
       queueOffset: 0,
-    };
+    });
     for (const offset of offsets) {
       const record = records[messages.length];
-      receipt.queueOffset = offset;
       messages.push({
         topic,
         record,
         properties: parseProperties(record.properties),
         body: record.body,
         attempt: 1 + (orderCounts?.get(`${retry}@qo${queueId}%${offset}`)?.[0] ?? record.reconsumeTimes),
-        handle: handleOf(receipt, record.physicalOffset),
+        handle: handleOf(offset, record.physicalOffset),
       });
     }
   }

@@ -68,7 +68,7 @@ function readMessage(reader: Reader, maxItems: number): SentMessage {
   while (reader.next() && message.itemCount <= maxItems) {
     switch (reader.field) {
       case MessageField.TOPIC:
-        message.topic = reader.stringAt(RESOURCE_NAME);
+        message.topic = reader.stringAt(RESOURCE_NAME, "name");
         break;
       case MessageField.USER_PROPERTIES:
         message.userProperties.push([reader.stringAt(1), reader.stringAt(2)]);
@@ -87,14 +87,14 @@ function readMessage(reader: Reader, maxItems: number): SentMessage {
 function readSystemProperties(reader: Reader, message: SentMessage, maxItems: number): void {
   while (reader.next() && message.itemCount <= maxItems) {
     const { field } = reader;
-    if (field === SystemField.TAG) message.tag = reader.string();
+    if (field === SystemField.TAG) message.tag = reader.name();
     else if (field === SystemField.KEYS) message.keys.push(reader.string());
     else if (field === SystemField.MESSAGE_ID) message.id = reader.string();
     else if (field === SystemField.BODY_ENCODING) message.isCompressed = reader.int() === Encoding.GZIP;
     else if (field === SystemField.MESSAGE_TYPE) {
       message.isTransactional = reader.int() === MessageType.TRANSACTION;
     } else if (field === SystemField.BORN_TIMESTAMP) message.bornMs = reader.milliseconds();
-    else if (field === SystemField.BORN_HOST) message.bornHost = reader.string();
+    else if (field === SystemField.BORN_HOST) message.bornHost = reader.name();
     else if (field === SystemField.DELIVERY_TIMESTAMP) message.deliveryMs = reader.milliseconds();
     else if (field === SystemField.MESSAGE_GROUP) message.group = reader.string();
     else if (field === SystemField.TRACE_CONTEXT) message.traceContext = reader.string();

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads protobuf for the calls made once per message, where the generated codec would be most of the cost. */
 import type { Buffer } from "node:buffer";
+import { recurringText } from "../../base/recurring_text.ts";
 import { malformed } from "../grpc_error.ts";
 
 export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, FIXED32: 5 } as const;
@@ -50,6 +51,11 @@ export class Reader {
     return this.#bytes.toString("utf8", this.#valueOf(WireType.BYTES), this.#at);
   }
 
+  /** Like `string`, for a value that most requests repeat. */
+  name(): string {
+    return recurringText(this.#bytes, "utf8", this.#valueOf(WireType.BYTES), this.#at);
+  }
+
   /** A view of the input. */
   bytes(): Buffer {
     return this.#bytes.subarray(this.#valueOf(WireType.BYTES), this.#at);
@@ -60,9 +66,13 @@ export class Reader {
   }
 
   /** One string field of the current field's message. */
-  stringAt(field: number): string {
+  stringAt(field: number, kind: "string" | "name" = "string"): string {
     let text = "";
-    for (const inner = this.message(); inner.next();) if (inner.field === field) text = inner.string();
+    for (const inner = this.message(); inner.next();) {
+      if (inner.field === field) {
+        text = kind === "name" ? inner.name() : inner.string();
+      }
+    }
     return text;
   }
 
