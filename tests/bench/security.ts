@@ -25,11 +25,15 @@ import { apachePeer, type Peer, rmqPeer, type RunningPeer } from "./peers.ts";
 
 const { values: options } = parseArgs({
   options: {
+    /** rmq or apache */
     only: { type: "string" },
+    /** on or off: only the broker with or without access control */
+    users: { type: "string" },
     executable: { type: "string" },
     seconds: { type: "string", default: "2" },
     rounds: { type: "string", default: "5" },
-    "warm-up": { type: "string", default: "10" },
+    /** Seconds per case. On two cores a JVM compiles for about a minute. */
+    "warm-up": { type: "string", default: "35" },
   },
 });
 
@@ -124,17 +128,17 @@ async function measure(peer: Peer, ca: Authority): Promise<void> {
     stack.defer(() => rmSync(directory, { recursive: true }));
     return stack.adopt(await peer.start(directory, "ASYNC_FLUSH", { ...keys, ...more }), (one) => one.stop());
   };
-  const [open, closed] = servers = [await start(), await start(accessControlKeys(ADMIN))];
-  await addSender(closed);
+  const open = options.users === "on" ? undefined : await start();
+  const closed = options.users === "off" ? undefined : await start(accessControlKeys(ADMIN));
+  servers = [open ?? [], closed ?? []].flat();
+  if (closed) await addSender(closed);
   const [tls, user] = [["--tls-ca", ca.certPath], ["--user", `${SENDER.username}=${SENDER.password}`]];
   const table = await sendCosts({
-    plain: [open],
-    TLS: [open, ...tls],
-    "access control": [closed, ...user],
-    both: [closed, ...user, ...tls],
+    ...open && { plain: [open], TLS: [open, ...tls] },
+    ...closed && { "access control": [closed, ...user], both: [closed, ...user, ...tls] },
   });
   console.log(`\n${peer.version}\n${table}`);
-  console.log(await alone(open, () => reconnects(open, tls)));
+  if (open) console.log(await alone(open, () => reconnects(open, tls)));
 }
 
 await withAuthority(async (ca) => {
