@@ -16,6 +16,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 static TLS: OnceLock<Arc<ClientConfig>> = OnceLock::new();
 
 /// Makes all later connections use TLS, trusting the authority in a PEM file.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds much faster")]
 pub fn use_tls(authority: &Path) -> io::Result<()> {
     let mut roots = RootCertStore::empty();
     let certificate = CertificateDer::from_pem_file(authority)
