@@ -27,6 +27,7 @@ const [QUOTE, BACKSLASH, EQUALS, LETTER_U, ZERO] = Buffer.from('"\\=u0');
 const BASE64 = Buffer.from("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/");
 
 const inner = new Uint8Array(CONTENT_BYTES);
+const innerView = new DataView(inner.buffer);
 const outer = new Uint8Array(BLOCK_BYTES + DIGEST_BYTES);
 const innerDigest = outer.subarray(BLOCK_BYTES);
 /** With a zero at the end, which completes the last group of base64. */
@@ -39,14 +40,14 @@ let paddedKey: Uint8Array | undefined;
 export class FrameVerifier {
   readonly #key = new Uint8Array(BLOCK_BYTES);
 
-  constructor(readonly secret: string) {
+  constructor(secret: string) {
     const key = Buffer.from(secret);
     this.#key.set(key.length > BLOCK_BYTES ? createHash("sha1").update(key).digest() : key);
   }
 
   /** Also false for values that only the JSON parser reads: those outside ASCII, or with rare escapes. */
   verifies(
-    { bytes, headerStart, headerEnd, bodyEnd }: FastRequest,
+    { bytes, view, headerStart, headerEnd, bodyEnd }: FastRequest,
     { values, signature }: SignedLayout,
   ): boolean {
     if (signature.end - signature.start !== SIGNATURE_BYTES) return false;
@@ -54,7 +55,7 @@ export class FrameVerifier {
     if (paddedKey !== this.#key) writePads(this.#key);
     let at = BLOCK_BYTES;
     for (let index = 0; index < values.length; index++) {
-      at = appendValue(bytes, headerStart + values[index].start, headerStart + values[index].end, at);
+      at = appendValue(bytes, view, headerStart + values[index].start, headerStart + values[index].end, at);
       if (at < 0) return false;
     }
     hashWithBody(at, bytes, headerEnd, bodyEnd);
@@ -72,8 +73,17 @@ function writePads(key: Uint8Array): void {
 }
 
 /** Unescapes the content of a JSON string into `inner`. @returns its end there, or -1 */
-function appendValue(bytes: Buffer, from: number, end: number, at: number): number {
+function appendValue(bytes: Buffer, view: DataView, from: number, end: number, at: number): number {
   while (from < end) {
+    if (from + 4 <= end) {
+      const word = view.getInt32(from, true);
+      if (isLiteral(word)) {
+        innerView.setInt32(at, word, true);
+        from += 4;
+        at += 4;
+        continue;
+      }
+    }
     let byte = bytes[from++];
     if (byte === BACKSLASH) {
       if (
@@ -86,6 +96,11 @@ function appendValue(bytes: Buffer, from: number, end: number, at: number): numb
     inner[at++] = byte;
   }
   return at;
+}
+
+/** Whether four bytes are ASCII without a quote or backslash: XOR makes those 0, and 0 - 1 has its top bit set. */
+function isLiteral(word: number): boolean {
+  return ((word | (word ^ 0x22222222) - 0x01010101 | (word ^ 0x5c5c5c5c) - 0x01010101) & 0x80808080) === 0;
 }
 
 function hashWithBody(at: number, bytes: Buffer, bodyStart: number, bodyEnd: number): void {

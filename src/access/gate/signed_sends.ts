@@ -10,6 +10,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { type FastPeer, type FastRequest, scanHeader } from "../../remoting/fast_path.ts";
 import { HeaderPattern, type ValueRange } from "../../remoting/header_pattern.ts";
 import { type JsonHeaderScan, LongField } from "../../remoting/json_header_scan.ts";
+import { slotOf, SLOTS } from "../../remoting/send_slot.ts";
 import { onTopic } from "../access.ts";
 import type { AccessControl } from "../control.ts";
 import { FrameVerifier, type SignedLayout } from "./frame_verifier.ts";
@@ -28,67 +29,82 @@ const MAX_NAMES = 20_000;
 const MAX_NAME_BYTES = 256;
 const MAX_PATTERN_BYTES = 2048;
 
-/** An admitted header. Any header that fits its pattern has the same code, user and topic. */
-interface Admitted {
-  readonly pattern: HeaderPattern;
-  readonly opaque: ValueRange;
-  readonly layout: SignedLayout;
+interface SignedHeader extends SignedLayout {
+  readonly username: string;
+  readonly topic: string;
 }
 
-interface Sender {
-  readonly verifier: FrameVerifier;
-  last: Admitted | undefined;
-  missCount: number;
+/** Any header that fits the pattern has the same code, user and topic. */
+interface CachedHeader {
+  readonly header: SignedHeader;
+  readonly pattern: HeaderPattern;
+  readonly opaque: ValueRange;
+  /** The connections that may send it. */
+  readonly admitted: WeakMap<FastPeer, FrameVerifier>;
 }
 
 export class SignedSends {
   readonly #control: AccessControl;
   readonly #names = new KnownNames(MAX_NAMES);
-  #senders = new WeakMap<FastPeer, Sender>();
+  readonly #cache: (CachedHeader | undefined)[] = new Array(SLOTS).fill(undefined);
+  /** Misses since the last hit, per slot. */
+  readonly #missCounts = new Uint32Array(SLOTS);
+  /** By secret. */
+  readonly #verifiers = new Map<string, FrameVerifier>();
 
   constructor(control: AccessControl) {
     this.#control = control;
   }
 
   clear(): void {
-    this.#senders = new WeakMap();
+    this.#cache.fill(undefined);
+    this.#verifiers.clear();
   }
 
   admits(request: FastRequest): boolean {
-    const sender = this.#senders.get(request.peer);
-    if (sender?.last === undefined || !fits(sender.last, request)) return this.#admitsNew(request);
-    sender.missCount = 0;
-    return sender.verifier.verifies(request, sender.last.layout);
+    const slot = slotOf(request);
+    const cached = this.#cache[slot];
+    if (cached === undefined || !fits(cached, request)) return this.#admitsNew(request, slot);
+    this.#missCounts[slot] = 0;
+    let verifier = cached.admitted.get(request.peer);
+    if (verifier === undefined) {
+      verifier = this.#authorize(request, cached.header);
+      if (verifier === undefined) return false;
+      cached.admitted.set(request.peer, verifier);
+    }
+    return verifier.verifies(request, cached.header);
   }
 
-  #admitsNew(request: FastRequest): boolean {
-    const { code, peer, headerStart, headerEnd } = request;
+  #admitsNew(request: FastRequest, slot: number): boolean {
+    const { code, headerStart, headerEnd } = request;
     if (code !== RequestCode.SEND_MESSAGE_V2 && code !== RequestCode.SEND_BATCH_MESSAGE) return false;
-    const header = scanHeader(request);
-    if (header === undefined || header.hasOtherFields || !VARYING.every((field) => header.has(field))) {
-      return false;
+    const scan = scanHeader(request);
+    const header = scan && this.#read(scan, headerStart);
+    if (!scan || !header || !this.#authorize(request, header)?.verifies(request, header)) return false;
+    if (headerEnd - headerStart <= MAX_PATTERN_BYTES && isWorthATry(this.#missCounts[slot]++)) {
+      this.#cache[slot] = cachedHeader(request, scan, header);
     }
-    const username = this.#text(header, LongField.ACCESS_KEY);
-    const topic = this.#text(header, TOPIC);
-    if (username === undefined || topic === undefined) return false;
+    return true;
+  }
+
+  /** The verifier of the header's user, if the user may send to the topic over this connection. */
+  #authorize({ code, peer }: FastRequest, { username, topic }: SignedHeader): FrameVerifier | undefined {
     // The first request of a connection takes the ordinary path, which limits guessing.
     const secret = this.#control.provenSecret(peer.remote, username);
     const caller = { username, source: peer.remote, request: String(code) };
-    if (secret === undefined || !this.#control.wouldAllow(caller, onTopic(topic, "Pub"))) return false;
-    const sender = this.#senderOf(peer, secret);
-    const layout = layoutOf(header, headerStart);
-    if (headerEnd - headerStart <= MAX_PATTERN_BYTES && isWorthATry(sender.missCount++)) {
-      sender.last = admitted(request, header, layout);
-    }
-    return sender.verifier.verifies(request, layout);
+    if (secret === undefined || !this.#control.wouldAllow(caller, onTopic(topic, "Pub"))) return undefined;
+    if (!this.#verifiers.has(secret)) this.#verifiers.set(secret, new FrameVerifier(secret));
+    return this.#verifiers.get(secret);
   }
 
-  #senderOf(peer: FastPeer, secret: string): Sender {
-    const known = this.#senders.get(peer);
-    if (known?.verifier.secret === secret) return known;
-    const sender = { verifier: new FrameVerifier(secret), last: undefined, missCount: 0 };
-    this.#senders.set(peer, sender);
-    return sender;
+  #read(scan: JsonHeaderScan, headerStart: number): SignedHeader | undefined {
+    if (scan.hasOtherFields || !VARYING.every((field) => scan.has(field))) return undefined;
+    const username = this.#text(scan, LongField.ACCESS_KEY);
+    const topic = this.#text(scan, TOPIC);
+    if (username === undefined || topic === undefined) return undefined;
+    const values: ValueRange[] = [];
+    for (const field of SIGNING_ORDER) if (scan.has(field)) values.push(rangeOf(scan, field, headerStart));
+    return { username, topic, values, signature: rangeOf(scan, LongField.SIGNATURE, headerStart) };
   }
 
   /** Undefined if the field is absent, too long or has an escape. */
@@ -100,7 +116,10 @@ export class SignedSends {
 }
 
 /** The verifier checks that the other varying values do not change the header's structure. */
-function fits({ pattern, opaque }: Admitted, { bytes, view, headerStart, headerEnd }: FastRequest): boolean {
+function fits(
+  { pattern, opaque }: CachedHeader,
+  { bytes, view, headerStart, headerEnd }: FastRequest,
+): boolean {
   return pattern.fits(view, headerStart, headerEnd) &&
     naturalIn(bytes, headerStart + opaque.start, headerStart + opaque.end) >= 0;
 }
@@ -109,19 +128,14 @@ function rangeOf(header: JsonHeaderScan, field: number, headerStart: number): Va
   return { start: header.start(field) - headerStart, end: header.end(field) - headerStart };
 }
 
-function layoutOf(header: JsonHeaderScan, headerStart: number): SignedLayout {
-  const values: ValueRange[] = [];
-  for (const field of SIGNING_ORDER) if (header.has(field)) values.push(rangeOf(header, field, headerStart));
-  return { values, signature: rangeOf(header, LongField.SIGNATURE, headerStart) };
-}
-
-function admitted(
+function cachedHeader(
   { bytes, headerStart, headerEnd }: FastRequest,
-  header: JsonHeaderScan,
-  layout: SignedLayout,
-): Admitted {
-  const end = header.opaqueEnd - headerStart;
-  const opaque = { start: end - String(header.opaque).length, end };
-  const varying = [opaque, ...VARYING.map((field) => rangeOf(header, field, headerStart))];
-  return { pattern: new HeaderPattern(bytes.subarray(headerStart, headerEnd), varying), opaque, layout };
+  scan: JsonHeaderScan,
+  header: SignedHeader,
+): CachedHeader {
+  const end = scan.opaqueEnd - headerStart;
+  const opaque = { start: end - String(scan.opaque).length, end };
+  const varying = [opaque, ...VARYING.map((field) => rangeOf(scan, field, headerStart))];
+  const pattern = new HeaderPattern(bytes.subarray(headerStart, headerEnd), varying);
+  return { header, pattern, opaque, admitted: new WeakMap() };
 }

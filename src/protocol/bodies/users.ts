@@ -87,12 +87,14 @@ export function userFromJson(value: Json | undefined): UserInfo {
 
 export function aclToJson({ username, rules }: Acl) {
   const policies = POLICY_TYPES.map((policyType) => ({
-    entries: rules.filter((rule) => rule.policyType === policyType).map(({ policyType: _, ...entry }) =>
-      entry
-    ),
+    entries: rules.filter((rule) => rule.policyType === policyType).map(entryToJson),
     policyType,
   }));
   return { policies: policies.filter(({ entries }) => entries.length > 0), subject: subjectOf(username) };
+}
+
+function entryToJson({ actions, decision, resource, sourceIps }: Rule) {
+  return { actions, decision, resource, ...sourceIps.length > 0 && { sourceIps } };
 }
 
 /** @param subject used if the body names none @throws ResponseError for an unknown word */

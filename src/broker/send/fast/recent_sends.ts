@@ -11,15 +11,11 @@ import type { PropertyScan } from "../../../protocol/message/property_scan.ts";
 import type { FastRequest } from "../../../remoting/fast_path.ts";
 import { HeaderPattern, type ValueRange } from "../../../remoting/header_pattern.ts";
 import { type JsonHeaderScan, LongField } from "../../../remoting/json_header_scan.ts";
+import { slotOf, SLOTS } from "../../../remoting/send_slot.ts";
 import type { EncodedMessage } from "../../../store/types.ts";
 import type { MessageKind } from "../../stats/statistics.ts";
 import { SendField } from "./fast_header.ts";
 
-/** Producers that hash to the same slot evict each other. */
-const SLOTS = 256;
-/** The byte range of group and topic in the headers of stock clients. */
-const NAMES_START = 28;
-const NAMES_END = 76;
 const MAX_HEADER_BYTES = 2048;
 const INT_MAX = 0x7fffffff;
 
@@ -65,16 +61,6 @@ export class RecentSends {
     if (!isWorthATry(this.#unknown[slot]++)) return;
     this.#sends[slot] = new RecentSend(request, header, properties, message, details);
   }
-}
-
-/** A hash that is stable for one producer and rarely collides. */
-function slotOf({ view, headerStart, headerEnd }: FastRequest): number {
-  let hash = headerEnd - headerStart;
-  if (hash < NAMES_END) return 0;
-  for (let at = headerStart + NAMES_START; at < headerStart + NAMES_END; at += 4) {
-    hash = Math.imul(hash, 31) + view.getInt32(at, true) | 0;
-  }
-  return (hash ^ hash >>> 16) & SLOTS - 1;
 }
 
 interface CopiedValue extends ValueRange {
