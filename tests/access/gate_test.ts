@@ -182,6 +182,21 @@ test("requests for a place in the log need the right to the topic stored there",
     }
   }));
 
+test("Sub on topic and group is enough to pop, and to acknowledge the group's own retries", () =>
+  withBroker(CLOSED, async (broker) => {
+    await broker.addUser("bob", allow("Topic:orders", "Sub"), allow("Group:g", "Sub"));
+    const { QUERY_ASSIGNMENT, POP_MESSAGE, NOTIFICATION, ACK_MESSAGE, BATCH_ACK_MESSAGE } = RequestCode;
+    const codes = [QUERY_ASSIGNMENT, POP_MESSAGE, NOTIFICATION, ACK_MESSAGE, BATCH_ACK_MESSAGE];
+    broker.ports[0].override(codes.map((code) => [code, () => ({ code: 0 })]));
+    const ask = (code: number, topic: string) =>
+      broker.codeOf(signed("bob", { code, fields: { ...NAMES, topic }, body: BODY }));
+    for (const code of codes) assert.equal(await ask(code, "orders"), 0);
+    for (const topic of ["%RETRY%g_orders", "%RETRY%g+orders"]) {
+      assert.equal(await ask(ACK_MESSAGE, topic), 0);
+    }
+    for (const topic of ["%RETRY%h", "%RETRY%g_secret"]) assert.equal(await ask(ACK_MESSAGE, topic), 16);
+  }));
+
 test("transaction checks go only to producers that may send to the topic", () =>
   withBroker([...CLOSED, "transactionTimeOut=100", "transactionCheckInterval=1000"], async (broker) => {
     await broker.addUser("alice", allow("Topic:orders", "Pub"));
