@@ -21,7 +21,7 @@ import type { MemoryFiles } from "./memory_files.ts";
 export const STORE = "/store";
 
 /** A network without other hosts. */
-const NO_SLAVES: Network = {
+export const NO_SLAVES: Network = {
   connect: () => Promise.reject(new Error("connection refused")),
   listen: (_host, port) => Promise.resolve({ port, close: () => Promise.resolve() }),
 };

@@ -181,22 +181,6 @@ const NAME_SERVERS = [
   step("values", "updateNamesrvConfig -k orderMessageEnable -v true"),
 ];
 
-/** Apache knows users and rules only with a provider of them, and answers these with an error of its own here. */
-const ACCESS = [
-  "createUser -b {broker} -u u -p pw",
-  "updateUser -b {broker} -u u -p p2",
-  "deleteUser -b {broker} -u u",
-  "listUser -b {broker}",
-  "getUser -b {broker} -u u",
-  "copyUser -f {broker} -t {broker} -u u",
-  "createAcl -b {broker} -s User:u -r Topic:* -a Pub -d Allow",
-  "updateAcl -b {broker} -s User:u -r Topic:* -a Pub -d Allow",
-  "deleteAcl -b {broker} -s User:u",
-  "listAcl -b {broker}",
-  "getAcl -b {broker} -s User:u",
-  "copyAcl -f {broker} -t {broker} -s User:u",
-].map((words) => step("refused", words));
-
 const LAST = [
   // Late: with a static topic, the tool can't read Apache's table of topics any more.
   step("refused", `updateStaticTopic -c ${CLUSTER} -t Static -qn 2`),
@@ -214,12 +198,15 @@ export const STEPS: readonly Step[] = [
   ...GROUPS,
   ...BROKERS,
   ...NAME_SERVERS,
-  ...ACCESS,
   ...LAST,
 ];
 
 /** Sub-commands of 5.4.0 that are not tried. */
 export const LEFT_OUT: Readonly<Record<string, string>> = {
+  ...Object.fromEntries(
+    ["create", "update", "delete", "get", "list", "copy"].flatMap((verb) => [`${verb}User`, `${verb}Acl`])
+      .map((name) => [name, "users_test.ts runs it, on brokers that have users"]),
+  ),
   remappingStaticTopic: "it moves a static topic, and updateStaticTopic makes none",
   clusterRT: "it never ends: it sends to each cluster, again and again",
   startMonitoring: "it never ends: it reports every minute",

@@ -36,7 +36,8 @@ const list = adminCommand({
   operands: [{ ...userOperand, isOptional: true }],
   options: brokerOptions,
   examples: [["acl list alice", "List a user's rules"]],
-  json: `{"rules": [{"username", ${RULE_JSON}, "servers": [names]}], ${FAILURES}}`,
+  json: `{"rules": [{"username", ${RULE_JSON}, "servers": [names]}],
+ ${FAILURES}}`,
   async run(context) {
     const { cluster, operands: [name], out } = context;
     const { items: rules, where } = await readEverywhere(context, async (server) => {
@@ -139,8 +140,9 @@ const check = adminCommand({
     ...brokerOptions,
   },
   examples: [["acl check alice --send orders", "Check a producer's right"]],
-  json:
-    `{"username", "allowed", "checks": [{"resource", "action", "allowed", "reason", "rule": {${RULE_JSON}} or null, "servers": [names]}], ${FAILURES}}`,
+  json: `{"username", "allowed", "checks": [{"resource", "action", "allowed", "reason",
+ "rule": {${RULE_JSON}} or null, "servers": [names]}],
+ ${FAILURES}}`,
   async run(context) {
     const { cluster, given, operands: [username], out } = context;
     const ip = given.from === undefined ? undefined : parseIp(given.from);

@@ -41,7 +41,8 @@ const list = adminCommand({
   summary: "List users, and the servers that have them",
   options: brokerOptions,
   examples: [["user list", "List all users"]],
-  json: `{"users": [{"username", "userType", "userStatus", "servers": [names]}], ${FAILURES}}`,
+  json: `{"users": [{"username", "userType", "userStatus", "servers": [names]}],
+ ${FAILURES}}`,
   async run(context) {
     const { cluster, out } = context;
     const read = async (server: AdminPeer) =>

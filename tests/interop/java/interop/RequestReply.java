@@ -16,7 +16,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 public final class RequestReply implements Scenario {
     @Override
     public void run(Run run) throws Exception {
-        DefaultMQProducer replier = run.configure(new DefaultMQProducer("r_" + run.topic()));
+        DefaultMQProducer replier = run.configure(new DefaultMQProducer("r_" + run.topic(), run.hook()));
         run.atEnd(replier::shutdown);
         replier.start();
         DefaultMQPushConsumer consumer = run.pushConsumer(run.group());

@@ -15,6 +15,8 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.zip.CRC32;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.common.ClientErrorCode;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
@@ -22,6 +24,7 @@ import org.apache.rocketmq.client.consumer.DefaultMQPullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.PullResult;
 import org.apache.rocketmq.client.consumer.PullStatus;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.consumer.store.OffsetStore;
 import org.apache.rocketmq.client.consumer.store.ReadOffsetType;
 import org.apache.rocketmq.client.exception.MQBrokerException;
@@ -32,6 +35,7 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
+import org.apache.rocketmq.remoting.RPCHook;
 
 /** What one run of a scenario was given, prints, and has to shut down. */
 public final class Run implements AutoCloseable {
@@ -150,6 +154,12 @@ public final class Run implements AutoCloseable {
         return client;
     }
 
+    /** Signs requests if the scenario has an {@code accessKey}; otherwise null. */
+    public RPCHook hook() {
+        String accessKey = text("accessKey", null);
+        return accessKey == null ? null : new AclClientRPCHook(new SessionCredentials(accessKey, text("secretKey")));
+    }
+
     public void atEnd(Runnable closer) {
         synchronized (closers) {
             closers.push(closer);
@@ -157,7 +167,7 @@ public final class Run implements AutoCloseable {
     }
 
     public DefaultMQProducer producer() throws MQClientException {
-        DefaultMQProducer producer = configure(new DefaultMQProducer(text("producerGroup", "p_" + topic())));
+        DefaultMQProducer producer = configure(new DefaultMQProducer(text("producerGroup", "p_" + topic()), hook()));
         producer.setSendMsgTimeout(20_000); // a retry after a timeout would store a message twice
         atEnd(producer::shutdown);
         producer.start();
@@ -166,7 +176,7 @@ public final class Run implements AutoCloseable {
 
     /** Not started: the scenario subscribes and registers its listener first. */
     public DefaultMQPushConsumer pushConsumer(String group) {
-        DefaultMQPushConsumer consumer = configure(new DefaultMQPushConsumer(group));
+        DefaultMQPushConsumer consumer = configure(new DefaultMQPushConsumer(group, hook(), new AllocateMessageQueueAveragely()));
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setConsumeThreadMin(2);
         consumer.setConsumeThreadMax(4);
@@ -175,7 +185,7 @@ public final class Run implements AutoCloseable {
     }
 
     public DefaultLitePullConsumer litePullConsumer(String group) {
-        DefaultLitePullConsumer consumer = configure(new DefaultLitePullConsumer(group));
+        DefaultLitePullConsumer consumer = configure(new DefaultLitePullConsumer(group, hook()));
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setPullThreadNums(2);
         atEnd(consumer::shutdown);
@@ -184,7 +194,7 @@ public final class Run implements AutoCloseable {
 
     @SuppressWarnings("deprecation")
     public DefaultMQPullConsumer pullConsumer(String group) throws MQClientException {
-        DefaultMQPullConsumer consumer = configure(new DefaultMQPullConsumer(group));
+        DefaultMQPullConsumer consumer = configure(new DefaultMQPullConsumer(group, hook()));
         consumer.setConsumerPullTimeoutMillis(PATIENCE_MS);
         atEnd(consumer::shutdown);
         consumer.start();

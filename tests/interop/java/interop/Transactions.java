@@ -27,7 +27,7 @@ final class Transactions implements TransactionListener {
     }
 
     TransactionMQProducer producer(String group) throws Exception {
-        TransactionMQProducer producer = run.configure(new TransactionMQProducer(group));
+        TransactionMQProducer producer = run.configure(new TransactionMQProducer(group, run.hook()));
         producer.setSendMsgTimeout(20_000);
         producer.setTransactionListener(this);
         run.atEnd(producer::shutdown);
