@@ -2,6 +2,7 @@
 /**
  * Evaluates SQL92 filters as Apache does. Logic is three-valued, and a string is parsed as the type of the
  * number it is compared with. Any failure fails the whole expression unless AND or OR has short-circuited.
+ * Unlike in Apache, the order of the operands of `=` and `<>` does not matter.
  * [RMQ ComparisonExpression, LogicExpression, UnaryExpression]
  */
 import { containing } from "./contains.ts";
@@ -23,8 +24,9 @@ export type Slots = readonly (string | undefined)[];
 
 export type Evaluate = (slots: Slots) => Value;
 
-/** Compiles an expression to a function. */
-export function evaluator(expression: Expression): Evaluate {
+/** Compiles an expression to a function. @param equals replaces `=`, to compare the rest with Apache */
+export function evaluator(expression: Expression, equals = equal): Evaluate {
+  const compile = (operand: Expression) => evaluator(operand, equals);
   switch (expression.kind) {
     case "constant":
     case "truth": {
@@ -36,41 +38,41 @@ export function evaluator(expression: Expression): Evaluate {
       return (slots) => slots[slot] ?? null;
     }
     case "negative": {
-      const operand = evaluator(expression.operand);
+      const operand = compile(expression.operand);
       return (slots) => negative(operand(slots));
     }
     case "bare": {
-      const operand = evaluator(expression.operand);
+      const operand = compile(expression.operand);
       return (slots) => operand(slots) === null ? null : false;
     }
     case "not": {
-      const operand = evaluator(expression.operand);
+      const operand = compile(expression.operand);
       return (slots) => negation(operand(slots));
     }
     case "and":
     case "or":
-      return chain(expression.operands.map(evaluator), expression.kind === "or");
+      return chain(expression.operands.map(compile), expression.kind === "or");
     case "equal": {
-      const left = evaluator(expression.left);
-      const right = evaluator(expression.right);
+      const left = compile(expression.left);
+      const right = compile(expression.right);
       return (slots) => {
         const leftValue = left(slots);
-        return leftValue === FAILED ? FAILED : equal(leftValue, right(slots));
+        return leftValue === FAILED ? FAILED : equals(leftValue, right(slots));
       };
     }
     case "isNull": {
-      const operand = evaluator(expression.operand);
+      const operand = compile(expression.operand);
       return (slots) => {
         const value = operand(slots);
         return value === FAILED ? FAILED : value === null;
       };
     }
     case "order":
-      return inOrder(expression.order, evaluator(expression.left), evaluator(expression.right));
+      return inOrder(expression.order, compile(expression.left), compile(expression.right));
     case "in":
       return oneOf(expression);
     case "text":
-      return textTest(expression);
+      return textTest(expression, compile(expression.operand));
   }
 }
 
@@ -98,11 +100,9 @@ function chain(operands: readonly Evaluate[], decides: boolean): Evaluate {
   };
 }
 
-/** Not symmetric: only a missing left side makes it unknown. */
-function equal(left: Value, right: Value): Value {
+export function equal(left: Value, right: Value): Value {
   if (right === FAILED) return FAILED;
-  if (left === null) return right === null ? true : null;
-  if (right === null) return false;
+  if (left === null || right === null) return left === right ? true : null;
   if (typeof left === "string" && typeof right === "string") return left === right;
   const compared = compare(left, right);
   return compared === undefined ? FAILED : compared === 0;
@@ -150,7 +150,7 @@ function compareAsDoubles(left: string, right: string): number | undefined {
 function compare(left: Value, right: Value): number | undefined {
   if (typeof left === "boolean") {
     if (typeof right === "boolean") return Number(left) - Number(right);
-    return typeof right === "string" ? undefined : -1;
+    return typeof right === "string" ? Number(left) - Number(right.toLowerCase() === "true") : -1;
   }
   if (typeof right === "boolean") {
     return typeof left === "string" ? Number(left.toLowerCase() === "true") - Number(right) : -1;
@@ -183,8 +183,7 @@ function oneOf({ slot, words, isNot }: Extract<Condition, { kind: "in" }>): Eval
 }
 
 /** False for a non-string operand or an empty search string, even with NOT. */
-function textTest({ test, operand, search, isNot }: Extract<Condition, { kind: "text" }>): Evaluate {
-  const value = evaluator(operand);
+function textTest({ test, search, isNot }: Extract<Condition, { kind: "text" }>, value: Evaluate): Evaluate {
   if (search === "") return () => false;
   const passes = testOf(test, search);
   return (slots) => {

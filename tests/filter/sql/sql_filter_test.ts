@@ -30,6 +30,8 @@ const TABLE: [string, Record<string, string>[], Record<string, string>[]][] = [
   ["a NOT CONTAINS 'bc'", [{ a: "x" }], [{ a: "abcd" }, {}]],
   ["a STARTSWITH 'ab' AND a ENDSWITH 'cd'", [{ a: "abcd" }], [{ a: "cdab" }]],
   ["a = TRUE", [{ a: "true" }, { a: "TRUE" }], [{ a: "1" }, {}]],
+  ["TRUE = a", [{ a: "true" }], [{ a: "false" }, {}]],
+  ["TRUE <> a", [{ a: "false" }], [{ a: "true" }, {}]],
   ["a = FALSE", [{ a: "false" }, { a: "whatever" }], [{ a: "true" }, {}]],
   ["NOT (a = 1)", [{ a: "2" }], [{ a: "1" }, {}, { a: "x" }]],
   ["a = 1 OR b = 1", [{ a: "1" }, { b: "1" }, { a: "1", b: "x" }], [{ a: "2" }, { a: "x", b: "1" }]],
@@ -44,6 +46,26 @@ describe("an SQL92 filter", () => {
       for (const set of others) assert.equal(matches(expression, set), false, JSON.stringify(set));
     });
   }
+
+  test("decides the same with its operands swapped", () => {
+    const values = ["true", "x", "5", "6", "5.5", "9999999999"];
+    const sets = [{}, ...values.flatMap((a) => [{ a }, { b: a }, ...values.map((b) => ({ a, b }))])];
+    for (
+      const [operator, mirrored] of [["=", "="], ["<>", "<>"], ["<", ">"], [">", "<"], ["<=", ">="], [
+        ">=",
+        "<=",
+      ]]
+    ) {
+      const unordered = operator === mirrored ? ["TRUE", "FALSE", "'x'", "(b = 5)"] : [];
+      for (const other of ["b", "5", "-5", "5.5", "9999999999", ...unordered]) {
+        for (const not of ["", "NOT"]) {
+          const verdicts = (expression: string) => sets.map((set) => matches(`${not} (${expression})`, set));
+          const swapped = `${other} ${mirrored} a`;
+          assert.deepEqual(verdicts(swapped), verdicts(`a ${operator} ${other}`), swapped);
+        }
+      }
+    }
+  });
 
   test("uses the last of duplicate properties", () => {
     const stored = new TextEncoder().encode("a\u00011\u0002a\u00012\u0002");
