@@ -443,7 +443,13 @@ export class MessageStore {
   }
 
   /** See `MessageLookup.queryByKey`. */
-  queryByKey(topic: string, key: string, maxCount: number, beginMs: number, endMs: number): KeyQueryResult {
+  queryByKey(
+    topic: string,
+    key: string,
+    maxCount: number,
+    beginMs: number,
+    endMs: number,
+  ): KeyQueryResult | Promise<KeyQueryResult> {
     return this.#lookup.queryByKey(topic, key, maxCount, beginMs, endMs);
   }
 

@@ -32,8 +32,8 @@ const ENTRIES_PER_STEP = 64;
 const MAX_WAITING_ENTRIES = MANY_ENTRIES * 9;
 /** Chains are read in blocks, since the entries of a busy key are close together. */
 const BLOCK_ENTRIES = 200;
-/** A query returns a partial result after this many blocks of a file, so it cannot stall the broker. */
-const MAX_BLOCKS = 4000;
+/** A query pauses after this many blocks, so it cannot stall the broker. */
+const BLOCKS_PER_STEP = 250;
 /** Entries read at a time when slots are rebuilt. */
 const SCAN_ENTRIES = 50_000;
 /** Entries written at a time. */
@@ -198,8 +198,14 @@ export class IndexFile {
     this.endTimestampMs = storeTimestampMs;
   }
 
-  /** Adds the log offsets for this hash to `found`, newest first, up to `maxCount`. */
-  collect(keyHash: number, beginMs: number, endMs: number, maxCount: number, found: number[]): void {
+  /** Adds the log offsets for this hash to `found`, newest first, up to `maxCount`. Yields between steps. */
+  *collect(
+    keyHash: number,
+    beginMs: number,
+    endMs: number,
+    maxCount: number,
+    found: number[],
+  ): Generator<void> {
     const waiting = this.#waiting;
     /** @returns false if this entry and those before it are too old */
     const take = (entry: Buffer, at: number): boolean => {
@@ -222,7 +228,7 @@ export class IndexFile {
     let index = this.#beforeWaiting(this.#slotValue(keyHash));
     while (index > 0 && found.length < maxCount) {
       if (index < firstOfBlock) {
-        if (blocks++ === MAX_BLOCKS) return;
+        if (++blocks % BLOCKS_PER_STEP === 0) yield;
         firstOfBlock = this.#readBlockUpTo(index, block);
       }
       const at = (index - firstOfBlock) * INDEX_ENTRY_BYTES;

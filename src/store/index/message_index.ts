@@ -10,6 +10,7 @@ import { basename, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
+import { nextTurn } from "../../base/slices.ts";
 import { eachSliced, pauseMsAfter } from "../../base/each_sliced.ts";
 import { javaHashCode, javaHashOfAscii, topicHashOf } from "../../protocol/message/java_string.ts";
 import { type Files, isMediumError, lacksDescriptors } from "../files/files.ts";
@@ -98,16 +99,41 @@ export class MessageIndex implements KeyIndex {
   }
 
   /**
-   * Offsets of the newest `maxCount` messages with this key's hash, in log order. Hashes may collide. For a
-   * key with millions of messages, old ones may be omitted.
+   * Offsets of the newest `maxCount` messages with this key's hash, in log order. Hashes may collide. A long
+   * search continues in later turns.
    */
-  query(topic: string, key: string, maxCount: number, beginMs: number, endMs: number): number[] {
+  query(
+    topic: string,
+    key: string,
+    maxCount: number,
+    beginMs: number,
+    endMs: number,
+  ): number[] | Promise<number[]> {
+    const search = this.#search(topic, key, maxCount, beginMs, endMs);
+    const step = (): number[] | Promise<number[]> => {
+      const next = search.next();
+      return next.done ? next.value : nextTurn().then(step);
+    };
+    return step();
+  }
+
+  *#search(
+    topic: string,
+    key: string,
+    maxCount: number,
+    beginMs: number,
+    endMs: number,
+  ): Generator<void, number[]> {
     const keyHash = positiveHash(javaHashCode(`${topic}#${key}`));
     const found: number[] = [];
     for (const file of this.#files.toReversed()) {
-      if (found.length >= maxCount) break;
+      // Files may expire during a pause.
+      if (found.length >= maxCount || !this.#files.includes(file)) break;
       if (file.beginTimestampMs <= endMs && file.endTimestampMs >= beginMs) {
-        file.collect(keyHash, beginMs, endMs, maxCount, found);
+        for (const _ of file.collect(keyHash, beginMs, endMs, maxCount, found)) {
+          yield;
+          if (!this.#files.includes(file)) break;
+        }
       }
       if (file.beginTimestampMs < beginMs) break;
     }

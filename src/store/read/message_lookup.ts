@@ -148,8 +148,15 @@ export class MessageLookup {
   }
 
   /** Messages by key or unique key, oldest first. Hashes may collide, so the client compares the keys. */
-  queryByKey(topic: string, key: string, maxCount: number, beginMs: number, endMs: number): KeyQueryResult {
-    return this.#found(this.#options.index?.query(topic, key, maxCount, beginMs, endMs) ?? []);
+  queryByKey(
+    topic: string,
+    key: string,
+    maxCount: number,
+    beginMs: number,
+    endMs: number,
+  ): KeyQueryResult | Promise<KeyQueryResult> {
+    const offsets = this.#options.index?.query(topic, key, maxCount, beginMs, endMs) ?? [];
+    return offsets instanceof Promise ? offsets.then((all) => this.#found(all)) : this.#found(offsets);
   }
 
   /** The newest messages with these tags, oldest first; hashes may collide here, too. */

@@ -45,7 +45,7 @@ function hashOf(key: string): number {
 
 function find(file: IndexFile, keyHash: number, beginMs = 0, endMs = Infinity, maxCount = 64): number[] {
   const found: number[] = [];
-  file.collect(keyHash, beginMs, endMs, maxCount, found);
+  for (const _ of file.collect(keyHash, beginMs, endMs, maxCount, found));
   return found;
 }
 

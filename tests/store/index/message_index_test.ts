@@ -523,3 +523,15 @@ test("the header is written only after onDurable", async () => {
   assert.equal(header()[39], 11);
   await index.close();
 });
+
+test("a query finds a key's old message behind 900,000 newer entries, and pauses on the way", async () => {
+  const index = new Setup().open({ entryCount: 1_000_000 });
+  index.put("topic", undefined, "busy", 100, START_MS);
+  for (let i = 2; i < 900_000; i++) index.put("topic", undefined, "busy", 100 * i, START_MS + 60_000);
+  index.hurry();
+  await index.flush();
+  const found = index.query("topic", "busy", 64, 0, START_MS + 1000);
+  assert.deepEqual(await found, [100]);
+  assert.ok(found instanceof Promise);
+  index.closeFiles();
+});
