@@ -76,12 +76,12 @@ export class LogExpiry {
 
   /**
    * Log files are deleted only once their queue entries are durable; otherwise a queue could restart at 0
-   * after a crash. The exception is a disk too full to write queues, where only deletion frees space.
+   * after a crash. The exceptions are a file that is already gone, and a disk too full to write queues.
    */
   #deletableOffset(disk: DiskCheck): number {
     const { log, dispatcher } = this.#options;
     const { needsRoom, isStuck, durableOffset } = this.#options.derived;
-    return needsRoom || (disk.cleanForcibly && isStuck)
+    return needsRoom || (disk.cleanForcibly && isStuck) || log.lacksOldestFile
       ? Math.min(log.flushedOffset, dispatcher.dispatchedOffset)
       : durableOffset;
   }

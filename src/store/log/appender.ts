@@ -156,7 +156,9 @@ export class Appender {
 
   /** See `LightQueues.problemOf`. */
   lightQueueProblem(names: string, propertiesLength: number): string | undefined {
-    if (this.#options.lightQueues === undefined) return "the broker puts no message into several queues";
+    if (this.#options.lightQueues === undefined) {
+      return "light queues are disabled (enableMultiDispatch, enableLmq)";
+    }
     return this.#options.lightQueues.problemOf(names, propertiesLength);
   }
 

@@ -13,7 +13,7 @@
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import type { Files } from "../files/files.ts";
+import { type Files, isSpaceError, lacksDescriptors } from "../files/files.ts";
 import { StoreCorruptError } from "../types.ts";
 import { TimerCheckpoint, type TimerCheckpointValues } from "./timer_checkpoint.ts";
 import { TimerLog } from "./timer_log.ts";
@@ -379,8 +379,7 @@ export class PendingTimers {
     try {
       await sync();
     } catch (error) {
-      const { code } = error as { code?: string };
-      if (code !== "ENOSPC" && code !== "EMFILE" && code !== "ENFILE") this.#syncFailure = error;
+      if (!isSpaceError(error) && !lacksDescriptors(error)) this.#syncFailure = error;
       throw error;
     }
   }

@@ -525,3 +525,15 @@ test("a broker that is still rebuilding does not report its messages as delivere
   assert.equal(second.checkpoint.readTimeMs, START_MS + 100_000);
   await stop(second);
 });
+
+for (const code of ["ENOSPC", "EDQUOT"]) {
+  test(`progress is saved again after ${code}`, async () => {
+    const pending = open();
+    put(pending, 1, 5);
+    pending.passQueue(1);
+    files.fail({ operation: "write", code, path: /timerwheel/ });
+    await assert.rejects(pending.flush(), { code });
+    await stop(pending);
+    assert.equal(open().queueOffset, 1);
+  });
+}
