@@ -53,6 +53,7 @@ export function openFiles(opening: Opening): OpenedFiles {
     const queues = openQueues(opening, open, deletedFiles);
     if (options.messageIndex) index = openIndex(opening, checkpoint);
     const recovered = recoverAll(opening, { segments, queues, index, checkpoint, markFile, rebuildNote });
+    checkpoint.fitLog(recovered.endOffset);
     directory.clearDoubt();
     index?.cutAt(recovered.endOffset);
     for (const queue of queues.opened()) if (queue.entries.isUnsynced) dirtyQueues.add(queue);

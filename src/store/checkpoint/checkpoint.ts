@@ -68,7 +68,15 @@ export class Checkpoint {
 
   /** Marks all queues as suspect, so that crash recovery rebuilds them. Durable on return. */
   doubtQueues(): void {
-    this.update({ logicsMsgTimestampMs: 0 });
+    this.update({ logicsMsgTimestampMs: 0, logicsPhysicalOffset: 0 });
+    this.#writeNow();
+  }
+
+  /** Clears a queue position that the recovered log or the queues' time contradicts. Durable on return. */
+  fitLog(endOffset: number): void {
+    const { logicsPhysicalOffset, logicsMsgTimestampMs } = this.#values;
+    if (logicsPhysicalOffset === 0 || (logicsPhysicalOffset < endOffset && logicsMsgTimestampMs > 0)) return;
+    this.update({ logicsPhysicalOffset: 0 });
     this.#writeNow();
   }
 

@@ -162,7 +162,8 @@ export class DerivedFlusher {
     if (totals !== undefined && lastRecordOffset >= 0 && forgetCount === markFile.forgetCount) {
       await this.#writeMark({ ...totals, ...times, lastRecordOffset, indexEnd });
     }
-    checkpoint.update({ ...times, confirmPhysicalOffset: dispatchedOffset });
+    const logicsPhysicalOffset = Math.max(0, lastRecordOffset);
+    checkpoint.update({ ...times, confirmPhysicalOffset: dispatchedOffset, logicsPhysicalOffset });
     await checkpoint.flush();
     if (forgetCount === markFile.forgetCount) this.#isUnsettled = false;
     this.#thoroughMs = clock.monotonicMs() - nowMs;

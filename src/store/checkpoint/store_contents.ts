@@ -10,10 +10,18 @@ import { StoreCorruptError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** A name may end with `*`. Empty directories do not count. */
+/** A name may contain one `*`, which matches no empty file. Empty directories do not count. */
 type Content = readonly (readonly [path: string, what: string])[];
 
+const ROCKSDB_STORE = "timed messages, transactions or an index in RocksDB " +
+  "(timerRocksDBEnable, transRocksDBEnable, indexRocksDBEnable)";
+
 const REFUSED: Content = [
+  ["consumequeue_rocksdb", "queues in RocksDB (useSeparateStorePathForRocksdbCQ)"],
+  ["config/metadata", "topics, groups and consumer offsets in RocksDB (useSingleRocksDBForAllConfigs)"],
+  // Apache creates this database even if nothing uses it.
+  ["rocksdbstore/*.sst", ROCKSDB_STORE],
+  ["rocksdbstore/*.log", ROCKSDB_STORE],
   ["consumequeue/CURRENT", "queues in RocksDB (storeType=defaultRocksDB)"],
   [
     "kvStore",
@@ -62,13 +70,18 @@ export function warnOfUnusedData(files: Files, directory: string): void {
 }
 
 function find(files: Files, directory: string, path: string): string | undefined {
-  if (!path.endsWith("*")) return isThere(files, join(directory, path)) ? join(directory, path) : undefined;
+  if (!path.includes("*")) return isThere(files, join(directory, path)) ? join(directory, path) : undefined;
   const parent = join(directory, path, "..");
-  const start = path.slice(path.lastIndexOf("/") + 1, -1);
-  const name = files.list(parent).find((name) =>
-    name.startsWith(start) && isThere(files, join(parent, name))
-  );
-  return name && join(parent, name);
+  const [start, end] = path.slice(path.lastIndexOf("/") + 1).split("*");
+  return files.list(parent)
+    .filter((name) => name.startsWith(start) && name.endsWith(end))
+    .map((name) => join(parent, name))
+    .find((match) => isThere(files, match) && !isEmptyFile(files, match));
+}
+
+function isEmptyFile(files: Files, path: string): boolean {
+  const stat = files.stat(path);
+  return stat?.kind === "file" && stat.sizeBytes === 0;
 }
 
 function isThere(files: Files, path: string): boolean {

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { readLong } from "../../protocol/message/record.ts";
 
 export const CHECKPOINT_FILE_BYTES = 4096;
-export const CHECKPOINT_VALUE_BYTES = 40;
+export const CHECKPOINT_VALUE_BYTES = 48;
 /** Like Apache, recovery subtracts this margin from the checkpoint's times before trusting them. */
 export const CHECKPOINT_MARGIN_MS = 3000;
 
@@ -15,6 +15,8 @@ export const CHECKPOINT_AT = {
   indexMsgTimestampMs: 16,
   masterFlushedOffset: 24,
   confirmPhysicalOffset: 32,
+  /** The last record whose queue entry is durable. Unless it is 0, Apache 5.5 trusts it over the times. */
+  logicsPhysicalOffset: 40,
 };
 export type CheckpointValues = typeof CHECKPOINT_AT;
 export const CHECKPOINT_NAMES = Object.keys(CHECKPOINT_AT) as (keyof CheckpointValues)[];

@@ -44,6 +44,7 @@ import type { QueueTable } from "../queues/queue_table.ts";
 import type { RebuildNote } from "../queues/rebuild_note.ts";
 import { StoreCorruptError } from "../types.ts";
 import { incompleteQueues, interruptedQueues, wronglyNumberedQueues } from "./incomplete_queues.ts";
+import { requireLastFiles } from "./missing_files.ts";
 import { queuesEndingElsewhere, rebuildQueues, walkProgress } from "./queue_rebuild.ts";
 import { QueueTotalsCheck } from "./queue_totals_check.ts";
 
@@ -103,6 +104,7 @@ export function recover(options: RecoveryOptions): Recovered {
   if (asLeft !== undefined) return asLeft;
   queues.load();
   if (log.isEmpty) return recoverEmpty(options);
+  if (!isOwnCheckpoint(options)) requireLastFiles(log, options.checkpoint.values);
   const durableMs = checkpointMs(options) - CHECKPOINT_MARGIN_MS;
   const isInLog = (queue: AnyQueue) => entryCheck(log, queue);
   const knownEnd = isClean ? recoverQueues(queues, log.endOffset, true, isInLog) : 0;
@@ -173,6 +175,12 @@ export function recover(options: RecoveryOptions): Recovered {
     queue.correctMinOffset(log.minOffset);
   }
   return { endOffset: end.endOffset, storeTimestampMs, lastRecordOffset: end.lastRecordOffset };
+}
+
+/** Whether rmq wrote the checkpoint. Its log has one directory, so missing files are lost, not elsewhere. */
+function isOwnCheckpoint({ cleanStop, durableMarks, checkpoint }: RecoveryOptions): boolean {
+  const { physicMsgTimestampMs } = checkpoint.values;
+  return [cleanStop, ...durableMarks].some((own) => own?.physicMsgTimestampMs === physicMsgTimestampMs);
 }
 
 /** Recovered queues that are damaged before `trustedEnd`. */

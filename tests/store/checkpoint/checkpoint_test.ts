@@ -17,6 +17,7 @@ const VALUES: CheckpointValues = {
   indexMsgTimestampMs: 1_700_000_000_003,
   masterFlushedOffset: 5_000_000_000,
   confirmPhysicalOffset: 6_000_000_000,
+  logicsPhysicalOffset: 5_999_999_000,
 };
 const ZEROS = Object.fromEntries(Object.keys(VALUES).map((name) => [name, 0]));
 
@@ -51,8 +52,11 @@ test("values are stored as longs in Apache's order in a 4096-byte file", async (
   checkpoint.close();
   const bytes = Buffer.from(files.read(PATH));
   assert.equal(bytes.length, 4096);
-  assert.deepEqual([0, 8, 16, 24, 32].map((at) => Number(bytes.readBigInt64BE(at))), Object.values(VALUES));
-  assert.ok(bytes.subarray(40).every((byte) => byte === 0));
+  assert.deepEqual(
+    [0, 8, 16, 24, 32, 40].map((at) => Number(bytes.readBigInt64BE(at))),
+    Object.values(VALUES),
+  );
+  assert.ok(bytes.subarray(48).every((byte) => byte === 0));
   assert.deepEqual(Checkpoint.open(files, PATH, CLOCK).values, VALUES);
 });
 
@@ -71,24 +75,25 @@ test("future times stay reset after a start with an unset clock", () => {
   const files = newFiles();
   put(files, Object.values(VALUES).map(BigInt));
   Checkpoint.open(files, PATH, new ManualClock(5000)).close();
-  const { masterFlushedOffset, confirmPhysicalOffset } = VALUES;
+  const { masterFlushedOffset, confirmPhysicalOffset, logicsPhysicalOffset } = VALUES;
   const left = files.crash(new SeededRandom(1));
   assert.deepEqual(Checkpoint.open(left, PATH, CLOCK).values, {
     ...ZEROS,
     masterFlushedOffset,
     confirmPhysicalOffset,
+    logicsPhysicalOffset,
   });
 });
 
 test("each invalid value becomes 0", () => {
   for (const impossible of [-1n, -(2n ** 63n), 2n ** 63n - 1n, 2n ** 53n]) {
-    for (let place = 0; place < 5; place++) {
+    for (let place = 0; place < 6; place++) {
       const files = newFiles();
-      const longs = [1n, 2n, 3n, 4n, 5n];
+      const longs = [1n, 2n, 3n, 4n, 5n, 6n];
       longs[place] = impossible;
       put(files, longs);
       const values = Object.values(Checkpoint.open(files, PATH, CLOCK).values);
-      assert.deepEqual(values, [1, 2, 3, 4, 5].map((value, index) => index === place ? 0 : value));
+      assert.deepEqual(values, [1, 2, 3, 4, 5, 6].map((value, index) => index === place ? 0 : value));
     }
   }
 });
@@ -99,7 +104,7 @@ test("future times become 0, so that recovery skips nothing", () => {
   put(files, [tomorrow, tomorrow + 1n, 2n ** 50n, 2n ** 50n, 2n ** 50n]);
   assert.deepEqual(
     Object.values(Checkpoint.open(files, PATH, CLOCK).values),
-    [Number(tomorrow), 0, 0, 2 ** 50, 2 ** 50],
+    [Number(tomorrow), 0, 0, 2 ** 50, 2 ** 50, 0],
   );
 });
 

@@ -105,6 +105,10 @@ for (const end of ["stopped properly", "was killed"] as const) {
 test("unsupported data is rejected by name before anything is changed", async () => {
   const refused: [string, RegExp][] = [
     ["consumequeue/CURRENT", /RocksDB/],
+    ["consumequeue_rocksdb/CURRENT", /queues in RocksDB/],
+    ["config/metadata/CURRENT", /useSingleRocksDBForAllConfigs/],
+    ["rocksdbstore/000004.log", /000004.log.*timerRocksDBEnable/],
+    ["rocksdbstore/000009.sst", /000009.sst.*timerRocksDBEnable/],
     ["kvStore/CURRENT", /POP/],
     ["config/topics/CURRENT", /topics in RocksDB/],
     ["config/subscriptionGroups/CURRENT", /RocksDB/],
@@ -143,6 +147,7 @@ test("empty directories and Apache's default files cause no error or warning", a
   ) {
     put(files, join("/store", path));
   }
+  files.replace("/store/rocksdbstore/000004.log", new Uint8Array(0));
   assert.deepEqual(await warningsOf(() => take(files)), []);
 });
 
