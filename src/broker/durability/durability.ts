@@ -303,9 +303,17 @@ export class ReplicaWait {
     this.#hasSlave.forget();
     for (const [count, waiting] of this.#waiting) {
       waiting.reachedOffset = Math.max(waiting.reachedOffset, this.#replicas.ackedBy(count));
-      if (!waiting.queue.isEmpty) waiting.queue.releaseUpTo(waiting.reachedOffset, "STORED");
+      const { queue } = waiting;
+      if (!queue.isEmpty) queue.releaseUpTo(waiting.reachedOffset, "STORED");
+      if (!queue.isEmpty && this.#hasLostSlaves(count)) queue.releaseUpTo(Infinity, "SLAVE_NOT_AVAILABLE");
     }
     sendNow();
+  }
+
+  /** If new sends would not wait for missing slaves, sends in flight don't either: their clients would time out. */
+  #hasLostSlaves(count: number): boolean {
+    const { failsFast, requireMembers } = this.#policy;
+    return (failsFast || requireMembers !== undefined) && this.#replicas.inSyncCount() < count;
   }
 
   #onTimeout(): void {

@@ -28,7 +28,7 @@ export interface Replicas {
   ackedBy(count: number): number;
   /** How many slaves are connected and not too far behind. */
   inSyncCount(): number;
-  /** Calls `listener` when a slave acknowledges more of the log. */
+  /** Calls `listener` when a slave acknowledges more of the log, connects or disconnects. */
   onAcked(listener: () => void): void;
 }
 

@@ -253,3 +253,16 @@ test("replica outcomes use Apache's codes and names, and keep the message's loca
   ]]);
   assert.deepEqual(sendAnswer("SLAVE_TIMEOUT", stored).fields, { msgId: "id" });
 });
+
+for (const given of [{}, { flushMode: "SYNC" }, { slaveActingMaster: true, inSyncReplicas: 2 }] as const) {
+  test(`sends in flight are answered when the last slave disconnects: ${JSON.stringify(given)}`, () => {
+    const { store, slaves, settled, wait } = setUp(given);
+    slaves.have(0, 0);
+    wait(100);
+    store.move({ written: 100, flushed: 100 });
+    slaves.have(0);
+    assert.deepEqual(settled, []);
+    slaves.have();
+    assert.deepEqual(settled, [[100, "SLAVE_NOT_AVAILABLE"]]);
+  });
+}
