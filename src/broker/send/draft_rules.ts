@@ -37,6 +37,10 @@ export function requireSupportedKind(
       "inner batches are created only by the broker, from batches sent to a topic with queue.type=BatchCQ",
     );
   }
+  // A consumer may still resend a message that Apache has stored.
+  if (properties.has(Property.LITE_TOPIC) && reconsumeTimes === 0) {
+    throw illegal("lite topics are not supported (property __LITE_TOPIC)");
+  }
   if (Number.isNaN(delayLevel)) throw illegal("its property DELAY is not a delay level");
 }
 

@@ -3,6 +3,7 @@
  * CONSUMER_SEND_MSG_BACK (36): schedules a retry of a message that a consumer failed to process, or makes it a
  * dead letter after too many retries. [RMQ AbstractSendMessageProcessor.consumerSendMsgBack]
  */
+import { getLogger } from "@logtape/logtape";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isWritable, Perm, type TopicConfig, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
 import { type SendBackRequest, sendBackRequest } from "../../protocol/headers/send.ts";
@@ -23,6 +24,9 @@ import type { Outcome } from "../durability/durability.ts";
 import { mapStoreErrors, statusName } from "../durability/put_outcome.ts";
 import { withDelay } from "../schedule/delay_levels.ts";
 import type { NewTopic } from "../topics/topics.ts";
+import { fittedDeadLetter, fittedRetry } from "./property_room.ts";
+
+const logger = getLogger(["rmq", "broker"]);
 
 export interface SendBackOptions {
   store: {
@@ -85,8 +89,16 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
     );
   }
   const max = back.maxReconsumeTimes ?? group.retryMaxTimes;
-  const isDead = message.reconsumeTimes >= max || back.delayLevel < 0;
-  const draft = isDead ? deadLetter(options, back, message) : retry(options, back, message, group);
+  const mayRetry = message.reconsumeTimes < max && back.delayLevel >= 0;
+  const retried = mayRetry ? fittedRetry(retry(options, back, message, group)) : undefined;
+  const isDead = retried === undefined;
+  if (mayRetry && isDead) {
+    logger.warn(
+      "the message at {offset} becomes a dead letter of {group}: its properties leave no room for a retry",
+      { offset: back.offset, group: back.group },
+    );
+  }
+  const draft = retried ?? fittedDeadLetter(deadLetter(options, back, message));
   const appended = mapStoreErrors(() => options.store.append(draft));
   options.statistics.onStored(draft.topic, 1, appended.endOffset - appended.physicalOffset);
   if (isDead) options.statistics.onDeadLetter(back.originTopic ?? message.topic, back.group);

@@ -35,6 +35,7 @@ import type { MessageKind } from "../stats/statistics.ts";
 import { isHalf, toHalf } from "../transactions/half.ts";
 import { illegal, requirePlain, requireSupportedKind } from "./draft_rules.ts";
 import { hasInapplicablePriority } from "./priority.ts";
+import { fittedDeadLetter } from "./property_room.ts";
 import { SendStamp, stampFields, type StampSettings } from "./send_stamp.ts";
 import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
 
@@ -319,7 +320,13 @@ class Sender {
     this.#options.statistics.onDeadLetter(send.topic, groupName);
     const propertyMap = new Map(draft.propertyMap);
     propertyMap.delete(Property.DELAY);
-    return { ...draft, topic, queueId: 0, propertyMap, properties: encodeProperties(propertyMap) };
+    return fittedDeadLetter({
+      ...draft,
+      topic,
+      queueId: 0,
+      propertyMap,
+      properties: encodeProperties(propertyMap),
+    });
   }
 
   #draft(

@@ -554,6 +554,12 @@ describe("unsupported kinds of messages", () => {
     }
   });
 
+  test("a lite topic: MESSAGE_ILLEGAL", async () => {
+    const { code, remark } = await broker.send({ topic: "T", properties: { __LITE_TOPIC: "child" } });
+    assert.equal(code, ResponseCode.MESSAGE_ILLEGAL);
+    assert.match(remark!, /lite topics are not supported/);
+  });
+
   test("dispatch to several queues and inner batches: MESSAGE_ILLEGAL", async () => {
     const properties = { INNER_MULTI_DISPATCH: "%LMQ%a", INNER_MULTI_QUEUE_OFFSET: "0" };
     await refused(
