@@ -188,7 +188,12 @@ class OffsetAdmin {
 
   #position(group: string, topic: string, queueId: number): GroupQueueOffsets {
     const { queues, offsets } = this.#options;
-    const consumerOffset = Math.max(0, offsets.query(group, topic, queueId));
+    // Tools derive the lag from this offset, and expired messages are no lag.
+    const consumerOffset = Math.max(
+      0,
+      queues.minOffset(topic, queueId),
+      offsets.query(group, topic, queueId),
+    );
     const lastTimestamp = consumerOffset > 0
       ? queues.storeTimestampOf(topic, queueId, consumerOffset - 1)
       : 0;

@@ -11,9 +11,11 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
+import { keepsInnerBatches, type KnownTopics } from "../topics/queue_kinds.ts";
 
 export function queueOffsetHandlers(
   store: Pick<MessageStore, "minOffset" | "maxOffset" | "offsetByTime" | "earliestTimestampOf">,
+  topics: Pick<KnownTopics, "get">,
 ): [number, Handler][] {
   return [
     [RequestCode.SEARCH_OFFSET_BY_TIMESTAMP, ({ fields }) => {
@@ -27,7 +29,11 @@ export function queueOffsetHandlers(
     }],
     [RequestCode.GET_MIN_OFFSET, ({ fields }) => {
       const { topic, queueId } = queueRequest.decode(fields);
-      return offsetOf(store.minOffset(topic, queueId));
+      const config = topics.get(topic);
+      // A queue of inner batches has no minimum before its first message. [RMQ BatchConsumeQueue]
+      const hasNone = config !== undefined && keepsInnerBatches(config) &&
+        store.maxOffset(topic, queueId) === 0;
+      return offsetOf(hasNone ? -1 : store.minOffset(topic, queueId));
     }],
     [RequestCode.GET_EARLIEST_MSG_STORETIME, ({ fields }) => {
       const { topic, queueId } = queueRequest.decode(fields);

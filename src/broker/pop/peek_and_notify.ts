@@ -178,7 +178,7 @@ async function read(
 /** The group's backlog in a queue; for a new group, the whole queue. */
 function unread({ store, positions }: PopLookOptions, topic: string, group: string, queueId: number): number {
   const next = positions.next(topic, group, queueId);
-  const offset = next === NO_OFFSET ? store.minOffset(topic, queueId) : next;
+  const offset = Math.max(store.minOffset(topic, queueId), next);
   return Math.max(0, store.maxOffset(topic, queueId) - offset);
 }
 

@@ -102,8 +102,8 @@ test("GET_CONSUME_STATS reports a group's progress in the read queues", async ()
     consumeTps: 1.5,
     offsetTable: {
       [queue(0)]: { brokerOffset: 100, consumerOffset: 40, lastTimestamp: 39_000, pullOffset: 60 },
-      [queue(1)]: { brokerOffset: 100, consumerOffset: 5, lastTimestamp: 0, pullOffset: 5 },
-      [queue(2)]: { brokerOffset: 100, consumerOffset: 0, lastTimestamp: 0, pullOffset: 0 },
+      [queue(1)]: { brokerOffset: 100, consumerOffset: 10, lastTimestamp: 0, pullOffset: 10 },
+      [queue(2)]: { brokerOffset: 100, consumerOffset: 10, lastTimestamp: 0, pullOffset: 10 },
     },
   });
 });
@@ -144,7 +144,7 @@ test("GET_BROKER_CONSUME_STATS sums the lag of all groups, including read-only q
   const all = await ask(RequestCode.GET_BROKER_CONSUME_STATS, { isOrder: "false" });
   assert.equal(all.body.brokerAddr, "10.0.0.1:10911");
   assert.deepEqual(all.body.consumeStatsList.map((item: object) => Object.keys(item)), [["G"], ["H"]]);
-  assert.equal(all.body.totalDiff, 60 + 100 + 100 + 10);
+  assert.equal(all.body.totalDiff, 60 + 90 + 90 + 10);
   assert.equal(all.body.totalInflightDiff, 5);
   const ordered = await ask(RequestCode.GET_BROKER_CONSUME_STATS, { isOrder: "true" });
   assert.equal(ordered.body.totalDiff, 10);

@@ -13,7 +13,7 @@ const table = new Map(queueOffsetHandlers({
   maxOffset: (...args) => (asked.push(args), 7_000_000_000),
   offsetByTime: (...args) => (asked.push(args), 5),
   earliestTimestampOf: (...args) => (asked.push(args), -1),
-}));
+}, new Map()));
 
 async function ask(code: number, fields: Fields) {
   asked.length = 0;
