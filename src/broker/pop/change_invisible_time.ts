@@ -57,8 +57,7 @@ export function changeInvisibleTime(
   const renewed = {
     ...old,
     startOffset: offset,
-    // For the first message of a pop, only the pop time tells the two checkpoints apart.
-    popTimeMs: Math.max(options.clock.nowMs(), popTimeMs + 1),
+    popTimeMs: renewedPopTimeMs(popTimeMs, options.clock.nowMs()),
     invisibleMs: invisibleTime,
     offsets: [offset],
     acked: 0,
@@ -81,6 +80,14 @@ export function changeInvisibleTime(
   if (!pop.storesRemotely) return ackOld();
   // Another broker might store the ack but not the checkpoint, so wait for the checkpoint first.
   durability.when(endOffset, true, (outcome) => outcome instanceof Error ? respond(outcome) : ackOld());
+}
+
+/** A pop time further ahead than this is from before the clock was set back. */
+const MAX_AHEAD_MS = 1000;
+
+/** For the first message of a pop, only the pop time tells the old and the new checkpoint apart. */
+function renewedPopTimeMs(popTimeMs: number, nowMs: number): number {
+  return popTimeMs - nowMs > MAX_AHEAD_MS ? nowMs : Math.max(nowMs, popTimeMs + 1);
 }
 
 /** An ordered pop keeps its receipt, so the returned invisible time counts from the pop. */

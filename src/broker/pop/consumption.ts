@@ -33,7 +33,8 @@ import { PopReader } from "./reader.ts";
 import type { RemoteMessages } from "./remote_messages.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { Revive } from "./revive.ts";
-import { ReviveLog, reviveTopicOf } from "./revive_log.ts";
+import { ReviveLog } from "./revive_log.ts";
+import { isReviveTopic, reviveTopicOf } from "../schedule/revive_topic.ts";
 
 /** Checkpoints that another broker stores are not buffered. */
 const NO_BUFFER = { popBuffer: undefined, timerMaxDelayMs: 0 };
@@ -47,7 +48,7 @@ export interface PopConsumptionOptions {
   directory: string;
   /** Supplies messages and stores checkpoints. */
   store: ServiceStore;
-  arrivals: Pick<MessageStore, "onArrival" | "onWatermark">;
+  arrivals: Pick<MessageStore, "onArrival" | "onWatermark" | "topics">;
   topics: Topics;
   groups: Groups;
   offsets: ConsumerOffsets;
@@ -74,6 +75,8 @@ export interface PopTimers {
   draftFor(draft: MessageDraft): MessageDraft;
   /** Every timed message stored and due by this time has been delivered. */
   deliveredUpToMs(): number;
+  /** After the clock was set back: how far delivery has come in the former time. */
+  formerTimeMs(): number | undefined;
 }
 
 export class PopConsumption {
@@ -151,6 +154,8 @@ export class PopConsumption {
       counts,
       whenStored: (endOffset, settle) => options.durability.when(endOffset, true, settle),
       deliveredUpToMs: () => timers.deliveredUpToMs(),
+      formerTimeMs: () => timers.formerTimeMs(),
+      formerTopics: () => arrivals.topics().filter((topic) => isReviveTopic(topic) && topic !== reviveTopic),
       onRevived: (topic, group) => this.#wakeGroup(topic, group),
     });
   }

@@ -407,6 +407,8 @@ export function withOriginalTopic(
   });
 }
 
+const BODY_CRC_AT = 8;
+
 function viewOf(record: MessageRecord, topic: string, pop: CheckPointName): Uint8Array | undefined {
   const { queueId, queueOffset } = record;
   const propertyMap = parseProperties(record.properties);
@@ -418,5 +420,7 @@ function viewOf(record: MessageRecord, topic: string, pop: CheckPointName): Uint
   if (lengths.propertiesBytes > MAX_PROPERTIES_BYTES) return undefined;
   const view = Buffer.allocUnsafe(lengths.totalBytes);
   writeRecord(view, 0, fields, lengths, record);
+  // The body was not verified, so a fresh checksum would hide damage from the consumer.
+  view.writeInt32BE(record.bodyCrc, BODY_CRC_AT);
   return view;
 }

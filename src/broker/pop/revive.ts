@@ -97,6 +97,8 @@ export interface ReviveOptions {
   storesRemotely: boolean;
   /** Every timed message stored and due by this time has been delivered. */
   deliveredUpToMs: () => number;
+  /** Like `deliveredUpToMs`, for pops from before the clock was set back; undefined if it was not. */
+  formerTimeMs: () => number | undefined;
   inFlight: Pick<PopInFlight, "subtract">;
   /** Called when a message is in a group's retry topic and may be popped. */
   onRevived: (topic: string, group: string) => void;
@@ -107,6 +109,8 @@ export interface ReviveOptions {
   storeHost: StoredHost;
   brokerName: string;
   reviveTopic: string;
+  /** The revive topics of earlier cluster names, which may hold unsettled checkpoints. */
+  formerTopics: () => string[];
   settings: () => ReviveSettings;
 }
 
@@ -127,16 +131,28 @@ export interface ReviveSettings {
 export class Revive {
   #options: ReviveOptions;
   #queues = new Map<number, ReviveQueue>();
+  #formerQueues: ReviveQueue[] = [];
   #timer: Timer | undefined;
 
   constructor(options: ReviveOptions) {
     this.#options = options;
-    options.store.onWatermark(() => this.#queues.forEach((queue) => queue.commitFlushed()));
-    options.store.onLoss(() => this.#queues.forEach((queue) => queue.startOver()));
+    options.store.onWatermark(() => this.#forEach((queue) => queue.commitFlushed()));
+    options.store.onLoss(() => this.#forEach((queue) => queue.startOver()));
+  }
+
+  #forEach(visit: (queue: ReviveQueue) => void): void {
+    this.#queues.forEach(visit);
+    this.#formerQueues.forEach(visit);
   }
 
   start(): void {
+    const { store, formerTopics } = this.#options;
     this.#queues.clear();
+    this.#formerQueues = formerTopics().flatMap((reviveTopic) =>
+      store.queueIdsOf(reviveTopic).map((queueId) =>
+        new ReviveQueue(queueId, { ...this.#options, reviveTopic })
+      )
+    );
     this.#timer = this.#options.clock.every(this.#options.settings().reviveIntervalMs, () => this.scan());
   }
 
@@ -145,10 +161,9 @@ export class Revive {
     const { store, reviveTopic, settings } = this.#options;
     if (!settings().timersEnabled) return;
     for (const queueId of store.queueIdsOf(reviveTopic)) {
-      let queue = this.#queues.get(queueId);
-      if (queue === undefined) this.#queues.set(queueId, queue = new ReviveQueue(queueId, this.#options));
-      void queue.scan();
+      if (!this.#queues.has(queueId)) this.#queues.set(queueId, new ReviveQueue(queueId, this.#options));
     }
+    this.#forEach((queue) => void queue.scan());
   }
 
   /** The lag of each queue: the number of unsettled entries and the age of the oldest. */
@@ -158,7 +173,7 @@ export class Revive {
 
   async stop(): Promise<void> {
     this.#timer?.cancel();
-    await Promise.all([...this.#queues.values()].map((queue) => queue.stop()));
+    await Promise.all([...this.#queues.values(), ...this.#formerQueues].map((queue) => queue.stop()));
   }
 }
 
@@ -247,7 +262,7 @@ class ReviveQueue {
   }
 
   async #scan(): Promise<void> {
-    const { clock, settings, deliveredUpToMs } = this.#options;
+    const { clock, settings, deliveredUpToMs, formerTimeMs } = this.#options;
     this.#slices = new Slices(clock);
     const untilMs = clock.monotonicMs() + settings().reviveScanMs;
     while (!this.#isStopped) {
@@ -255,8 +270,9 @@ class ReviveQueue {
       this.#seenMs = Math.min(this.#seenMs, clock.nowMs());
       // Sample before reading: entries that arrive during the read are due later.
       const dueMs = deliveredUpToMs();
+      const formerMs = formerTimeMs();
       const isAtEnd = !await this.#readNext();
-      await this.#settle(isAtEnd ? Math.max(dueMs, this.#seenMs) : this.#seenMs, isAtEnd);
+      await this.#settle(isAtEnd ? Math.max(dueMs, this.#seenMs) : this.#seenMs, isAtEnd, formerMs);
       if (isAtEnd || clock.monotonicMs() > untilMs) return;
       if (this.#slices.isOver) await this.#slices.pause();
     }
@@ -347,7 +363,12 @@ class ReviveQueue {
     const key = this.#keyOf(checkPoint);
     const before = this.#pending.get(key)?.checkPoint;
     const { queueOffset: reviveOffset, physicalOffset, totalBytes } = record;
-    const pending = { checkPoint, reviveOffset, endOffset: physicalOffset + totalBytes };
+    const brokerName = wasPoppedHere(checkPoint, record) ? this.#options.brokerName : checkPoint.brokerName;
+    const pending = {
+      checkPoint: brokerName === checkPoint.brokerName ? checkPoint : { ...checkPoint, brokerName },
+      reviveOffset,
+      endOffset: physicalOffset + totalBytes,
+    };
     if (before === undefined) this.#pending.set(key, pending);
     else if (!isSame(before, checkPoint)) this.#pending.set(`${key}#${reviveOffset}`, pending);
   }
@@ -372,15 +393,19 @@ class ReviveQueue {
    * Settles expired checkpoints in order.
    * @param readUpToMs all acks due before this time have been read
    * @param isAtEnd the queue has been read to its end
+   * @param formerMs see `formerTimeMs`
    */
-  async #settle(readUpToMs: number, isAtEnd: boolean): Promise<void> {
+  async #settle(readUpToMs: number, isAtEnd: boolean, formerMs = -Infinity): Promise<void> {
     for (const [key, pending] of this.#pending) {
-      const timeMs = reviveTimeMs(pending.checkPoint);
-      // A checkpoint that arrived before the clock was set back would block all later ones.
-      const isStray = isAtEnd && timeMs - this.#options.clock.nowMs() > MAX_EARLY_MS;
-      if (this.#isStopped || (!isStray && readUpToMs - timeMs <= GRACE_MS)) return;
-      const epoch = this.#epoch;
       const { checkPoint } = pending;
+      const timeMs = reviveTimeMs(checkPoint);
+      const nowMs = this.#options.clock.nowMs();
+      // After the clock was set back, the acks of earlier pops arrive by the former time.
+      const isFormer = isAtEnd && checkPoint.popTimeMs > nowMs && timeMs - formerMs <= GRACE_MS;
+      // Any other checkpoint that is far ahead would block all later ones.
+      const isStray = isAtEnd && !isFormer && timeMs - nowMs > MAX_EARLY_MS;
+      if (this.#isStopped || (!isStray && (isFormer ? formerMs : readUpToMs) - timeMs <= GRACE_MS)) return;
+      const epoch = this.#epoch;
       const endOffset = await (isStray ? this.#reschedule(checkPoint) : this.#revive(checkPoint));
       if (epoch !== this.#epoch) return;
       this.#pending.delete(key);
@@ -398,7 +423,9 @@ class ReviveQueue {
   async #reschedule(checkPoint: CheckPoint): Promise<number> {
     if (this.#options.storesRemotely) return this.#handOver(checkPoint);
     try {
-      return this.#options.reviveLog.appendCheckPoint(checkPoint, this.#queueId).endOffset;
+      // See `wasPoppedHere`.
+      const rePutTimes = Math.max(checkPoint.rePutTimes, this.#isRemote(checkPoint) ? 1 : 0);
+      return this.#options.reviveLog.appendCheckPoint({ ...checkPoint, rePutTimes }, this.#queueId).endOffset;
     } catch (error) {
       if (error instanceof StoreRefusedError) throw error;
       // The clock was set back by more than the maximum timer delay.
@@ -566,6 +593,15 @@ class ReviveQueue {
       rePutTimes: rePutTimes + 1,
     }, this.#queueId).endOffset;
   }
+}
+
+/**
+ * Whether a checkpoint refers to this store, whatever the broker's name was then. A forwarded checkpoint was
+ * born on another host, or has been put again since.
+ */
+function wasPoppedHere({ rePutTimes }: CheckPoint, { bornHost, storeHost }: MessageRecord): boolean {
+  return rePutTimes === 0 && bornHost.port === storeHost.port &&
+    bornHost.ip.every((byte, at) => byte === storeHost.ip[at]);
 }
 
 function isSame(a: CheckPoint, b: CheckPoint): boolean {

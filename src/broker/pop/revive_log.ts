@@ -48,10 +48,6 @@ export function highestOffsetOf(
   return store.maxOffset(topic, queueId) - (group === REVIVE_GROUP ? 1 : 0);
 }
 
-export function reviveTopicOf(clusterName: string): string {
-  return `rmq_sys_REVIVE_LOG_${clusterName}`;
-}
-
 export class ReviveLog {
   #options: ReviveLogOptions;
 

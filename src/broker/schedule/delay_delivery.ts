@@ -42,6 +42,8 @@ export interface DelayStore {
   flush(): Promise<void>;
   minOffset(topic: string, queueId: number): number;
   maxOffset(topic: string, queueId: number): number;
+  queueIdsOf(topic: string): number[];
+  storeTimestampOf(topic: string, queueId: number, queueOffset: number): number;
   queueEntry(
     topic: string,
     queueId: number,
@@ -69,7 +71,7 @@ export class DelayDelivery {
   #dataVersion: DataVersion;
   #periodicTimers: Timer[] = [];
   #dueTimer: Timer | undefined;
-  /** Progress of levels removed from the configuration. Their messages wait until the level is restored. */
+  /** Progress of levels beyond `#levels`. */
   #removedLevels: (readonly [level: number, offset: number])[];
   #persisted: string;
   #isKnown: boolean;
@@ -99,11 +101,27 @@ export class DelayDelivery {
 
   start(): void {
     const { clock, delayOffsetFlushIntervalMs } = this.#options;
+    this.#addRemovedLevels();
     for (const level of this.#levels) level.start();
     this.#periodicTimers = [
       clock.every(POLL_INTERVAL_MS, this.#poll),
       clock.every(delayOffsetFlushIntervalMs, () => this.persist()),
     ];
+  }
+
+  /** Queues of levels that are missing from the configuration are delivered with the last level's delay. */
+  #addRemovedLevels(): void {
+    const { store, delayLevelsMs } = this.#options;
+    const offsets = new Map(this.#removedLevels);
+    const lastQueueId = Math.max(...store.queueIdsOf(SCHEDULE_TOPIC));
+    for (let index = this.#levels.length; index <= lastQueueId; index++) {
+      const offset = this.#clamp(index, offsets.get(index + 1) ?? 0);
+      offsets.delete(index + 1);
+      this.#levels.push(
+        new Level(index + 1, delayLevelsMs.at(-1)!, offset, this.#options, () => this.#schedulePoll()),
+      );
+    }
+    this.#removedLevels = [...offsets];
   }
 
   /** Stops, flushes and saves the progress. Delivery can be started again. */
@@ -323,7 +341,12 @@ class Level {
   #entry(offset: number): { physicalOffset: number; tagsCode: number } | undefined | "GIVEN_UP" {
     const queueId = this.level - 1;
     try {
-      return this.#options.store.queueEntry(SCHEDULE_TOPIC, queueId, offset);
+      const { store, delayLevelsMs } = this.#options;
+      const entry = store.queueEntry(SCHEDULE_TOPIC, queueId, offset);
+      if (entry === undefined || this.level <= delayLevelsMs.length) return entry;
+      // The entry has the due time of a level that was removed.
+      const dueMs = store.storeTimestampOf(SCHEDULE_TOPIC, queueId, offset) + this.delayMs;
+      return { physicalOffset: entry.physicalOffset, tagsCode: Math.min(entry.tagsCode, dueMs) };
     } catch (error) {
       const what = `the entry of the delayed message ${offset} of level ${this.level}`;
       if (!this.#watch.givesUp(entryPlace(what, SCHEDULE_TOPIC, queueId, offset), error)) throw error;

@@ -63,6 +63,21 @@ export function rolledCopy(
   return copyOf(record, { topic: TIMER_TOPIC, queueId: 0 }, properties);
 }
 
+/** A recall key for exactly one record. Unique keys repeat if a producer reuses a message object. */
+export function recordKeyOf({ physicalOffset, storeTimestampMs }: MessageRecord): string {
+  return `${physicalOffset}@${storeTimestampMs}`;
+}
+
+const TOMBSTONE_BODY = Buffer.from("0");
+
+/** A recall of exactly this message. */
+export function tombstoneOf({ record, properties }: TimedMessage): MessageDraft {
+  const kept: string[] = [Property.REAL_TOPIC, Property.REAL_QUEUE_ID, Property.TIMER_OUT_MS];
+  const propertyMap = new Map([...properties].filter(([name]) => kept.includes(name)));
+  propertyMap.set(Property.TIMER_DEL_UNIQKEY, recordKeyOf(record));
+  return { ...draftOfRecord(record, record, propertyMap), sysFlag: 0, body: TOMBSTONE_BODY };
+}
+
 /** Omits the added properties if they don't fit. */
 function copyOf(
   record: MessageRecord,

@@ -15,8 +15,9 @@ import type { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { type TimerUnit, UnitMagic } from "../../store/timer/timer_unit.ts";
 import type { PlaceWatch } from "../files/unreadable_places.ts";
 import type { Copier } from "./copier.ts";
+import { beganAfter, type FormerTime } from "./former_time.ts";
 import type { MessageReader } from "./message_reader.ts";
-import { deliveredCopy, rolledCopy, type TimedMessage } from "./timer_copy.ts";
+import { deliveredCopy, recordKeyOf, rolledCopy, type TimedMessage, tombstoneOf } from "./timer_copy.ts";
 import type { TimerMetrics } from "./timer_metrics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -26,6 +27,7 @@ const DAMAGED = "the timer log is damaged";
 
 export interface TimerDeliveryOptions {
   pending: PendingTimers;
+  formerTime: FormerTime;
   copier: Copier;
   reader: MessageReader;
   metrics: TimerMetrics;
@@ -71,7 +73,7 @@ export class TimerDelivery {
   }
 
   async #run(): Promise<void> {
-    const { clock, pending, writeTimeMs, mayBegin } = this.#options;
+    const { clock, pending, formerTime, writeTimeMs, mayBegin } = this.#options;
     const slices = new Slices(clock);
     try {
       if (this.#problem !== undefined) return await this.#rebuild(this.#problem);
@@ -82,6 +84,9 @@ export class TimerDelivery {
         if (timeMs === undefined) continue;
         if (!await this.#deliverSlot(timeMs, slices)) return;
         pending.passTime(timeMs + pending.precisionMs);
+      }
+      for (const timeMs of formerTime.dueSlots()) {
+        if (!mayBegin() || !await this.#deliverSlot(timeMs, slices, "SPANS")) return;
       }
       this.#failure = undefined;
     } catch (error) {
@@ -112,7 +117,7 @@ export class TimerDelivery {
   }
 
   /** @returns false on shutdown or after a rebuild */
-  async #deliverSlot(timeMs: number, slices: Slices): Promise<boolean> {
+  async #deliverSlot(timeMs: number, slices: Slices, part: "ALL" | "SPANS" = "ALL"): Promise<boolean> {
     const { pending, metrics } = this.#options;
     const recalls = new Recalls();
     // At intake, the wheel's time may have lagged by almost two slots.
@@ -135,8 +140,13 @@ export class TimerDelivery {
       if (!walkBack(pending, marks[index], timeMs, visit)) {
         throw new Error(`the timer log can't be read any more at ${marks[index]}`);
       }
-      if (!await this.#deliverPiece(piece.reverse().filter(isNew), recalls, rolledCopies)) return false;
+      const units = piece.reverse().filter(isNew);
+      const delivery = part === "ALL"
+        ? this.#deliverPiece(units, recalls, rolledCopies)
+        : this.#deliverSpans(units, recalls);
+      if (!await delivery) return false;
     }
+    if (part === "SPANS") return true;
     // Each recall was subtracted at intake, whether or not it matches a message.
     for (const [topic, count] of recalls.surplus()) if (count !== 0) metrics.add(topic, count);
     return true;
@@ -208,6 +218,35 @@ export class TimerDelivery {
       await pause();
     }
     return true;
+  }
+
+  /** Delivers the spans that began before the clock was set back, and then cancels them in their slot. */
+  async #deliverSpans(units: readonly TimerUnit[], recalls: Recalls): Promise<boolean> {
+    const { reader, clock, pending } = this.#options;
+    const tombstones = new Map<TimerUnit, MessageDraft>();
+    const copyOf = async (unit: TimerUnit) => {
+      const message = await reader.read(unit);
+      if (message === undefined || isStale(unit, message, pending.precisionMs)) return undefined;
+      if (!tombstones.has(unit) && (!beganAfter(message, clock.nowMs()) || recalls.has(message))) {
+        return undefined;
+      }
+      tombstones.set(unit, tombstoneOf(message));
+      return deliveredCopy(message, unit.writeTimeMs, clock.nowMs());
+    };
+    return await this.#storeAll(units.filter(({ magic }) => magic === UnitMagic.DEFAULT), copyOf) &&
+      await this.#storeAll([...tombstones.keys()], (unit) => tombstones.get(unit));
+  }
+
+  /** Retries until all drafts are stored. @returns false on shutdown */
+  async #storeAll(
+    units: readonly TimerUnit[],
+    draftOf: (unit: TimerUnit) => MessageDraft | undefined | Promise<MessageDraft | undefined>,
+  ): Promise<boolean> {
+    const { copier, pause, isStopped } = this.#options;
+    for (let left = units;; await pause()) {
+      left = left.slice(await copier.storeAll(left, draftOf, () => {}));
+      if (left.length === 0 || isStopped()) return left.length === 0;
+    }
   }
 
   #copyOf(
@@ -282,8 +321,10 @@ class Recalls {
   has({ realTopic, properties, record }: TimedMessage): boolean {
     if (this.#keys.size === 0) return false;
     const key = properties.get(Property.UNIQ_KEY);
-    if (key === undefined) return false;
-    const found = this.#keys.get(key) ?? this.#keys.get(`${realTopic}+${key}`);
+    let found = this.#keys.get(recordKeyOf(record));
+    if (found?.topic !== realTopic) {
+      found = key === undefined ? undefined : this.#keys.get(key) ?? this.#keys.get(`${realTopic}+${key}`);
+    }
     found?.offsets.add(record.physicalOffset);
     return found !== undefined;
   }

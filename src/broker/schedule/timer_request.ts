@@ -89,10 +89,13 @@ function javaLong(text: string): number {
   return value >= -LONG_LIMIT && value < LONG_LIMIT ? Number(value) : NaN;
 }
 
-/** Rejects at random above the limit, and always from twice the limit. [RMQ isReject] */
+/**
+ * The share of rejections grows from none at the limit to all at twice the limit. In Apache it falls over
+ * that range. [RMQ isReject]
+ */
 function isCongested(count: number, limit: number): boolean {
   if (count <= limit) return false;
-  return count >= 2 * limit || Math.random() > (count - limit) / limit;
+  return Math.random() < (count - limit) / limit;
 }
 
 function illegal({ timerMaxDelayMs }: TimerRules): ResponseError {

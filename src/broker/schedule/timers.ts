@@ -17,7 +17,9 @@ import type { UnreadablePlaces } from "../files/unreadable_places.ts";
 import { CopiedTimers } from "./copied_timers.ts";
 import { Copier, type CopierOptions } from "./copier.ts";
 import { JsonFile } from "../files/json_file.ts";
+import { FormerTime } from "./former_time.ts";
 import { MessageReader, type MessageReaderStore } from "./message_reader.ts";
+import { toReviveTopicOf } from "./revive_topic.ts";
 import { TimerDelivery } from "./timer_delivery.ts";
 import { type IntakeStore, TimerIntake } from "./timer_intake.ts";
 import { TimerMetrics } from "./timer_metrics.ts";
@@ -58,7 +60,7 @@ export interface TimersOptions {
    */
   isSlave?: boolean;
   /** Some of these can change at runtime. */
-  settings: () => TimerSettings & Pick<BrokerSettings, "fileReservedHours">;
+  settings: () => TimerSettings & Pick<BrokerSettings, "fileReservedHours" | "clusterName">;
   whenStored: CopierOptions["whenStored"];
   /** Stores a message that is due. */
   append: CopierOptions["append"];
@@ -175,6 +177,11 @@ export class Timers {
     return this.#wheel?.deliveredUpToMs() ?? this.#options.clock.nowMs();
   }
 
+  /** After the clock was set back: every earlier span that ends by this former time has been delivered. */
+  formerTimeMs(): number | undefined {
+    return this.#wheel?.formerTime.deliveredUpToMs;
+  }
+
   /** The response body for GET_TIMER_CHECK_POINT; undefined if timers are off. */
   checkpoint(): Uint8Array | undefined {
     if (this.#copy !== undefined) return this.#copy.checkpoint();
@@ -205,6 +212,7 @@ export function rollWindowSlots(wanted: number, slotCount = WHEEL_SLOTS): number
 class RunningWheel {
   readonly pending: PendingTimers;
   readonly metrics: TimerMetrics;
+  readonly formerTime: FormerTime;
   #options: TimersOptions;
   #copier: Copier;
   #intake: TimerIntake;
@@ -236,7 +244,12 @@ class RunningWheel {
     this.#fitQueue();
     if (pending.countsByTopic !== undefined) metrics.correct(pending.countsByTopic);
     this.#writeTimeMs = this.#currentSlotMs();
-    const copier = this.#copier = new Copier({ append, whenStored, clock });
+    const toReviveTopic = toReviveTopicOf(options.settings().clusterName);
+    const copier = this.#copier = new Copier({
+      append: (draft) => append(toReviveTopic(draft)),
+      whenStored,
+      clock,
+    });
     const rollWindowMs = rollWindowSlots(timerRollWindowSlots, slotCount) * precisionMs;
     const common = {
       ...{ store, pending, copier, metrics, clock },
@@ -250,8 +263,10 @@ class RunningWheel {
       isStopped: () => this.#isStopped,
     };
     this.#intake = new TimerIntake({ ...common, openFromMs: () => this.#openFromMs() });
+    this.formerTime = new FormerTime({ clock, store, pending });
     this.#delivery = new TimerDelivery({
       ...common,
+      formerTime: this.formerTime,
       mayBegin: () => this.#mayDeliver(),
       rebuild: (problem) => this.#rebuild(problem),
     });
@@ -360,6 +375,7 @@ class RunningWheel {
     logger.warn("the clock was set back: timed messages are delivered from {from} on", {
       from: new Date(slotMs).toISOString(),
     });
+    this.formerTime.continueFrom(this.pending.readTimeMs);
     this.pending.turnBack(slotMs);
     this.#writeTimeMs = slotMs;
     if (this.pending.hasTooLate) {

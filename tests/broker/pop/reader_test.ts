@@ -4,10 +4,16 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { NO_OFFSET } from "../../../src/broker/offsets/offset_table.ts";
-import { Popped, type PopQuery, PopReader, type PopReaderOptions } from "../../../src/broker/pop/reader.ts";
+import {
+  Popped,
+  type PopQuery,
+  PopReader,
+  type PopReaderOptions,
+  withOriginalTopic,
+} from "../../../src/broker/pop/reader.ts";
 import { StoreRefusedError } from "../../../src/store/types.ts";
 import { draft } from "../../harness/store.ts";
-import { measureRecord, writeRecord } from "../../../src/protocol/message/record.ts";
+import { decodeRecord, measureRecord, writeRecord } from "../../../src/protocol/message/record.ts";
 
 const wish: PopQuery = {
   ...{ topic: "T", group: "G", maxCount: 32, invisibleMs: 60_000, initMode: 0, isOrdered: false },
@@ -158,4 +164,20 @@ test("no further queue is read for a large response", () => {
   popped.byteCount = 4 << 20;
   assert.equal(reader.read(wish, "T", 0, popped), undefined);
   assert.equal(popped.restCount, 3);
+});
+
+test("a damaged body stays detectable when its record gets the original topic", () => {
+  const pop = {
+    startOffset: 0,
+    popTimeMs: 1,
+    invisibleMs: 1,
+    reviveQueueId: 0,
+    retry: "1",
+    brokerName: "b",
+  } as const;
+  const record = Buffer.from(recordOf(0));
+  const decoded = () => decodeRecord(withOriginalTopic("Original", pop, [record])[0]);
+  assert.equal(typeof decoded(), "object");
+  record[record.indexOf("hello")] ^= 1;
+  assert.equal(decoded(), "BODY_CRC");
 });

@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers";
-import { REVIVE_GROUP, reviveTopicOf } from "../../../src/broker/pop/revive_log.ts";
+import { REVIVE_GROUP, ReviveLog } from "../../../src/broker/pop/revive_log.ts";
+import { reviveTopicOf } from "../../../src/broker/schedule/revive_topic.ts";
+import { hostAddress } from "../../../src/remoting/host_address.ts";
 import { decodeCheckPoint } from "../../../src/protocol/bodies/check_point.ts";
 import { encodeProperties } from "../../../src/protocol/message/properties.ts";
 import { MessageIllegalError, QueueRefusedError } from "../../../src/store/types.ts";
@@ -16,6 +18,14 @@ import { bodiesOf, PopParts } from "./parts.ts";
 
 const SECOND = 1000;
 const REVIVE_TOPIC = reviveTopicOf("DefaultCluster");
+
+/** Writes checkpoints as they arrive from an acting master. */
+function forwarded({ parts: { store, clock, timers }, pop: { counts } }: PopParts): ReviveLog {
+  return new ReviveLog({
+    ...{ store, clock, counts, reviveTopic: REVIVE_TOPIC, storeHost: hostAddress("10.1.2.3", 10911) },
+    timed: (draft) => timers.draftFor({ ...draft, bornHost: hostAddress("10.1.2.3", 40_000) }),
+  });
+}
 
 async function broker(
   options: { files?: MemoryFiles; clock?: ManualClock; pairs?: string[] } = {},
@@ -358,7 +368,7 @@ test("another broker's checkpoint revives that broker's messages, and waits whil
     ...{ topic: "T", group: "G", queueId: 3, startOffset: 70, popTimeMs: clock.nowMs(), invisibleMs: 1000 },
     ...{ brokerName: "broker-z", offsets: [70, 71], acked: 0, rePutTimes: 0 },
   };
-  parts.pop.reviveLog.appendCheckPoint(checkPoint, 0);
+  forwarded(parts).appendCheckPoint(checkPoint, 0);
   const acked = { ...checkPoint, offsets: [] };
   parts.pop.reviveLog.appendAck(acked, 1000, 71, 0);
   await parts.pass(5 * SECOND);
@@ -378,7 +388,7 @@ test("another broker's checkpoint waits if the topic does not exist here", async
     ...{ topic: "Unknown", group: "G", queueId: 0, startOffset: 7, popTimeMs: parts.parts.clock.nowMs() },
     ...{ invisibleMs: 1000, brokerName: "broker-z", offsets: [7], acked: 0, rePutTimes: 0 },
   };
-  parts.pop.reviveLog.appendCheckPoint(checkPoint, 0);
+  forwarded(parts).appendCheckPoint(checkPoint, 0);
   await parts.pass(5 * SECOND);
   const { store } = parts.parts;
   assert.equal(await settledUpTo(parts), 0);
@@ -423,7 +433,7 @@ test("acknowledged messages are not revived after the clock is set back", async 
   await parts.close();
 });
 
-test("a checkpoint from before the clock was set back is rescheduled and blocks no others", async () => {
+test("a checkpoint from before the clock was set back is settled on time and blocks no others", async () => {
   const parts = await broker();
   const header = { invisibleTime: "5000" };
   await parts.send("T", ["a"]);
@@ -433,9 +443,7 @@ test("a checkpoint from before the clock was set back is rescheduled and blocks 
   await parts.send("T", ["b"]);
   await parts.popNow({ header });
   await parts.pass(9 * SECOND);
-  assert.deepEqual(bodiesOf(await parts.popNow()), ["b"]);
-  await parts.pass(600 * SECOND);
-  assert.ok(bodiesOf(await parts.popNow()).includes("a"));
+  assert.deepEqual(bodiesOf(await parts.popNow()), ["a", "b"]);
   await parts.close();
 });
 

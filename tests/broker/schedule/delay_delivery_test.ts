@@ -72,6 +72,18 @@ describe("a delayed message", () => {
     assert.equal(offsetOf(1), 1);
   });
 
+  test("of a level that was removed is delivered once, with the last level", async () => {
+    await send(4, "a");
+    const { files, clock } = broker;
+    for (const [passedMs, expected] of [[4500, []], [1000, ["a"]], [6000, ["a"]]] as const) {
+      await broker.close();
+      broker = await BrokerParts.open({ files, clock, pairs: ["messageDelayLevel=1s 5s"] });
+      broker.delay.start();
+      await pass(passedMs);
+      assert.deepEqual(await broker.bodies("T"), expected);
+    }
+  });
+
   test("is delivered on time between polls", async () => {
     await pass(100);
     broker.clock.advance(37);
