@@ -86,7 +86,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
       minOffset: (topic, queueId) => store.minOffset(topic, queueId),
       isOffsetZeroHot: (topic, queueId) => store.isHot(topic, queueId, 0),
     }),
-    ...queueOffsetHandlers(store),
+    ...queueOffsetHandlers(store, parts.topics),
     ...queueLockHandlers(parts),
   ];
 }

@@ -305,7 +305,8 @@ export class Consumer {
     const isLast = this.#options.from === "last" && !isRetryTopic(topic);
     const code = isLast ? RequestCode.GET_MAX_OFFSET : RequestCode.GET_MIN_OFFSET;
     const request = { code, fields: queueRequest.encode({ topic, queueId }) };
-    const nextOffset = offsetOf(await this.#call(queue.address, request));
+    // An empty queue of inner batches has the minimum -1.
+    const nextOffset = Math.max(0, offsetOf(await this.#call(queue.address, request)));
     // Commit now, so that the queue's next owner starts here and not at a later end, even after a crash.
     await this.#commit({ ...queue, nextOffset }).catch(() => {});
     return nextOffset;

@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
-import { evaluator } from "../../src/filter/sql/evaluator.ts";
+import { equal, evaluator } from "../../src/filter/sql/evaluator.ts";
 import { ExpressionError } from "../../src/filter/sql/expression_error.ts";
 import { parseExpression } from "../../src/filter/sql/parser.ts";
 import { PropertySlots } from "../../src/filter/sql/property_slots.ts";
 import { SqlFilter } from "../../src/filter/sql/sql_filter.ts";
-import { FAILED } from "../../src/filter/sql/syntax.ts";
+import { FAILED, type Value } from "../../src/filter/sql/syntax.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { Driver } from "./driver.ts";
 import { type FilterCase, filterCorpus } from "./filter_corpus.ts";
@@ -58,18 +58,26 @@ function line({ expression, propertySets }: FilterCase): string {
   return [encodeURIComponent(expression), ...sets].join("\t");
 }
 
+/** The two cases in which Apache's `=` depends on the order of its operands, and ours does not. */
+function apacheEqual(left: Value, right: Value): Value {
+  if (left !== null && right === null) return false;
+  return typeof left === "boolean" && typeof right === "string" ? FAILED : equal(left, right);
+}
+
 function verdictsOf({ expression, propertySets }: FilterCase): string {
   try {
     const { condition, names } = parseExpression(expression);
     const evaluate = evaluator(condition);
+    const evaluateAsApache = evaluator(condition, apacheEqual);
     const slots = new PropertySlots(names);
     const filter = new SqlFilter(expression);
     return propertySets.map((set) => {
-      const value = evaluate(slots.ofMap(set));
-      assert.equal(filter.matches(set), value === true);
+      const value = evaluateAsApache(slots.ofMap(set));
+      const isMatch = evaluate(slots.ofMap(set)) === true;
+      assert.equal(filter.matches(set), isMatch);
       const stored = new TextEncoder().encode(encodeProperties([...set].filter(([, value]) => value !== "")));
       if (![...set.values()].includes("")) {
-        assert.equal(filter.matchesBytes(stored, 0, stored.length), value === true);
+        assert.equal(filter.matchesBytes(stored, 0, stored.length), isMatch);
       }
       return value === FAILED
         ? "E"

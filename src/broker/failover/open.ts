@@ -8,7 +8,7 @@ import { memberIds } from "../ha/cluster_members.ts";
 import type { HaInfoOptions } from "../ha/ha_info.ts";
 import type { ReplicaSet } from "../ha/replica_set.ts";
 import type { PopConsumption } from "../pop/consumption.ts";
-import { reviveTopicOf } from "../pop/revive_log.ts";
+import { reviveTopicOf } from "../schedule/revive_topic.ts";
 import type { NameServers } from "../registration/open.ts";
 import type { Schedule } from "../schedule/open.ts";
 import type { TransactionParts } from "../transactions/open.ts";

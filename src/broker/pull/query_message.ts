@@ -23,7 +23,7 @@ interface Found {
 export interface QueryMessageOptions {
   store: {
     readWrittenRecord(physicalOffset: number): Uint8Array | undefined;
-    queryByKey(...query: Query): Found;
+    queryByKey(...query: Query): Found | Promise<Found>;
     queryByTags(...query: Query): Promise<Found>;
   };
   /** The result limit of queries by unique key. */
@@ -53,7 +53,8 @@ function handleQuery(options: QueryMessageOptions, request: Request): Response |
   const maxCount = Math.min(Math.max(isUniqueKey ? queryMaxCount : maxNum, 0), indexQueryMaxCount);
   const query: Query = [topic, key, maxCount, beginTimestamp, endTimestamp];
   if (!isUniqueKey && indexType === BY_TAGS) return store.queryByTags(...query).then(answer);
-  return answer(store.queryByKey(...query));
+  const found = store.queryByKey(...query);
+  return found instanceof Promise ? found.then(answer) : answer(found);
 }
 
 function answer(found: Found): Response {

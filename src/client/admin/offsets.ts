@@ -106,8 +106,12 @@ export async function cloneOffsets(
   await ask(broker, RequestCode.CLONE_GROUP_OFFSET, fields);
 }
 
-export function minOffset(broker: AdminPeer, topic: string, queueId: number): Promise<number> {
-  return offsetFrom(broker, RequestCode.GET_MIN_OFFSET, queueRequest.encode({ topic, queueId }));
+export async function minOffset(broker: AdminPeer, topic: string, queueId: number): Promise<number> {
+  // Brokers report -1 for an empty queue of inner batches.
+  return Math.max(
+    0,
+    await offsetFrom(broker, RequestCode.GET_MIN_OFFSET, queueRequest.encode({ topic, queueId })),
+  );
 }
 
 /** Offset of the next message. */

@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { area, fixed, ignored, ignoredKey, key } from "../key.ts";
 import { bytes, count, flag, int, oneOf, path, text } from "../kinds.ts";
 
-const ONE_DIRECTORY = "a log in several directories is not supported";
+const ONE_DIRECTORY = "a log in several directories is not supported; move all its files into one";
 const NO_ROCKSDB = "rmq has no RocksDB, so queues kept there would be invisible";
 
 export const storePathArea = area("Directories", {

@@ -113,13 +113,13 @@ test("a half-open connection is detected and replaced; sends report the failure 
     const { proxy } = link;
     proxy.weather = { isHalfOpen: true };
     const told = await link.producer.send({ topic: "T", body: "unheard" });
-    assert.equal(told.status, "FLUSH_SLAVE_TIMEOUT");
+    assert.equal(told.status, "SLAVE_NOT_AVAILABLE");
     proxy.weather = {};
     await until(() => proxy.connectionCount > 1);
     await eventually(async () =>
       (await link.producer.send({ topic: "T", body: "again" })).status === "SEND_OK"
     );
-  }));
+  }, "slaveTimeout=60000"));
 
 test("a slow slave is reported as lagging, and catches up", {
   timeout: TIMEOUT_MS,
