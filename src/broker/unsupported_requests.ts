@@ -29,7 +29,7 @@ const TABLE: readonly { codes: readonly number[]; remark: string }[] = [
       RequestCode.GET_BROKER_CLUSTER_ACL_CONFIG,
       RequestCode.UPDATE_GLOBAL_WHITE_ADDRS_CONFIG,
     ],
-    remark: "ACL 1.0 is not enabled on this broker (aclEnable)",
+    remark: "requests of ACL 1.0 are not supported without aclEnable=true",
   },
   {
     codes: [RequestCode.SWITCH_TIMER_ENGINE],
