@@ -103,6 +103,7 @@ test(
       await visitor.sees("/brokers", /broker-a\[1\] slave/);
       await set.slave.stop();
       await visitor.sees("/", /broker-a\[1\] has been gone for/);
+      await visitor.sees("/topics/orders/delete", /left out: broker-a\[1\]/);
       await visitor.change("/brokers/broker-a%5B1%5D/forget", {});
       await visitor.sees("/", /^(?!.*has been gone)/);
       await set.master.stop();

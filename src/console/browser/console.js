@@ -164,8 +164,12 @@ function connect() {
 const zone = encodeURIComponent(Intl.DateTimeFormat().resolvedOptions().timeZone);
 document.cookie = `rmq-zone=${zone}; path=/; max-age=31536000; samesite=lax`;
 document.addEventListener("visibilitychange", connect);
+addEventListener("pagehide", disconnect);
 setInterval(() => pendingParts.size > 0 && showParts(), 1000);
 connect();
+
+// On a phone the last tabs are out of sight.
+$("nav")?.scrollTo(($("nav [aria-current]")?.offsetLeft ?? 0) - innerWidth / 2, 0);
 
 // Forms
 
@@ -187,6 +191,11 @@ $("form[data-typing]")?.addEventListener("input", async ({ currentTarget }) => {
     if (!old?.contains(form)) old?.replaceWith(part);
   }
   connect();
+});
+
+// The address may have changed since the page was rendered.
+$(".preferences")?.addEventListener("submit", () => {
+  $(".preferences [name=back]")?.setAttribute("value", location.pathname + location.search);
 });
 
 // Searches and changes can take seconds: a bar shows that the server is working.

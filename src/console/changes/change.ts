@@ -194,7 +194,7 @@ export function switchField({ t, w }: View, name: string, label: string, current
   return {
     name,
     label,
-    choices: [["", t(`leave (${now})`, `不变（${now}）`)], ["true", w.yes], ["false", w.no]],
+    choices: [["", t(`unchanged (${now})`, `不变（${now}）`)], ["true", w.yes], ["false", w.no]],
     isRare: true,
   };
 }

@@ -84,6 +84,7 @@ export function previewForm(view: View, change: Change, plan: Plan, token: strin
     [w.before, ([, before]) => before, "n wrap dim"],
     [w.after, ([, , after]) => after, "n wrap"],
   ];
+  const gone = [...view.observer.brokers].filter(([, { isGone }]) => isGone).map(([name]) => name).join(", ");
   const hidden = differences.length - PAGE_ROWS;
   return (
     <form class="form" method="post" action={view.path}>
@@ -91,6 +92,14 @@ export function previewForm(view: View, change: Change, plan: Plan, token: strin
       {problems}
       <p class="effect">{visible(t(...effect))}</p>
       {warnings.map((warning) => warning && <Notice level="warn">{warning}</Notice>)}
+      {gone && !view.params.broker && (
+        <Notice level="warn">
+          {t(
+            `Offline, and therefore left out: ${gone}.`,
+            `以下 Broker 已离线，不在此次变更范围内：${gone}。`,
+          )}
+        </Notice>
+      )}
       <Table columns={columns} rows={differences.slice(0, PAGE_ROWS)} />
       {hidden > 0 && <p class="dim">{t(`And ${count(hidden)} more.`, `另有 ${count(hidden)} 项。`)}</p>}
       {sample && <pre tabindex={0}>{visible(sample)}</pre>}

@@ -9,6 +9,7 @@ import { printable } from "../../base/printable.ts";
 import { AllFailedError, type Cluster } from "../../client/admin/cluster.ts";
 import { describeError } from "../../client/admin/sentences.ts";
 import type { Answer } from "../observe/journal.ts";
+import { UNKNOWN } from "../text/numbers.ts";
 import { Notice } from "../ui/elements.tsx";
 import { pageResponse } from "../ui/layout.tsx";
 import { Failures } from "../ui/screen.tsx";
@@ -133,7 +134,9 @@ class Step {
       return error instanceof AllFailedError ? [] : [{ peer: observer.name, error: describeError(error) }];
     });
     const answers: Answer[] = [...this.#cluster.failures, ...done];
-    const details = differences.map(([name, before, after]) => `${name}: ${before} → ${after}`);
+    const details = differences.map(([name, before, after]) =>
+      before === UNKNOWN ? `${name}: ${after}` : `${name}: ${before} → ${after}`
+    );
     const address = addressOf(this.#context);
     logger.info("{user} at {address}: {what} [{details}] {answers}", {
       user: printable(user ?? "anonymous"),

@@ -43,7 +43,7 @@ export const TOPIC_CHANGES: Changes = {
 
 function settingFields(view: View, configs: readonly TopicConfig[]): Field[] {
   const { t } = view;
-  const unset = ["", configs.length === 0 ? t("default", "默认") : t("leave", "不变")] as const;
+  const unset = ["", configs.length === 0 ? t("default", "默认") : t("unchanged", "不变")] as const;
   const perms = [["6", t("read and write", "读写")], ["4", t("read only", "只读")], [
     "2",
     t("write only", "只写"),

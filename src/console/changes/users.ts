@@ -123,7 +123,7 @@ function create(view: View): Change {
 
 function update(view: View): Change {
   const { t, w, params: { user: name } } = view;
-  const unset = ["", t("leave", "不变")] as const;
+  const unset = ["", t("unchanged", "不变")] as const;
   return {
     title: t(`Settings of ${name}`, `${name} 的设置`),
     fields: [

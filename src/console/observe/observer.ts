@@ -18,6 +18,7 @@ const PAUSE_PER_WORK = 9;
 /** A round with failures has mostly waited for timeouts, which costs brokers nothing. */
 const MAX_PAUSE_AFTER_FAILURE_MS = 15_000;
 const ROUNDS_PER_CHECK = 3;
+const OLD_MS = 60_000;
 /** How long a page waits for fresh figures. */
 const REFRESH_WAIT_MS = 3000;
 
@@ -30,8 +31,7 @@ export class Observer {
   findings: readonly (ClusterFinding & { readonly sinceMs: number })[] = [];
   /** When topics and groups were last read; 0 if never. */
   takenMs = 0;
-  /** Whether the latest round read topics and groups. */
-  isCurrent = false;
+
   /** Why the latest round failed as a whole. */
   error: string | undefined;
   failures: readonly Failure[] = [];
@@ -49,6 +49,7 @@ export class Observer {
   readonly #roundMs: number;
   #roundEnd = Promise.withResolvers<void>();
   #hurry = Promise.withResolvers<void>();
+  #hasRead = false;
   #isLooking = false;
   #isStopped = false;
   #roundsUntilCheck = 0;
@@ -67,6 +68,11 @@ export class Observer {
 
   get name(): string {
     return this.clusterNames.join(", ");
+  }
+
+  /** Whether the latest round read topics and groups, and did so recently. */
+  get isCurrent(): boolean {
+    return this.#hasRead && Date.now() - this.takenMs < OLD_MS;
   }
 
   get hasLooked(): boolean {
@@ -103,11 +109,14 @@ export class Observer {
 
   /** Runs until `stop`. Never rejects. */
   async run(): Promise<void> {
+    let workMs = [0, 0, 0];
     while (!this.#isStopped) {
       this.#hurry = Promise.withResolvers();
       const due = sleep(this.#roundMs);
       this.#isLooking = true;
-      const pauseMs = await this.#round() * PAUSE_PER_WORK;
+      workMs = [...workMs.slice(1), await this.#round()];
+      // The median, so that one stalled round does not blind the console for minutes.
+      const pauseMs = workMs.toSorted((a, b) => a - b)[1] * PAUSE_PER_WORK;
       this.#isLooking = false;
       this.#record();
       this.#roundEnd.resolve();
@@ -130,10 +139,10 @@ export class Observer {
       this.brokers = await observeBrokers(cluster, this.brokers, this.journal);
       await this.#check();
       startMs = performance.now();
-      this.isCurrent = await this.#readFigures(cluster);
+      this.#hasRead = await this.#readFigures(cluster);
       this.error = undefined;
     } catch (error) {
-      this.isCurrent = false;
+      this.#hasRead = false;
       this.error = error instanceof AllFailedError ? undefined : describeError(error);
     }
     this.failures = cluster.failures;

@@ -6,7 +6,7 @@ import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts"
 import { backlogOf, type GroupState, type Positions } from "../observe/groups.ts";
 import { count, plural, UNKNOWN } from "../text/numbers.ts";
 import { Chart } from "../ui/chart.tsx";
-import { Actions, Empty, Link, Section, Title } from "../ui/elements.tsx";
+import { Actions, Empty, heatOf, Link, Section, Title } from "../ui/elements.tsx";
 import { live, type Screen } from "../ui/screen.tsx";
 import { type Column, PAGE_ROWS, PagedTable, Table } from "../ui/table.tsx";
 import type { View } from "../view.ts";
@@ -170,7 +170,11 @@ function queueTable(view: View, group: GroupState, reports: Reports) {
     ...owners.size > 0 ? [owner] : [],
     [t("Next offset", "消费位点"), next, "n"],
     [t("End", "最大位点"), ([, { brokerOffset }]) => brokerOffset, "n spare"],
-    [w.waiting, ([, position]) => count(lagOf(position).lag), "n"],
+    [
+      w.waiting,
+      ([, position]) => <span class={heatOf(lagOf(position).lag)}>{count(lagOf(position).lag)}</span>,
+      "n",
+    ],
     [w.behind, ([, position]) => duration(behindMs(lagOf(position), Date.now())), "n spare"],
   ];
   const rows = retriesLast(group).flatMap(([, positions]) => positions);

@@ -171,7 +171,8 @@ export async function memberScreen(view: View): Promise<Screen> {
   return { title: client, blocks: [once(() => head), (query.threads ? once : live)(report)] };
 }
 
-function reportOf(view: View, { queues, statuses, properties, jstack }: ConsumerRunningInfo) {
+function reportOf(view: View, info: ConsumerRunningInfo) {
+  const { queues, statuses, properties, jstack } = info;
   const { t, w, ago } = view;
   return (
     <div class="stack">
@@ -180,7 +181,7 @@ function reportOf(view: View, { queues, statuses, properties, jstack }: Consumer
           <pre tabindex={0}>{visible(jstack)}</pre>
         </Section>
       )}
-      <Section title={w.topics}>
+      <Section title={w.topics} more={<span class="dim">{visible(subscriptionText(info))}</span>}>
         <Table
           rows={[...statuses]}
           columns={[

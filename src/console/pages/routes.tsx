@@ -102,7 +102,10 @@ function gapNotice({ observer, t, w, ago }: View) {
   if (!observer.isCurrent) {
     const age = ago(observer.takenMs);
     return notice(
-      t(`The cluster does not respond. These figures are from ${age}.`, `集群无响应，以下数据来自 ${age}。`),
+      t(
+        `The cluster is slow or down. These figures are from ${age}.`,
+        `集群缓慢或无响应，以下数据来自 ${age}。`,
+      ),
     );
   }
   const silent = [...Map.groupBy(observer.brokers.values(), ({ broker }) => broker.name)]

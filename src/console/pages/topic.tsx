@@ -10,7 +10,7 @@ import { sum } from "../observe/history.ts";
 import type { QueueState, TopicState } from "../observe/topics.ts";
 import { compact, count, plural, UNKNOWN } from "../text/numbers.ts";
 import { Chart } from "../ui/chart.tsx";
-import { Actions, Empty, Link, Section, Title } from "../ui/elements.tsx";
+import { Actions, Empty, heatOf, Link, Section, Title } from "../ui/elements.tsx";
 import { live, once, type Screen } from "../ui/screen.tsx";
 import type { View } from "../view.ts";
 import { href } from "../web/href.ts";
@@ -19,7 +19,6 @@ import { markShown, observed, topicOf } from "./subjects.ts";
 const MAX_GROUPS = 20;
 const MAX_NUMBERED_QUEUES = 32;
 const MAX_QUEUES = 256;
-const MAX_HEAT = 4;
 
 export async function topicScreen(view: View): Promise<Screen> {
   const topic = await observed(view, topicOf);
@@ -101,7 +100,7 @@ function lagMatrix({ observer, t, w, duration }: View, topic: TopicState) {
         <td>
           {cells((queue) => {
             const lag = lags.get(`${queue.broker}/${queue.queueId}`);
-            return cell(queue, lag, `h${Math.min(MAX_HEAT, Math.floor(Math.log10(lag || 1)))}`);
+            return cell(queue, lag, heatOf(lag));
           })}
         </td>
       </tr>

@@ -10,7 +10,7 @@ import { Section } from "./elements.tsx";
 const WIDTH = 720;
 const HEIGHT = 120;
 /** The time axis grows through these spans as history accumulates. */
-const SPANS_MS = [1, 2, 4, 10, 20, 30].map((minutes) => minutes * 60_000);
+const SPANS_MS = [1, 2, 4, 6, 8, 10, 14, 20, 24, 30].map((minutes) => minutes * 60_000);
 const MAX_MARKS = 20;
 const SPARK_POINTS = 36;
 

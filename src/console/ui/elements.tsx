@@ -96,6 +96,13 @@ export function Facts({ facts }: { facts: readonly (readonly [string, Child])[] 
   );
 }
 
+const MAX_HEAT = 4;
+
+/** The class that shades a backlog: darker for each power of ten. */
+export function heatOf(lag = 0): string {
+  return `heat h${Math.min(MAX_HEAT, Math.floor(Math.log10(lag || 1)))}`;
+}
+
 export type Choice = string | readonly [value: string, label: string];
 
 export function Options(

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import type { IncomingMessage } from "node:http";
+import { request } from "node:https";
+import { test } from "node:test";
+import { Cluster } from "../../src/client/admin/cluster.ts";
+import { createUser, getUser, updateUser } from "../../src/client/admin/users.ts";
+import { Gate } from "../../src/console/login/gate.ts";
+import type { Connect } from "../../src/console/login/verify.ts";
+import { Observer } from "../../src/console/observe/observer.ts";
+import { Authority } from "../harness/certificates.ts";
+import { logged } from "../harness/logged.ts";
+import { ManualClock } from "../harness/manual_clock.ts";
+import { eventually, until } from "../harness/until.ts";
+import { PAGES, ROOT, Visitor, WITH_USERS, withScene } from "./scene.ts";
+
+const PATIENT = { timeout: 120_000 };
+const ANN = { accessKey: "ann", secretKey: "what only Ann knows 42" };
+
+test(
+  "readers see nothing before login, and afterwards have their own rights",
+  PATIENT,
+  () =>
+    withScene(
+      async ({ visitor: root, url, topic, group, producer, cluster, open }) => {
+        await topic("orders");
+        await group("billing", "orders");
+        await producer.send({ topic: "orders", keys: "k", body: "confidential" });
+        for (const path of [...PAGES, "/topics/orders/export"]) {
+          assert.match(
+            (await root.get(path)).headers.get("location")!,
+            /^\/login/,
+          );
+        }
+        assert.equal((await root.get("/api/topic/list")).status, 401);
+        assert.equal((await root.get("/live/topics")).html, "event: login\ndata: 0\n\n");
+        await eventually(async () => (await root.logIn({ ...ROOT, secretKey: "wrong" })).status === 401);
+
+        const seen: string[] = [];
+        const lines = await logged(async () => {
+          assert.match(
+            (await root.logIn(ROOT)).headers.get("set-cookie")!,
+            /^rmq-session\d+=[\w-]{43}; Path=\/; HttpOnly; SameSite=Lax$/,
+          );
+          const preview = await root.post("/new/user", {
+            name: "ann",
+            password: ANN.secretKey,
+            type: "Normal",
+          });
+          seen.push(preview.html, (await root.confirm("/new/user", preview)).html);
+        }, "info");
+        assert.match(lines.join(), /root.*Create user ann/);
+        seen.push(
+          (await root.sees("/users", /ann Normal enable/)).html,
+          (await root.sees("/users/ann", /No rules/)).html,
+        );
+        for (const { secretKey } of [ROOT, ANN]) assert.ok(![...seen, ...lines].join().includes(secretKey));
+
+        const ann = new Visitor(url);
+        await ann.logIn(ANN);
+        await ann.sees("/topics", /orders/);
+        const bodies = [
+          "/topics/orders",
+          "/topics/orders/export",
+          "/find?q=k",
+          "/messages/orders/broker-a/0/0/body",
+          "/api/message/find?topic=orders&key=k",
+        ];
+        for (const path of bodies) {
+          assert.doesNotMatch(
+            (await ann.sees(path, /NO_PERMISSION/)).text,
+            /confidential/,
+          );
+        }
+        await ann.sees("/brokers/broker-a/drain", /Only a super user/);
+        for (const resource of ["Topic:orders", "Group:TOOLS_CONSUMER"]) {
+          await root.change("/users/ann/grant", { resource, actions: "Get, Sub", decision: "Allow" });
+        }
+        for (const path of bodies) await ann.sees(path, /confidential/);
+        await root.change("/users/ann/revoke", { resource: "Topic:orders" });
+        await ann.sees("/topics/orders", /NO_PERMISSION/);
+        await ann.post("/logout", {});
+        assert.equal((await ann.get("/")).status, 303);
+
+        // The rights that docs/console.md asks for the console's own account.
+        for (const resource of ["Cluster:*", "Topic:*", "Group:*"]) {
+          await root.change("/users/ann/grant", { resource, actions: "Get", decision: "Allow" });
+        }
+        const other = new Visitor((await open({}, ANN)).url);
+        await eventually(async () => (await other.logIn(ROOT)).status === 303);
+        assert.doesNotMatch(
+          (await other.sees("/", /billing has 1 message waiting and no consumer/)).text,
+          /NO_PERMISSION/,
+        );
+        await root.change("/users/ann/delete", {}, "ann");
+        assert.equal(await getUser((await cluster.masters())[0], "ann"), undefined);
+      },
+      WITH_USERS,
+      ROOT,
+    ),
+);
+
+test(
+  "a session ends within a minute after its user is disabled, and guessing is slowed down",
+  PATIENT,
+  () =>
+    withScene(
+      async ({ cluster }) => {
+        const [broker] = await cluster.masters();
+        await createUser(broker, { username: "ann", password: ANN.secretKey });
+        const connect: Connect = (credentials) =>
+          new Cluster({ nameServers: cluster.nameServers[0], timeoutMs: 30_000, credentials });
+        const [clock, observer] = [new ManualClock(), new Observer(connect(ROOT))];
+        const gate = new Gate({ clock, connect, observer, hasAccount: true, isLocal: true });
+        try {
+          void observer.run();
+          await until(() => observer.hasLooked);
+          const token = await gate.logIn(ANN);
+          await clock.advance(60_000);
+          assert.equal((await gate.readerOf(token))?.isSuper, false);
+          await updateUser(broker, { username: "ann", userStatus: "disable" });
+          await clock.advance(60_000);
+          assert.equal(await gate.readerOf(token), undefined);
+          for (let tried = 0; tried < 5; tried++) {
+            await assert.rejects(
+              gate.logIn({ ...ROOT, secretKey: "x" }),
+              /Wrong user/,
+            );
+          }
+          await assert.rejects(gate.logIn(ROOT), /Too many attempts/);
+        } finally {
+          observer.stop();
+          gate.close();
+        }
+      },
+      WITH_USERS,
+      ROOT,
+    ),
+);
+
+test(
+  "with a certificate it serves HTTPS, and the cookie is Secure",
+  PATIENT,
+  () =>
+    withScene(
+      async ({ open, set }) => {
+        const authority = new Authority(set.directory);
+        const { url } = await open({ tls: authority.issue("console") });
+        const options = {
+          method: "POST",
+          ca: readFileSync(authority.certPath, "utf8"),
+          headers: { origin: url },
+          agent: false,
+        };
+        const response = await new Promise<IncomingMessage>((resolve, reject) => {
+          const form = new URLSearchParams({ user: ROOT.accessKey, password: ROOT.secretKey });
+          request(`${url}/login`, options, resolve).on("error", reject).end(form.toString());
+        });
+        assert.match(String(response.resume().headers["set-cookie"]), /; Secure/);
+      },
+      WITH_USERS,
+      ROOT,
+    ),
+);
