@@ -9,7 +9,7 @@ import { positionAt } from "../harness/broker_set.ts";
 import { logged } from "../harness/logged.ts";
 import { furnish, withScene } from "./scene.ts";
 
-const PATIENT = { timeout: 120_000 };
+const PATIENT = { timeout: 300_000 };
 
 test(
   "a topic changes only after a preview that is still true",

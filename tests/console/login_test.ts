@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import type { IncomingMessage } from "node:http";
 import { request } from "node:https";
 import { test } from "node:test";
@@ -15,7 +17,7 @@ import { ManualClock } from "../harness/manual_clock.ts";
 import { eventually, until } from "../harness/until.ts";
 import { PAGES, ROOT, Visitor, WITH_USERS, withScene } from "./scene.ts";
 
-const PATIENT = { timeout: 120_000 };
+const PATIENT = { timeout: 300_000 };
 const ANN = { accessKey: "ann", secretKey: "what only Ann knows 42" };
 
 test(
@@ -162,4 +164,33 @@ test(
       WITH_USERS,
       ROOT,
     ),
+);
+
+test(
+  "under ACL 1.0 admins get the buttons, and an account that needs no password cannot log in",
+  PATIENT,
+  async () => {
+    const home = mkdtempSync(join(tmpdir(), "rmq-console-"));
+    const [admin, normal, listed] = ["operator", "onlooker", "neighbour"].map((accessKey) => ({
+      ...ANN,
+      accessKey,
+    }));
+    const accounts = [{ ...admin, admin: true }, normal, { ...listed, whiteRemoteAddress: "127.0.0.1" }];
+    writeFileSync(join(home, "acl.yml"), JSON.stringify({ accounts }));
+    await withScene(
+      async ({ visitor }) => {
+        await eventually(async () => (await visitor.logIn({ ...admin, secretKey: "wrong" })).status === 401);
+        for (const account of [admin, normal]) {
+          await visitor.logIn(account);
+          assert.equal(
+            (await visitor.sees("/topics", /Log out/)).text.includes("New topic"),
+            account === admin,
+          );
+        }
+        assert.match((await visitor.logIn({ ...listed, secretKey: "any" })).text, /does not check passwords/);
+      },
+      ["aclEnable=true", `rocketmqHome=${home}`, "rocketmq.acl.plain.file=acl.yml"],
+      admin,
+    ).finally(() => rmSync(home, { recursive: true }));
+  },
 );

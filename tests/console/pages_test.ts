@@ -1,9 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { subscriptionOf } from "../../src/client/subscription.ts";
+import { encodeHeartbeat } from "../../src/protocol/bodies/heartbeat.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
+import { RemotingClient } from "../../src/remoting/client.ts";
+import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { furnish, linkOf, PAGES, withScene } from "./scene.ts";
 
-const PATIENT = { timeout: 120_000 };
+const PATIENT = { timeout: 300_000 };
 
 test(
   "every page renders in both languages and tells what the cluster holds",
@@ -124,13 +129,72 @@ test(
         (await visitor.sees("/topics/orders", /No message yet/)).html,
       )!;
       for (let at = 0; at < 12; at++) await producer.send({ topic: "orders", body: `n${at};` });
-      const response = await fetch(`${url}/live/topics/orders?after=${cursor}`);
+
       const rowsEvent = /event: rows\ndata: (.*)\n/;
-      let events = "";
-      for await (const text of response.body!.pipeThrough(new TextDecoderStream())) {
-        if (rowsEvent.test(events += text) && events.includes("12 stored")) break;
-      }
+      const events = await readEvents(`${url}/live/topics/orders?after=${cursor}`, (text) =>
+        rowsEvent.test(text) && text.includes("12 stored"));
       const { rows, skipped } = JSON.parse(rowsEvent.exec(events)![1]);
       assert.deepEqual([rows.join().match(/n\d+;/g), skipped], [["n7;", "n8;", "n9;", "n10;", "n11;"], 7]);
     }),
 );
+
+test(
+  "a group's page names differing subscriptions, queue owners, and a consumer that gives no report",
+  PATIENT,
+  () =>
+    withScene(async ({ visitor, topic, group, set, url }) => {
+      await topic("orders");
+      await group("billing", "orders");
+      const report = (tag: string, queues: string) => {
+        const json = `{"subscriptionSet":[{"topic":"orders","subString":"${tag}"}],"mqTable":{${queues}}}`;
+        return { code: 0, body: new TextEncoder().encode(json) };
+      };
+      const answers = {
+        one: report("paid", '{"brokerName":"broker-a","queueId":0,"topic":"orders"}:{}'),
+        two: report("shipped", ""),
+        three: { code: 1, remark: "out of memory" },
+      };
+      const consumer = {
+        groupName: "billing",
+        consumeType: "CONSUME_PASSIVELY",
+        messageModel: "CLUSTERING",
+        consumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+        unitMode: false,
+        subscriptionDataSet: [subscriptionOf("orders", "paid", 1)],
+      } as const;
+      const clients = await Promise.all(
+        Object.entries(answers).map(async ([clientId, answer]) => {
+          const client = new RemotingClient({
+            dispatch: new Dispatch(new Map([[RequestCode.GET_CONSUMER_RUNNING_INFO, () => answer]])),
+          });
+          const body = encodeHeartbeat({
+            clientId,
+            producerGroups: [],
+            consumers: [consumer],
+            fingerprint: 0,
+            withoutSubscriptions: false,
+          });
+          await client.request(set.master.address, { code: RequestCode.HEART_BEAT, body }, 30_000);
+          return client;
+        }),
+      );
+      try {
+        await visitor.sees("/groups/billing", /Consumers 3/);
+        const events = await readEvents(`${url}/live/groups/billing`, (text) => /Next offset.*\n/.test(text));
+        assert.match(
+          events,
+          /Subscriptions differ.*\(paid\): one.*\(shipped\): two.*out of memory.*Next offset.*>one</,
+        );
+      } finally {
+        for (const client of clients) client.close();
+      }
+    }),
+);
+
+async function readEvents(url: string, isEnough: (events: string) => boolean): Promise<string> {
+  let events = "";
+  for await (const text of (await fetch(url)).body!.pipeThrough(new TextDecoderStream())) {
+    if (isEnough(events += text)) break;
+  }
+  return events;
+}

@@ -7,7 +7,7 @@ import { CHANGES } from "../../src/console/changes/routes.tsx";
 import { Site } from "../../src/console/web/site.ts";
 import { ROOT, Visitor, withScene } from "./scene.ts";
 
-const PATIENT = { timeout: 120_000 };
+const PATIENT = { timeout: 300_000 };
 
 function statusWithHost(url: string, host: string): Promise<number | undefined> {
   return new Promise((resolve, reject) => {

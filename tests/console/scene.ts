@@ -126,7 +126,7 @@ export class Visitor {
   /** Reloads a page until its text matches. */
   async sees(path: string, pattern: RegExp): Promise<Page> {
     let page!: Page;
-    await eventually(async () => pattern.test((page = await this.get(path)).text), 30_000).catch(() => {});
+    await eventually(async () => pattern.test((page = await this.get(path)).text)).catch(() => {});
     assert.match(page.text, pattern);
     return page;
   }

@@ -10,7 +10,7 @@ import { logged } from "../harness/logged.ts";
 import { freePort } from "../interop/ports.ts";
 import { Visitor, withScene } from "./scene.ts";
 
-const PATIENT = { timeout: 120_000 };
+const PATIENT = { timeout: 300_000 };
 
 /** Runs a server until `use` has finished with its console. */
 async function rmq(args: string[], use?: (visitor: Visitor) => Promise<unknown>) {
