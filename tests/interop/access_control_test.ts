@@ -9,6 +9,7 @@ import { dirname, join } from "node:path";
 import { Rmq } from "../cli/admin/rmq.ts";
 import { type ApacheVersion, startApacheBroker } from "./apache.ts";
 import { PATIENCE_MS } from "./child.ts";
+import { consoleLogsIn } from "./console/against_apache.ts";
 import { newBrokerSite, startNameServer, Workspace, writeBrokerConfig } from "./servers.ts";
 import { interopTest } from "./suite.ts";
 
@@ -94,6 +95,7 @@ interopTest(
       assert.match(await rmq.ok("message", "tail", "orders", ...admin), /für alle/);
       assert.match(await rmq.ok("broker", "config", "get", "brokerName", ...admin), /broker-c/);
       await rmq.ok("group", "lag", ...admin);
+      await consoleLogsIn(rmq.nameServers, { accessKey: ADMIN, secretKey: SECRET }, "broker-c");
       await rmq.ok("topic", "delete", "orders", "--yes", ...admin);
 
       // Keys from mqadmin's tools.yml.

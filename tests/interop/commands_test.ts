@@ -5,6 +5,7 @@ import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
 import type { ApacheVersion } from "./apache.ts";
 import { PATIENCE_MS } from "./child.ts";
+import { consoleShowsJavaConsumer } from "./console/against_apache.ts";
 import { Driver } from "./driver.ts";
 import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
 import { interopTest, VERSIONS } from "./suite.ts";
@@ -137,6 +138,7 @@ async function groupsAndMessages({ rmq, driver, namesrv }: World, version: Apach
   assert.equal(client.properties.PROP_CLIENT_VERSION, `V${version.replaceAll(".", "_")}`);
   assert.ok(client.queues.filter((one: { topic: string }) => one.topic === "orders").length === 2);
   assert.match(client.jstack, /ConsumeMessageThread/);
+  await consoleShowsJavaConsumer(namesrv);
   const { producers } = await until(
     () => rmq.json("producer", "list", "p_orders"),
     (answer) => answer.producers.length > 0,

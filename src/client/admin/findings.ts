@@ -22,7 +22,7 @@ type NamesIn<T> = T extends `${string}{${infer Name}}${infer Rest}`
   : never;
 
 /** A missing value does not compile. */
-type ValuesOf<K extends FindingKind> =
+export type ValuesOf<K extends FindingKind> =
   & Values
   & Record<NamesIn<Extract<K[keyof K], Texts>[number]>, string | number>;
 

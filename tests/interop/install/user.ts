@@ -6,7 +6,9 @@ import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
+import { eventually } from "../../harness/until.ts";
 import { Child } from "../child.ts";
+import { freePort } from "../ports.ts";
 
 const TIMEOUT_MS = 600_000;
 
@@ -32,9 +34,11 @@ export async function shell([command, ...args]: readonly string[], cwd: string):
   return lines.join("\n");
 }
 
+const NO_CONSOLE = "--set=consolePort=0";
+
 export const STANDALONE = [
   "standalone",
-  "--set=consolePort=0",
+  NO_CONSOLE,
   "--namesrv-port=0",
   "--set=listenPort=0",
   "--set=bindAddress=127.0.0.1",
@@ -46,7 +50,12 @@ export async function withStandalone(
   cwd: string,
   action: (row: (label: string) => string) => Promise<void>,
 ): Promise<void> {
-  const server = new Child(rmq[0], [...rmq.slice(1), ...STANDALONE], { name: "standalone", cwd });
+  const args = [
+    ...rmq.slice(1),
+    ...STANDALONE.filter((arg) => arg !== NO_CONSOLE),
+    `--set=consolePort=${await freePort()}`,
+  ];
+  const server = new Child(rmq[0], args, { name: "standalone", cwd });
   await server.waitForLine(/Ctrl-C/);
   try {
     await action((label) => new RegExp(`  ${label} +(\\S+)`).exec(server.tail())![1]);
@@ -68,5 +77,8 @@ export function quickStart(rmq: readonly string[], cwd: string, admin = rmq): Pr
     await run("topic", "create", "hello");
     await run("message", "send", "hello", body);
     assert.match(await run("message", "tail", "hello"), new RegExp(body));
+    const get = async (path: string) => await (await fetch(row("Console") + path)).text();
+    await eventually(async () => (await get("/topics/hello")).includes(body));
+    assert.match(await get(/src="([^"]+)"/.exec(await get("/"))![1]), /new EventSource/);
   });
 }
