@@ -61,14 +61,12 @@ const servers = lazily(async () => {
 
 const clients = lazily(async () => {
   const { workspace, sites, admins, remoting } = await servers.get();
-  const groupRetryPolicy = { type: "EXPONENTIAL", exponentialRetryPolicy: { initial: 1000, max: 1000 } };
   for (const { name, type, isOnOneBroker } of CASES) {
     for (const admin of admins) {
       if (!isOnOneBroker || admin === admins[0]) await createTopic(admin, name, type, 3);
       await createGroup(admin, name, {
         retryMaxTimes: 1,
         consumeMessageOrderly: type === "FIFO",
-        groupRetryPolicy,
       });
     }
   }
