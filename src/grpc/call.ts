@@ -33,6 +33,9 @@ export interface Peer extends RequestBudget {
   readonly local: HostAddress;
   /** Calls that never end by themselves, so the server ends them when it stops. */
   readonly endless: Set<GrpcCall>;
+  isClosed: boolean;
+  /** 0 before the first heartbeat. */
+  lastHeartbeatMs: number;
   unsentBytes(): number;
 }
 

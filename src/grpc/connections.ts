@@ -22,6 +22,8 @@ const logger = getLogger(["rmq", "grpc"]);
 const DRAIN_MS = 5000;
 /** What a connection may buffer besides one request of the largest size. */
 const SPARE_REQUEST_BYTES = 64 << 20;
+/** What all connections together may buffer besides one such request. */
+const SHARED_SPARE_REQUEST_BYTES = 512 << 20;
 const UNSUPPORTED_MEDIA_TYPE = encodeHeaders({ ":status": "415" });
 const STOPPING = new GrpcError("UNAVAILABLE", "the broker is stopping");
 
@@ -31,11 +33,13 @@ export class Connections {
   readonly #methods: ReadonlyMap<string, Method>;
   readonly #open = new Set<Http2Connection>();
   readonly #endless = new Set<GrpcCall>();
+  readonly #requestBudget: Peer["shared"];
   /** Set while closing. */
   #onDrained: (() => void) | undefined;
 
   constructor(broker: Operations) {
     this.#broker = broker;
+    this.#requestBudget = { freeBytes: broker.settings().grpcMaxRequestBytes + SHARED_SPARE_REQUEST_BYTES };
     this.#messaging = openMessaging(broker);
     this.#methods = new Map([...this.#messaging.methods, ...healthMethods(broker), ...reflectionMethods()]);
   }
@@ -49,11 +53,15 @@ export class Connections {
       endless: this.#endless,
       freeBytes: grpcMaxRequestBytes + SPARE_REQUEST_BYTES,
       borrower: undefined,
+      shared: this.#requestBudget,
+      isClosed: false,
+      lastHeartbeatMs: 0,
       unsentBytes: () => connection.queuedBytes,
     };
     const connection: Http2Connection = new Http2Connection(socket, {
       onStream: (stream, head) => this.#startCall(peer, stream, head),
       onClose: (error) => {
+        peer.isClosed = true;
         if (error !== undefined) {
           logger.warn("closed the gRPC connection of {peer}: {reason}", {
             peer: formatAddress(peer.remote),

@@ -8,6 +8,8 @@ const EMPTY = Buffer.alloc(0);
 /** The memory that the incomplete requests of one connection share. */
 export interface RequestBudget {
   freeBytes: number;
+  /** The budget of all connections together. */
+  readonly shared: { freeBytes: number };
   /** The only buffer that may hold a view of a socket's chunk, which keeps the whole chunk alive. */
   borrower: RequestBuffer | undefined;
 }
@@ -42,8 +44,8 @@ export class RequestBuffer {
     }
     this.#end += chunk.length;
     this.#frameBytes();
-    if (this.#budget.freeBytes < 0) {
-      throw new GrpcError("RESOURCE_EXHAUSTED", "the connection has too many incomplete requests");
+    if (this.#budget.freeBytes < 0 || this.#budget.shared.freeBytes < 0) {
+      throw new GrpcError("RESOURCE_EXHAUSTED", "the broker holds too many incomplete requests");
     }
   }
 
@@ -92,6 +94,7 @@ export class RequestBuffer {
   #use(own: Buffer, filledBytes: number): void {
     if (this.#budget.borrower === this) this.#budget.borrower = undefined;
     this.#budget.freeBytes += this.#chargedBytes - own.length;
+    this.#budget.shared.freeBytes += this.#chargedBytes - own.length;
     this.#chargedBytes = own.length;
     this.#bytes = own;
     this.#start = 0;

@@ -266,3 +266,13 @@ grpcTest(
     assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["a"]);
   },
 );
+
+grpcTest(
+  "a new group reads all dead letters, however old",
+  ["initPopOffsetByCheckMsgInMem=false"],
+  async ({ admin, client }) => {
+    await createTopic(admin, "%DLQ%g");
+    for (const body of ["a", "b"]) await client.send("%DLQ%g", body);
+    assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["a", "b"]);
+  },
+);

@@ -25,14 +25,17 @@ function setUp() {
   };
   const handleAt = (seconds: number) => `7 ${startMs + seconds * 1000} 60000 1 0 b 2 7 4096`;
   const renewals = new Renewals(broker as never, () => state.isConnected);
-  renewals.add({ call: {} as never, clientKey: "c", topic: "t", group: "g" }, handleAt(0), startMs);
+  const peer = { isClosed: false, lastHeartbeatMs: 0 };
+  const receiver = { call: { peer } as never, clientKey: "c", topic: "t", group: "g", attemptId: "first" };
+  renewals.add(receiver, [handleAt(0)], startMs);
   const runTo = async (seconds: number) => {
     while (clock.nowMs() < startMs + seconds * 1000) {
       clock.advance(5000);
       await turns(1);
     }
   };
-  return { state, handleAt, runTo, take: (group = "g") => renewals.take("t", group, handleAt(0)) };
+  const take = (group = "g") => renewals.take("t", group, handleAt(0));
+  return { state, handleAt, runTo, take, renewals, receiver, peer, startMs };
 }
 
 test("the first handle stands for the newest, and using it ends the renewal", async () => {
@@ -71,4 +74,46 @@ test("a message is forgotten after the longest renewal", async () => {
   await runTo(200);
   assert.deepEqual(state.changed, [0, 30, 60].map(handleAt));
   assert.equal(take(), handleAt(0));
+});
+
+test("a repeated ack also gets the newest handle, until that expires", async () => {
+  const { handleAt, runTo, take } = setUp();
+  await runTo(40);
+  assert.deepEqual([take(), take()], [30, 30].map(handleAt));
+  await runTo(100);
+  assert.equal(take(), handleAt(0));
+});
+
+test("a repeated attempt id ends the renewal", async () => {
+  const { state, handleAt, runTo, renewals, receiver } = setUp();
+  renewals.onAttempt({ ...receiver, attemptId: "second" });
+  await runTo(40);
+  renewals.onAttempt(receiver);
+  await runTo(70);
+  assert.deepEqual(state.changed, [handleAt(0)]);
+});
+
+test("renewal survives a reconnect only if the old connection outlived the response", async () => {
+  for (const [heartbeatMs, changeCount] of [[100, 0], [10_000, 1]]) {
+    const { state, runTo, peer, startMs } = setUp();
+    Object.assign(peer, { isClosed: true, lastHeartbeatMs: startMs + heartbeatMs });
+    await runTo(40);
+    assert.equal(state.changed.length, changeCount);
+  }
+});
+
+test("a client's shutdown does not return a message that it has acknowledged", async () => {
+  const { state, handleAt, runTo, take, renewals } = setUp();
+  await runTo(40);
+  take();
+  renewals.release("c");
+  await runTo(50);
+  assert.deepEqual(state.changed, [handleAt(0)]);
+});
+
+test("an ack during the broker's stop gets the newest handle", async () => {
+  const { handleAt, runTo, take, renewals } = setUp();
+  await runTo(40);
+  renewals.stop();
+  assert.equal(take(), handleAt(30));
 });

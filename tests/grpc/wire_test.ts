@@ -68,7 +68,7 @@ test("a damaged send fails only with errors meant for clients", () => {
 test("interleaved calls get their messages, however the bytes are split", () => {
   fc.assert(
     fc.property(fc.array(texts), fc.integer({ min: 1, max: 300 }), (messages, step) => {
-      const budget = { freeBytes: 10_000, borrower: undefined };
+      const budget = { freeBytes: 10_000, shared: { freeBytes: 20_000 }, borrower: undefined };
       const calls = [0, 1].map(() => ({ buffer: new RequestBuffer(budget, 1000), taken: [] as Buffer[] }));
       const bytes = Buffer.concat(messages.map((text) => frame(Buffer.from(text))));
       for (let at = 0; at < bytes.length; at += step) {
@@ -78,16 +78,27 @@ test("interleaved calls get their messages, however the bytes are split", () => 
         }
       }
       for (const { taken } of calls) assert.deepEqual(taken.map(String), messages);
-      assert.deepEqual(budget, { freeBytes: 10_000, borrower: undefined });
+      assert.deepEqual(budget, { freeBytes: 10_000, shared: { freeBytes: 20_000 }, borrower: undefined });
     }),
     SEEDED,
   );
 });
 
 test("the incomplete requests of a connection share one limit", () => {
-  const budget = { freeBytes: 1000, borrower: undefined };
+  const budget = { freeBytes: 1000, shared: { freeBytes: Infinity }, borrower: undefined };
   const begin = () => new RequestBuffer(budget, 1000).add(frame(Buffer.alloc(1000)).subarray(0, 600));
   begin();
+  begin();
+  assert.throws(begin, /too many incomplete requests/);
+});
+
+test("the incomplete requests of all connections share one limit", () => {
+  const shared = { freeBytes: 1000 };
+  const begin = () => {
+    const buffer = new RequestBuffer({ freeBytes: 1000, shared, borrower: undefined }, 1000);
+    buffer.add(frame(Buffer.alloc(1000)).subarray(0, 300));
+    buffer.add(Buffer.alloc(300));
+  };
   begin();
   assert.throws(begin, /too many incomplete requests/);
 });

@@ -69,7 +69,9 @@ export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Arr
   const { retryMaxTimes, consumeMessageOrderly } = requireGroup(broker, group);
   // Dead letters have used up their attempts already, and must still be readable.
   const maxAttempts = isDlqTopic(topic) ? Infinity : Math.max(0, retryMaxTimes) + 1;
-  const query = { call, clientKey: clientKeyOf(call), topic, group, tags, maxAttempts, renews };
+  const attemptId = request.attemptId?.slice(0, MAX_ATTEMPT_ID_LENGTH) || undefined;
+  const query = { call, clientKey: clientKeyOf(call), topic, group, attemptId, tags, maxAttempts, renews };
+  if (renews) renewals.onAttempt(query);
   broker.pop({
     consumerGroup: group,
     topic,
@@ -78,11 +80,12 @@ export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Arr
     invisibleTime,
     pollTime: pollingMsOf(request.longPollingTimeout, call.timeoutMs, settings),
     bornTime: 0,
-    initMode: PopInitMode.MAX,
+    // Dead letters are usually older than the group that is created to read them.
+    initMode: isDlqTopic(topic) ? PopInitMode.MIN : PopInitMode.MAX,
     expType: expressionType,
     exp: subString,
     order: consumeMessageOrderly,
-    attemptId: request.attemptId?.slice(0, MAX_ATTEMPT_ID_LENGTH) || undefined,
+    attemptId,
   }, new Receive(context, query));
 }
 
@@ -152,11 +155,19 @@ class Receive implements Call<PopResult> {
     const messages = poppedMessages(this.#query.topic, broker.settings().brokerName, result);
     const fates = messages.map((message) => this.#fateOf(message));
     const delivered = messages.filter((_, at) => fates[at] === "deliver");
-    if (delivered.length > 0) this.#respond(OK, delivered);
+    if (delivered.length > 0) {
+      this.#respond(OK, delivered);
+      if (this.#query.renews) {
+        renewals.add(
+          this.#query,
+          delivered.map(({ handle }) => handle),
+          result.popTime,
+        );
+      }
+    }
     const withheld: Promise<void>[] = [];
     messages.forEach(({ handle }, at) => {
       if (fates[at] !== "deliver") withheld.push(this.#withhold(handle, fates[at]));
-      else if (this.#query.renews) renewals.add(this.#query, handle, result.popTime);
     });
     // After an empty response a FIFO client repeats its attempt id, which would pop unsettled messages again.
     if (delivered.length === 0) void Promise.all(withheld).then(() => this.stopWaiting());

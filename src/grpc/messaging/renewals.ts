@@ -16,6 +16,8 @@ const logger = getLogger(["rmq", "grpc"]);
 const MAX_LEASES = 1_000_000;
 /** A lease is extended in its second half, which leaves several sweeps for retries. */
 const SWEEPS_PER_LEASE = 12;
+/** A heartbeat this long after a pop shows that the connection outlived the response. */
+const TRANSIT_MS = 5000;
 
 /** What the messages of one ReceiveMessage call share. */
 export interface Receiver {
@@ -23,12 +25,22 @@ export interface Receiver {
   readonly clientKey: string;
   readonly topic: string;
   readonly group: string;
+  /** Clients repeat the id of a call that brought them no messages. */
+  readonly attemptId: string | undefined;
+}
+
+/** The messages of one response. */
+interface Batch {
+  readonly receiver: Receiver;
+  readonly popTimeMs: number;
+  /** "received" once the client uses one of the handles. "abandoned" is not renewed. */
+  state: "sent" | "received" | "abandoned";
 }
 
 interface Renewal {
-  readonly receiver: Receiver;
-  /** When renewal ends even if the consumer is still connected. */
-  readonly giveUpMs: number;
+  readonly batch: Batch;
+  /** The client has used the handle. The entry only serves repeats of that request. */
+  isTaken: boolean;
   handle: string;
   expiryMs: number;
   /** Set while the handle is being replaced. Never rejects. */
@@ -39,6 +51,8 @@ export class Renewals {
   readonly #broker: Operations;
   readonly #isConnected: (clientKey: string) => boolean;
   readonly #renewals = new Map<string, Renewal>();
+  /** Batches in the state "sent", by client and attempt id. */
+  readonly #attempts = new Map<string, Batch>();
   readonly #timer: Timer;
 
   constructor(broker: Operations, isConnected: (clientKey: string) => boolean) {
@@ -53,15 +67,21 @@ export class Renewals {
     return this.#renewals.size >= MAX_LEASES;
   }
 
-  add(receiver: Receiver, handle: string, popTimeMs: number): void {
-    const { grpcLeaseMs, grpcMaxRenewalMs } = this.#broker.settings();
-    this.#renewals.set(keyOf(receiver.topic, receiver.group, handle), {
-      receiver,
-      handle,
-      expiryMs: popTimeMs + grpcLeaseMs,
-      giveUpMs: popTimeMs + grpcMaxRenewalMs,
-      changing: undefined,
-    });
+  /** @param handles one or more */
+  add(receiver: Receiver, handles: readonly string[], popTimeMs: number): void {
+    const batch: Batch = { receiver, popTimeMs, state: "sent" };
+    const expiryMs = popTimeMs + this.#broker.settings().grpcLeaseMs;
+    if (receiver.attemptId !== undefined) this.#attempts.set(attemptKeyOf(receiver), batch);
+    for (const handle of handles) {
+      const renewal = { batch, handle, expiryMs, isTaken: false, changing: undefined };
+      this.#renewals.set(keyOf(receiver.topic, receiver.group, handle), renewal);
+    }
+  }
+
+  /** A repeated attempt means that the earlier response was lost, so nothing would ever acknowledge it. */
+  onAttempt(receiver: Receiver): void {
+    const lost = this.#attempts.get(attemptKeyOf(receiver));
+    if (lost !== undefined) this.#conclude(lost, "abandoned");
   }
 
   /** Ends the renewal of a handle, if it has one. @returns the newest handle */
@@ -70,51 +90,78 @@ export class Renewals {
     const key = keyOf(topic, group, handle);
     const renewal = this.#renewals.get(key);
     if (renewal === undefined) return handle;
-    this.#renewals.delete(key);
+    if (renewal.batch.state === "sent") this.#conclude(renewal.batch, "received");
+    renewal.isTaken = true;
+    if (renewal.handle === handle && renewal.changing === undefined) this.#renewals.delete(key);
     return renewal.changing?.then(() => renewal.handle) ?? renewal.handle;
   }
 
   /** Returns the messages of a client that shuts down. Its last acknowledgements still count. */
   release(clientKey: string): void {
-    void eachSliced(this.#broker.clock, this.#renewals, ([key, renewal]) => {
-      if (renewal.receiver.clientKey !== clientKey) return;
-      const release = () => {
-        const isLive = this.#renewals.has(key) && renewal.expiryMs > this.#broker.clock.nowMs();
-        if (isLive) this.#change(renewal, RELEASE_MS);
-      };
-      if (renewal.changing === undefined) release();
-      else void renewal.changing.then(release);
+    void eachSliced(this.#broker.clock, this.#renewals.values(), (renewal) => {
+      if (renewal.batch.receiver.clientKey !== clientKey) return;
+      this.#conclude(renewal.batch, "abandoned");
+      void Promise.resolve(renewal.changing).then(() => this.#change(renewal, RELEASE_MS));
     });
   }
 
-  /** Leaves the leases as they are, so that consumers can still acknowledge after a quick restart. */
+  /** Ends renewal. Acks in flight still get the newest handles, and the leases outlast a quick restart. */
   stop(): void {
     this.#timer.cancel();
-    this.#renewals.clear();
+  }
+
+  #conclude(batch: Batch, state: "received" | "abandoned"): void {
+    batch.state = state;
+    this.#forgetAttempt(batch);
+  }
+
+  #forgetAttempt(batch: Batch): void {
+    const key = attemptKeyOf(batch.receiver);
+    if (this.#attempts.get(key) === batch) this.#attempts.delete(key);
   }
 
   #renewIfDue(key: string, renewal: Renewal): void {
     const nowMs = this.#broker.clock.nowMs();
-    const { grpcLeaseMs } = this.#broker.settings();
-    const isDue = renewal.expiryMs - nowMs <= grpcLeaseMs / 2 && renewal.changing === undefined;
-    if (!isDue || !this.#renewals.has(key)) return;
-    if (renewal.expiryMs <= nowMs) this.#renewals.delete(key);
-    else if (nowMs < renewal.giveUpMs && this.#isConnected(renewal.receiver.clientKey)) {
+    const { grpcLeaseMs, grpcMaxRenewalMs } = this.#broker.settings();
+    const { batch, expiryMs, changing } = renewal;
+    if (expiryMs - nowMs > grpcLeaseMs / 2 || changing !== undefined) return;
+    if (expiryMs <= nowMs) {
+      this.#renewals.delete(key);
+      this.#forgetAttempt(batch);
+    } else if (nowMs < batch.popTimeMs + grpcMaxRenewalMs && this.#isWithClient(batch)) {
       this.#change(renewal, grpcLeaseMs);
     }
   }
 
-  #change(renewal: Renewal, invisibleMs: number): void {
-    if (renewal.changing !== undefined) return;
-    const { call, topic, group } = renewal.receiver;
-    const expiryMs = this.#broker.clock.nowMs() + invisibleMs;
-    renewal.changing = changeLease(this.#broker, call, parseLease(topic, group, renewal.handle), invisibleMs)
-      .then(
-        (handle) => void Object.assign(renewal, { handle, expiryMs }),
-        (error) =>
-          logger.debug("can't renew a message of {topic} for {group}: {error}", { topic, group, error }),
-      ).finally(() => renewal.changing = undefined);
+  /** When in doubt, false: a duplicate is better than a message, or a FIFO queue, that is stuck for hours. */
+  #isWithClient({ receiver: { call: { peer }, clientKey }, popTimeMs, state }: Batch): boolean {
+    if (state === "abandoned" || !this.#isConnected(clientKey)) return false;
+    return state === "received" || !peer.isClosed || peer.lastHeartbeatMs >= popTimeMs + TRANSIT_MS;
   }
+
+  #change(renewal: Renewal, invisibleMs: number): void {
+    const isLive = !renewal.isTaken && renewal.expiryMs > this.#broker.clock.nowMs();
+    if (!isLive) return;
+    renewal.changing ??= this.#replaceHandle(renewal, invisibleMs).finally(() =>
+      renewal.changing = undefined
+    );
+  }
+
+  async #replaceHandle(renewal: Renewal, invisibleMs: number): Promise<void> {
+    const { call, topic, group } = renewal.batch.receiver;
+    const expiryMs = this.#broker.clock.nowMs() + invisibleMs;
+    try {
+      const lease = parseLease(topic, group, renewal.handle);
+      renewal.handle = await changeLease(this.#broker, call, lease, invisibleMs);
+      renewal.expiryMs = expiryMs;
+    } catch (error) {
+      logger.debug("can't renew a message of {topic} for {group}: {error}", { topic, group, error });
+    }
+  }
+}
+
+function attemptKeyOf({ clientKey, attemptId = "" }: Receiver): string {
+  return `${clientKey} ${attemptId}`;
 }
 
 function keyOf(topic: string, group: string, handle: string): string {

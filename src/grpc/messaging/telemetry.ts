@@ -72,6 +72,7 @@ export function heartbeat({ broker, sessions }: Context, call: GrpcCall, bytes: 
   if (session === undefined) {
     throw new StatusError(Code.UNRECOGNIZED_CLIENT_TYPE, "the client has no telemetry stream with settings");
   }
+  call.peer.lastHeartbeatMs = broker.clock.nowMs();
   session.onHeartbeat();
   respond(call, OK);
 }
