@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { timestampFromMs } from "@bufbuild/protobuf/wkt";
-import { AddressScheme, MessageType } from "../../src/grpc/generated/definition_pb.ts";
+import { AddressScheme, MessageType, TransactionResolution } from "../../src/grpc/generated/definition_pb.ts";
+import { bodyOf } from "./client.ts";
 import { createGroup, createTopic, grpcTest, startWorld } from "./world.ts";
 
 const topic = { name: "t" };
@@ -48,4 +49,23 @@ grpcTest("routes name each master's own gRPC address, and a recall finds its bro
     await a.client.code("recallMessage", { topic: { name: "other" }, recallHandle }),
     "BAD_REQUEST",
   );
+});
+
+grpcTest("a commit finds its broker through another master or a slave", [], async (a) => {
+  await createTopic(a.admin, "t", "TRANSACTION");
+  await createTopic(a.admin, "other", "TRANSACTION");
+  for (const pairs of [["brokerName=broker-b"], ["brokerRole=SLAVE", "brokerId=1"]]) {
+    const { client } = await startWorld(a.defer, `namesrvAddr=${a.cluster.nameServer.address}`, ...pairs);
+    const { messageQueues } = await client.call("queryRoute", { topic });
+    assert.deepEqual(messageQueues.map(describe), [`broker-a 0 IPv4 ${a.cluster.broker.grpcAddress}`]);
+    const { transactionId } = await a.client.send("t", pairs[0], { messageType: MessageType.TRANSACTION });
+    const commit = (name: string) =>
+      client.code("endTransaction", {
+        topic: { name },
+        transactionId,
+        resolution: TransactionResolution.COMMIT,
+      });
+    assert.deepEqual([await commit("other"), await commit("t")], ["INVALID_TRANSACTION_ID", "OK"]);
+    assert.deepEqual((await a.client.next("t", "g")).map(bodyOf), [pairs[0]]);
+  }
 });

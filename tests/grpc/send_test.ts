@@ -4,6 +4,7 @@ import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import { deflateSync, gzipSync } from "node:zlib";
 import { durationFromMs, timestampFromMs, timestampMs } from "@bufbuild/protobuf/wkt";
+import { Durability } from "../../src/broker/durability/durability.ts";
 import {
   Code,
   Encoding,
@@ -77,6 +78,7 @@ grpcTest(
       ["MESSAGE_PROPERTIES_TOO_LARGE", {}, { userProperties: { a: "x".repeat(16384) } }],
       ["ILLEGAL_MESSAGE_PROPERTY_KEY", {}, { userProperties: { REAL_TOPIC: "x" } }],
       ["ILLEGAL_MESSAGE_PROPERTY_KEY", {}, { userProperties: { a: injected } }],
+      ["ILLEGAL_MESSAGE_PROPERTY_KEY", {}, { userProperties: { INNER_MULTI_DISPATCH: "%LMQ%other" } }],
       ["ILLEGAL_MESSAGE_TAG", { tag: "a|b" }],
       ["ILLEGAL_MESSAGE_KEY", { keys: [" "] }],
       ["ILLEGAL_MESSAGE_ID", { messageId: injected }],
@@ -143,7 +145,7 @@ grpcTest(
     const end = (transactionId: string, resolution: number, name = "t") =>
       client.code("endTransaction", { topic: { name }, transactionId, resolution });
     assert.equal(await end(dropped, COMMIT, "other"), "INVALID_TRANSACTION_ID");
-    for (const id of ["", `${dropped}x`, "0-7-x", "0-9999999999999999-x"]) {
+    for (const id of ["", `${dropped}x`, "0-7-broker-a x", "0-9999999999999999-broker-a x"]) {
       assert.equal(
         await end(id, COMMIT),
         "INVALID_TRANSACTION_ID",
@@ -175,4 +177,45 @@ grpcTest("a producer is asked about a transaction in a topic that it did not dec
   });
   assert.equal(status.code, Code.OK);
   assert.deepEqual((await client.next("t", "g")).map(bodyOf), ["open"]);
+});
+
+grpcTest(
+  "properties copied from a received message do not steer a new one",
+  [],
+  async ({ admin, client }) => {
+    await createTopic(admin, "t", "TRANSACTION");
+    const userProperties = { TRANSACTION_CHECK_TIMES: "15", __SHARDINGKEY: "old", p: "1" };
+    const { transactionId, messageId } = await client.send("t", "x", TRANSACTIONAL, { userProperties });
+    await client.call("endTransaction", { topic: { name: "t" }, transactionId, resolution: COMMIT });
+    assert.deepEqual((await client.next("t", "g"))[0].userProperties, {
+      p: "1",
+      __transactionId__: messageId,
+    });
+  },
+);
+
+grpcTest(
+  "a commit that is not replicated in time is not reported as OK",
+  [],
+  async ({ admin, client, defer }) => {
+    await createTopic(admin, "t", "TRANSACTION");
+    const { transactionId } = await client.send("t", "x", TRANSACTIONAL);
+    const { when } = Durability.prototype;
+    Durability.prototype.when = function (endOffset, mayWait, settle) {
+      when.call(this, endOffset, mayWait, () => settle("SLAVE_TIMEOUT"));
+    };
+    defer(() => Durability.prototype.when = when);
+    const commit = { topic: { name: "t" }, transactionId, resolution: COMMIT };
+    assert.equal(await client.code("endTransaction", commit), "SLAVE_PERSISTENCE_TIMEOUT");
+  },
+);
+
+grpcTest("no message of a call overtakes one that the store rejects", [], async ({ admin, client }) => {
+  await createTopic(admin, "t", "FIFO");
+  const messages = ["a", "b".repeat(40_000), "c"].map((text) =>
+    message("t", text, { messageGroup: "order-1", traceContext: text })
+  );
+  const { entries } = await client.call("sendMessage", { messages });
+  assert.deepEqual(entries.map(({ status }: any) => Code[status.code]), ["OK", "BAD_REQUEST", "BAD_REQUEST"]);
+  assert.deepEqual((await client.next("t", "g")).map(bodyOf), ["a"]);
 });

@@ -53,12 +53,13 @@ export class ClientChannel extends CallConnection {
   }
 
   /** Rebalancing and offset notifications mean nothing to a client that pops, and are dropped. */
-  override notify({ code, body }: OutgoingRequest): void {
+  override notify({ code, fields, body }: OutgoingRequest): void {
     if (code !== RequestCode.CHECK_TRANSACTION_STATE) return;
     const message = messageOfRecord(body!);
     // A remoting producer group that is named like the client's topic may have sent to any other topic.
     if (message.properties.get(Property.PRODUCER_GROUP) !== message.topic) return;
     const id = transactionIdOf(
+      fields!.bname!,
       messageIdOf(message),
       message.record.queueOffset,
       message.record.physicalOffset,

@@ -10,8 +10,12 @@ import { type TopicConfig, topicConfigFromJson } from "../../protocol/bodies/top
 import { MASTER_ID, type QueueData, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import { topicRequest } from "../../protocol/headers/admin_topic.ts";
+import { viewMessageRequest } from "../../protocol/headers/query.ts";
 import { recallMessageRequest } from "../../protocol/headers/recall.ts";
+import { type EndTransactionRequest, endTransactionRequest } from "../../protocol/headers/transaction.ts";
 import { parseJsonObject } from "../../protocol/java_json.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
+import { requireRecord } from "../../protocol/message/records.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
@@ -26,7 +30,7 @@ const ADDRESS_FRESH_MS = 5000;
 const MAX_CACHED = 10_000;
 /** Clients wait 3 s for a route; a silent broker costs two of these. */
 const LOOKUP_TIMEOUT_MS = 1000;
-const RECALL_TIMEOUT_MS = 5000;
+const FORWARD_TIMEOUT_MS = 5000;
 
 export interface Endpoint {
   readonly host: string;
@@ -86,11 +90,32 @@ export class Cluster {
     return response && topicConfigFromJson(parseJsonObject(response.body), topic);
   }
 
+  isThisMaster(name: string): boolean {
+    const { brokerName, brokerRole } = this.#broker.settings();
+    return name === brokerName && brokerRole !== "SLAVE";
+  }
+
   async recall(brokerName: string, recall: HeaderOf<typeof recallMessageRequest>): Promise<void> {
-    const address = masterAddress(await this.#route(recall.topic), brokerName);
-    if (address === undefined) throw refused("the broker of the message has no master");
     const fields = recallMessageRequest.encode(recall);
-    await this.#ask(address, { code: RequestCode.RECALL_MESSAGE, fields }, RECALL_TIMEOUT_MS);
+    await this.#forward(brokerName, recall.topic, { code: RequestCode.RECALL_MESSAGE, fields });
+  }
+
+  async endTransaction(brokerName: string, topic: string, end: EndTransactionRequest): Promise<void> {
+    const fields = endTransactionRequest.encode(end);
+    await this.#forward(brokerName, topic, { code: RequestCode.END_TRANSACTION, fields });
+  }
+
+  /** @param topic only locates the broker; the message may belong to any topic */
+  async messageAt(brokerName: string, topic: string, physicalOffset: number): Promise<MessageRecord> {
+    const fields = viewMessageRequest.encode({ offset: physicalOffset, topic: undefined });
+    const { body } = await this.#forward(brokerName, topic, { code: RequestCode.VIEW_MESSAGE_BY_ID, fields });
+    return requireRecord(body!, 0, false);
+  }
+
+  async #forward(brokerName: string, topic: string, request: OutgoingRequest): Promise<Command> {
+    const address = masterAddress(await this.#route(topic), brokerName);
+    if (address === undefined) throw refused("the broker of the message has no master");
+    return await this.#ask(address, request, FORWARD_TIMEOUT_MS);
   }
 
   get #own(): Endpoint {

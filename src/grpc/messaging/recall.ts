@@ -23,8 +23,7 @@ export async function recallMessage(
   const handle = decodeRecallHandle(request.recallHandle);
   if (handle?.topic !== topic) throw new StatusError(Code.BAD_REQUEST, `not a recall handle of ${topic}`);
   const recall = { producerGroup: topic, topic, recallHandle: request.recallHandle };
-  const { brokerName, brokerRole } = broker.settings();
-  if (handle.brokerName === brokerName && brokerRole !== "SLAVE") await perform(call, broker.recall, recall);
+  if (cluster.isThisMaster(handle.brokerName)) await perform(call, broker.recall, recall);
   else await cluster.recall(handle.brokerName, recall);
   call.end(encode(RecallMessageResponseSchema, { status: OK, messageId: handle.uniqueKey }));
 }

@@ -22,6 +22,7 @@ import { checkMessage, storedBody, storedProperties } from "./send_rules.ts";
 import {
   commonStatus,
   OK,
+  OUTCOMES,
   respond,
   startResponse,
   type Status,
@@ -31,12 +32,6 @@ import {
 } from "./status.ts";
 import { transactionIdOf } from "./transaction.ts";
 
-const OUTCOMES: Record<SendResult["outcome"], Status> = {
-  STORED: OK,
-  FLUSH_TIMEOUT: { code: Code.MASTER_PERSISTENCE_TIMEOUT, message: "stored, but not flushed in time" },
-  SLAVE_TIMEOUT: { code: Code.SLAVE_PERSISTENCE_TIMEOUT, message: "stored, but not replicated in time" },
-  SLAVE_NOT_AVAILABLE: { code: Code.HA_NOT_AVAILABLE, message: "stored, but no slave is in sync" },
-};
 const EntryField = { STATUS: 1, MESSAGE_ID: 2, TRANSACTION_ID: 3, OFFSET: 4, RECALL_HANDLE: 5 } as const;
 const ENTRIES = 2;
 const ANY_QUEUE = -1;
@@ -60,6 +55,7 @@ export function sendMessage({ broker, sessions }: Context, call: GrpcCall, bytes
   const connection = new CallConnection(call);
   const entries: Entry[] = [];
   let pendingCount = messages.length;
+  let rejection: Status | undefined;
   for (const message of messages) {
     const entry: Entry = {
       id: message.id,
@@ -71,12 +67,15 @@ export function sendMessage({ broker, sessions }: Context, call: GrpcCall, bytes
     const stored = new BrokerCall<SendResult>(connection, (result) => {
       entry.status = OUTCOMES[result.outcome];
       entry.result = result;
-      if (--pendingCount === 0) respondWithEntries(call, entries);
+      if (--pendingCount === 0) respondWithEntries(broker, call, entries);
     }, (error) => {
       entry.status = statusOf(call, error);
-      if (--pendingCount === 0) respondWithEntries(call, entries);
+      rejection ??= entry.status;
+      if (--pendingCount === 0) respondWithEntries(broker, call, entries);
     });
-    broker.send(requestOf(message, config, nowMs), message.body, CURRENT_VERSION, stored);
+    // Storing the messages after a rejected one would leave a gap in their order.
+    if (rejection) stored.fail(new StatusError(rejection.code, "an earlier message of the call failed"));
+    else broker.send(requestOf(message, config, nowMs), message.body, CURRENT_VERSION, stored);
   }
 }
 
@@ -136,7 +135,7 @@ function requestOf(
   };
 }
 
-function respondWithEntries(call: GrpcCall, entries: readonly Entry[]): void {
+function respondWithEntries(broker: Operations, call: GrpcCall, entries: readonly Entry[]): void {
   const overall = commonStatus(entries);
   const writer = startResponse(overall);
   for (const { id, isTransactional, status, result } of entries) {
@@ -147,7 +146,7 @@ function respondWithEntries(call: GrpcCall, entries: readonly Entry[]): void {
       const half = isTransactional ? parseOffsetMessageId(msgId) : undefined;
       writer.string(
         EntryField.TRANSACTION_ID,
-        half ? transactionIdOf(id, queueOffset, half.physicalOffset) : id,
+        half ? transactionIdOf(broker.settings().brokerName, id, queueOffset, half.physicalOffset) : id,
       );
       writer.int(EntryField.OFFSET, queueOffset).string(EntryField.RECALL_HANDLE, recallHandle);
     }

@@ -4,9 +4,9 @@ import { Buffer } from "node:buffer";
 import { unzipSync } from "node:zlib";
 import { messageOf } from "../../base/message_of.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
-import { encodeProperties, Property, propertyItem } from "../../protocol/message/properties.ts";
+import { Property, propertyItem } from "../../protocol/message/properties.ts";
 import { Code } from "../generated/definition_pb.ts";
-import { BORN_HOST, RESERVED_PROPERTIES, TRACE_CONTEXT } from "./properties.ts";
+import { BORN_HOST, INHERITED_PROPERTIES, RESERVED_PROPERTIES, TRACE_CONTEXT } from "./properties.ts";
 import { NO_LITE_TOPICS } from "./resources.ts";
 import type { SentMessage } from "./send_request.ts";
 import { StatusError } from "./status.ts";
@@ -98,7 +98,11 @@ function limit(count: number, max: number, code: Code, what: string): void {
 
 export function storedProperties(message: SentMessage): string {
   const { tag, keys, group, bornHost, traceContext, deliveryMs, recoveryMs = 0, priority } = message;
-  let text = encodeProperties(message.userProperties) + propertyItem(Property.UNIQ_KEY, message.id);
+  let text = "";
+  for (const [name, value] of message.userProperties) {
+    if (value !== "" && !INHERITED_PROPERTIES.has(name)) text += propertyItem(name, value);
+  }
+  text += propertyItem(Property.UNIQ_KEY, message.id);
   if (tag !== "") text += propertyItem(Property.TAGS, tag);
   if (keys.length > 0) text += propertyItem(Property.KEYS, keys.join(" "));
   if (group !== "") text += propertyItem(Property.SHARDING_KEY, group);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** RocketMQ's `Status`, which is field 1 of every response. [RMQ ResponseBuilder] */
 import { AccessDenied } from "../../access/access.ts";
+import type { SendResult } from "../../broker/operations.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -21,6 +22,12 @@ export class StatusError extends Error implements Status {
 }
 
 export const OK: Status = { code: Code.OK, message: "OK" };
+export const OUTCOMES: Record<SendResult["outcome"], Status> = {
+  STORED: OK,
+  FLUSH_TIMEOUT: { code: Code.MASTER_PERSISTENCE_TIMEOUT, message: "stored, but not flushed in time" },
+  SLAVE_TIMEOUT: { code: Code.SLAVE_PERSISTENCE_TIMEOUT, message: "stored, but not replicated in time" },
+  SLAVE_NOT_AVAILABLE: { code: Code.HA_NOT_AVAILABLE, message: "stored, but no slave is in sync" },
+};
 const MULTIPLE_RESULTS: Status = {
   code: Code.MULTIPLE_RESULTS,
   message: "the entries have different results",

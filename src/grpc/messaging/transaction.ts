@@ -5,6 +5,7 @@
  */
 import { onTopic } from "../../access/access.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import type { GrpcCall } from "../call.ts";
 import { Code, TransactionResolution, TransactionSource } from "../generated/definition_pb.ts";
@@ -14,29 +15,36 @@ import { perform } from "./broker_call.ts";
 import { authorize } from "./caller.ts";
 import type { Context } from "./context.ts";
 import { nameOf, validTopic } from "./resources.ts";
-import { OK, respond, StatusError } from "./status.ts";
+import { OK, OUTCOMES, respond, StatusError } from "./status.ts";
 
 const DECISIONS = new Map<TransactionResolution, number>([
   [TransactionResolution.COMMIT, SysFlag.TRANSACTION_COMMIT],
   [TransactionResolution.ROLLBACK, SysFlag.TRANSACTION_ROLLBACK],
 ]);
 
-export function transactionIdOf(messageId: string, queueOffset: number, physicalOffset: number): string {
-  return `${queueOffset}-${physicalOffset}-${messageId}`;
+const TRANSACTION_ID = /^(\d{1,16})-(\d{1,16})-(\S+) (.+)$/s;
+
+export function transactionIdOf(
+  brokerName: string,
+  messageId: string,
+  queueOffset: number,
+  physicalOffset: number,
+): string {
+  return `${queueOffset}-${physicalOffset}-${brokerName} ${messageId}`;
 }
 
-export async function endTransaction({ broker }: Context, call: GrpcCall, bytes: Uint8Array): Promise<void> {
+export async function endTransaction(
+  { broker, cluster }: Context,
+  call: GrpcCall,
+  bytes: Uint8Array,
+): Promise<void> {
   const request = decode(EndTransactionRequestSchema, bytes);
   const topic = validTopic(nameOf(request.topic));
   authorize(broker, call, EndTransactionRequestSchema, () => [onTopic(topic, "Pub")]);
-  const [, queueOffset, physicalOffset, id] = /^(\d{1,16})-(\d{1,16})-(.+)$/s.exec(request.transactionId) ??
-    [];
-  const half = id === undefined ? undefined : broker.messageAt(Number(physicalOffset));
-  const properties = parseProperties(half?.properties ?? "");
-  if (properties.get(Property.REAL_TOPIC) !== topic || properties.get(Property.UNIQ_KEY) !== id) {
-    throw new StatusError(Code.INVALID_TRANSACTION_ID, `this broker has no such transaction in ${topic}`);
-  }
-  await perform(call, broker.endTransaction, {
+  const words = TRANSACTION_ID.exec(request.transactionId);
+  if (words === null) throw noSuchTransaction(topic);
+  const [, queueOffset, physicalOffset, brokerName, id] = words;
+  const end = {
     topic,
     producerGroup: topic,
     tranStateTableOffset: Number(queueOffset),
@@ -45,6 +53,25 @@ export async function endTransaction({ broker }: Context, call: GrpcCall, bytes:
     fromTransactionCheck: request.source === TransactionSource.SOURCE_SERVER_CHECK,
     msgId: id,
     transactionId: id,
-  });
+  };
+  if (cluster.isThisMaster(brokerName)) {
+    requireHalf(broker.messageAt(end.commitLogOffset), topic, id);
+    return respond(call, OUTCOMES[await perform(call, broker.endTransaction, end) ?? "STORED"]);
+  }
+  // The Rust client sends its decision to the configured endpoint, not to the message's broker.
+  requireHalf(await cluster.messageAt(brokerName, topic, end.commitLogOffset), topic, id);
+  await cluster.endTransaction(brokerName, topic, end);
   respond(call, OK);
+}
+
+/** The position comes from the client, who is authorized only for `topic`. */
+function requireHalf(record: MessageRecord | undefined, topic: string, id: string): void {
+  const properties = parseProperties(record?.properties ?? "");
+  if (properties.get(Property.REAL_TOPIC) !== topic || properties.get(Property.UNIQ_KEY) !== id) {
+    throw noSuchTransaction(topic);
+  }
+}
+
+function noSuchTransaction(topic: string): StatusError {
+  return new StatusError(Code.INVALID_TRANSACTION_ID, `the topic ${topic} has no such transaction`);
 }
