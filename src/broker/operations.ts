@@ -25,6 +25,7 @@ import { intakeOf } from "./send/intake.ts";
 import { sendBackOperation } from "./send/send_back.ts";
 import { mayWait, type SendOperation, sendOperation } from "./send/send_message.ts";
 import { slaveRejection } from "./slave/slave_requests.ts";
+import type { EndResult } from "./transactions/end_transaction.ts";
 
 export { GRPC_ADDRESS } from "./parts.ts";
 export type { PopResult } from "./pop/pop_message.ts";
@@ -56,7 +57,7 @@ export interface Operations extends PopOperations, BrokerView {
   readonly send: SendOperation;
   readonly sendBack: Operation<SendBackRequest, void>;
   readonly recall: Operation<RecallRequest, RecallResult>;
-  readonly endTransaction: Operation<EndTransactionRequest, void>;
+  readonly endTransaction: Operation<EndTransactionRequest, EndResult>;
   readonly pull: PullOperation;
   /** @returns whether the client must send its subscriptions again @throws ResponseError if it is oversized */
   heartbeat(client: ClientIdentity, heartbeat: Heartbeat): boolean;

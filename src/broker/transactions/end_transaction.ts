@@ -61,8 +61,11 @@ export interface EndTransactionOptions {
   settings: () => { readonly transactionTimeoutMs: number };
 }
 
+/** How safely a decision is stored. Absent if it was undecided or forwarded. */
+export type EndResult = Exclude<Outcome, Error> | void;
+
 export function endTransactionHandlers(
-  operation: Operation<EndTransactionRequest, void>,
+  operation: Operation<EndTransactionRequest, EndResult>,
   resumeCheck: Handler,
 ): [number, Handler][] {
   return [
@@ -89,7 +92,7 @@ function isDecided({ commitOrRollback }: EndTransactionRequest): boolean {
 export function endTransaction(
   options: EndTransactionOptions,
   end: EndTransactionRequest,
-  call: Call<void>,
+  call: Call<EndResult>,
 ): void {
   if (!isDecided(end)) return call.answer();
   const isCommit = end.commitOrRollback === SysFlag.TRANSACTION_COMMIT;
@@ -99,9 +102,9 @@ export function endTransaction(
     options.transactions.end(end.tranStateTableOffset, final, (outcome, counts) => {
       const decision = isCommit ? "COMMIT" : "ROLLBACK";
       if (counts) options.metrics.onEnded(half.realTopic, decision, half.record.bornTimestampMs);
-      // Clients can't tell "stored, but not flushed in time" from a failure here. [RMQ sendFinalMessage]
+      // The remoting response reports "stored, but not flushed in time" as success. [RMQ sendFinalMessage]
       if (outcome instanceof Error) call.fail(asResponseError(outcome));
-      else call.answer();
+      else call.answer(outcome);
     });
   });
 }

@@ -19,7 +19,7 @@ import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Topics } from "../topics/topics.ts";
 import { TransactionCheck } from "./check.ts";
-import { endTransaction, resumeCheck } from "./end_transaction.ts";
+import { type EndResult, endTransaction, resumeCheck } from "./end_transaction.ts";
 import { GIVEN_UP_TOPIC } from "./half.ts";
 import type { CheckSettings } from "./judge.ts";
 import type { OpLogSettings } from "./op_log.ts";
@@ -49,7 +49,7 @@ export interface TransactionParts {
 }
 
 export interface TransactionService {
-  readonly end: Operation<EndTransactionRequest, void>;
+  readonly end: Operation<EndTransactionRequest, EndResult>;
   readonly resumeCheck: Handler;
   readonly transactions: Transactions;
   readonly metrics: TransactionMetrics;
