@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
-import { sendRequest } from "../../harness/broker_parts.ts";
+import { sendRequest } from "../../harness/requests.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig, STORE } from "../../harness/memory_broker.ts";
 import { bodyBytes } from "../../harness/memory_connection.ts";
