@@ -10,8 +10,7 @@ import { fileURLToPath } from "node:url";
 export const BUN_VERSION = "1.4.5";
 const DENO_VERSION = "2.9.6";
 
-/** `npm install --global` of a git URL passes its options on to the build, where they would break npx. */
-const NPX = ["npx", "--yes", "--global=false"];
+const NPX = ["npx", "--yes"];
 export const TSC = [...NPX, "--package=typescript@7.1.2", "tsc"];
 
 export const root = fileURLToPath(new URL("..", import.meta.url));

@@ -12,7 +12,7 @@ import { nameServerRoleKeys } from "../config/name_server_config.ts";
 import { RemotingClient } from "../remoting/client.ts";
 
 export interface TestBrokerOptions {
-  /** Topics to create, with four queues each. The first send to any other topic creates it. */
+  /** Topics to create, with four queues each. gRPC clients need them; remoting clients create their own. */
   topics?: readonly string[];
   /** Broker and name server keys, as in a configuration file: `{ enablePropertyFilter: true }`. */
   config?: Readonly<Record<string, string | number | boolean>>;
@@ -21,9 +21,9 @@ export interface TestBrokerOptions {
 export interface TestBroker extends AsyncDisposable {
   /** The `host:port` to give to producers and consumers. */
   readonly nameServers: string;
-  /** The endpoint for gRPC clients; undefined with `grpcServerPort: -1`. */
-  readonly grpcAddress: string | undefined;
   readonly brokerAddress: string;
+  /** The endpoint for 5.x gRPC clients. Undefined with `grpcServerPort: -1`. */
+  readonly grpcAddress: string | undefined;
   /** A temporary directory. */
   readonly storeDirectory: string;
   /** Stops both servers and deletes the store. May be called more than once. */
@@ -36,6 +36,8 @@ const PRESETS = {
   bindAddress: "127.0.0.1",
   listenPort: 0,
   grpcServerPort: 0,
+  // `topics` take messages of every type.
+  enableTopicMessageTypeCheck: false,
   mappedFileSizeCommitLog: 64 << 20,
   maxHashSlotNum: 50_000,
   maxIndexNum: 200_000,
@@ -61,8 +63,8 @@ export async function startTestBroker(
     await createTopics(topics, broker.address, nameServers);
     return {
       nameServers,
-      grpcAddress: broker.grpcAddress,
       brokerAddress: broker.address,
+      grpcAddress: broker.grpcAddress,
       storeDirectory: store.directory,
       stop,
       [Symbol.asyncDispose]: stop,
@@ -76,6 +78,7 @@ export async function startTestBroker(
 /** A test has no log in which a warning would be seen. */
 function requireSettable(key: string): void {
   if (/^(storePath|namesrvAddr$)/.test(key)) throw new Error(`a test broker chooses ${key} itself`);
+  if (key.startsWith("console")) throw new Error(`a test broker has no console, so ${key} can't be set`);
   if (!Object.hasOwn(brokerKeys, key) && !Object.hasOwn(nameServerRoleKeys, key)) {
     throw new Error(`unknown configuration key ${key}`);
   }

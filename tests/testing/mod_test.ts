@@ -4,6 +4,7 @@ import { existsSync } from "node:fs";
 import { test } from "node:test";
 import { Producer } from "../../src/client/mod.ts";
 import { startTestBroker } from "../../src/testing/mod.ts";
+import { TestClient } from "../grpc/client.ts";
 
 test(
   "test brokers run side by side, each with its own keys, topics and store",
@@ -40,4 +41,11 @@ test("a test broker rejects bad options", { timeout: 60_000 }, async () => {
   );
   await assert.rejects(startTestBroker({ config: { traceOn: 1 } }), /must be true or false/);
   await assert.rejects(startTestBroker({ topics: ["a b"] }), /illegal characters/);
+});
+
+test("a test broker serves gRPC clients", { timeout: 60_000 }, async () => {
+  await using broker = await startTestBroker({ topics: ["orders"] });
+  const client = new TestClient(`http://${broker.grpcAddress}`);
+  const sent = await client.send("orders", "paid", { messageGroup: "a" }).finally(() => client.close());
+  assert.equal(sent.offset, 0n);
 });
