@@ -29,6 +29,11 @@ installTest("the archive has checksums, units and licences, and runs the quick s
     read(tree, "licenses/npm-packages.txt"),
     /==== valibot [^=]+====[^=]+Permission is hereby granted/,
   );
+  assert.match(
+    read(tree, "licenses/npm-packages.txt"),
+    /Copyright 2008 Google Inc/,
+    "a notice in a source file",
+  );
   await quickStart([join(tree, "rmq")], tree);
 });
 
