@@ -18,6 +18,7 @@ import { localeOf } from "./text/locale.ts";
 import { masked } from "./text/secrets.ts";
 import { Notice, Title } from "./ui/elements.tsx";
 import { pageResponse } from "./ui/layout.tsx";
+import { requireFewWildcards } from "./ui/table.tsx";
 import { explain, Refusal, type View } from "./view.ts";
 import { ASSETS } from "./web/assets.ts";
 import { type App, formOf, type RequestContext } from "./web/context.ts";
@@ -126,7 +127,9 @@ async function answerQuery(context: RequestContext, { runQuery }: AppOptions): P
   const command = req.path.split("/").slice(2).join(" ");
   const hideSecret = (key: string, value: unknown) => typeof value === "string" ? masked(key, value) : value;
   try {
-    const json = await runQuery(command, new URL(req.url).searchParams, cluster);
+    const { searchParams } = new URL(req.url);
+    searchParams.forEach(requireFewWildcards);
+    const json = await runQuery(command, searchParams, cluster);
     // Messages are shown as they were sent, and come as one document per line.
     const text = command.startsWith("message ") ? json : `${JSON.stringify(JSON.parse(json), hideSecret)}\n`;
     return textResponse(req.raw, "application/json", text);
@@ -136,7 +139,7 @@ async function answerQuery(context: RequestContext, { runQuery }: AppOptions): P
       : explain(view, error);
     return context.json(
       { error: message, failures: cluster.failures },
-      error instanceof UsageError ? 400 : 502,
+      error instanceof UsageError || error instanceof Refusal ? 400 : 502,
     );
   }
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Attempts, Sessions } from "../../src/console/login/sessions.ts";
-import { Histories, Rate } from "../../src/console/observe/history.ts";
+import { Histories, Rate, totalRate } from "../../src/console/observe/history.ts";
 import { dueOf } from "../../src/console/observe/round.ts";
 import { indented } from "../../src/console/text/body.ts";
 import { localeOf } from "../../src/console/text/locale.ts";
@@ -37,6 +37,12 @@ test("a rate is unknown at first, and when a broker's queues join the sum", () =
     return rate.perSecond;
   });
   assert.deepEqual(rates, [undefined, 10, undefined, 20]);
+});
+
+test("an idle group does not turn the unknown rate of the others into 0", () => {
+  const total = (...rates: (number | undefined)[]) =>
+    totalRate(rates.map((perSecond) => ({ rate: { perSecond } as Rate })));
+  assert.deepEqual([total(0, undefined), total(5, undefined), total(0, 0)], [undefined, 5, 0]);
 });
 
 test("only the busiest keep a history", () => {

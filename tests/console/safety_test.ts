@@ -53,6 +53,9 @@ test(
         await visitor.sees(path, /by name, not by address/);
       }
       await visitor.sees(`/api/topic/list?namesrv=${address}`, /unknown parameter/);
+      for (const path of ["/topics?name=", "/api/topic/list?pattern="]) {
+        await visitor.sees(`${path}*a*a*a*a`, /at most 3 times/);
+      }
       await visitor.sees("/api/topic/delete?topic=orders", /unknown query/);
       const [, token] = /name="confirmed" value="([^"]+)"/.exec(
         (await visitor.get("/topics/orders/delete")).html,
@@ -64,7 +67,9 @@ test(
 
       const reader = new Visitor((await open({ isReadOnly: true })).url);
       assert.doesNotMatch((await reader.sees("/topics/orders", /1 queue/)).text, /Delete|Settings/);
-      for (const path of Object.keys(CHANGES)) assert.equal((await reader.post(path, {})).status, 403, path);
+      for (const path of Object.keys(CHANGES)) {
+        assert.equal((await reader.post(path, {})).status, 403, path);
+      }
 
       await assert.rejects(
         open({ publicUrl: "https://console.invalid" }, ROOT),

@@ -73,8 +73,8 @@ export function sum<T>(items: readonly T[], valueOf: (item: T) => number | undef
   return items.reduce((total, item) => total + (valueOf(item) ?? 0), 0);
 }
 
-/** Undefined while none of the rates is known. */
+/** Undefined, not 0, if all traffic may be in the rates that are unknown. */
 export function totalRate(items: readonly { rate: Rate }[]): number | undefined {
-  const isUnknown = items.length > 0 && items.every(({ rate }) => rate.perSecond === undefined);
-  return isUnknown ? undefined : sum(items, ({ rate }) => rate.perSecond);
+  const total = sum(items, ({ rate }) => rate.perSecond);
+  return total === 0 && items.some(({ rate }) => rate.perSecond === undefined) ? undefined : total;
 }

@@ -90,7 +90,7 @@ function withGaps(view: View, screen: Screen): Screen {
   return { ...screen, blocks: [live(() => gapNotice(view)), ...screen.blocks] };
 }
 
-function gapNotice({ observer, t, w, ago }: View) {
+function gapNotice({ observer, t, w, ago, path }: View) {
   const notice = (text: string) => (
     <Notice level="warn">
       {text} <a href="/">{w.overview}</a>
@@ -108,6 +108,8 @@ function gapNotice({ observer, t, w, ago }: View) {
       ),
     );
   }
+  // These pages report missing brokers themselves.
+  if (path.startsWith("/brokers")) return null;
   const silent = [...Map.groupBy(observer.brokers.values(), ({ broker }) => broker.name)]
     .filter(([, members]) => members.every(({ state }) => !state)).map(([name]) => name);
   const names = [...new Set([...silent, ...observer.failures.map(({ peer }) => peer)])].join(", ");

@@ -73,7 +73,8 @@ export function nameServersScreen(view: View): Screen {
     </form>
   );
   const keys = async (cluster: Cluster) => (
-    <Section title={t("Key-value table", "KV 配置")} more={chooser}>
+    <Section title={t("Key-value table", "KV 配置")}>
+      {chooser}
       {sideBySide(
         view,
         await cluster.eachNameServer(async (server) => await server.listKv(namespace) ?? new Map()),

@@ -65,7 +65,13 @@ export function PagedTable<T>({ view, rows, ...table }: TableProps<T> & { view: 
 
 /** Matches a part of a name, or a pattern with `*` and `?`. @throws Refusal */
 export function nameFilter(pattern = ""): (name: string) => boolean {
-  if (pattern.split("*").length - 1 <= MAX_WILDCARDS) return matcher(pattern.trim() || undefined);
+  requireFewWildcards(pattern);
+  return matcher(pattern.trim() || undefined);
+}
+
+/** @throws Refusal */
+export function requireFewWildcards(pattern: string): void {
+  if (pattern.split("*").length - 1 <= MAX_WILDCARDS) return;
   throw new Refusal(
     `A filter may contain * at most ${MAX_WILDCARDS} times.`,
     `筛选条件最多包含 ${MAX_WILDCARDS} 个 *。`,
