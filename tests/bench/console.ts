@@ -17,6 +17,8 @@ const TOPICS = 10_000;
 const GROUPS = 2000;
 const RUNS = 11;
 const WATCH_MS = 20_000;
+/** Lets the browser finish with the previous page. */
+const SETTLE_MS = 400;
 const MS_PER_TICK = 10;
 const FIRST_PAINT =
   `new Promise((resolve) => new PerformanceObserver((list) => resolve(list.getEntries()[0].startTime))
@@ -81,8 +83,15 @@ try {
         "performance.getEntries().reduce((sum, one) => sum + (one.transferSize ?? 0), 0)",
       );
       console.log(`first visit: ${bytes} bytes`);
-      await report("first paint", () => page.goto("/").then(() => page.evaluate<number>(FIRST_PAINT)));
-    });
+      // The second is a line of plain text, which shows the browser's own share.
+      for (const path of ["/", "/api/cluster/list"]) {
+        await report(`first paint of ${path}`, async () => {
+          await setTimeout(SETTLE_MS);
+          await page.goto(path);
+          return await page.evaluate<number>(FIRST_PAINT);
+        });
+      }
+    }, /favicon|404/);
   }
 } finally {
   await closeBrowser();

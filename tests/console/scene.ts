@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A real cluster with a console, and a client that uses it like a browser without scripts. */
 import assert from "node:assert/strict";
+import { setTimeout } from "node:timers/promises";
 import { openConsole } from "../../src/cli/server/console.ts";
 import { Cluster, type ClusterOptions } from "../../src/client/admin/cluster.ts";
 import { applyGroupChange, previewGroupCreate } from "../../src/client/admin/group_changes.ts";
@@ -10,6 +11,8 @@ import { Consumer, type ConsumerOptions } from "../../src/client/consumer.ts";
 import { Producer } from "../../src/client/producer.ts";
 import { newBrokerSet } from "../harness/broker_set.ts";
 import { eventually } from "../harness/until.ts";
+
+const RELOAD_MS = 100;
 
 export const ROOT = { accessKey: "root", secretKey: "a long root password 81" };
 export const WITH_USERS = [
@@ -126,7 +129,9 @@ export class Visitor {
   /** Reloads a page until its text matches. */
   async sees(path: string, pattern: RegExp): Promise<Page> {
     let page!: Page;
-    await eventually(async () => pattern.test((page = await this.get(path)).text)).catch(() => {});
+    await eventually(async () =>
+      pattern.test((page = await this.get(path)).text) || await setTimeout(RELOAD_MS, false)
+    ).catch(() => {});
     assert.match(page.text, pattern);
     return page;
   }

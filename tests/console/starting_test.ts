@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
+import { reset as resetLogging } from "@logtape/logtape";
 import { run } from "../../src/cli/run.ts";
 import { openOwnConsole } from "../../src/cli/server/console.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
@@ -24,6 +25,7 @@ async function rmq(args: string[], use?: (visitor: Visitor) => Promise<unknown>)
   } finally {
     stop.resolve();
     await status;
+    await resetLogging();
   }
   return { status: await status, output };
 }
