@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { OPEN_ACCESS } from "../access/access.ts";
 import type { AccessControl } from "../access/control.ts";
-import { brokerNeeds } from "../access/gate/broker_needs.ts";
+import { brokerNeeds, type MessageAt } from "../access/gate/broker_needs.ts";
 import { openAccess } from "../access/open.ts";
 import { copyUsers } from "../access/users/copy.ts";
 import { openUsers, usersOnDisk } from "../access/users/open.ts";
@@ -42,6 +42,7 @@ export async function openBrokerAccess(ground: Ground, store: MessageStore) {
     access: control ?? OPEN_ACCESS,
     protect,
     mayProduce: (connection: Connection, topic: string) => gate?.mayProduce(connection, topic) ?? true,
+    isGenuine: (record: MessageRecord) => control === undefined || store.isQueued(record),
     accessCopySteps: copySteps(ground, users),
     accessMetrics: control === undefined ? [] : metricsOf(control),
   };
@@ -74,11 +75,12 @@ function usersFile({ files, directory }: Ground): UsersFile {
   };
 }
 
-function messageAt(store: MessageStore, physicalOffset: number): MessageRecord | undefined {
+function messageAt(store: MessageStore, physicalOffset: number): ReturnType<MessageAt> {
   // Handlers read both kinds: visible but not yet written, and written but not yet visible.
   const bytes = store.readRecord(physicalOffset) ?? store.readWrittenRecord(physicalOffset);
   const record = bytes && decodeRecord(bytes);
-  return typeof record === "object" ? record : undefined;
+  if (typeof record !== "object") return undefined;
+  return store.isQueued(record) ? record : "UNQUEUED";
 }
 
 function copySteps({ settings }: Ground, users: Users): CopyStep[] {

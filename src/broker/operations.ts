@@ -110,7 +110,10 @@ function viewOf(parts: BrokerParts): BrokerView {
     ...parts,
     askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
     isReady: () => store.trouble === undefined,
-    messageAt: (physicalOffset) => store.readMessage(physicalOffset),
+    messageAt(physicalOffset) {
+      const record = store.readMessage(physicalOffset);
+      return record && store.isQueued(record) ? record : undefined;
+    },
     subscription(topic, expression, expressionType) {
       if (expressionType === SQL_EXPRESSION && !settings().propertyFilter) {
         throw new ResponseError(

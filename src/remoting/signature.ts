@@ -20,6 +20,12 @@ export function signerOf({ accessKey, secretKey }: Credentials): Signer {
   };
 }
 
+/** For relayed fields: a signature is valid with any request code, so its reader can act as the signer. */
+export function withoutCredentials(fields: Fields | null): Fields {
+  const { AccessKey: _key, SecurityToken: _token, Signature: _signature, ...others } = fields ?? {};
+  return others;
+}
+
 /** Compares in constant time. */
 export function isSignedWith({ fields, body }: Command, secretKey: string): boolean {
   if (fields?.Signature === undefined) return false;

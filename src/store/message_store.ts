@@ -404,6 +404,11 @@ export class MessageStore {
     return this.#lookup.readMessage(physicalOffset);
   }
 
+  /** See `MessageLookup.isQueued`. */
+  isQueued(record: MessageRecord): boolean {
+    return this.#lookup.isQueued(record);
+  }
+
   /** See `MessageLookup.fetchMessage`. @throws I/O errors */
   fetchMessage(
     physicalOffset: number,

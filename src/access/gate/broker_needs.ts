@@ -18,7 +18,7 @@ import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
-import { ALWAYS_SUPER_USER, type Need, onCluster, onGroup, onTopic } from "../access.ts";
+import { ALWAYS_SUPER_USER, type Need, onCluster, onGroup, onTopic, SUPER_USER } from "../access.ts";
 import { isInternalTopic } from "../scheme.ts";
 import {
   alwaysSuperUser,
@@ -30,8 +30,13 @@ import {
   userNeeds,
 } from "./needs.ts";
 
-/** Reads the message at an offset of the commit log. */
-export type MessageAt = (physicalOffset: number) => Pick<MessageRecord, "topic" | "properties"> | undefined;
+/**
+ * Reads the message at an offset of the commit log. A record that no queue points to may be an imitation inside
+ * a producer's body, so its topic proves nothing.
+ */
+export type MessageAt = (
+  physicalOffset: number,
+) => Pick<MessageRecord, "topic" | "properties"> | "UNQUEUED" | undefined;
 
 export function brokerNeeds(cluster: string, messageAt: MessageAt): NeedsTable {
   return needsTable({
@@ -116,7 +121,9 @@ function consumerNeeds(): NeedsByName {
     GET_CONSUMER_LIST_BY_GROUP: group("consumerGroup", "Sub", "Get"),
     QUERY_CONSUMER_OFFSET: groupAndTopic("consumerGroup", "Sub", "Get"),
     UPDATE_CONSUMER_OFFSET: groupAndTopic("consumerGroup", "Sub", "Update"),
-    QUERY_MESSAGE: read,
+    // Patterns grant Get on internal topics, which must not show the messages that wait there.
+    QUERY_MESSAGE: (fields, body) =>
+      (isInternalTopic(onTopic(fields.topic ?? "")) ? topic("Sub") : read)(fields, body),
     // Apache requires Get for these, although its consumers send them.
     SEARCH_OFFSET_BY_TIMESTAMP: read,
     GET_MAX_OFFSET: read,
@@ -131,6 +138,7 @@ function storedMessageNeeds(messageAt: MessageAt): NeedsByName {
   const onMessage = (offset: number | undefined, ...actions: Action[]) => {
     const message = offset === undefined ? undefined : messageAt(offset);
     if (message === undefined) return [];
+    if (message === "UNQUEUED") return [SUPER_USER];
     const need = onTopic(message.topic, ...actions);
     const realTopic = isInternalTopic(need) && parseProperties(message.properties).get(Property.REAL_TOPIC);
     return [realTopic ? onTopic(realTopic, ...actions) : need];
@@ -144,6 +152,7 @@ function storedMessageNeeds(messageAt: MessageAt): NeedsByName {
     ) => [onGroup(consumerGroup, "Sub"), ...onMessage(offsetOf(msgId), "Sub")],
     CONSUMER_SEND_MSG_BACK({ group = "", offset }) {
       const message = messageAt(long.read(offset, "offset"));
+      if (message === "UNQUEUED") return [SUPER_USER];
       return consuming(group, message === undefined ? [] : [{ topic: normalTopicOf(message.topic, group) }]);
     },
   };

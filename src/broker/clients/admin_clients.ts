@@ -32,6 +32,7 @@ import { formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
+import { withoutCredentials } from "../../remoting/signature.ts";
 import type { Member } from "./clients.ts";
 
 /** A consumer group that is online. */
@@ -121,7 +122,7 @@ function runningInfo({ clients }: AdminClientsOptions, request: Request): Promis
   const { consumerGroup, clientId } = consumerClientRequest.decode(request.fields);
   return relay(clients.consumer(consumerGroup, clientId), consumerGroup, clientId, {
     code: RequestCode.GET_CONSUMER_RUNNING_INFO,
-    fields: request.fields ?? {},
+    fields: withoutCredentials(request.fields),
     body: request.body ?? undefined,
   });
 }
@@ -133,7 +134,7 @@ function consumeDirectly(options: AdminClientsOptions, request: Request): Promis
   if (id === undefined) throw refused(`${msgId.slice(0, 128)} is not the offset message id of a message`);
   const body = options.store.readRecord(id.physicalOffset);
   if (body === undefined) throw refused(`the message ${msgId} is not stored here`);
-  const fields = { ...request.fields, brokerName: options.brokerName };
+  const fields = { ...withoutCredentials(request.fields), brokerName: options.brokerName };
   const topicConfig = topic === undefined ? undefined : options.topics.get(topic);
   if (topicConfig !== undefined) Object.assign(fields, { topicSysFlag: String(topicConfig.topicSysFlag) });
   const group = options.groups.get(consumerGroup);

@@ -8,10 +8,11 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { RemotingClient } from "../../remoting/client.ts";
 import type { Operation } from "../call.ts";
+import type { EndTransactionOptions } from "../transactions/end_transaction.ts";
 import { HALF_TOPIC, halfOf } from "../transactions/half.ts";
 import type { StoredElsewhere } from "./escape_sender.ts";
 
-export interface EndElsewhereOptions {
+export interface EndElsewhereOptions extends Pick<EndTransactionOptions, "isGenuine"> {
   store: { readMessage(physicalOffset: number): MessageRecord | undefined };
   /** Where the half message at a queue offset was forwarded to. */
   placeOf: (queueOffset: number) => StoredElsewhere | undefined;
@@ -29,10 +30,10 @@ export function endElsewhere(options: EndElsewhereOptions): Operation<EndTransac
 }
 
 /** Whether the request names a half message of its own producer group. */
-function isOfHalf({ store }: EndElsewhereOptions, end: EndTransactionRequest): boolean {
+function isOfHalf({ store, isGenuine }: EndElsewhereOptions, end: EndTransactionRequest): boolean {
   const record = store.readMessage(end.commitLogOffset);
   if (record?.topic !== HALF_TOPIC || record.queueOffset !== end.tranStateTableOffset) return false;
-  return halfOf(record)?.producerGroup === end.producerGroup;
+  return halfOf(record)?.producerGroup === end.producerGroup && isGenuine?.(record) !== false;
 }
 
 async function forward(options: EndElsewhereOptions, end: EndTransactionRequest): Promise<void> {

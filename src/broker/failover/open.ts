@@ -104,7 +104,12 @@ export function openRole(parts: ActingParts, targets: AppendTargets): Role {
     isActive: () => acting?.isActing ?? replicaSet.isActive,
     isActing: () => acting?.isActing ?? false,
     endElsewhere: halves &&
-      endElsewhere({ store, client, placeOf: (queueOffset) => halves.placeOf(queueOffset) }),
+      endElsewhere({
+        store,
+        client,
+        isGenuine: (record) => store.isQueued(record),
+        placeOf: (queueOffset) => halves.placeOf(queueOffset),
+      }),
   };
 }
 

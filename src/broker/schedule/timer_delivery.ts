@@ -306,25 +306,25 @@ function unitAt(pending: PendingTimers, position: number, slotTimeMs: number): T
   }
 }
 
-/** The recalls of one slot, by message key. */
+/** The recalls of one slot, by topic and message key: the right to one topic must not cancel in another. */
 class Recalls {
   #keys = new Map<string, { topic: string; recallCount: number; offsets: Set<number> }>();
 
   add(message: TimedMessage | undefined): void {
     if (message?.deletes === undefined || message.realTopic === undefined) return;
-    const known = this.#keys.get(message.deletes);
+    const key = `${message.realTopic} ${message.deletes}`;
+    const known = this.#keys.get(key);
     if (known !== undefined) known.recallCount++;
-    else this.#keys.set(message.deletes, { topic: message.realTopic, recallCount: 1, offsets: new Set() });
+    else this.#keys.set(key, { topic: message.realTopic, recallCount: 1, offsets: new Set() });
   }
 
   /** A key may or may not include the topic. [RMQ buildDeleteKey, appendTopicForTimerDeleteKey] */
   has({ realTopic, properties, record }: TimedMessage): boolean {
     if (this.#keys.size === 0) return false;
     const key = properties.get(Property.UNIQ_KEY);
-    let found = this.#keys.get(recordKeyOf(record));
-    if (found?.topic !== realTopic) {
-      found = key === undefined ? undefined : this.#keys.get(key) ?? this.#keys.get(`${realTopic}+${key}`);
-    }
+    const find = (deletes: string) => this.#keys.get(`${realTopic} ${deletes}`);
+    const found = find(recordKeyOf(record)) ??
+      (key === undefined ? undefined : find(key) ?? find(`${realTopic}+${key}`));
     found?.offsets.add(record.physicalOffset);
     return found !== undefined;
   }

@@ -43,6 +43,8 @@ export interface EndTransactionOptions {
     readMessage(physicalOffset: number): MessageRecord | undefined;
     readWrittenRecord(physicalOffset: number): Uint8Array | undefined;
   };
+  /** False if a record at an offset that a client has named may be an imitation inside a body. */
+  isGenuine?: ((record: MessageRecord) => boolean) | undefined;
   durability: { when(endOffset: number, mayWait: boolean, settle: (outcome: Outcome) => void): void };
   transactions: {
     end(
@@ -115,7 +117,7 @@ function requireHalf(options: EndTransactionOptions, end: EndTransactionRequest)
   const bytes = options.store.readWrittenRecord(end.commitLogOffset);
   const record = bytes && decodeRecord(bytes);
   const isThere = typeof record === "object" && record.topic === HALF_TOPIC &&
-    record.queueId === HALF_QUEUE_ID;
+    record.queueId === HALF_QUEUE_ID && options.isGenuine?.(record) !== false;
   const half = isThere ? halfOf(record) : undefined;
   if (half === undefined || isOther(half, end)) throw refused("Find prepared transaction message failed");
   if (

@@ -19,7 +19,12 @@ import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Topics } from "../topics/topics.ts";
 import { TransactionCheck } from "./check.ts";
-import { type EndResult, endTransaction, resumeCheck } from "./end_transaction.ts";
+import {
+  type EndResult,
+  endTransaction,
+  type EndTransactionOptions,
+  resumeCheck,
+} from "./end_transaction.ts";
 import { GIVEN_UP_TOPIC } from "./half.ts";
 import type { CheckSettings } from "./judge.ts";
 import type { OpLogSettings } from "./op_log.ts";
@@ -28,7 +33,7 @@ import { Transactions } from "./transactions.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-export interface TransactionParts {
+export interface TransactionParts extends Pick<EndTransactionOptions, "isGenuine"> {
   files: Files;
   /** The `config` folder of the store. */
   directory: string;

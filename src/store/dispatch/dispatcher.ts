@@ -109,6 +109,11 @@ export class Dispatcher {
     this.#entries.push(entry);
   }
 
+  /** Whether a record that starts at this offset waits to be dispatched. */
+  isPending(physicalOffset: number): boolean {
+    return this.#entries.findLastIndex((entry) => entry.physicalOffset === physicalOffset) >= this.#head;
+  }
+
   /** Dispatches the records that end at or before `visibleOffset`. */
   dispatchUpTo(visibleOffset: number): void {
     const entries = this.#entries;

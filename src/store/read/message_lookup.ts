@@ -20,7 +20,7 @@ export interface MessageLookupOptions {
   queues: QueueTable;
   index: MessageIndex | undefined;
   reader: QueueReader;
-  dispatcher: Pick<Dispatcher, "dispatchedOffset">;
+  dispatcher: Pick<Dispatcher, "dispatchedOffset" | "isPending">;
   /** SYNC: messages may be seen when they are flushed. */
   flushMode: "SYNC" | "ASYNC";
   /** Size of the log's tail that is assumed to be in the page cache. */
@@ -78,6 +78,13 @@ export class MessageLookup {
     if (bytes === undefined) return undefined;
     const record = decodeRecord(bytes);
     return typeof record === "string" ? undefined : record;
+  }
+
+  /** Whether a record is in its queue or on its way there. A body that imitates a record is not. */
+  isQueued({ topic, queueId, queueOffset, physicalOffset }: MessageRecord): boolean {
+    const { dispatcher } = this.#options;
+    if (physicalOffset >= dispatcher.dispatchedOffset) return dispatcher.isPending(physicalOffset);
+    return this.#queues.get(topic, queueId)?.entry(queueOffset)?.physicalOffset === physicalOffset;
   }
 
   /** Reads a message of known length; synchronous near the end of the log. @throws I/O errors */
@@ -156,7 +163,9 @@ export class MessageLookup {
     endMs: number,
   ): KeyQueryResult | Promise<KeyQueryResult> {
     const offsets = this.#options.index?.query(topic, key, maxCount, beginMs, endMs) ?? [];
-    return offsets instanceof Promise ? offsets.then((all) => this.#found(all)) : this.#found(offsets);
+    return offsets instanceof Promise
+      ? offsets.then((all) => this.#foundIn(topic, all))
+      : this.#foundIn(topic, offsets);
   }
 
   /** The newest messages with these tags, oldest first; hashes may collide here, too. */
@@ -175,6 +184,16 @@ export class MessageLookup {
       spans.push({ queue, from, end: this.offsetByTime(topic, queueId, endMs + 1, "LOWER") });
     }
     return this.#found(await offsetsByTag(spans, javaHashCode(tags), maxCount, this.#options.clock));
+  }
+
+  /** All topics share the index, and a caller can choose a key whose hash is that of another topic's key. */
+  #foundIn(topic: string, offsets: readonly number[]): KeyQueryResult {
+    const found = this.#found(offsets);
+    const records = found.records.filter((bytes) => {
+      const record = decodeRecord(bytes, 0, false);
+      return typeof record === "object" && record.topic === topic;
+    });
+    return { ...found, records };
   }
 
   #found(offsets: readonly number[]): KeyQueryResult {
