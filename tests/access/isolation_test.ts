@@ -176,3 +176,12 @@ test("a recall cancels only messages of its own topic", () =>
     await eventually(async () => (broker.clock.advance(500), await countOf("later") === 1));
     assert.equal(await countOf("secret"), 2);
   }));
+
+test("only a super user names the master to which a slave sends its signed requests", () =>
+  withBroker(CLOSED, async (broker) => {
+    await broker.addUser("eve", allow("*", "All"));
+    const code = RequestCode.EXCHANGE_BROKER_HA_INFO;
+    const fields = { masterHaAddress: "127.0.0.1:0", masterAddress: "127.0.0.1:0" };
+    assert.equal(await broker.codeOf(signed("eve", { code, fields })), 16);
+    assert.equal(await broker.codeOf(signed("eve", { code })), 0);
+  }));
