@@ -6,13 +6,15 @@ import { OPEN_ACCESS } from "../access/access.ts";
 import type { AccessControl } from "../access/control.ts";
 import { brokerNeeds, type MessageAt } from "../access/gate/broker_needs.ts";
 import { openAccess } from "../access/open.ts";
-import { copyUsers } from "../access/users/copy.ts";
+import { copyUsers, restoreUsers } from "../access/users/copy.ts";
 import { openUsers, usersOnDisk } from "../access/users/open.ts";
 import type { Users, UsersFile } from "../access/users/users.ts";
+import { messageOf } from "../base/message_of.ts";
 import { decodeRecord, type MessageRecord } from "../protocol/message/record.ts";
 import type { Connection } from "../remoting/connection.ts";
 import type { MessageStore } from "../store/message_store.ts";
 import type { Ground } from "./ground.ts";
+import type { AskedSlave } from "./ha/slave_progress.ts";
 import type { CopyStep } from "./slave/metadata_copy.ts";
 import { type Family, gauge } from "./stats/family.ts";
 
@@ -21,10 +23,7 @@ const logger = getLogger(["rmq", "access"]);
 /** The store must be open: its lock shows that no Apache broker is writing the users that are taken over. */
 export async function openBrokerAccess(ground: Ground, store: MessageStore) {
   const settings = ground.settings();
-  const migrated = settings.migratesAccounts
-    ? (await import("../access/plain/open.ts")).migratedUsers(settings)
-    : [];
-  const users = await openUsers(usersFile(ground), settings, migrated);
+  const users = await openBrokerUsers(ground);
   const { control, gate, protect } = openAccess({
     ...ground,
     users,
@@ -44,8 +43,40 @@ export async function openBrokerAccess(ground: Ground, store: MessageStore) {
     mayProduce: (connection: Connection, topic: string) => gate?.mayProduce(connection, topic) ?? true,
     isGenuine: (record: MessageRecord) => control === undefined || store.isQueued(record),
     accessCopySteps: copySteps(ground, users),
+    takeUsers: (slave: AskedSlave) => takeUsers(ground, users, slave),
     accessMetrics: control === undefined ? [] : metricsOf(control),
   };
+}
+
+async function openBrokerUsers(ground: Ground): Promise<Users> {
+  const settings = ground.settings();
+  const onImportError = (error: unknown) => {
+    if (settings.authenticationEnabled || settings.authorizationEnabled) throw error;
+    logger.warn("users are not imported, which is an error once ACL 2.0 is on: {problem}", {
+      problem: messageOf(error),
+    });
+    return [];
+  };
+  const migrated = settings.migratesAccounts
+    ? await import("../access/plain/open.ts").then((plain) => plain.migratedUsers(settings)).catch(
+      onImportError,
+    )
+    : [];
+  return await openUsers(usersFile(ground), settings, migrated, onImportError);
+}
+
+async function takeUsers({ settings }: Ground, users: Users, { api, address }: AskedSlave): Promise<void> {
+  const { innerCredentials, authenticationEnabled, authorizationEnabled } = settings();
+  if (innerCredentials === undefined || !(authenticationEnabled || authorizationEnabled)) return;
+  try {
+    const isRestored = await restoreUsers(users, api, innerCredentials.secretKey);
+    if (isRestored) logger.info("restored users and rules from slave {address}", { address });
+  } catch (error) {
+    logger.warn("can't fetch users from slave {address}: {problem}; if any are missing, run rmq user copy", {
+      address,
+      problem: messageOf(error),
+    });
+  }
 }
 
 async function openPlain({ settings, clock, address, onStop }: Ground) {

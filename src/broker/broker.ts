@@ -99,7 +99,7 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   const notes = openReplicaNotes(ground, store);
   const tables = { store, topics, groups, offsets: openOffsets(ground, notes), ...notes };
   onStop(() => ground.client.close());
-  await reconcileTables(ground, tables, { network, givesUpSlaveLog, stopping });
+  await reconcileTables(ground, tables, { network, givesUpSlaveLog, stopping, takeUsers: access.takeUsers });
   const clients = openClients(ground, store);
   markRecovered();
 

@@ -9,7 +9,13 @@ import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import type { Role } from "./resolve.ts";
 import { haProtectionArea, tlsArea } from "./keys/tls.ts";
 import { haContradiction, haRisks, tlsContradiction, tlsRisks } from "./tls_checks.ts";
-import { accessArea, fixedAccessKeys, nameServerAccessArea } from "./keys/security.ts";
+import {
+  accessArea,
+  accessContradiction,
+  accessRisks,
+  fixedAccessKeys,
+  nameServerAccessArea,
+} from "./keys/security.ts";
 
 export { brokerKeys };
 
@@ -29,8 +35,10 @@ const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
     ...fixedAccessKeys(accessArea),
     ...Object.keys(keysOf([tlsArea, haProtectionArea])),
   ],
-  contradiction: (values) => roleContradiction(values) ?? tlsContradiction(values) ?? haContradiction(values),
-  risks: (values) => [...tlsRisks(values), ...haRisks(values)],
+  contradiction: (values) =>
+    roleContradiction(values) ?? tlsContradiction(values) ?? haContradiction(values) ??
+      accessContradiction(values),
+  risks: (values) => [...tlsRisks(values), ...haRisks(values), ...accessRisks(values)],
   toSettings: brokerSettings,
 };
 

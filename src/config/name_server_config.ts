@@ -5,7 +5,7 @@ import { nameServerRoleKeys, type NameServerSettings, nameServerSettings } from 
 import type { Role } from "./resolve.ts";
 import { tlsArea } from "./keys/tls.ts";
 import { tlsContradiction, tlsRisks } from "./tls_checks.ts";
-import { fixedAccessKeys, nameServerAccessArea } from "./keys/security.ts";
+import { accessContradiction, accessRisks, fixedAccessKeys, nameServerAccessArea } from "./keys/security.ts";
 
 export { nameServerRoleKeys };
 
@@ -23,8 +23,8 @@ const nameServerRole: Role<typeof nameServerRoleKeys, NameServerSettings> = {
     ...fixedAccessKeys(nameServerAccessArea),
     ...Object.keys(tlsArea.keys),
   ],
-  contradiction: tlsContradiction,
-  risks: tlsRisks,
+  contradiction: (values) => tlsContradiction(values) ?? accessContradiction(values),
+  risks: (values) => [...tlsRisks(values), ...accessRisks(values)],
   toSettings: nameServerSettings,
 };
 

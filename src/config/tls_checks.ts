@@ -42,14 +42,17 @@ export function tlsRisks(values: TlsValues): string[] {
 }
 
 export function haRisks(
-  values: HaProtectionValues & { bindAddress: string; aclEnable: unknown; authenticationEnabled: unknown },
+  values:
+    & HaProtectionValues
+    & { bindAddress: string }
+    & Record<"aclEnable" | "authenticationEnabled" | "authorizationEnabled", unknown>,
 ): string[] {
   const protection = haProtection(values);
   const risk = "Anyone who reaches the replication port (haListenPort) can read every message";
   if (protection?.allowsUnprotected) {
     return [`${risk}; remove haAllowUnprotected once all brokers are set up.`];
   }
-  const isGuarded = values.aclEnable || values.authenticationEnabled ||
+  const isGuarded = values.aclEnable || values.authenticationEnabled || values.authorizationEnabled ||
     values["tls.server.mode"] === "enforcing";
   const isOpen = protection === undefined && !isLoopback(values.bindAddress);
   return isGuarded && isOpen ? [`${risk}; set haSecretFile or haTlsEnable, or block it in a firewall.`] : [];

@@ -277,7 +277,7 @@ test("settings that can't be kept stop the start", async () => {
   await assert.rejects(start("aclEnable=true", "authenticationEnabled=true"), /can't be combined/);
   await assert.rejects(start(...CLOSED, "passwordKeyFile=/nowhere/key"), /passwordKeyFile can't be read/);
   await assert.rejects(
-    start('initAuthenticationUser={"password":"hush"}'),
+    start(...CLOSED, 'initAuthenticationUser={"password":"hush"}'),
     ({ message }: Error) => /must be/.test(message) && !/hush/.test(message),
   );
 });

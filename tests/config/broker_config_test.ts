@@ -215,7 +215,6 @@ const REFUSED = [
   "messageStorePlugIn=org.apache.rocketmq.tieredstore.TieredMessageStore",
   "storePathCommitLog=/a,/b",
   "readOnlyCommitLogStorePaths=/a",
-  "authenticationProvider=com.example.Ldap",
 ];
 
 test("keys that are unsafe to ignore are rejected with a reason", () => {

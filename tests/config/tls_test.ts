@@ -54,6 +54,7 @@ test("a setting that protects less than it seems to gets a warning", () => {
       ["tls.server.need.client.auth=require", "tls.server.trustCertPath=/a", /Any client certificate/],
       ["tls.server.need.client.auth=require", "tls.server.mode=enforcing", /need no certificate/],
       ["tls.enable=true", "tls.client.trustCertPath=/a", /accepts any server/],
+      ["authorizationEnabled=true", "haSecretFile=/a", /replication port/],
       ["authenticationEnabled=true", "haSecretFile=/a", /replication port/],
       ["aclEnable=true", "bindAddress=127.0.0.1", /replication port/],
       ["haSecretFile=/a haAllowUnprotected=true", "haAllowUnprotected=false", /replication port/],

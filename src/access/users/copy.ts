@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Copies a master's users and rules to its slave. */
+/** Copies a master's users and rules to its slave, and back after the loss of a disk. */
 import { asArray } from "../../protocol/bodies/json_fields.ts";
 import { aclFromJson, HIDDEN_PASSWORD, userFromJson } from "../../protocol/bodies/users.ts";
 import type { Fields } from "../../protocol/header.ts";
@@ -38,6 +38,20 @@ export async function copyUsers(users: Users, master: UserSource, secret: string
   users.replace(copy);
 }
 
+/**
+ * Gives a master that has only its configured users those of a slave. Otherwise it would refuse every client,
+ * and its next change would overwrite the slave's table.
+ * @returns whether users were restored
+ */
+export async function restoreUsers(users: Users, slave: UserSource, secret: string): Promise<boolean> {
+  if (users.table.isEdited) return false;
+  const copy = await fetchTable(slave, secret);
+  if (!copy.isEdited) return false;
+  const all = new Map([...users.table.users, ...copy.users].map((user) => [user.username, user]));
+  users.replace({ users: [...all.values()], isEdited: true });
+  return true;
+}
+
 async function fetchTable(master: UserSource, secret: string): Promise<UserTable> {
   const ask = async (code: number, fields: Fields) => {
     const body = await master.body(code, fields);
@@ -47,7 +61,7 @@ async function fetchTable(master: UserSource, secret: string): Promise<UserTable
   if (!Array.isArray(listed)) return tableFromJson(listed, new PasswordCipher([secret]));
   const infos = listed.map(userFromJson);
   if (infos.every(({ password = HIDDEN_PASSWORD }) => password === HIDDEN_PASSWORD)) {
-    throw refused("innerClientAuthenticationCredentials do not name a super user of the master");
+    throw refused("innerClientAuthenticationCredentials do not name a super user of that broker");
   }
   const acls = asArray(await ask(RequestCode.AUTH_LIST_ACL, {})).map((acl) => aclFromJson(acl));
   const rules = new Map(acls.map((acl) => [acl.username, acl.rules]));

@@ -25,16 +25,20 @@ export function usersOnDisk(path: string): UsersFile {
   };
 }
 
-/** @param migrated the accounts of ACL 1.0; an existing user of the same name stays as it is */
+/**
+ * @param migrated the accounts of ACL 1.0; an existing user of the same name stays as it is
+ * @param onImportError without it, the error is thrown if Apache's users can't be read
+ */
 export async function openUsers(
   file: UsersFile,
   settings: UserSettings,
   migrated: readonly User[],
+  onImportError?: (error: unknown) => User[],
 ): Promise<Users> {
   const cipher = configuredCipher(settings.passwordKeyFile);
   const users = new Users(file, cipher);
   const { users: stored, isEdited } = users.table;
-  const taken = isEdited ? [] : await takeOver(dirname(file.path));
+  const taken = isEdited ? [] : await takeOver(dirname(file.path)).catch(onImportError);
   const all = new Map(
     [...migrated, ...configuredUsers(settings), ...stored, ...taken].map((user) => [user.username, user]),
   );

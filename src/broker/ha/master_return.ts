@@ -64,6 +64,8 @@ export interface MasterReturnOptions extends TakeOverOptions {
   deletedTopics: Pick<DeletedTopics, "adopt" | "flush">;
   /** Appends a slave's log up to `endOffset`. Rejects if the logs have diverged or the slave goes offline. */
   fetchLog: (slave: SlaveSource, endOffset: number) => Promise<void>;
+  /** Restores users and rules if this master has lost them. Never rejects. */
+  takeUsers?: (slave: AskedSlave) => Promise<void>;
   /** Records the missing range until it has been fetched. */
   lacking: Pick<MissingLogNote, "beyond" | "note" | "forget">;
   /** `--give-up-slave-log`: keep the local log even if slaves have more. */
@@ -103,6 +105,7 @@ export async function returnToService(options: MasterReturnOptions): Promise<voi
   if (isBehind) options.lacking.note({ slave: address, endOffset, asMasterFrom: -1 });
   // Tables first: after an interrupted fetch the log is not empty, so the next start would skip them.
   if (isBehind && isEmpty(options.store)) await takeTables(options, slaves[0]);
+  for (const slave of slaves) await options.takeUsers?.(slave);
   await takeLog(options, slaves[0]);
   options.lacking.forget();
   for (const slave of slaves) {

@@ -25,7 +25,7 @@ export function openReplicaNotes(
 export async function reconcileTables(
   ground: Ground,
   tables: Tables,
-  options: Pick<CatchUpOptions, "network" | "givesUpSlaveLog" | "stopping">,
+  options: Pick<CatchUpOptions, "network" | "givesUpSlaveLog" | "stopping" | "takeUsers">,
 ): Promise<void> {
   await clampOffsets(tables);
   if (ground.isSlave) return;

@@ -21,7 +21,7 @@ import type { DelayDelivery } from "../schedule/delay_delivery.ts";
 import type { Groups } from "../groups/groups.ts";
 import { JsonFile } from "../files/json_file.ts";
 import { type KnownSlaves, masterIn, type MissingLogNote, wasSlave } from "./replica_files.ts";
-import { returnToService } from "./master_return.ts";
+import { type MasterReturnOptions, returnToService } from "./master_return.ts";
 import { nameServersAt } from "../registration/name_server_lookup.ts";
 import type { OffsetResets } from "../offsets/offset_resets.ts";
 import { type OtherMaster, OtherMasters } from "./other_masters.ts";
@@ -263,7 +263,7 @@ export class ReplicaSet {
   }
 }
 
-export interface CatchUpOptions extends ReplicaParts {
+export interface CatchUpOptions extends ReplicaParts, Pick<MasterReturnOptions, "takeUsers"> {
   files: Files;
   knownSlaves: KnownSlaves;
   /** `--give-up-slave-log`: keep the local log even if slaves have more. */

@@ -1,40 +1,60 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type Area, area, ignored, key } from "../key.ts";
-import { flag, kind, path, text } from "../kinds.ts";
+import { flag, path, text } from "../kinds.ts";
 
-/** A name and a password as JSON; null if the value is empty. */
-function credentials(nameKey: string, secretKey: string) {
-  const json = kind("JSON", `{"${nameKey}":"…","${secretKey}":"…"}`, (value) => {
-    if (value.trim() === "") return null;
-    try {
-      const { [nameKey]: name, [secretKey]: secret } = JSON.parse(value);
-      const isValid = [name, secret].every((part) => typeof part === "string" && part.trim() !== "");
-      return isValid ? { accessKey: name as string, secretKey: secret as string } : undefined;
-    } catch {
-      return undefined;
-    }
-  });
-  return key(json, undefined, { secret: true });
+/** The JSON keys of the name and the password. */
+const CREDENTIAL_KEYS = {
+  initAuthenticationUser: ["username", "password"],
+  innerClientAuthenticationCredentials: ["accessKey", "secretKey"],
+} as const;
+
+/** Undefined if the value is empty or invalid. */
+function credentialsIn(value: string | undefined, [nameKey, secretKey]: readonly [string, string]) {
+  try {
+    const { [nameKey]: name, [secretKey]: secret } = JSON.parse(value ?? "");
+    const isValid = [name, secret].every((part) => typeof part === "string" && part.trim() !== "");
+    return isValid ? { accessKey: name as string, secretKey: secret as string } : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
+/** Apache's own classes, without `org.apache.rocketmq.auth.`. Ignoring another one would skip its checks. */
+const KNOWN_CLASSES = {
+  authenticationProvider: ["authentication.provider.DefaultAuthenticationProvider"],
+  authenticationMetadataProvider: ["authentication.provider.LocalAuthenticationMetadataProvider"],
+  authenticationStrategy: [
+    "authentication.strategy.StatelessAuthenticationStrategy",
+    "authentication.strategy.StatefulAuthenticationStrategy",
+  ],
+  authorizationProvider: ["authorization.provider.DefaultAuthorizationProvider"],
+  authorizationMetadataProvider: ["authorization.provider.LocalAuthorizationMetadataProvider"],
+  authorizationStrategy: [
+    "authorization.strategy.StatelessAuthorizationStrategy",
+    "authorization.strategy.StatefulAuthorizationStrategy",
+  ],
+};
+
+const credentials = () => key(text("JSON"), undefined, { secret: true });
+const javaClass = () =>
+  key(text("class"), undefined).doc("Optional. Only Apache's own classes are accepted.");
 const requestList = (value = "") => value.split(",").map((item) => item.trim()).filter(Boolean);
-
-/** Apache's own classes are accepted. Ignoring another one would skip the checks that it makes. */
-function javaClass(...names: string[]) {
-  const known = ["", ...names.map((name) => `org.apache.rocketmq.auth.${name}`)];
-  const reject = (value: string) => known.includes(value) ? undefined : "rmq can't load Java classes";
-  return key(text("class"), undefined, { reject }).doc("Optional. Only Apache's own classes are accepted.");
-}
 
 const keysOfBothRoles = {
   accessDryRun: key(flag(), false, { live: true }).as("accessDryRun")
     .doc(
       "Log and count refusals, but serve the requests. Changes of users and configuration are still refused.",
     ),
-  initAuthenticationUser: credentials("username", "password").as("initialUser", (keys) => keys ?? undefined)
+  initAuthenticationUser: credentials().as(
+    "initialUser",
+    (json) => credentialsIn(json, CREDENTIAL_KEYS.initAuthenticationUser),
+  )
     .doc("A super user to create at startup if absent, with `username` and `password`."),
-  innerClientAuthenticationCredentials: credentials("accessKey", "secretKey")
-    .as("innerCredentials", (keys) => keys ?? undefined)
+  innerClientAuthenticationCredentials: credentials()
+    .as(
+      "innerCredentials",
+      (json) => credentialsIn(json, CREDENTIAL_KEYS.innerClientAuthenticationCredentials),
+    )
     .doc(
       "The `accessKey` and `secretKey` that sign this server's own requests; created as a super user if absent.",
     ),
@@ -68,18 +88,12 @@ export const accessArea = area("Access control", {
   migrateAuthFromV1Enabled: key(flag(), false).as("migratesAccounts").doc(
     "At every start, create a user for each account of ACL 1.0 that has none.",
   ),
-  authenticationProvider: javaClass("authentication.provider.DefaultAuthenticationProvider"),
-  authenticationMetadataProvider: javaClass("authentication.provider.LocalAuthenticationMetadataProvider"),
-  authenticationStrategy: javaClass(
-    "authentication.strategy.StatelessAuthenticationStrategy",
-    "authentication.strategy.StatefulAuthenticationStrategy",
-  ),
-  authorizationProvider: javaClass("authorization.provider.DefaultAuthorizationProvider"),
-  authorizationMetadataProvider: javaClass("authorization.provider.LocalAuthorizationMetadataProvider"),
-  authorizationStrategy: javaClass(
-    "authorization.strategy.StatelessAuthorizationStrategy",
-    "authorization.strategy.StatefulAuthorizationStrategy",
-  ),
+  authenticationProvider: javaClass(),
+  authenticationMetadataProvider: javaClass(),
+  authenticationStrategy: javaClass(),
+  authorizationProvider: javaClass(),
+  authorizationMetadataProvider: javaClass(),
+  authorizationStrategy: javaClass(),
   ...ignored(`
     userCacheMaxNum=1000  userCacheExpiredSecond:s=600  userCacheRefreshSecond:s=60  aclCacheMaxNum=1000
     aclCacheExpiredSecond:s=600  aclCacheRefreshSecond:s=60  statefulAuthenticationCacheMaxNum=10000
@@ -99,4 +113,33 @@ export const nameServerAccessArea = area("Access control of the name server", {
 /** The keys of an area above that no request may change. */
 export function fixedAccessKeys({ keys }: Area): string[] {
   return Object.keys(keys).filter((name) => keys[name].support === "supported" && !keys[name].live);
+}
+
+/** The first value that can't be used. That stops the start only while access control is on. */
+function accessProblem(values: Readonly<Record<string, unknown>>) {
+  const textOf = (key: string) => String(values[key] ?? "").trim();
+  for (const [key, names] of Object.entries(CREDENTIAL_KEYS)) {
+    if (textOf(key) === "" || credentialsIn(textOf(key), names) !== undefined) continue;
+    return { key, reason: `it must be {"${names[0]}":"…","${names[1]}":"…"}` };
+  }
+  for (const [key, names] of Object.entries(KNOWN_CLASSES)) {
+    const known = ["", ...names.map((name) => `org.apache.rocketmq.auth.${name}`)];
+    if (!known.includes(textOf(key))) return { key, reason: "rmq can't load Java classes" };
+  }
+  return undefined;
+}
+
+export function accessContradiction(values: Readonly<Record<string, unknown>>) {
+  const switches = [
+    "authenticationEnabled",
+    "authorizationEnabled",
+    "aclEnable",
+    "namesrvAuthenticationEnabled",
+  ];
+  return switches.some((key) => values[key] === true) ? accessProblem(values) : undefined;
+}
+
+export function accessRisks(values: Readonly<Record<string, unknown>>): string[] {
+  const problem = accessProblem(values);
+  return problem === undefined ? [] : [`${problem.key} is ignored: ${problem.reason}.`];
 }
