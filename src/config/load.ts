@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { resolve as absolute } from "node:path";
 import { readConfigFile } from "./config_file.ts";
 import { Configuration } from "./configuration.ts";
+import { javaOptionSources } from "./java_options.ts";
 import type { KeyTable } from "./key.ts";
 import { type Machine, thisMachine } from "./machine.ts";
 import { type Role, type Source, textOfKey } from "./resolve.ts";
@@ -38,6 +39,7 @@ export function load<K extends KeyTable, S>(role: Role<K, S>, options: LoadOptio
   const source = options.file !== undefined || existsSync(path) ? readConfigFile(path) : undefined;
   const file = absolute(path);
   const sources = [presets ?? [], source ?? [], overriding, sourceOfKey("-c", role.fileKey, file)].flat();
-  sources.unshift(...tlsFileSources(sources));
+  const javaOptions = javaOptionSources(machine);
+  sources.unshift(...javaOptions, ...tlsFileSources([...javaOptions, ...sources]));
   return { configuration: new Configuration({ role, sources, overriding, machine, file }), source };
 }

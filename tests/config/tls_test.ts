@@ -4,12 +4,16 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
+import { thisMachine } from "../../src/config/machine.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { withDirectory } from "./temp_directory.ts";
 
-function load(pairs: string) {
+function load(pairs: string, environment = {}) {
   const all = `storePathRootDir=/nowhere tls.config.file= ${pairs}`.trim().split(" ");
-  return loadBrokerConfiguration({ overriding: [sourceOfPairs("test", all)] }).configuration;
+  return loadBrokerConfiguration({
+    overriding: [sourceOfPairs("test", all)],
+    machine: { ...thisMachine(), environment },
+  }).configuration;
 }
 
 test("tls.properties is read, and the server's own keys win", () =>
@@ -23,6 +27,26 @@ test("tls.properties is read, and the server's own keys win", () =>
     assert.deepEqual([certPath, keyPath, keyPassword, clientAuth], ["/a.pem", "/b.key", "hush", "require"]);
     assert.equal(listenPort, 10911);
     assert.ok(![...configuration.publicEntries().values()].includes("hush"));
+  }));
+
+test("-Dtls.* options of JAVA_OPT and JAVA_OPT_EXT are read, and rank lowest", () =>
+  withDirectory((directory) => {
+    const file = join(directory, "tls.properties");
+    writeFileSync(file, "tls.server.certPath=/file.pem\n");
+    const environment = {
+      JAVA_OPT: `-Xmx4g -DlistenPort=1 -Dtls.server.mode=disabled\n-Dtls.config.file=${file}`,
+      JAVA_OPT_EXT: ["mode=enforcing", "certPath=/java.pem", "keyPath=/java.key", "keyPassword=a=b"]
+        .map((pair) => `-Dtls.server.${pair}`).join(" "),
+    };
+    const { listenPort, tls: { server } } = loadBrokerConfiguration({
+      overriding: [sourceOfPairs("test", ["storePathRootDir=/nowhere", "tls.server.keyPath=/own.key"])],
+      machine: { ...thisMachine(), environment },
+    }).configuration.settings;
+    assert.deepEqual(
+      [listenPort, server.mode, server.certPath, server.keyPath, server.keyPassword],
+      [10911, "enforcing", "/file.pem", "/own.key", "a=b"],
+    );
+    assert.throws(() => load("", { JAVA_OPT: "-Dtls.server.mode=enforced" }), /JAVA_OPT.*tls.server.mode/);
   }));
 
 test("outgoing TLS follows the mode unless it is set", () => {

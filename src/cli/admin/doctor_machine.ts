@@ -102,10 +102,12 @@ async function storeCheck(directory: string): Promise<MachineFinding> {
 }
 
 async function portChecks(settings: BrokerSettings): Promise<MachineFinding[]> {
-  const { listenPort, storeDirectory } = settings;
+  const { listenPort, vipListenPort, storeDirectory } = settings;
   const pid = await processOf(join(storeDirectory, "lock")).catch(() => undefined);
-  const ports: [number, string][] = [[listenPort, "broker"], [listenPort - 2, "broker, for older clients"]];
-  return await Promise.all(ports.map(async ([port, purpose]) => {
+  const ports: [number, string][] = [[listenPort, "broker"], [vipListenPort, "broker, for older clients"]];
+  // Port 0 stands for any free port.
+  const fixed = ports.filter(([port]) => port > 0);
+  return await Promise.all(fixed.map(async ([port, purpose]) => {
     if (!await isPortInUse(port)) return machineFinding("portFree", { port, purpose });
     return machineFinding(pid === undefined ? "portTaken" : "portOwn", { port, purpose });
   }));

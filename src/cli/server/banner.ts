@@ -1,16 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
+import type { BrokerSettings } from "../../config/broker_settings.ts";
+
 export interface BannerFacts {
   readonly nameServers: string;
   readonly broker: { readonly address: string; readonly grpcAddress?: string | undefined };
   readonly consoleUrl?: string | undefined;
   readonly storeDirectory: string;
+  readonly settings: Pick<BrokerSettings, "tls">;
 }
 
 const DEFAULT_NAME_SERVER = "127.0.0.1:9876";
 const LABEL_WIDTH = 14;
 
 /** What a new user needs after `rmq standalone`: what to connect to, where the data is, how to stop. */
-export function banner({ nameServers, broker, consoleUrl, storeDirectory }: BannerFacts): string {
+export function banner({ nameServers, broker, consoleUrl, storeDirectory, settings }: BannerFacts): string {
   const option = nameServers === DEFAULT_NAME_SERVER ? "" : ` -n ${nameServers}`;
   const rows = Object.entries({
     "Name server": `${nameServers} (namesrvAddr of remoting clients)`,
@@ -18,10 +21,24 @@ export function banner({ nameServers, broker, consoleUrl, storeDirectory }: Bann
     "Console": consoleUrl,
     "Broker": broker.address,
     "Data": storeDirectory,
-    "Try": `rmq topic create hello${option}`,
+    "Try": [`rmq topic create hello${option}`, ...tlsArguments(settings.tls).map(shellWord)].join(" "),
   });
   const lines = rows.filter(([, text]) => text).map(([label, text]) =>
     `  ${label.padEnd(LABEL_WIDTH)}${text}\n`
   );
   return `\nrmq is ready.\n\n${lines.join("")}\nPress Ctrl-C to stop. The data is kept.\n`;
+}
+
+/** If TLS is required, a command connects the way the broker connects to its name server. */
+function tlsArguments({ server, client = {} }: BrokerSettings["tls"]): string[] {
+  if (server.mode !== "enforcing") return [];
+  const { trustCertPath, certPath = "FILE", keyPath = "FILE" } = client;
+  return [
+    ...server.certPath && trustCertPath ? ["--tls-ca", trustCertPath] : ["--tls-verify", "none"],
+    ...server.clientAuth === "require" ? ["--tls-cert", certPath, "--tls-key", keyPath] : [],
+  ];
+}
+
+function shellWord(text: string): string {
+  return /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

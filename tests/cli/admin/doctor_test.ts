@@ -124,6 +124,12 @@ describe("rmq doctor", () => {
     );
   });
 
+  test("checks no port if the system chooses it", async () => {
+    const { out } = await rmq.run(["doctor", "--local", "-c", file("any.conf", "listenPort=0")]);
+    assert.match(out, /^\w+ +address /m);
+    assert.doesNotMatch(out, /^\w+ +port /m);
+  });
+
   test("text output has a line per check, with advice below it", async () => {
     const { out } = await rmq.run(["doctor", "--local", "-c", file("loop.conf", "brokerIP1=127.0.0.1")]);
     assert.match(out, /^warning {2}address +the broker advertises 127\.0\.0\.1/m);
