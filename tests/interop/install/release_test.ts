@@ -67,7 +67,9 @@ installTest(
       [program, file, join(system, "var/lib/rmq/messages")].map((path) => existsSync(path));
     await shell([...dpkg, "--remove", "rmq"], out);
     assert.deepEqual(remaining(), [false, true, true]);
+    writeFileSync(`${file}.bak`, "");
     await shell([...dpkg, "--purge", "rmq"], out);
+    assert.ok(!existsSync(`${file}.bak`), "the broker's backup of its file may hold passwords");
     assert.deepEqual(remaining(), [false, false, true]);
   },
 );
