@@ -9,5 +9,8 @@ export function splitAddresses(list: string): string[] {
 /** An IP address or a host name. Not `192.168.3` or `10.0.0.010`, which resolvers turn into other addresses. */
 export function isHost(text: string): boolean {
   if (isIP(text) !== 0) return true;
-  return /^[\w-]+(\.[\w-]+)*\.?$/.test(text) && !/(^\d{1,10}|\.\d+|(^|\.)0x[\da-f]+)\.?$/i.test(text);
+  const labels = text.replace(/\.$/, "").split(".");
+  const isNumber = (label: string) => /^(\d{1,10}|0x[\da-f]+)$/i.test(label);
+  return labels.every((label) => /^[\w-]+$/.test(label)) &&
+    !(isNumber(labels[0]) && isNumber(labels.at(-1)!));
 }

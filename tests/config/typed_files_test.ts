@@ -84,6 +84,7 @@ const ACCEPTED: [name: string, content: string | Uint8Array, settings: object, .
   ["name servers with commas", "namesrvAddr=a:1, b:2", TWO_SERVERS],
   ["name servers with blanks", "namesrvAddr=a:1 \tb:2 ;", TWO_SERVERS],
   ["a container's id as host", "brokerIP1=123456789012", { advertisedHost: "123456789012" }],
+  ["a container's name that ends in a number", "brokerIP1=broker.1", { advertisedHost: "broker.1" }],
   ["# and blanks inside a path", "storePathRootDir=/my data/c#", { storeDirectory: "/my data/c#" }],
   ["a variable", "brokerName=${HOSTNAME}", {}, /:1: .* is not expanded/],
   ["an empty file", "", { brokerName: "vm" }, /b.conf sets no keys.* \/nowhere\/root\/store/],
@@ -123,6 +124,7 @@ const REJECTED: Record<string, string[]> = {
   "one complete IP address": [
     "brokerIP1=192.168.3",
     "brokerIP1=10.0.0.010",
+    "brokerIP1=192.168.x.1",
     "brokerIP1=10.0.0.1:10911",
     "brokerIP1={本地外网IP}",
     "brokerIP2=10.0.0.256",
