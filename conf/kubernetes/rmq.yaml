@@ -51,7 +51,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: rmq-broker-a }
-  ports: [{ name: remoting, port: 10911 }, { name: ha, port: 10912 }, { name: metrics, port: 5557 }]
+  ports: [{ name: remoting, port: 10911 }, { name: grpc, port: 8081 }, { name: ha, port: 10912 }, { name: metrics, port: 5557 }]
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -113,6 +113,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
           args:
             - broker
+            - --enable-proxy
             - -c
             - /etc/rmq/sets/$(POD_NAME).properties
             - -n
@@ -123,6 +124,7 @@ spec:
             - brokerIP2=$(POD_IP)
           ports:
             - { name: remoting, containerPort: 10911 }
+            - { name: grpc, containerPort: 8081 }
             - { name: ha, containerPort: 10912 }
             - { name: metrics, containerPort: 5557 }
           readinessProbe: { httpGet: { path: /readyz, port: metrics }, periodSeconds: 5 }

@@ -71,3 +71,9 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} delivers timed messages more than a minute late"
           description: "The disk or CPU cannot keep up with the messages that are due. See the broker's log."
+      - alert: RmqCertificateExpires
+        expr: rmq_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The TLS certificate of {{ $labels.node_id }} expires within 14 days"
+          description: "Replace the certificate and key files. The broker reloads them without a restart."

@@ -177,3 +177,13 @@ test("the dashboard labels each percentile as what it is", () => {
   assert.ok(found.length >= 2);
   for (const [, quantile, label] of found) assert.equal(Number(label), Number(quantile) * 100);
 });
+
+test("containers serve gRPC clients", () => {
+  assert.match(read("docker/Dockerfile"), /^EXPOSE .*\b8081\b/m);
+  const services = Object.values<any>(yaml("docker/docker-compose.yml")[0].services);
+  const [pod] = yaml("kubernetes/rmq.yaml").at(-1).spec.template.spec.containers;
+  for (const args of [pod.args, ...services.map(({ command }) => command)]) {
+    assert.equal(args.includes("--enable-proxy"), args[0] === "broker", args.join(" "));
+  }
+  assert.ok(pod.ports.some(({ containerPort }) => containerPort === 8081));
+});
