@@ -68,6 +68,7 @@ export interface OnlineGroup {
   readonly isBroadcast: boolean;
   /** True for pull consumers, false for push consumers. */
   readonly isActive: boolean;
+  /** The same array until the membership changes, so it can key a cache. */
   readonly members: readonly Member[];
   /** By topic. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
@@ -103,7 +104,6 @@ export class Clients {
   readonly #producersById = new Map<string, Connection>();
   /** Groups with a pending membership notification. */
   readonly #changed = new Set<ConsumerGroup>();
-  #lastChosen = 0;
 
   constructor(options: ClientsOptions) {
     this.#options = options;
@@ -207,11 +207,9 @@ export class Clients {
     maxUnsentBytes: number,
     isEligible?: (connection: Connection) => boolean,
   ): Connection | undefined {
-    const free =
-      this.producers(group)?.filter(({ connection }) =>
-        !connection.closed && connection.unsentBytes <= maxUnsentBytes && (isEligible?.(connection) ?? true)
-      ) ?? [];
-    return free.length === 0 ? undefined : free[++this.#lastChosen % free.length].connection;
+    return this.#producers.get(group)?.next((connection) =>
+      !connection.closed && connection.unsentBytes <= maxUnsentBytes && (isEligible?.(connection) ?? true)
+    );
   }
 
   /** The connection on which a producer receives replies. */
@@ -354,6 +352,9 @@ interface MutableMember extends ClientIdentity {
 /** Members of a group by the id of their connection. */
 class MemberTable {
   readonly #members = new Map<number, MutableMember>();
+  /** Dropped on a change, never modified: callers may still be iterating over it. */
+  #list: readonly Member[] | undefined;
+  #lastChosen = 0;
 
   get isEmpty(): boolean {
     return this.#members.size === 0;
@@ -368,7 +369,18 @@ class MemberTable {
   }
 
   members(): readonly Member[] {
-    return [...this.#members.values()];
+    return this.#list ??= [...this.#members.values()];
+  }
+
+  /** Picks, round-robin, the next connection that passes `isWanted`. */
+  next(isWanted: (connection: Connection) => boolean): Connection | undefined {
+    const members = this.members();
+    for (let left = members.length; left > 0; left--) {
+      this.#lastChosen = (this.#lastChosen + 1) % members.length;
+      const { connection } = members[this.#lastChosen];
+      if (isWanted(connection)) return connection;
+    }
+    return undefined;
   }
 
   /** Members whose last heartbeat is older than the given time. */
@@ -388,12 +400,13 @@ class MemberTable {
       return known;
     }
     this.#members.set(connection.id, { connection, clientId, language, version, lastHeartbeatMs, heardMs });
+    this.#list = undefined;
     return known;
   }
 
   remove(connectionId: number): Member | undefined {
     const member = this.#members.get(connectionId);
-    this.#members.delete(connectionId);
+    if (this.#members.delete(connectionId)) this.#list = undefined;
     return member;
   }
 }

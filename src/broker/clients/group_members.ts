@@ -10,6 +10,9 @@ import type { Response } from "../../remoting/command.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 import type { Clients } from "./clients.ts";
+import { perMembership } from "./per_membership.ts";
+
+const encodedListOf = perMembership(encodeConsumerList);
 
 export interface GroupMembersOptions {
   readonly clients: Pick<Clients, "consumerGroup">;
@@ -19,10 +22,7 @@ export function groupMembersHandlers({ clients }: GroupMembersOptions): [number,
   return [[RequestCode.GET_CONSUMER_LIST_BY_GROUP, (request) => handleGetMembers(clients, request)]];
 }
 
-/**
- * An empty group is an error, because an empty list would make clients release all their queues. A client
- * that reconnected before its old connection closed is listed once, since it takes only one share.
- */
+/** An empty group is an error, because an empty list would make clients release all their queues. */
 function handleGetMembers(clients: GroupMembersOptions["clients"], request: Request): Response {
   const { consumerGroup } = consumerListRequest.decode(request.fields);
   const members = clients.consumerGroup(consumerGroup)?.members ?? [];
@@ -32,6 +32,5 @@ function handleGetMembers(clients: GroupMembersOptions["clients"], request: Requ
       `no consumer for this group, ${consumerGroup.slice(0, 255)}`,
     );
   }
-  const clientIds = new Set(members.map((member) => member.clientId));
-  return { code: ResponseCode.SUCCESS, body: encodeConsumerList([...clientIds]) };
+  return { code: ResponseCode.SUCCESS, body: encodedListOf(members) };
 }

@@ -13,6 +13,9 @@ import type { Handler, Request } from "../../remoting/request.ts";
 import { popShare, STRATEGIES } from "./assignment.ts";
 import type { TopicQueueList } from "./cluster_queues.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
+import { perMembership } from "./per_membership.ts";
+
+const sortedIdsOf = perMembership<readonly string[]>((clientIds) => clientIds.sort());
 
 export interface QueryAssignmentOptions {
   clients: {
@@ -54,7 +57,7 @@ async function queryAssignment(options: QueryAssignmentOptions, request: Request
   const members = options.clients.consumerGroup(consumerGroup)?.members;
   const strategy = STRATEGIES.get(strategyName);
   if (queues === undefined || members === undefined || strategy === undefined) return assigned(undefined);
-  const clientIds = [...new Set(members.map((member) => member.clientId))].sort();
+  const clientIds = sortedIdsOf(members);
   return assigned(
     mode === "POP"
       ? popShare(strategy, queues, clientIds, clientId, popShareQueueNum)
