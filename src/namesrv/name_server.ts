@@ -6,6 +6,7 @@ import { formatAddress } from "../remoting/connection.ts";
 import { RemotingClient } from "../remoting/client.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import { RemotingServer } from "../remoting/server.ts";
+import { ChangeQueue } from "./change_queue.ts";
 import { brokerHandlers } from "./handlers/brokers.ts";
 import { clusterHandlers } from "./handlers/cluster.ts";
 import { configHandlers, type LiveConfig } from "./handlers/config.ts";
@@ -45,10 +46,11 @@ export interface NameServerParts {
 }
 
 export function nameServerDispatch({ routes, kv, clock, settings, config }: NameServerParts): Dispatch {
+  const changes = new ChangeQueue();
   return new Dispatch(
     routeHandlers({ routes, kv, clock, settings }),
-    brokerHandlers(routes, kv, settings),
-    topicHandlers(routes, settings),
+    brokerHandlers(routes, changes, kv, settings),
+    topicHandlers(routes, changes, settings),
     clusterHandlers(routes),
     kvHandlers(kv),
     config === undefined ? new Map() : configHandlers(config),

@@ -70,6 +70,10 @@ interface Group {
   readonly cluster: string;
   readonly brokerName: string;
   readonly brokerAddrs: Map<number, string>;
+  /** The topics with queues on this group, so that a change of one group visits no others. */
+  readonly topics: Set<string>;
+  /** The table's revision at the last change of this group or its queues. */
+  revision: number;
   /** Topics made read-only by `wipeWritePerm`, until `addWritePerm` or until the master rejoins. */
   readonly drainedTopics: Set<string>;
   zoneName: string | undefined;
@@ -88,6 +92,9 @@ const DEFAULT_BROKER_TIMEOUT_MS = 120_000;
 
 export class RouteTable {
   #revision = 0;
+  /** The revision at the last change of a mapping, which any broker may have registered. */
+  #mappingsRevision = 0;
+  readonly #routeListeners: ((topic: string) => void)[] = [];
   readonly #groups = new Map<string, Group>();
   readonly #brokerNamesByCluster = new Map<string, Set<string>>();
   /** topic → brokerName → queues */
@@ -109,6 +116,16 @@ export class RouteTable {
   /** Increases with every change that can affect a response. */
   get revision(): number {
     return this.#revision;
+  }
+
+  /** Changes whenever repeating a registration of this group could have an effect or another result. */
+  revisionOf(brokerName: string): number {
+    return Math.max(this.#groups.get(brokerName)?.revision ?? this.#revision, this.#mappingsRevision);
+  }
+
+  /** Calls `listener` for each topic whose route may change. It must not read the table. */
+  onRouteChange(listener: (topic: string) => void): void {
+    this.#routeListeners.push(listener);
   }
 
   /**
@@ -146,14 +163,14 @@ export class RouteTable {
         );
       }
       group.brokerAddrs.set(brokerId, address);
-      this.#revision++;
+      this.#groupChanged(group);
     }
     this.#takeTopics(registration, group, holder);
-    this.#takeFilterServers(registration);
+    this.#takeFilterServers(registration, group);
     const { dataVersion } = body;
     const before = this.#live.get(brokerName, address);
     const isSame = before?.haServerAddr === haServerAddr && dataVersion?.equals(before?.dataVersion);
-    if (!isSame) this.#revision++;
+    if (!isSame) group.revision = ++this.#revision;
     const timeoutMs = registration.heartbeatTimeoutMs ?? DEFAULT_BROKER_TIMEOUT_MS;
     this.#live.put({ cluster, brokerName, address, dataVersion, haServerAddr, timeoutMs, connection });
     if (brokerId < minIdBefore && group.brokerAddrs.size > 0) {
@@ -185,6 +202,7 @@ export class RouteTable {
 
   /** Empties the table, so that connections closed afterwards cause no warnings or notifications. */
   clear(): void {
+    for (const topic of this.#topics.keys()) this.#routeChanged(topic);
     this.#live.clear();
     this.#filterServers.clear();
     this.#mappings.clear();
@@ -286,15 +304,25 @@ export class RouteTable {
     brokerName: string,
     change: (queues: ListedQueues, topic: string) => Partial<ListedQueues>,
   ): number {
-    let count = 0;
-    for (const [topic, queues] of this.#topics) {
-      const queueData = queues.get(brokerName);
-      if (queueData === undefined) continue;
+    const group = this.#groups.get(brokerName);
+    if (group === undefined) return 0;
+    for (const topic of group.topics) {
+      const queues = this.#topics.get(topic)!;
+      const queueData = queues.get(brokerName)!;
       queues.set(brokerName, { ...queueData, ...change(queueData, topic) });
-      count++;
     }
-    this.#revision++;
-    return count;
+    this.#groupChanged(group);
+    return group.topics.size;
+  }
+
+  /** Records a change that shows in the routes of all of a group's topics. */
+  #groupChanged(group: Group): void {
+    group.revision = ++this.#revision;
+    for (const topic of group.topics) this.#routeChanged(topic);
+  }
+
+  #routeChanged(topic: string): void {
+    for (const listener of this.#routeListeners) listener(topic);
   }
 
   #createGroup(cluster: string, brokerName: string): Group {
@@ -302,12 +330,13 @@ export class RouteTable {
       cluster,
       brokerName,
       brokerAddrs: new Map(),
+      topics: new Set(),
+      revision: ++this.#revision,
       drainedTopics: new Set(),
       zoneName: undefined,
       enableActingMaster: false,
     };
     this.#groups.set(brokerName, group);
-    this.#revision++;
     return group;
   }
 
@@ -323,7 +352,7 @@ export class RouteTable {
     names.add(brokerName);
     group.zoneName = zoneName;
     group.enableActingMaster = enableActingMaster;
-    this.#revision++;
+    this.#groupChanged(group);
   }
 
   /** True if the broker at `address` is alive and has a higher state version. */
@@ -348,7 +377,7 @@ export class RouteTable {
     }
     const mappings = body.topicQueueMappingInfoMap;
     if (this.#deleteTopicsByRegistration() && mappings.size === 0) {
-      this.#keepOnly(brokerName, body.topicConfigTable);
+      this.#keepOnly(group, body.topicConfigTable);
     }
     const lacksMaster = isPrimeSlave && group.enableActingMaster;
     for (const config of body.topicConfigTable.values()) {
@@ -359,18 +388,18 @@ export class RouteTable {
     for (const [topic, info] of mappings) this.#setMapping(topic, info);
   }
 
-  #takeFilterServers({ brokerName, address, body }: Registration): void {
+  #takeFilterServers({ brokerName, address, body }: Registration, group: Group): void {
     const servers = body.filterServerList;
     if (servers === undefined) return;
     const key = brokerKey(brokerName, address);
     if (servers.length > 0) this.#filterServers.set(key, servers);
     else if (!this.#filterServers.delete(key)) return;
-    this.#revision++;
+    this.#groupChanged(group);
   }
 
-  #keepOnly(brokerName: string, topics: ReadonlyMap<string, TopicConfig>): void {
-    for (const [topic, queues] of [...this.#topics]) {
-      if (queues.has(brokerName) && !topics.has(topic)) this.#removeQueues(topic, brokerName);
+  #keepOnly(group: Group, topics: ReadonlyMap<string, TopicConfig>): void {
+    for (const topic of group.topics) {
+      if (!topics.has(topic)) this.#removeQueues(topic, group.brokerName);
     }
   }
 
@@ -378,11 +407,22 @@ export class RouteTable {
   #setQueues(topic: string, queueData: QueueData, registeredVersion?: DataVersion, isReadOnly = false): void {
     let queues = this.#topics.get(topic);
     if (queues === undefined) this.#topics.set(topic, queues = new Map());
-    const { brokerName, perm: registeredPerm } = queueData;
-    const blocksWrites = isReadOnly || this.#groups.get(brokerName)?.drainedTopics.has(topic);
+    const { brokerName, readQueueNums, writeQueueNums, topicSysFlag, perm: registeredPerm } = queueData;
+    const group = this.#groups.get(brokerName)!;
+    const blocksWrites = isReadOnly || group.drainedTopics.has(topic);
     const perm = blocksWrites ? withoutWrite(registeredPerm) : registeredPerm;
-    queues.set(brokerName, { ...queueData, perm, registeredPerm, registeredVersion });
-    this.#revision++;
+    queues.set(brokerName, {
+      brokerName,
+      readQueueNums,
+      writeQueueNums,
+      perm,
+      topicSysFlag,
+      registeredPerm,
+      registeredVersion,
+    });
+    group.topics.add(topic);
+    group.revision = ++this.#revision;
+    this.#routeChanged(topic);
   }
 
   #setMapping(topic: string, info: TopicQueueMappingInfo): void {
@@ -390,18 +430,22 @@ export class RouteTable {
     if (mappings === undefined) this.#mappings.set(topic, mappings = new Map());
     if (isDeepStrictEqual(mappings.get(info.bname), info)) return;
     mappings.set(info.bname, info);
-    this.#revision++;
+    this.#mappingsRevision = ++this.#revision;
+    this.#routeChanged(topic);
   }
 
   #removeQueues(topic: string, brokerName: string): void {
     const queues = this.#topics.get(topic);
     if (!queues?.delete(brokerName)) return;
-    this.#groups.get(brokerName)?.drainedTopics.delete(topic);
+    const group = this.#groups.get(brokerName)!;
+    group.topics.delete(topic);
+    group.drainedTopics.delete(topic);
+    group.revision = ++this.#revision;
     if (queues.size === 0) {
       this.#topics.delete(topic);
-      this.#mappings.delete(topic);
+      if (this.#mappings.delete(topic)) this.#mappingsRevision = this.#revision;
     }
-    this.#revision++;
+    this.#routeChanged(topic);
   }
 
   #onGone({ brokerName, address }: LiveBroker, reason: string): void {
@@ -416,7 +460,7 @@ export class RouteTable {
     const minIdBefore = smallestId(group);
     if (!this.#removeAddress(group, address)) return;
     if (group.brokerAddrs.size === 0) {
-      this.#removeGroup(brokerName);
+      this.#removeGroup(group);
       return;
     }
     if (!group.enableActingMaster) return;
@@ -437,18 +481,18 @@ export class RouteTable {
         address,
       });
       isRemoved = group.brokerAddrs.delete(id);
-      this.#revision++;
+      this.#groupChanged(group);
     }
     return isRemoved;
   }
 
-  #removeGroup(brokerName: string): void {
+  #removeGroup({ brokerName, topics }: Group): void {
+    for (const topic of topics) this.#removeQueues(topic, brokerName);
     this.#groups.delete(brokerName);
     this.#revision++;
     for (const [cluster, names] of [...this.#brokerNamesByCluster]) {
       if (names.delete(brokerName) && names.size === 0) this.#brokerNamesByCluster.delete(cluster);
     }
-    for (const topic of this.topics()) this.#removeQueues(topic, brokerName);
   }
 
   #masterOf(group: Group, cluster: string): Registered {

@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
 import type { NameServerSettings } from "../../src/config/name_server_settings.ts";
 import { type BrokerIntroduction, NameServerApi } from "../../src/client/name_server_api.ts";
 import type { LiveConfig } from "../../src/namesrv/handlers/config.ts";
@@ -19,6 +20,7 @@ import { bodyBytes, MemoryConnection } from "../harness/memory_connection.ts";
 
 /** Apache's defaults; each test sets its port and file. */
 export const DEFAULT_SETTINGS: NameServerSettings = {
+  tls: loadNameServerConfiguration().configuration.settings.tls,
   bindAddress: "127.0.0.1",
   listenPort: 0,
   connectionMaxIdleMs: 120_000,

@@ -25,6 +25,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, HandlerTable, Request } from "../../remoting/request.ts";
 import type { KvTable } from "../kv_table.ts";
 import type { Registered, RouteTable } from "../route_table.ts";
+import type { ChangeQueue } from "../change_queue.ts";
 
 /** A connection's last registration and its result. `text` covers the body through its checksum. */
 interface LastRegistration {
@@ -39,6 +40,7 @@ const DONE: Response = { code: ResponseCode.SUCCESS };
 /** Broker registration, heartbeats and write permission. */
 export function brokerHandlers(
   routes: RouteTable,
+  changes: ChangeQueue,
   kv: KvTable,
   settings: () => { readonly orderConfigToBrokers: boolean },
 ): HandlerTable {
@@ -46,7 +48,7 @@ export function brokerHandlers(
 
   /**
    * Brokers repeat their registration every 30 seconds, and parsing thousands of topics is slow. If neither
-   * the request nor the table has changed, treat it as a heartbeat.
+   * the request nor the broker's group has changed, treat it as a heartbeat.
    */
   function handleRegister(request: Request): Response {
     const { connection, fields, body } = request;
@@ -55,7 +57,7 @@ export function brokerHandlers(
     const text = header.bodyCrc32 === 0 ? undefined : `${body?.length} ${JSON.stringify(fields)}`;
     const last = lastByConnection.get(connection);
     if (
-      last !== undefined && last.text === text && last.revision === routes.revision &&
+      last !== undefined && last.text === text && last.revision === routes.revisionOf(header.brokerName) &&
       last.settings === settings()
     ) {
       routes.touch(header.brokerName, header.brokerAddr);
@@ -63,7 +65,8 @@ export function brokerHandlers(
     }
     const registered = register(request, header);
     if (text !== undefined) {
-      lastByConnection.set(connection, { text, registered, revision: routes.revision, settings: settings() });
+      const revision = routes.revisionOf(header.brokerName);
+      lastByConnection.set(connection, { text, registered, revision, settings: settings() });
     }
     return answerOf(registered);
   }
@@ -134,12 +137,12 @@ export function brokerHandlers(
   }
 
   return new Map<number, Handler>([
-    [RequestCode.REGISTER_BROKER, handleRegister],
-    [RequestCode.UNREGISTER_BROKER, handleUnregister],
+    [RequestCode.REGISTER_BROKER, changes.inOrder(handleRegister)],
+    [RequestCode.UNREGISTER_BROKER, changes.inOrder(handleUnregister)],
     [RequestCode.QUERY_DATA_VERSION, handleQueryDataVersion],
     [RequestCode.BROKER_HEARTBEAT, handleHeartbeat],
-    [RequestCode.WIPE_WRITE_PERM_OF_BROKER, handleWipeWritePerm],
-    [RequestCode.ADD_WRITE_PERM_OF_BROKER, handleAddWritePerm],
+    [RequestCode.WIPE_WRITE_PERM_OF_BROKER, changes.inOrder(handleWipeWritePerm)],
+    [RequestCode.ADD_WRITE_PERM_OF_BROKER, changes.inOrder(handleAddWritePerm)],
   ]);
 }
 

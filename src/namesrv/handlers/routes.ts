@@ -49,11 +49,14 @@ class RouteCache {
   readonly #bodiesWithBareIds = new Map<string, Uint8Array>();
   readonly #parts: RouteParts;
   #settings: RouteSettings | undefined;
-  #routesRevision = -1;
   #kvRevision = -1;
 
   constructor(parts: RouteParts) {
     this.#parts = parts;
+    parts.routes.onRouteChange((topic) => {
+      this.#bodies.delete(topic);
+      this.#bodiesWithBareIds.delete(topic);
+    });
   }
 
   find(topic: string | undefined, zoneName: string | undefined, bareIds: boolean): Uint8Array | undefined {
@@ -83,14 +86,12 @@ class RouteCache {
   }
 
   #forgetIfOutdated(): void {
-    const { routes, kv } = this.#parts;
+    const { kv } = this.#parts;
     const settings = this.#parts.settings();
-    const isCurrent = this.#routesRevision === routes.revision && this.#kvRevision === kv.revision &&
-      this.#settings === settings;
+    const isCurrent = this.#kvRevision === kv.revision && this.#settings === settings;
     if (isCurrent) return;
     this.#bodies.clear();
     this.#bodiesWithBareIds.clear();
-    this.#routesRevision = routes.revision;
     this.#kvRevision = kv.revision;
     this.#settings = settings;
   }

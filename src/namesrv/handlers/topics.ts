@@ -14,13 +14,18 @@ import type { Response } from "../../remoting/command.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, HandlerTable, Request } from "../../remoting/request.ts";
 import type { RouteTable } from "../route_table.ts";
+import type { ChangeQueue } from "../change_queue.ts";
 
 type TopicListSettings = Pick<NameServerSettings, "allTopicList" | "topicLists">;
 
 const DONE: Response = { code: ResponseCode.SUCCESS };
 
 /** Lists, registers and deletes topics. */
-export function topicHandlers(routes: RouteTable, settings: () => TopicListSettings): HandlerTable {
+export function topicHandlers(
+  routes: RouteTable,
+  changes: ChangeQueue,
+  settings: () => TopicListSettings,
+): HandlerTable {
   function handleAllTopics(): Response {
     if (!settings().allTopicList) throw disabled();
     return listOf(routes.topics());
@@ -70,8 +75,8 @@ export function topicHandlers(routes: RouteTable, settings: () => TopicListSetti
       RequestCode.GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST,
       handleTopicsByFlags((flag) => hasUnitSub(flag) && !hasUnit(flag)),
     ],
-    [RequestCode.REGISTER_TOPIC_IN_NAMESRV, handleRegisterTopic],
-    [RequestCode.DELETE_TOPIC_IN_NAMESRV, handleDeleteTopic],
+    [RequestCode.REGISTER_TOPIC_IN_NAMESRV, changes.inOrder(handleRegisterTopic)],
+    [RequestCode.DELETE_TOPIC_IN_NAMESRV, changes.inOrder(handleDeleteTopic)],
   ]);
 }
 
