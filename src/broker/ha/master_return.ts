@@ -12,7 +12,7 @@ import { type Announcement, MasterApi } from "../../client/master_api.ts";
 import type { RemotingClient } from "../../remoting/client.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
-import { parseOffsets } from "../offsets/offset_table.ts";
+import { OffsetReader } from "../slave/offset_reader.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import { Groups } from "../groups/groups.ts";
 import type { JsonFile } from "../files/json_file.ts";
@@ -317,7 +317,8 @@ async function takeTables(options: MasterReturnOptions, slave: AskedSlave): Prom
     groups.flush();
   }
   // The slave may go offline before `takeOffsets`. Groups would then look new and start at the queue's end.
-  offsets.adoptHigher(parseOffsets(await api.consumerOffsets()), ({ group }) => !isBrokerGroup(group));
+  const positions = await OffsetReader.readOnce(options.clock, api);
+  offsets.adoptHigher(positions.table, ({ group }) => !isBrokerGroup(group));
   await offsets.flush();
   const { dataVersion, offsetTable } = await api.delayOffsets();
   delayFile.write({ dataVersion, offsetTable });

@@ -13,13 +13,14 @@ import { parseProperties, Property } from "../../protocol/message/properties.ts"
 import { asBuffer, decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
-import { type CommittedOffset, parseOffsets } from "../offsets/offset_table.ts";
+import type { CommittedOffset } from "../offsets/offset_table.ts";
 import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
 import { decodeTimerCheckpoint } from "../../store/timer/timer_checkpoint.ts";
 import { levelOffsets } from "../schedule/delay_delivery.ts";
 import type { JsonFile } from "../files/json_file.ts";
 import type { OffsetResets } from "../offsets/offset_resets.ts";
 import { REVIVE_GROUP } from "../pop/revive_log.ts";
+import { OffsetReader } from "../slave/offset_reader.ts";
 import { missingQueueStarts } from "../slave/queue_numbers.ts";
 import type { CopiedTimers } from "../schedule/copied_timers.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
@@ -183,8 +184,7 @@ async function isSameBefore(
 export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): Promise<void> {
   const { offsets, resets, store, topics } = options;
   const { api, address, log } = slave;
-  const object = await api.consumerOffsets();
-  const version = DataVersion.fromJson(object.dataVersion);
+  const { table: positions, version } = await OffsetReader.readOnce(options.clock, api);
   offsets.advanceVersionPast(version);
   const isGone = ({ group, topic, queueId }: CommittedOffset) =>
     resets.has(group, topic, queueId) && offsets.query(group, topic, queueId) < 0;
@@ -193,7 +193,6 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
     return topics.has(topic) && offset <= store.maxOffset(topic, queueId) &&
       !resets.isUnknownTo(version, group, topic, queueId) && !(keepsGone && isGone(position));
   };
-  const positions = parseOffsets(object);
   // An Apache slave adopts the version that includes a deletion, but keeps the deleted offsets.
   const keepsGone = positions.some(isGone) && (await api.topics()).deleted === undefined;
   for (const { topic, queueId, nextOffset } of await missingQueueStarts(api, positions, store, topics)) {
@@ -219,7 +218,7 @@ export async function takeOffsets(options: TakeOverOptions, slave: AskedSlave): 
     if (!hasAllFrom(store, log, ...firstPending(offsets, position))) continue;
     if (await isSameBefore(store, api, topic, queueId, nextOffset)) table.push(position);
   }
-  table.push(...await inSameLog(store, slave, ofConsumers));
+  for (const position of await inSameLog(store, slave, ofConsumers)) table.push(position);
   const count = offsets.adoptHigher(table, isWanted);
   await offsets.flush();
   if (count > 0) logger.info("adopted {count} consumer offsets from slave {address}", { count, address });

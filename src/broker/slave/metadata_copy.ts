@@ -16,13 +16,8 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { isPeerError } from "./peer_error.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
-import {
-  type CommittedOffset,
-  iterateOffsets,
-  NO_OFFSET,
-  parseOffsets,
-  tableOf,
-} from "../offsets/offset_table.ts";
+import { type CommittedOffset, NO_OFFSET, tableOf } from "../offsets/offset_table.ts";
+import { OffsetReader, type PeerOffsets } from "./offset_reader.ts";
 import { type DelayDelivery, levelOffsets } from "../schedule/delay_delivery.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import { Groups } from "../groups/groups.ts";
@@ -154,6 +149,7 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
   const { clock, topics, groups, offsets, resets, deletedTopics, delay, timers, modes, log } = tables;
   const delays = new DeferredTable<JsonObject>(log, clock);
   const positions = new DeferredTable<OffsetSnapshot>(log, clock);
+  const reader = new OffsetReader(clock);
   const checkpoints = new DeferredTable<Uint8Array>(log, clock);
   return [
     {
@@ -182,8 +178,11 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
     },
     {
       what: "consumer offsets",
-      copy: (master) => copyOffsets(clock, master, offsets, resets, positions),
-      forget: () => positions.forget(),
+      copy: async (master) => copyOffsets(await reader.read(master), master, offsets, resets, positions),
+      forget() {
+        positions.forget();
+        reader.forget();
+      },
     },
     queueStartsStep(tables),
     {
@@ -237,27 +236,20 @@ function queueStartsStep({ clock, topics, offsets, log, store }: CopiedTables): 
 }
 
 /** A snapshot of the master's consumer offsets. */
-interface OffsetSnapshot {
-  readonly table: readonly CommittedOffset[];
-  readonly version: DataVersion;
-}
+type OffsetSnapshot = Pick<PeerOffsets, "table" | "version">;
 
 /**
  * Consumer offsets advance only as far as the local log covers them, because redelivery of popped messages
  * depends on checkpoints in the log.
  */
 async function copyOffsets(
-  clock: Clock,
+  { table, version, pendingResets }: PeerOffsets,
   master: MasterApi,
   offsets: ConsumerOffsets,
   resets: CopiedTables["resets"],
   positions: DeferredTable<OffsetSnapshot>,
 ): Promise<void> {
-  const object = await master.consumerOffsets();
-  const table: CommittedOffset[] = [];
-  await eachSliced(clock, iterateOffsets(object), (position) => table.push(position));
-  offsets.adoptResets(parseOffsets({ offsetTable: object.pendingResets ?? {} }));
-  const version = DataVersion.fromJson(object.dataVersion);
+  offsets.adoptResets(pendingResets);
   // A deletion increments the version, whereas a lost table restarts at 0.
   const isLost = table.length === 0 && version.counter <= offsets.dataVersion.counter;
   if (isLost && offsets.hasCopiedOffsets) throw new EmptyMasterError("consumer offsets");
