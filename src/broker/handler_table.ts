@@ -3,6 +3,7 @@
 import { Dispatch } from "../remoting/dispatch.ts";
 import type { Handler } from "../remoting/request.ts";
 import { adminBrokerHandlers } from "./admin/admin_broker.ts";
+import { OffsetFeed } from "./slave/offset_feed.ts";
 import { adminConfigHandlers } from "./admin/admin_config.ts";
 import { addQueues, answeredWhenKept, forgetTopic, removeOffsets } from "./admin_effects.ts";
 import { adminClientsHandlers } from "./clients/admin_clients.ts";
@@ -143,7 +144,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       forgetTopic: (topic) => forgetTopic(parts, topic),
       runtimeInfo: () => runtimeInfoOf(parts),
       haStatus: () => parts.replicaSet.status(),
-      consumerOffsets: () => offsets.forSlaves(),
+      consumerOffsets: new OffsetFeed(parts.clock, offsets).answer,
       delayOffsets: () => parts.delay.toJson(),
     }),
   ];

@@ -5,10 +5,11 @@ import { asInteger, asObject, isObject, type JsonObject } from "../protocol/bodi
 import { decodeKvTable } from "../protocol/bodies/kv_table.ts";
 import { decodeGroupTable, type GroupTable } from "../protocol/bodies/subscription_group.ts";
 import { type TopicConfig, topicConfigTableFromJson } from "../protocol/bodies/topic_config.ts";
-import { type Fields, MalformedError } from "../protocol/header.ts";
+import { type Fields, type HeaderOf, MalformedError } from "../protocol/header.ts";
 import { allGroupConfigRequest } from "../protocol/headers/admin_group.ts";
 import { allTopicConfigRequest } from "../protocol/headers/admin_topic.ts";
 import {
+  allOffsetsRequest,
   handOverOffset,
   offsetResponse,
   queueRequest,
@@ -118,8 +119,8 @@ export class MasterApi {
   }
 
   /** In the format of `consumerOffset.json`; Apache 4.9 omits the version. */
-  async consumerOffsets(): Promise<JsonObject> {
-    return await this.#object(RequestCode.GET_ALL_CONSUMER_OFFSET);
+  async consumerOffsets(part?: HeaderOf<typeof allOffsetsRequest>): Promise<JsonObject> {
+    return await this.#object(RequestCode.GET_ALL_CONSUMER_OFFSET, part && allOffsetsRequest.encode(part));
   }
 
   /** In the format of `delayOffset.json`; Apache 4.9 omits the version. */
@@ -279,8 +280,8 @@ export class MasterApi {
     }
   }
 
-  async #object(code: number): Promise<JsonObject> {
-    return parseJsonObject((await this.#call(code)).body);
+  async #object(code: number, fields?: Fields): Promise<JsonObject> {
+    return parseJsonObject((await this.#call(code, fields)).body);
   }
 
   async #call(code: number, fields?: Fields): Promise<Command> {

@@ -1,19 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 import { brokerAreas } from "./broker_settings.ts";
+import { LIMITS } from "./documented_limits.ts";
 import type { Area, Key } from "./key.ts";
 import { nameServerAreas } from "./name_server_settings.ts";
 
 /** The generated pages of `docs/`, by file name. */
 export function configurationPages(): Record<string, string> {
   return {
-    "configuration.md": page(CONFIGURATION, supportedSection),
+    "configuration.md": page(CONFIGURATION, supportedSection) + limitsSection(),
     "ignored-keys.md": page(IGNORED_KEYS, ignoredSection),
   };
 }
 
 const CONFIGURATION = `# Configuration
 
-\`rmq\` reads Apache RocketMQ's configuration files, with the same keys and units. [conf/](../conf) has examples. This page lists the keys that have an effect; the rest are [ignored or rejected](ignored-keys.md).
+\`rmq\` reads Apache RocketMQ's configuration files, with the same keys and units. [conf/](../conf) has examples. This page lists the keys that have an effect; the rest are [ignored or rejected](ignored-keys.md). Fixed [limits](#limits) are at the end.
 
 \`\`\`
 rmq broker -c broker.conf -n 10.0.0.1:9876 --set flushDiskType=SYNC_FLUSH
@@ -48,6 +49,14 @@ function page(introduction: string, section: (area: Area) => string[]): string {
     "## Name server keys\n",
     ...nameServerAreas.flatMap(section),
   ].join("\n");
+}
+
+function limitsSection(): string {
+  const words = (value: number) =>
+    value.toLocaleString("en-US", { style: value < 1 ? "percent" : "decimal" });
+  const rows = LIMITS.map(({ what, value, beyond }) => [what, words(value), beyond]);
+  return "\n## Limits\n\nThese limits apply per broker. No key changes them.\n\n" +
+    table(["What", "Limit", "Beyond it"], rows);
 }
 
 function supportedSection(area: Area): string[] {

@@ -13,6 +13,9 @@ import { type ConnectionLimits, SocketConnection } from "./socket_connection.ts"
 
 const logger = getLogger(["rmq", "remoting"]);
 
+/** The share of file descriptors that connections may use; the store needs the rest. */
+const DESCRIPTOR_SHARE = 0.75;
+
 export interface RemotingServerOptions {
   host: string;
   /** 0 picks a free port; see `RemotingServer.port`. */
@@ -60,7 +63,7 @@ export class RemotingServer {
   constructor(options: RemotingServerOptions) {
     this.#options = options;
     this.#clock = options.clock ?? systemClock;
-    this.#maxConnections = options.maxConnections ?? Math.floor(descriptorLimit() * 0.75);
+    this.#maxConnections = options.maxConnections ?? Math.floor(descriptorLimit() * DESCRIPTOR_SHARE);
     this.#acceptor = new Acceptor({
       clock: this.#clock,
       tls: options.tls?.server,

@@ -36,7 +36,7 @@ export interface AdminBrokerOptions {
   runtimeInfo: () => ReadonlyMap<string, string>;
   haStatus: () => Uint8Array;
   /** The tables that slaves copy, as values for `stringifyJson`. */
-  consumerOffsets: () => unknown;
+  consumerOffsets: (request: Request) => Promise<unknown>;
   delayOffsets: () => unknown;
 }
 
@@ -55,7 +55,7 @@ export function adminBrokerHandlers(options: AdminBrokerOptions): [number, Retur
     [RequestCode.GET_BROKER_HA_STATUS, () => success(options.haStatus())],
     [RequestCode.GET_BROKER_EPOCH_CACHE, () => NO_CONTROLLER],
     [RequestCode.RESET_MASTER_FLUSH_OFFSET, () => SUCCESS],
-    [RequestCode.GET_ALL_CONSUMER_OFFSET, () => allConsumerOffsets(options)],
+    [RequestCode.GET_ALL_CONSUMER_OFFSET, (request) => allConsumerOffsets(options, request)],
     [RequestCode.GET_ALL_DELAY_OFFSET, () => success(encodeJson(options.delayOffsets()))],
   ];
 }
@@ -77,8 +77,11 @@ const NO_CONTROLLER: Response = {
 /** Limits one QUERY_CONSUME_QUEUE response. */
 const MAX_QUEUE_ENTRIES = 10_000;
 
-async function allConsumerOffsets({ clock, consumerOffsets }: AdminBrokerOptions): Promise<Response> {
-  return { code: ResponseCode.SUCCESS, body: await slicedJson(clock, consumerOffsets()) };
+async function allConsumerOffsets(
+  { clock, consumerOffsets }: AdminBrokerOptions,
+  request: Request,
+): Promise<Response> {
+  return { code: ResponseCode.SUCCESS, body: await slicedJson(clock, await consumerOffsets(request)) };
 }
 
 function success(body: Uint8Array): Response {

@@ -380,6 +380,11 @@ export class ConsumerOffsets {
     return isAny ? { ...this.toJson(), pendingResets: jsonOf(this.#resets) } : this.toJson();
   }
 
+  /** Live views of the tables that slaves copy. Callers must not modify them. */
+  get replicatedTables(): { committed: OffsetTable; resets: OffsetTable } {
+    return { committed: this.#committed, resets: this.#resets };
+  }
+
   /** The file's content. Offsets are read lazily, so the value can be serialized only once. */
   toJson(): Record<string, unknown> {
     const offsetTable = jsonOf(this.#committed);

@@ -28,6 +28,12 @@ export const updateOffsetRequest = header({
  */
 export const handOverOffset = header({ knownVersion: optional(text) });
 
+/**
+ * GET_ALL_CONSUMER_OFFSET, rmq only: asks for the part that follows `offsetCursor`. With `readsOnce`, the
+ * reader will not ask for later changes. Apache ignores both fields.
+ */
+export const allOffsetsRequest = header({ offsetCursor: optional(text), readsOnce: optional(bool) });
+
 /** GET_MAX_OFFSET, GET_MIN_OFFSET, GET_EARLIEST_MSG_STORETIME. */
 export const queueRequest = header({ topic: text, queueId: int });
 

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/** A fixed limit, as listed in `docs/configuration.md`. */
+interface Limit {
+  readonly what: string;
+  /** A count, or a share if below 1. */
+  readonly value: number;
+  readonly beyond: string;
+  /** The enforcing constant, which this layer can't import. A test compares the values. */
+  readonly source: readonly [file: string, constant: string];
+}
+
+export const LIMITS: readonly Limit[] = [
+  {
+    what: "Connections per remoting port, as a share of `ulimit -n`",
+    value: 0.75,
+    beyond: "A new connection replaces one that has sent no request yet, or else is closed.",
+    source: ["remoting/server.ts", "DESCRIPTOR_SHARE"],
+  },
+  {
+    what: "gRPC connections, as a share of `ulimit -n`",
+    value: 0.6,
+    beyond: "New connections are closed.",
+    source: ["grpc/server.ts", "DESCRIPTOR_SHARE"],
+  },
+  {
+    what: "Bytes in a remoting request or response",
+    value: 16_777_216,
+    beyond:
+      "A larger request closes the connection; a larger response becomes `SYSTEM_ERROR`. Slaves read topics, groups and [consumer offsets](cluster.md#many-consumer-offsets) in parts.",
+    source: ["remoting/frame.ts", "MAX_FRAME_BYTES"],
+  },
+  {
+    what: "Bytes of properties in a message, including those that the broker adds",
+    value: 32_767,
+    beyond: "The send is rejected.",
+    source: ["protocol/message/record.ts", "MAX_PROPERTIES_BYTES"],
+  },
+  {
+    what: "Characters in a topic name, except retry and dead-letter topics",
+    value: 127,
+    beyond: "The topic is not created.",
+    source: ["protocol/topic_name.ts", "MAX_TOPIC_LENGTH"],
+  },
+  {
+    what: "Characters in a group name",
+    value: 120,
+    beyond: "The group is not created.",
+    source: ["protocol/topic_name.ts", "MAX_GROUP_LENGTH"],
+  },
+  {
+    what: "Queues per topic",
+    value: 65_536,
+    beyond: "The request to create or update the topic is rejected.",
+    source: ["broker/topics/admin_topic.ts", "MAX_QUEUE_COUNT"],
+  },
+  {
+    what: "Topics, for automatic creation",
+    value: 100_000,
+    beyond: "The broker logs a warning and creates no more. An administrator still can.",
+    source: ["broker/topics/topics.ts", "MAX_AUTO_CREATED"],
+  },
+  {
+    what: "Groups, for automatic creation",
+    value: 100_000,
+    beyond: "The broker logs a warning and creates no more. An administrator still can.",
+    source: ["broker/groups/groups.ts", "MAX_AUTO_CREATED"],
+  },
+  {
+    what: "Producer and consumer groups per connection",
+    value: 4096,
+    beyond: "The heartbeat is rejected. Use a second client instance.",
+    source: ["broker/clients/clients.ts", "MAX_GROUPS_PER_CONNECTION"],
+  },
+  {
+    what: "Subscriptions per group",
+    value: 4096,
+    beyond: "The heartbeat is rejected.",
+    source: ["broker/clients/heartbeat.ts", "MAX_SUBSCRIPTIONS_PER_GROUP"],
+  },
+  {
+    what: "Tags per subscription",
+    value: 4096,
+    beyond: "The heartbeat is rejected.",
+    source: ["broker/clients/heartbeat.ts", "MAX_TAGS"],
+  },
+  {
+    what: "Queue locks",
+    value: 200_000,
+    beyond: "The broker logs a warning and grants no new locks, so orderly consumers wait.",
+    source: ["broker/clients/queue_locks.ts", "MAX_LOCKS"],
+  },
+  {
+    what: "Queues per lock request",
+    value: 16_384,
+    beyond: "The request is rejected.",
+    source: ["broker/clients/lock_requests.ts", "MAX_QUEUES"],
+  },
+  {
+    what: "Precomputed SQL filters per topic",
+    value: 256,
+    beyond: "Further filters still work, but are evaluated at pull time instead of when a message is stored.",
+    source: ["broker/filter/consumer_filters.ts", "MAX_FILTERS_OF_TOPIC"],
+  },
+  {
+    what: "Precomputed SQL filters in total",
+    value: 10_000,
+    beyond: "Further filters still work, but are evaluated at pull time instead of when a message is stored.",
+    source: ["broker/filter/consumer_filters.ts", "MAX_FILTERS"],
+  },
+  {
+    what: "Slaves that receive only changed consumer offsets",
+    value: 8,
+    beyond: "Slaves receive the whole table at each copy.",
+    source: ["broker/slave/offset_feed.ts", "MAX_READERS"],
+  },
+];
