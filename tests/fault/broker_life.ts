@@ -676,7 +676,12 @@ export class BrokerLife {
     if (this.#wasStopped) assert.equal(offset, committed, name);
     if (offset === undefined) this.#committed.delete(name);
     else this.#committed.set(name, offset);
-    this.#positions.set(name, offset ?? await this.#offset(RequestCode.GET_MIN_OFFSET, topic, queueId));
+    this.#positions.set(name, offset ?? await this.#firstOffset(topic, queueId));
+  }
+
+  /** An empty queue of inner batches reports the minimum -1. */
+  async #firstOffset(topic: string, queueId: number): Promise<number> {
+    return Math.max(0, await this.#offset(RequestCode.GET_MIN_OFFSET, topic, queueId));
   }
 
   /** The next message gets the next offset. */
@@ -711,14 +716,14 @@ export class BrokerLife {
     const end = await this.#offset(RequestCode.GET_MAX_OFFSET, topic, queueId);
     const records: MessageRecord[] = [];
     let tries = 100;
-    for (let next = await this.#offset(RequestCode.GET_MIN_OFFSET, topic, queueId); next < end;) {
+    for (let next = await this.#firstOffset(topic, queueId); next < end;) {
       const response = await this.#must(pullRequest(topic, queueId, next));
       // Its log file was just deleted; the queue is trimmed shortly afterwards.
       const isGoing = response.code === ResponseCode.PULL_RETRY_IMMEDIATELY ||
         response.code === ResponseCode.PULL_OFFSET_MOVED;
       if (isGoing && records.length === 0 && tries-- > 0) {
         await this.#pass(10);
-        next = Math.max(next, await this.#offset(RequestCode.GET_MIN_OFFSET, topic, queueId));
+        next = Math.max(next, await this.#firstOffset(topic, queueId));
         continue;
       }
       const status = `${topic}/${queueId}/${next} of ${end}: ${response.code} ${response.remark}`;

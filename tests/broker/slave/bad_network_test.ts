@@ -135,7 +135,7 @@ test("a slow slave is reported as lagging, and catches up", {
     );
     assert.ok(statuses.has("FLUSH_SLAVE_TIMEOUT"));
     assert.ok((await set.haStatus(set.master)).haConnectionInfo[0].diff > 0);
-  }));
+  }, "haHousekeepingInterval=20000"));
 
 test("a slave stopped during a transfer resumes after its last whole message", {
   timeout: TIMEOUT_MS,
