@@ -102,10 +102,18 @@ async function storeCheck(directory: string): Promise<MachineFinding> {
 }
 
 async function portChecks(settings: BrokerSettings): Promise<MachineFinding[]> {
-  const { listenPort, vipListenPort, storeDirectory } = settings;
+  const { listenPort, vipListenPort, haListenPort, grpcPort = 0, consolePort = 0, metrics, storeDirectory } =
+    settings;
   const pid = await processOf(join(storeDirectory, "lock")).catch(() => undefined);
-  const ports: [number, string][] = [[listenPort, "broker"], [vipListenPort, "broker, for older clients"]];
-  // Port 0 stands for any free port.
+  const ports: [number, string][] = [
+    [listenPort, "broker"],
+    [vipListenPort, "broker, for older clients"],
+    [haListenPort, "replication"],
+    [grpcPort, "gRPC"],
+    [metrics && metrics.logIntervalMs === undefined ? metrics.port : 0, "metrics"],
+    [consolePort, "console"],
+  ];
+  // Port 0 stands for any free port, or for none.
   const fixed = ports.filter(([port]) => port > 0);
   return await Promise.all(fixed.map(async ([port, purpose]) => {
     if (!await isPortInUse(port)) return machineFinding("portFree", { port, purpose });

@@ -130,6 +130,16 @@ describe("rmq doctor", () => {
     assert.doesNotMatch(out, /^\w+ +port /m);
   });
 
+  test("checks every port that the broker would open", async () => {
+    const { port } = cluster.broker;
+    for (const key of ["haListenPort", "grpcServerPort", "metricsPromExporterPort", "consolePort"]) {
+      const store = `storePathRootDir=${join(cluster.directory, "unused")}`;
+      const path = file("ports.conf", store, "listenPort=0", "metricsExporterType=PROM", `${key}=${port}`);
+      const { of } = await checks("--local", "-c", path);
+      assert.deepEqual(of(`port ${port}`).map(({ code }) => code), ["portTaken"], key);
+    }
+  });
+
   test("text output has a line per check, with advice below it", async () => {
     const { out } = await rmq.run(["doctor", "--local", "-c", file("loop.conf", "brokerIP1=127.0.0.1")]);
     assert.match(out, /^warning {2}address +the broker advertises 127\.0\.0\.1/m);
