@@ -7,6 +7,7 @@ import { CertificateFiles, type CertificatePaths, expiryMs } from "../../base/ce
 import { connector, openSocket } from "../../base/connect.ts";
 import { printable } from "../../base/printable.ts";
 import { type AdminPeer, ask } from "../../client/admin/ask.ts";
+import { runtimeInfo } from "../../client/admin/brokers.ts";
 import { type Cluster, memberName } from "../../client/admin/cluster.ts";
 import { describeError } from "../../client/admin/sentences.ts";
 import { parseSettings } from "../../client/admin/settings_text.ts";
@@ -52,7 +53,9 @@ async function serverSecurity(cluster: Cluster, peer: AdminPeer, server: string,
   const findings: SecurityFinding[] = [];
   try {
     const code = isBroker ? RequestCode.GET_BROKER_CONFIG : RequestCode.GET_NAMESRV_CONFIG;
-    const config = { server, isBroker, entries: parseSettings(await askText(peer, code)) };
+    const entries = new Map(parseSettings(await askText(peer, code)));
+    if (isBroker) await addDefaultGrpcPort(entries, peer);
+    const config = { server, isBroker, entries };
     findings.push(...exposure(config), ...await presentedCertificate(cluster, peer, config));
     if (isOn(config, usersKey(config))) findings.push(...userFindings(server, await listUsers(peer)));
     if (isBroker && isOn(config, "aclEnable")) findings.push(...await accountFindings(server, peer));
@@ -61,6 +64,13 @@ async function serverSecurity(cluster: Cluster, peer: AdminPeer, server: string,
     findings.push(securityFinding("securityUnchecked", { server, error: describeError(error) }));
   }
   return findings;
+}
+
+/** `standalone` and `--enable-proxy` serve gRPC without a port in the configuration. */
+async function addDefaultGrpcPort(entries: Map<string, string>, broker: AdminPeer): Promise<void> {
+  if (Number(entries.get("grpcServerPort")) > 0) return;
+  const address = (await runtimeInfo(broker)).get("grpcAddress");
+  if (address !== undefined) entries.set("grpcServerPort", String(parseAddress(address).port));
 }
 
 async function askText(peer: AdminPeer, code: number): Promise<string> {

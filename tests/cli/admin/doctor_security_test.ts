@@ -117,3 +117,17 @@ test(
       assert.deepEqual(await check(`tls.server.keyPath=${ca.keyPath}`), ["portLocal", "tlsBroken"]);
     }),
 );
+
+test("the open ports include a gRPC port that the configuration does not name", PATIENT, async () => {
+  const cluster = await startTestCluster("grpcServerPort=0");
+  try {
+    const rmq = new Rmq(cluster.nameServer.address);
+    // The broker reports the new address but keeps listening on loopback.
+    await rmq.run(["broker", "config", "set", "-b", "broker-a", "bindAddress=0.0.0.0"]);
+    const { checks } = JSON.parse((await rmq.run(["doctor", "--json"])).out);
+    const { values } = checks.find(({ code }) => code === "portOpen");
+    assert.equal(values.ports.split(", ").at(-1), cluster.broker.grpcAddress!.split(":")[1]);
+  } finally {
+    await cluster.stop();
+  }
+});
