@@ -173,7 +173,11 @@ export class Transactions {
       return;
     }
     const isKnown = offset >= this.#knownFrom ? this.#settled.has(offset) : this.#decided.has(offset);
-    if ((isKnown && !this.#moved.has(offset)) || this.#ending.has(offset)) return onEnd("STORED", false);
+    if ((isKnown && !this.#moved.has(offset)) || this.#ending.has(offset)) {
+      // The first decision may not be durable yet, even if its own wait has timed out.
+      const { store, whenStored } = this.#options;
+      return whenStored(store.maxPhysicalOffset, (outcome) => onEnd(outcome, false));
+    }
     this.#settle(offset, final, (outcome) => {
       const counts = !(outcome instanceof Error);
       if (counts && offset < this.#knownFrom) this.#noteDecided(offset);

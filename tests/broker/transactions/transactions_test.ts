@@ -861,6 +861,27 @@ test("under SYNC_FLUSH a commit applies even if the flush times out", async () =
   assert.equal(broker.transactions.transactions.openCount, 0);
 });
 
+for (const [state, passedMs] of [["is waiting", 0], ["has timed out", 10_000]] as const) {
+  test(`under SYNC_FLUSH a repeated commit waits for the flush if the first ${state}`, async () => {
+    await broker.close();
+    await start({ pairs: ["flushDiskType=SYNC_FLUSH"] });
+    broker.createTopic("T");
+    const sent = await sendHalf("a");
+    const hold = broker.files.holdSyncs();
+    const first = end(sent, COMMIT);
+    await pass(passedMs);
+    const repeated = end(sent, COMMIT);
+    const early = await Promise.race([repeated, pass(100)]);
+    hold.release();
+    assert.equal(early, undefined);
+    assert.deepEqual([(await first).code, (await repeated).code], [
+      ResponseCode.SUCCESS,
+      ResponseCode.SUCCESS,
+    ]);
+    assert.deepEqual(await broker.bodies("T"), ["a"]);
+  });
+}
+
 test("thousands of halves without producers are read once", async () => {
   await broker.close();
   await start({ clock: new ManualClock() });
