@@ -37,6 +37,8 @@ export interface Peer extends RequestBudget {
   /** 0 before the first heartbeat. */
   lastHeartbeatMs: number;
   unsentBytes(): number;
+  /** Called whenever access control admits a call. */
+  onAdmitted(): void;
 }
 
 const MAX_REQUEST_BYTES = 1 << 20;

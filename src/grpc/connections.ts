@@ -24,6 +24,8 @@ const DRAIN_MS = 5000;
 const SPARE_REQUEST_BYTES = 64 << 20;
 /** What all connections together may buffer besides one such request. */
 const SHARED_SPARE_REQUEST_BYTES = 512 << 20;
+/** A separate budget for connections without an admitted call, so that they can't starve the others. */
+const STRANGERS_SPARE_REQUEST_BYTES = 16 << 20;
 const UNSUPPORTED_MEDIA_TYPE = encodeHeaders({ ":status": "415" });
 const STOPPING = new GrpcError("UNAVAILABLE", "the broker is stopping");
 
@@ -34,12 +36,15 @@ export class Connections {
   readonly #open = new Set<Http2Connection>();
   readonly #endless = new Set<GrpcCall>();
   readonly #requestBudget: Peer["shared"];
+  readonly #strangersBudget: Peer["shared"];
   /** Set while closing. */
   #onDrained: (() => void) | undefined;
 
   constructor(broker: Operations) {
     this.#broker = broker;
-    this.#requestBudget = { freeBytes: broker.settings().grpcMaxRequestBytes + SHARED_SPARE_REQUEST_BYTES };
+    const { grpcMaxRequestBytes } = broker.settings();
+    this.#strangersBudget = { freeBytes: grpcMaxRequestBytes + STRANGERS_SPARE_REQUEST_BYTES };
+    this.#requestBudget = { freeBytes: grpcMaxRequestBytes + SHARED_SPARE_REQUEST_BYTES };
     this.#messaging = openMessaging(broker);
     this.#methods = new Map([...this.#messaging.methods, ...healthMethods(broker), ...reflectionMethods()]);
   }
@@ -53,7 +58,14 @@ export class Connections {
       endless: this.#endless,
       freeBytes: grpcMaxRequestBytes + SPARE_REQUEST_BYTES,
       borrower: undefined,
-      shared: this.#requestBudget,
+      shared: this.#broker.access.isEnabled ? this.#strangersBudget : this.#requestBudget,
+      onAdmitted: () => {
+        if (peer.shared === this.#requestBudget) return;
+        const heldBytes = grpcMaxRequestBytes + SPARE_REQUEST_BYTES - peer.freeBytes;
+        peer.shared.freeBytes += heldBytes;
+        peer.shared = this.#requestBudget;
+        peer.shared.freeBytes -= heldBytes;
+      },
       isClosed: false,
       lastHeartbeatMs: 0,
       unsentBytes: () => connection.queuedBytes,

@@ -8,8 +8,8 @@ const EMPTY = Buffer.alloc(0);
 /** The memory that the incomplete requests of one connection share. */
 export interface RequestBudget {
   freeBytes: number;
-  /** The budget of all connections together. */
-  readonly shared: { freeBytes: number };
+  /** The budget that it shares with other connections. */
+  shared: { freeBytes: number };
   /** The only buffer that may hold a view of a socket's chunk, which keeps the whole chunk alive. */
   borrower: RequestBuffer | undefined;
 }

@@ -5,7 +5,8 @@ import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { onlineGroup } from "../../src/client/admin/groups.ts";
 import { createUser, putRules } from "../../src/client/admin/users.ts";
 import { Code } from "../../src/grpc/generated/definition_pb.ts";
-import { message, METHODS, receiveRequest, type TestClient } from "./client.ts";
+import { until } from "../harness/until.ts";
+import { frame, message, METHODS, receiveRequest, type TestClient } from "./client.ts";
 import { ACCESS_CONTROL, createTopic, grpcTest, ROOT } from "./world.ts";
 
 const PASSWORD = "a-password-for-tests";
@@ -72,5 +73,27 @@ grpcTest(
 
     assert.deepEqual(await allowed(connect(), "t", "g"), []);
     assert.deepEqual(await allowed(sign(connect(), "app", "wrong"), "t", "g"), []);
+  },
+);
+
+grpcTest(
+  "incomplete requests of strangers do not use the memory of admitted clients",
+  [...PAIRS, "grpcMaxInboundMessageSize=2097152"],
+  async ({ admin, connect }) => {
+    await createTopic(admin, "t");
+    const root = sign(connect(), ROOT.accessKey, ROOT.secretKey);
+    await root.send("t", "first");
+    const stranger = connect();
+    const incomplete = frame(new Uint8Array(1 << 20)).subarray(0, -1);
+    const endings: string[] = [];
+    // Fills their 18 MiB one call at a time, which leaves less than the send below needs.
+    for (let count = 0; count < 20 && endings.length === 0; count++) {
+      const { stream } = stranger.open(METHODS.sendMessage);
+      stream.on("response", (fields) => endings.push(String(fields["grpc-message"])));
+      await new Promise((resolve) => stream.on("response", resolve).write(incomplete, resolve));
+    }
+    await until(() => endings.length > 0);
+    assert.match(endings[0], /too many incomplete requests/);
+    await root.send("t", "x".repeat(2_000_000));
   },
 );

@@ -28,6 +28,7 @@ export function authorize(
     request: request.typeName,
     isSignedWith: (secret) => isSignedWith(call, secret),
   }, needs);
+  call.peer.onAdmitted();
 }
 
 export function consumerNeeds(topic: string, group: string): Need[] {
