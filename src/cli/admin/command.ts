@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type Given, type Option, type Options, parseCommandLine } from "../command/args.ts";
+import { type Given, type Options, parseCommandLine } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import type { Cluster } from "../../client/admin/cluster.ts";
 import type { Output } from "../command/output.ts";
-import { tlsOptions } from "../command/credentials.ts";
+import { clusterOptions, helpOption } from "../command/common_options.ts";
+
+export { clusterOptions, DEFAULT_NAME_SERVERS, helpOption } from "../command/common_options.ts";
 
 /** A positional argument. */
 export interface Operand {
@@ -19,28 +21,8 @@ export interface Operand {
 
 export type NameKind = "topic" | "group" | "broker" | "cluster" | "user" | "context";
 
-export const DEFAULT_NAME_SERVERS = "127.0.0.1:9876";
-
 export const groupOperand = { name: "GROUP", kind: "group" } as const;
 export const topicOperand = { name: "TOPIC", kind: "topic" } as const;
-
-/** Options of every command that connects to a cluster. */
-export const clusterOptions = {
-  namesrv: {
-    short: "n",
-    value: "ADDRS",
-    help: `Name servers as host:port, separated by ;\n(default: $NAMESRV_ADDR or ${DEFAULT_NAME_SERVERS})`,
-  },
-  context: { value: "NAME", help: "Use the options saved by `rmq context add`" },
-  timeout: { value: "TIME", help: "Timeout per request (default 5s)" },
-  "access-key": {
-    value: "KEY",
-    help: "Access key, for brokers with access control\n(default: from $ROCKETMQ_HOME/conf/tools.yml)",
-  },
-  "secret-key-file": { value: "FILE", help: "File containing the secret key" },
-  ...tlsOptions,
-  json: { help: "Print JSON" },
-} as const satisfies Options;
 
 export const brokerOptions = {
   cluster: { short: "c", value: "NAME", help: "Only brokers of this cluster" },
@@ -56,8 +38,6 @@ export const attributeOptions = {
 export const yesOption = {
   yes: { short: "y", help: "Skip the confirmation prompt" },
 } as const satisfies Options;
-
-export const helpOption = { short: "h", help: "Show this help" } as const satisfies Option;
 
 type CommonOptions = typeof clusterOptions & { help: typeof helpOption };
 

@@ -9,7 +9,7 @@ import { brokerKeys, type BrokerSettings } from "../../config/broker_settings.ts
 import { DEFAULT_CONSOLE_PORT } from "../../config/keys/console.ts";
 import type { NameServerSettings } from "../../config/name_server_settings.ts";
 import type { ConsoleOptions, RunningConsole } from "../../console/console.ts";
-import { clusterOptions, helpOption, numberOption } from "../admin/command.ts";
+import { clusterOptions, helpOption } from "../command/common_options.ts";
 import { describeOptions, parseOptions } from "../command/args.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { credentialsOf } from "../command/credentials.ts";
@@ -55,6 +55,7 @@ accounts. Changes are logged to console.log. See docs/console.md.
     const given = parseOptions(options, args);
     const { environment } = surroundings;
     if (given.help) return printHelp(surroundings, consoleCommand.help), 0;
+    const { numberOption } = await import("../admin/command.ts");
     const { clusterOptionsOf } = await import("../admin/run.ts");
     const { withContext } = await import("../admin/contexts.ts");
     await configureLogging(given, "console", surroundings);
