@@ -19,7 +19,7 @@ import { RELOAD_INTERVAL_MS } from "../../src/base/certificates.ts";
 import { type ClientTls, connector } from "../../src/base/connect.ts";
 import { listenOn } from "../../src/base/hosts.ts";
 import { runtimeName } from "../../src/base/runtime/name.ts";
-import { Authority, openssl, withAuthority } from "../harness/certificates.ts";
+import { Authority, openssl, opensslTest, withAuthority } from "../harness/certificates.ts";
 import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { turns, until } from "../harness/until.ts";
@@ -117,7 +117,7 @@ test("ALPN is negotiated, and HTTP/2's preface is no PROXY header", async () => 
   ]]);
 });
 
-test("a client verifies the server's chain, and its name if asked", () =>
+opensslTest("a client verifies the server's chain, and its name if asked", () =>
   withAuthority(async (ca) => {
     const trustCertPath = ca.certPath;
     const middle = new Authority(ca.directory, "middle", ca);
@@ -132,20 +132,25 @@ test("a client verifies the server's chain, and its name if asked", () =>
     assert.match(await selfSigned.ask({ trustCertPath }), /is not trusted/);
   }));
 
-test("an untrusted peer does not become trusted by resuming a session", () =>
-  withAuthority(async (ca) => {
-    const own = new Authority(ca.directory, "other").issue("stranger");
-    for (const protocols of [["TLSv1.2"], ["TLSv1.3"]]) {
-      const tls = { ...own, protocols, clientAuth: "optional", trustCertPath: ca.certPath } as const;
-      await using server = await echoServer({ tls });
-      const [verifying, stranger] = [connector({}), connector({ ...own, ...ANY_SERVER })];
-      for (let round = 0; round < 3; round++) assert.equal(await server.ask(undefined, stranger), "closed");
-      assert.equal(await server.ask(ANY_SERVER), "hi");
-      for (let round = 0; round < 3; round++) assert.match(await server.ask({}, verifying), /is not trusted/);
-    }
-  }));
+opensslTest(
+  "an untrusted peer does not become trusted by resuming a session",
+  () =>
+    withAuthority(async (ca) => {
+      const own = new Authority(ca.directory, "other").issue("stranger");
+      for (const protocols of [["TLSv1.2"], ["TLSv1.3"]]) {
+        const tls = { ...own, protocols, clientAuth: "optional", trustCertPath: ca.certPath } as const;
+        await using server = await echoServer({ tls });
+        const [verifying, stranger] = [connector({}), connector({ ...own, ...ANY_SERVER })];
+        for (let round = 0; round < 3; round++) assert.equal(await server.ask(undefined, stranger), "closed");
+        assert.equal(await server.ask(ANY_SERVER), "hi");
+        for (let round = 0; round < 3; round++) {
+          assert.match(await server.ask({}, verifying), /is not trusted/);
+        }
+      }
+    }),
+);
 
-test("client certificates are required, optional or not verified", () =>
+opensslTest("client certificates are required, optional or not verified", () =>
   withAuthority(async (ca) => {
     const known = ca.issue("known");
     const expired = ca.issueByRequest("expired", { days: -1 });
@@ -168,59 +173,78 @@ test("client certificates are required, optional or not verified", () =>
     }
   }));
 
-test("new certificates are used once the key fits, and open connections stay", () =>
-  withAuthority(async (ca) => {
-    const [first, second] = [ca.issue("first", { days: 1 }), ca.issue("second")];
-    await using server = await echoServer({ tls: first });
-    const nameAfterReload = async () => {
-      server.clock.advance(2 * RELOAD_INTERVAL_MS);
-      const socket = server.openTls();
-      assert.equal(await reply(socket), "hi");
-      return socket.getPeerCertificate().subject.CN;
-    };
-    const old = server.openTls();
-    await reply(old);
-    const expiryMs = server.counts.certificateExpiryMs;
-    copyFileSync(second.certPath, first.certPath);
-    const lines = await logged(async () => assert.equal(await nameAfterReload(), "first"));
-    assert.match(lines.join("\n"), /^keeping the old certificates: the key .* does not belong .*$/);
-    copyFileSync(second.keyPath, first.keyPath);
-    assert.equal(await nameAfterReload(), "second");
-    assert.ok(server.counts.certificateExpiryMs > expiryMs);
-    old.write("still");
-    assert.equal(await reply(old), "still");
-  }));
+opensslTest(
+  "new certificates are used once the key fits, and open connections stay",
+  () =>
+    withAuthority(async (ca) => {
+      const [first, second] = [ca.issue("first", { days: 1 }), ca.issue("second")];
+      await using server = await echoServer({ tls: first });
+      const nameAfterReload = async () => {
+        server.clock.advance(2 * RELOAD_INTERVAL_MS);
+        const socket = server.openTls();
+        assert.equal(await reply(socket), "hi");
+        return socket.getPeerCertificate().subject.CN;
+      };
+      const old = server.openTls();
+      await reply(old);
+      const expiryMs = server.counts.certificateExpiryMs;
+      copyFileSync(second.certPath, first.certPath);
+      const lines = await logged(async () => assert.equal(await nameAfterReload(), "first"));
+      assert.match(lines.join("\n"), /^keeping the old certificates: the key .* does not belong .*$/);
+      copyFileSync(second.keyPath, first.keyPath);
+      assert.equal(await nameAfterReload(), "second");
+      assert.ok(server.counts.certificateExpiryMs > expiryMs);
+      old.write("still");
+      assert.equal(await reply(old), "still");
+    }),
+);
 
-test("a session can be resumed, but not after its authority was removed", () =>
-  withAuthority(async (ca) => {
-    const middle = new Authority(ca.directory, "middle", ca);
-    const { certPath, keyPath } = middle.issue("client");
-    await using server = await echoServer({ tls: { clientAuth: "require", trustCertPath: ca.certPath } });
-    const session = join(ca.directory, "session");
-    const own = ["-cert", certPath, "-key", keyPath, "-cert_chain", middle.certPath];
-    assert.ok(await echoesToOpenssl(server.port, ...own, "-sess_out", session));
-    assert.ok(await echoesToOpenssl(server.port, "-sess_in", session));
-    copyFileSync(new Authority(ca.directory, "other").certPath, ca.certPath);
-    server.clock.advance(RELOAD_INTERVAL_MS);
-    assert.ok(!await echoesToOpenssl(server.port, "-sess_in", session));
-  }));
+opensslTest(
+  "a session can be resumed, but not after its authority was removed",
+  () =>
+    withAuthority(async (ca) => {
+      const middle = new Authority(ca.directory, "middle", ca);
+      const { certPath, keyPath } = middle.issue("client");
+      await using server = await echoServer({ tls: { clientAuth: "require", trustCertPath: ca.certPath } });
+      const session = join(ca.directory, "session");
+      const own = ["-cert", certPath, "-key", keyPath, "-cert_chain", middle.certPath];
+      assert.ok(await echoesToOpenssl(server.port, ...own, "-sess_out", session));
+      assert.ok(await echoesToOpenssl(server.port, "-sess_in", session));
+      copyFileSync(new Authority(ca.directory, "other").certPath, ca.certPath);
+      server.clock.advance(RELOAD_INTERVAL_MS);
+      assert.ok(!await echoesToOpenssl(server.port, "-sess_in", session));
+    }),
+);
 
-test("the files of Apache's guide work on Bun, and Deno says why not", () =>
-  withAuthority(async (ca) => {
-    const plain = ca.issueByRequest("old", { isVersion1: true });
-    const trustCertPath = ca.certPath;
-    const own = { ...plain, trustCertPath, keyPath: join(ca.directory, "rc4.key"), keyPassword: "pw12" };
-    const cipher = ["-v1", "PBE-SHA1-RC4-128", "-provider", "legacy", "-provider", "default"];
-    openssl("pkcs8", "-topk8", ...cipher, "-in", plain.keyPath, "-out", own.keyPath, "-passout", "pass:pw12");
-    if (runtimeName === "bun") {
-      await using server = await echoServer({ tls: { ...own, clientAuth: "require" } });
-      return assert.equal(await server.ask(own), "hi");
-    }
-    assert.throws(() => new CertificateFiles(own), /convert it with openssl/);
-    await using server = await echoServer({ tls: plain });
-    assert.equal(await server.ask(ANY_SERVER), "hi");
-    assert.match(await server.ask({ trustCertPath }), /Deno can't verify X.509 version 1/);
-  }));
+opensslTest(
+  "the files of Apache's guide work on Bun, and Deno says why not",
+  () =>
+    withAuthority(async (ca) => {
+      const plain = ca.issueByRequest("old", { isVersion1: true });
+      const trustCertPath = ca.certPath;
+      const own = { ...plain, trustCertPath, keyPath: join(ca.directory, "rc4.key"), keyPassword: "pw12" };
+      const cipher = ["-v1", "PBE-SHA1-RC4-128", "-provider", "legacy", "-provider", "default"];
+      openssl(
+        "pkcs8",
+        "-topk8",
+        ...cipher,
+        "-in",
+        plain.keyPath,
+        "-out",
+        own.keyPath,
+        "-passout",
+        "pass:pw12",
+      );
+      if (runtimeName === "bun") {
+        await using server = await echoServer({ tls: { ...own, clientAuth: "require" } });
+        return assert.equal(await server.ask(own), "hi");
+      }
+      assert.throws(() => new CertificateFiles(own), /convert it with openssl/);
+      await using server = await echoServer({ tls: plain });
+      assert.equal(await server.ask(ANY_SERVER), "hi");
+      assert.match(await server.ask({ trustCertPath }), /Deno can't verify X.509 version 1/);
+    }),
+);
 
 test("versions and cipher suites can be limited", async () => {
   await using modern = await echoServer({ tls: { protocols: ["TLSv1.3"] } });
@@ -239,7 +263,7 @@ test("versions and cipher suites can be limited", async () => {
   }
 });
 
-test("unusable files are named", () =>
+opensslTest("unusable files are named", () =>
   withAuthority(async (ca) => {
     const own = ca.issue("own");
     const [keyPath, half] = [join(ca.directory, "encrypted.key"), join(ca.directory, "half.pem")];

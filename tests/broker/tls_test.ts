@@ -11,7 +11,7 @@ import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { RemotingServer } from "../../src/remoting/server.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
 import { sendRequest } from "../harness/requests.ts";
-import { mutualTlsKeys, pairsOf, tlsArguments, withAuthority } from "../harness/certificates.ts";
+import { mutualTlsKeys, opensslTest, pairsOf, tlsArguments, withAuthority } from "../harness/certificates.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { logged } from "../harness/logged.ts";
 import { page, sample } from "../harness/metrics.ts";
@@ -26,7 +26,7 @@ async function started(...pairs: string[]) {
   return { ...cluster, rmq: new Rmq(cluster.nameServer.address), [Symbol.asyncDispose]: cluster.stop };
 }
 
-test(
+opensslTest(
   "commands need TLS and a certificate, and refusals are explained and counted",
   PATIENT,
   () =>
@@ -66,28 +66,32 @@ test(
     }),
 );
 
-test("a slave follows its master over TLS and with a secret", PATIENT, () =>
-  withAuthority(async (ca) => {
-    const pairs = [...pairsOf(mutualTlsKeys(ca)), "haTlsEnable=true", `haSecretFile=${ca.keyPath}`];
-    await using master = await started(...pairs, "brokerRole=SYNC_MASTER", "brokerIP2=127.0.0.1");
-    const nameServers = master.nameServer.address;
-    await using _slave = await started(
-      ...pairs,
-      "brokerRole=SLAVE",
-      "brokerId=1",
-      `namesrvAddr=${nameServers}`,
-    );
-    const tls = { ...ca.issue("app"), trustCertPath: ca.certPath };
-    const producer = new Producer({ nameServers, group: "shop", tls });
-    const isCopied = async (body: Uint8Array) =>
-      (await producer.send({ topic: "orders", body })).status === "SEND_OK";
-    try {
-      await eventually(() => isCopied(randomBytes(1)));
-      await eventually(() => isCopied(randomBytes(1 << 20)));
-    } finally {
-      producer.stop();
-    }
-  }));
+opensslTest(
+  "a slave follows its master over TLS and with a secret",
+  PATIENT,
+  () =>
+    withAuthority(async (ca) => {
+      const pairs = [...pairsOf(mutualTlsKeys(ca)), "haTlsEnable=true", `haSecretFile=${ca.keyPath}`];
+      await using master = await started(...pairs, "brokerRole=SYNC_MASTER", "brokerIP2=127.0.0.1");
+      const nameServers = master.nameServer.address;
+      await using _slave = await started(
+        ...pairs,
+        "brokerRole=SLAVE",
+        "brokerId=1",
+        `namesrvAddr=${nameServers}`,
+      );
+      const tls = { ...ca.issue("app"), trustCertPath: ca.certPath };
+      const producer = new Producer({ nameServers, group: "shop", tls });
+      const isCopied = async (body: Uint8Array) =>
+        (await producer.send({ topic: "orders", body })).status === "SEND_OK";
+      try {
+        await eventually(() => isCopied(randomBytes(1)));
+        await eventually(() => isCopied(randomBytes(1 << 20)));
+      } finally {
+        producer.stop();
+      }
+    }),
+);
 
 test("pipelined requests and responses of every size survive TLS and backpressure", PATIENT, async () => {
   const dispatch = new Dispatch(new Map([[10, ({ body }) => ({ code: 0, body: body! })]]));

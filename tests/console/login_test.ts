@@ -11,7 +11,7 @@ import { createUser, getUser, updateUser } from "../../src/client/admin/users.ts
 import { Gate } from "../../src/console/login/gate.ts";
 import type { Connect } from "../../src/console/login/verify.ts";
 import { Observer } from "../../src/console/observe/observer.ts";
-import { Authority } from "../harness/certificates.ts";
+import { Authority, opensslTest } from "../harness/certificates.ts";
 import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { eventually, until } from "../harness/until.ts";
@@ -141,7 +141,7 @@ test(
     ),
 );
 
-test(
+opensslTest(
   "with a certificate it serves HTTPS, and the cookie is Secure",
   PATIENT,
   () =>

@@ -46,7 +46,7 @@ export async function eachSeed(
     try {
       await seeded.run();
     } catch (error) {
-      const command = `SEED=${seed} deno test -A ${file} --filter "${filter}"`;
+      const command = `SEED=${seed} deno test -A --no-check ${file} --filter "${filter}"`;
       throw new Error(`seed ${seed}; repeat with: ${command}\n${seeded.story.join("\n")}`, { cause: error });
     }
     if (only !== undefined) console.log(seeded.story.join("\n"));

@@ -1,9 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A certificate authority for tests, run by the `openssl` command. */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { test } from "node:test";
+
+const hasOpenssl = /^OpenSSL [3-9]/.test(String(spawnSync("openssl", ["version"]).stdout));
+
+/** `test` for tests that need an `Authority`; they are skipped without OpenSSL 3. */
+export const opensslTest = hasOpenssl ? test : test.skip;
 
 export interface Issued {
   certPath: string;

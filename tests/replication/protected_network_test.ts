@@ -2,14 +2,13 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
 import { AcceptCounts } from "../../src/base/accept_counts.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "../../src/base/acceptor.ts";
 import { HELLO } from "../../src/replication/handshake.ts";
 import type { BytePipe, Network } from "../../src/replication/pipe.ts";
 import { ProtectedNetwork, type Protection } from "../../src/replication/protected_network.ts";
 import { tcpNetwork } from "../../src/replication/tcp.ts";
-import { Authority, withAuthority } from "../harness/certificates.ts";
+import { Authority, opensslTest, withAuthority } from "../harness/certificates.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { until } from "../harness/until.ts";
 
@@ -63,7 +62,7 @@ async function follow(slave: Network, { address }: { address: string }, report =
   return seen.text;
 }
 
-test("only a slave with the secret reaches the log", () =>
+opensslTest("only a slave with the secret reaches the log", () =>
   withAuthority(async (ca) => {
     const right = secret(ca, "the right shared secret");
     await using server = await master(network(right));
@@ -75,13 +74,13 @@ test("only a slave with the secret reaches the log", () =>
     assert.throws(() => network({ secretFile: `${right.secretFile}x` }), /haSecretFile=.* can't be read/);
   }));
 
-test("a slave does not follow a master that lacks the secret", () =>
+opensslTest("a slave does not follow a master that lacks the secret", () =>
   withAuthority(async (ca) => {
     await using impostor = await master(tcpNetwork, Buffer.from("rmq-ha-1\x01".padEnd(GREETING_BYTES)));
     await assert.rejects(follow(network(secret(ca, "the right shared secret")), impostor), /another secret/);
   }));
 
-test("with TLS both sides need a trusted certificate", () =>
+opensslTest("with TLS both sides need a trusted certificate", () =>
   withAuthority(async (ca) => {
     const [own, other] = [certificates(ca, "own"), new Authority(ca.directory, "other")];
     const both = network({ ...own, ...secret(ca, "the right shared secret") });
@@ -100,26 +99,32 @@ test("with TLS both sides need a trusted certificate", () =>
     assert.equal(await follow(both, strict), "the log.");
   }));
 
-test("an unprotected master gets nothing that it could take for an acknowledgement", () =>
-  withAuthority(async (ca) => {
-    await using open = await master(tcpNetwork);
-    await assert.rejects(follow(network(certificates(ca, "own")), open), /it has no haSecretFile/);
-    assert.deepEqual(open.got.map((bytes) => [bytes.length, bytes.readBigInt64BE()]), [[8, -1n]]);
-  }));
+opensslTest(
+  "an unprotected master gets nothing that it could take for an acknowledgement",
+  () =>
+    withAuthority(async (ca) => {
+      await using open = await master(tcpNetwork);
+      await assert.rejects(follow(network(certificates(ca, "own")), open), /it has no haSecretFile/);
+      assert.deepEqual(open.got.map((bytes) => [bytes.length, bytes.readBigInt64BE()]), [[8, -1n]]);
+    }),
+);
 
-test("a lenient broker replicates with both kinds, in both directions", () =>
-  withAuthority(async (ca) => {
-    const right = secret(ca, "the right shared secret");
-    const lenient = network({ ...right, allowsUnprotected: true });
-    for (const other of [tcpNetwork, network(right)]) {
-      for (const [listening, following] of [[lenient, other], [other, lenient]]) {
-        await using server = await master(listening);
-        assert.equal(await follow(following, server), "the log.");
+opensslTest(
+  "a lenient broker replicates with both kinds, in both directions",
+  () =>
+    withAuthority(async (ca) => {
+      const right = secret(ca, "the right shared secret");
+      const lenient = network({ ...right, allowsUnprotected: true });
+      for (const other of [tcpNetwork, network(right)]) {
+        for (const [listening, following] of [[lenient, other], [other, lenient]]) {
+          await using server = await master(listening);
+          assert.equal(await follow(following, server), "the log.");
+        }
       }
-    }
-  }));
+    }),
+);
 
-test("a peer that stalls before its proof is closed", () =>
+opensslTest("a peer that stalls before its proof is closed", () =>
   withAuthority(async (ca) => {
     await using server = await master(network(secret(ca, "the right shared secret")));
     const pipe = await tcpNetwork.connect(server.address, TIMEOUT_MS);

@@ -7,6 +7,7 @@ import { exposure } from "../../../src/cli/admin/doctor_exposure.ts";
 import {
   type Authority,
   mutualTlsKeys,
+  opensslTest,
   pairsOf,
   tlsArguments,
   withAuthority,
@@ -70,7 +71,7 @@ test("the configuration tells which ports are open to whom", () => {
   }
 });
 
-test(
+opensslTest(
   "doctor names a running broker's weak passwords and expiring certificate",
   PATIENT,
   () =>
@@ -88,18 +89,22 @@ test(
     }),
 );
 
-test("doctor names the accounts and white lists of ACL 1.0", PATIENT, () =>
-  withAuthority(async (ca) => {
-    mkdirSync(join(ca.directory, "conf"));
-    const accounts = "accounts: [{accessKey: operator, secretKey: 12345678, admin: true}]";
-    written(ca, "conf/plain_acl.yml", `globalWhiteRemoteAddresses: [192.0.2.*]\n${accounts}`);
-    assert.deepEqual(
-      await findingsOfBroker(ca, ["aclEnable=true", `rocketmqHome=${ca.directory}`]),
-      ["portLocal", "users operator", "passwordKnown operator", "whiteListed 192.0.2.*"],
-    );
-  }));
+opensslTest(
+  "doctor names the accounts and white lists of ACL 1.0",
+  PATIENT,
+  () =>
+    withAuthority(async (ca) => {
+      mkdirSync(join(ca.directory, "conf"));
+      const accounts = "accounts: [{accessKey: operator, secretKey: 12345678, admin: true}]";
+      written(ca, "conf/plain_acl.yml", `globalWhiteRemoteAddresses: [192.0.2.*]\n${accounts}`);
+      assert.deepEqual(
+        await findingsOfBroker(ca, ["aclEnable=true", `rocketmqHome=${ca.directory}`]),
+        ["portLocal", "users operator", "passwordKnown operator", "whiteListed 192.0.2.*"],
+      );
+    }),
+);
 
-test(
+opensslTest(
   "doctor checks the passwords and certificates of a configuration file",
   PATIENT,
   () =>
