@@ -27,6 +27,8 @@ const MANY = { connections: 8, window: 32 };
 const SINGLE = { connections: 1, window: 1 };
 const RECEIVERS = { connections: 8, window: 1 };
 const RECEIVER_THREADS = { connections: 8, window: 8 };
+/** The warm-up runs every workload, because each makes both runtimes compile other code. */
+const WORKLOAD_COUNT = 4;
 const WARM_UP_TOPICS = ["warm-up-1", "warm-up-2"];
 
 type Results = Record<string, Result>;
@@ -38,10 +40,12 @@ async function measure(
   warmUpSeconds: number,
 ): Promise<Results> {
   await using server = await startServer(make, join(directory, make), [...WARM_UP_TOPICS, "measured"]);
-  const stepSeconds = warmUpSeconds / WARM_UP_TOPICS.length / 2;
+  const stepSeconds = warmUpSeconds / WARM_UP_TOPICS.length / WORKLOAD_COUNT;
   for (const topic of WARM_UP_TOPICS) {
     const sent = await send(server, topic, MANY, stepSeconds);
     const received = await receive(server, topic, RECEIVERS, stepSeconds, sent.okCount, BATCH_SIZE);
+    await send(server, topic, SINGLE, stepSeconds);
+    await receive(server, topic, RECEIVER_THREADS, stepSeconds, sent.okCount, 1);
     console.log(
       `${make}, ${topic}: ${count(sent.messagesPerSecond)} sends/s, ${
         count(received.messagesPerSecond)
