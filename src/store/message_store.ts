@@ -422,6 +422,15 @@ export class MessageStore {
     return this.#lookup.queueEntry(topic, queueId, queueOffset);
   }
 
+  /** See `MessageLookup.placeInOrder`. */
+  placeInOrder(
+    topic: string,
+    queueId: number,
+    queueOffset: number,
+  ): Omit<QueueEntry, "tagsCode"> | undefined {
+    return this.#lookup.placeInOrder(topic, queueId, queueOffset);
+  }
+
   /** See `MessageLookup.isHot`. */
   isHot(topic: string, queueId: number, queueOffset: number): boolean {
     return this.#lookup.isHot(topic, queueId, queueOffset);

@@ -384,6 +384,17 @@ describe("message store", () => {
     assert.equal(store!.queueEntry("T", 1, 0)!.physicalOffset, endOffset);
   });
 
+  test("places that were read ahead don't outlive their queue", async () => {
+    await open();
+    for (const body of ["old", "new"]) {
+      const offsets = [0, 1, 2].map(() => store!.append(draft("T", body)).physicalOffset);
+      await visible(store!);
+      const places = [0, 1, 2, 3].map((offset) => store!.placeInOrder("T", 0, offset)?.physicalOffset);
+      assert.deepEqual(places, [...offsets, undefined]);
+      store!.forgetBefore("T", store!.maxPhysicalOffset);
+    }
+  });
+
   test("expired log files are deleted, and queues and index are trimmed", async () => {
     await open({
       cleanIntervalMs: 5,

@@ -17,6 +17,7 @@ export type ServiceStore = Pick<
   | "onArrival"
   | "onLoss"
   | "onWatermark"
+  | "placeInOrder"
   | "queueEntry"
   | "queueIdsOf"
   | "readMessage"

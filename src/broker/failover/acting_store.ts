@@ -26,6 +26,7 @@ export function actingStore(store: MessageStore, log: EscapeLog): ServiceStore {
     getMessages: (...read) => store.getMessages(...read),
     minOffset: (topic, queueId) => store.minOffset(topic, queueId),
     maxOffset: (topic, queueId) => store.maxOffset(topic, queueId),
+    placeInOrder: (topic, queueId, queueOffset) => store.placeInOrder(topic, queueId, queueOffset),
     queueEntry: (topic, queueId, queueOffset) => store.queueEntry(topic, queueId, queueOffset),
     queueIdsOf: (topic) => store.queueIdsOf(topic),
     isHot: (topic, queueId, queueOffset) => store.isHot(topic, queueId, queueOffset),

@@ -119,6 +119,7 @@ export class PopBuffer {
    * @param endOffset log end of the checkpoint that takes over these messages, if any
    */
   ack(batch: PoppedBatch, offsets: readonly number[], endOffset = 0): boolean {
+    if (this.#held.size === 0) return false;
     const key = checkPointKey(batch);
     const held = this.#held.get(key);
     if (held === undefined) return false;

@@ -94,11 +94,10 @@ export class ReviveLog {
   ): Appended {
     const { store, clock, storeHost, reviveTopic, timed, counts } = this.#options;
     const kind = tag === ReviveTag.CHECK_POINT ? "CK" : "ACK";
-    const propertyMap = new Map([
-      [Property.TIMER_DELIVER_MS as string, String(dueMs)],
-      [Property.TAGS, tag],
-      [Property.UNIQ_KEY, uniqueKey],
-    ]);
+    const propertyMap = new Map<string, string>()
+      .set(Property.TIMER_DELIVER_MS, String(dueMs))
+      .set(Property.TAGS, tag)
+      .set(Property.UNIQ_KEY, uniqueKey);
     try {
       const appended = store.append(timed({
         topic: reviveTopic,
@@ -125,5 +124,5 @@ export class ReviveLog {
 
 function keyOf(batch: PoppedBatch, offset: number, tag: string): string {
   const { topic, queueId, group, popTimeMs, brokerName } = batch;
-  return [topic, queueId, offset, group, popTimeMs, brokerName, tag].join("@");
+  return `${topic}@${queueId}@${offset}@${group}@${popTimeMs}@${brokerName}@${tag}`;
 }

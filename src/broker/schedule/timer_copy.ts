@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Builds the copies of timed messages whose slot is due. [RMQ TimerMessageStore.convert] */
 import { Buffer } from "node:buffer";
-import { encodeProperties, parseProperties, Property } from "../../protocol/message/properties.ts";
+import {
+  encodeProperties,
+  parseProperties,
+  Property,
+  PropertyText,
+} from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { CRC_ITEM_BYTES } from "../../protocol/message/record_crc.ts";
 import { MAX_PROPERTIES_BYTES, type MessageDraft } from "../../store/types.ts";
@@ -11,10 +16,10 @@ import { TIMER_TOPIC } from "./timer_request.ts";
 /** The enqueue time of a message that bypassed the wheel: Java's Long.MAX_VALUE. */
 const NEVER = "9223372036854775807";
 
-/** A message of the timer topic, with its properties parsed. */
+/** A message of the timer topic. */
 export interface TimedMessage {
   record: MessageRecord;
-  properties: Map<string, string>;
+  properties: ReadonlyMap<string, string>;
   /** Undefined if the message has no valid destination. */
   realTopic: string | undefined;
   /** For a recall, the key of the message it cancels. Recalls are not delivered. */
@@ -24,7 +29,7 @@ export interface TimedMessage {
 /** Undefined for a record of another topic, which means the timed message at that offset was lost. */
 export function timedMessage(record: MessageRecord | undefined): TimedMessage | undefined {
   if (record === undefined || record.topic !== TIMER_TOPIC) return undefined;
-  const properties = parseProperties(record.properties);
+  const properties = new PropertyText(record.properties);
   const realTopic = properties.get(Property.REAL_TOPIC);
   return {
     record,
@@ -39,10 +44,11 @@ export function timedMessage(record: MessageRecord | undefined): TimedMessage | 
  * @param enqueueMs when it entered the wheel; undefined if it never did
  */
 export function deliveredCopy(
-  { record, properties }: TimedMessage,
+  { record }: TimedMessage,
   enqueueMs: number | undefined,
   nowMs: number,
 ): MessageDraft | undefined {
+  const properties = parseProperties(record.properties);
   const place = realPlaceOf(properties, TIMER_TOPIC);
   if (place === undefined) return undefined;
   properties.set(Property.TIMER_ENQUEUE_MS, enqueueMs === undefined ? NEVER : String(enqueueMs));
@@ -52,10 +58,11 @@ export function deliveredCopy(
 
 /** The copy that re-enters the timer topic because its due time was beyond the roll window. */
 export function rolledCopy(
-  { record, properties }: TimedMessage,
+  { record }: TimedMessage,
   enqueueMs: number,
   nowMs: number,
 ): MessageDraft {
+  const properties = parseProperties(record.properties);
   const rollTimes = Number(properties.get(Property.TIMER_ROLL_TIMES) ?? 0);
   properties.set(Property.TIMER_ENQUEUE_MS, String(enqueueMs));
   properties.set(Property.TIMER_ROLL_TIMES, String(Number.isInteger(rollTimes) ? rollTimes + 1 : 1));

@@ -26,7 +26,7 @@ const BATCH = 256;
 export interface IntakeStore {
   minOffset(topic: string, queueId: number): number;
   maxOffset(topic: string, queueId: number): number;
-  queueEntry(
+  placeInOrder(
     topic: string,
     queueId: number,
     queueOffset: number,
@@ -190,12 +190,14 @@ export class TimerIntake {
   /** Reads a message, or skips it if it has stayed unreadable. @throws I/O errors until then */
   #read(queueOffset: number) {
     const { store, watch } = this.#options;
-    let place = entryPlace(`the entry of the timed message ${queueOffset}`, TIMER_TOPIC, 0, queueOffset);
+    let entry;
     try {
-      const entry = store.queueEntry(TIMER_TOPIC, 0, queueOffset);
-      if (entry !== undefined) place = recordPlace(`the timed message ${queueOffset}`, entry.physicalOffset);
+      entry = store.placeInOrder(TIMER_TOPIC, 0, queueOffset);
       return { entry, message: timedMessage(entry && store.readMessage(entry.physicalOffset)) };
     } catch (error) {
+      const place = entry === undefined
+        ? entryPlace(`the entry of the timed message ${queueOffset}`, TIMER_TOPIC, 0, queueOffset)
+        : recordPlace(`the timed message ${queueOffset}`, entry.physicalOffset);
       if (watch.givesUp(place, error)) return "GIVEN_UP";
       throw error;
     }
@@ -219,8 +221,11 @@ export class TimerIntake {
       slotTimeMs = writeTimeMs + (isNear ? Math.floor(slots / 2) : slots) * precisionMs;
     }
     if (message.deletes !== undefined) magic |= UnitMagic.DELETE;
-    const isPut = pending.put({ ...place, slotTimeMs, magic, writeTimeMs, topicHash: javaHashCode(topic) });
-    if (!isPut) return false;
+    const { physicalOffset, messageBytes } = place;
+    const topicHash = javaHashCode(topic);
+    if (!pending.put({ physicalOffset, messageBytes, slotTimeMs, magic, writeTimeMs, topicHash })) {
+      return false;
+    }
     this.takenCount++;
     if (!wasCounted) metrics.add(topic, message.deletes === undefined ? 1 : -1);
     metrics.onTaken(topic, dueMs - message.record.bornTimestampMs);

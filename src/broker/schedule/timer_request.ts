@@ -85,6 +85,8 @@ const LONG_LIMIT = 2n ** 63n;
 
 function javaLong(text: string): number {
   if (!/^[+-]?[0-9]{1,30}$/.test(text)) return NaN;
+  const number = Number(text);
+  if (Number.isSafeInteger(number)) return number;
   const value = BigInt(text.replace("+", ""));
   return value >= -LONG_LIMIT && value < LONG_LIMIT ? Number(value) : NaN;
 }

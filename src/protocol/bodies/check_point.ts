@@ -97,8 +97,11 @@ export function decodeCheckPoint(body: Uint8Array): CheckPoint {
   };
 }
 
+const utf8 = new TextEncoder();
+
 export function encodeAck(batch: PoppedBatch, offset: number): Uint8Array {
-  return encodeJson({ ao: offset, ...namesOf(batch) });
+  // Written for every message, and flat enough for the faster built-in encoder.
+  return utf8.encode(JSON.stringify({ ao: offset, ...namesOf(batch) }));
 }
 
 export function encodeBatchAck(batch: PoppedBatch, offsets: readonly number[]): Uint8Array {

@@ -30,6 +30,10 @@ export const ENTRY_BYTES = 20;
 const FILLER = Buffer.alloc(ENTRY_BYTES);
 FILLER.writeInt32BE(FILLER_SIZE, 8);
 
+interface EntryCache {
+  read(queue: ConsumeQueue, queueOffset: number, count: number): Buffer;
+}
+
 export class ConsumeQueue {
   /** One entry, one message. */
   readonly isBatched = false;
@@ -96,9 +100,9 @@ export class ConsumeQueue {
   }
 
   /** The entry at `queueOffset`; undefined outside the queue, for a filler, or where the file doesn't have it. */
-  entry(queueOffset: number): QueueEntry | undefined {
+  entry(queueOffset: number, cache?: EntryCache): QueueEntry | undefined {
     if (queueOffset < this.#minOffset) return undefined;
-    const bytes = this.read(queueOffset, 1);
+    const bytes = cache?.read(this, queueOffset, 1) ?? this.read(queueOffset, 1);
     if (bytes.length < ENTRY_BYTES) return undefined;
     const entry = readEntry(bytes, 0);
     return isFiller(entry) ? undefined : entry;

@@ -12,6 +12,7 @@ import { extensionOffset } from "../queues/consume_queue_extension.ts";
 import type { QueueEntry, TimeBoundary } from "../queues/queue_entry.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import { offsetByTime } from "../queues/time_search.ts";
+import { EntriesAhead } from "./entries_ahead.ts";
 import type { QueueReader } from "./queue_reader.ts";
 import { offsetsByTag, type QueueSpan } from "./tag_search.ts";
 
@@ -41,6 +42,7 @@ export class MessageLookup {
   readonly #log: CommitLog;
   readonly #queues: QueueTable;
   readonly #reader: QueueReader;
+  readonly #ahead = new EntriesAhead();
   readonly #isSync: boolean;
 
   constructor(options: MessageLookupOptions) {
@@ -55,29 +57,31 @@ export class MessageLookup {
 
   /** Undefined if no visible record starts at this offset. */
   readRecord(physicalOffset: number): Uint8Array | undefined {
-    const endOffset = this.#isSync ? this.#options.dispatcher.dispatchedOffset : this.#log.appendedOffset;
-    return this.#recordBefore(endOffset, physicalOffset);
+    return this.#recordBefore(this.#visibleOffset, physicalOffset)?.bytes;
+  }
+
+  get #visibleOffset(): number {
+    return this.#isSync ? this.#options.dispatcher.dispatchedOffset : this.#log.appendedOffset;
   }
 
   /** Like `readRecord`, including records not yet visible; used to compare logs. */
   readWrittenRecord(physicalOffset: number): Uint8Array | undefined {
-    return this.#recordBefore(this.#log.writtenOffset, physicalOffset);
+    return this.#recordBefore(this.#log.writtenOffset, physicalOffset)?.bytes;
   }
 
-  #recordBefore(endOffset: number, physicalOffset: number): Uint8Array | undefined {
+  #recordBefore(endOffset: number, physicalOffset: number) {
     if (physicalOffset < this.#log.minOffset || physicalOffset >= endOffset) return undefined;
     const bytes = this.#reader.record(physicalOffset);
     if (bytes === undefined) return undefined;
     const record = decodeRecord(bytes);
-    return typeof record === "string" || record.physicalOffset !== physicalOffset ? undefined : bytes;
+    return typeof record === "string" || record.physicalOffset !== physicalOffset
+      ? undefined
+      : { bytes, record };
   }
 
   /** `readRecord`, decoded. */
   readMessage(physicalOffset: number): MessageRecord | undefined {
-    const bytes = this.readRecord(physicalOffset);
-    if (bytes === undefined) return undefined;
-    const record = decodeRecord(bytes);
-    return typeof record === "string" ? undefined : record;
+    return this.#recordBefore(this.#visibleOffset, physicalOffset)?.record;
   }
 
   /** Whether a record is in its queue or on its way there. A body that imitates a record is not. */
@@ -117,6 +121,17 @@ export class MessageLookup {
     const { physicalOffset, size } = entry;
     const tagsCode = queue.extensionAt(entry.tagsCode)?.tagsCode ?? this.#tagsCodeAt(physicalOffset);
     return { physicalOffset, size, tagsCode };
+  }
+
+  /** Where a message is in the log. Reads entries ahead, for callers that go through a queue in order. */
+  placeInOrder(
+    topic: string,
+    queueId: number,
+    queueOffset: number,
+  ): Omit<QueueEntry, "tagsCode"> | undefined {
+    const queue = this.#queues.get(topic, queueId);
+    if (queue === undefined || queue.isBatched) return queue?.entry(queueOffset);
+    return queue.entry(queueOffset, this.#ahead);
   }
 
   /** Recomputes the tags code from the record; 0 if there is none. */
