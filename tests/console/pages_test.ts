@@ -198,3 +198,18 @@ async function readEvents(url: string, isEnough: (events: string) => boolean): P
   }
   return events;
 }
+
+test(
+  "a group shows a topic before its first commit, and figures of a slave are marked",
+  PATIENT,
+  () =>
+    withScene(async ({ visitor, set, topic, group, consumer }) => {
+      await topic("orders");
+      await group("billing", "orders");
+      await consumer("billing", "orders", { subscriptions: { orders: "*", misspelt: "*" } });
+      await visitor.sees("/groups/billing", /misspelt \* – –/);
+      await set.slave.start();
+      await set.master.stop();
+      await visitor.sees("/topics", /broker-a come from a slave/);
+    }),
+);

@@ -161,15 +161,21 @@ function connect() {
   });
 }
 
-const zone = encodeURIComponent(Intl.DateTimeFormat().resolvedOptions().timeZone);
-document.cookie = `rmq-zone=${zone}; path=/; max-age=31536000; samesite=lax`;
+function start() {
+  const zone = encodeURIComponent(Intl.DateTimeFormat().resolvedOptions().timeZone);
+  document.cookie = `rmq-zone=${zone}; path=/; max-age=31536000; samesite=lax`;
+  connect();
+}
+
 document.addEventListener("visibilitychange", connect);
 addEventListener("pagehide", disconnect);
 setInterval(() => pendingParts.size > 0 && showParts(), 1000);
-connect();
-
-// On a phone the last tabs are out of sight.
-$("nav")?.scrollTo(($("nav [aria-current]")?.offsetLeft ?? 0) - innerWidth / 2, 0);
+requestAnimationFrame(() => {
+  // On a phone the last tabs are out of sight.
+  $("nav")?.scrollTo(($("nav [aria-current]")?.offsetLeft ?? 0) - innerWidth / 2, 0);
+  // After the first paint: loading time zones is slow, and the stream has the page rendered once more.
+  setTimeout(start);
+});
 
 // Forms
 

@@ -127,7 +127,7 @@ async function messages(view: View, cluster: Cluster, key: string) {
       {rows}
       {rows.length === 0 && nothingFound(view, topics, key)}
       <p class="pages">
-        <span>
+        <span hidden={candidates.length === 0}>
           {t(
             `Searched the index of ${count(topics.length)} of ${
               plural(candidates.length, "topic")

@@ -118,10 +118,18 @@ function topicTable(view: View, group: GroupState) {
   const columns: Column<[string, Positions]>[] = [
     [w.topic, ([topic]) => <Link to="topics" name={topic} />],
     [t("Subscription", "订阅"), ([topic]) => filterOf(topic), "spare wrap dim"],
-    [w.waiting, ([, positions]) => count(backlogOf(positions).lag), "n"],
+    [w.waiting, ([, positions]) => positions.length > 0 ? count(backlogOf(positions).lag) : UNKNOWN, "n"],
     [w.behind, ([, positions]) => duration(behindMs(backlogOf(positions), Date.now())), "n"],
   ];
-  return <Table columns={columns} rows={retriesLast(group).slice(0, PAGE_ROWS)} keyOf={([topic]) => topic} />;
+  const uncommitted = subscribedTopics(group).filter((topic) => !group.topics.has(topic)).map((
+    topic,
+  ): [string, Positions] => [topic, []]);
+  const rows = [...uncommitted, ...retriesLast(group)].slice(0, PAGE_ROWS);
+  return <Table columns={columns} rows={rows} keyOf={([topic]) => topic} />;
+}
+
+function subscribedTopics({ membership }: GroupState): string[] {
+  return [...membership?.online?.subscriptions.keys() ?? []].filter((topic) => !isRetryTopic(topic));
 }
 
 function retriesLast({ topics }: GroupState): [string, Positions][] {
@@ -129,9 +137,7 @@ function retriesLast({ topics }: GroupState): [string, Positions][] {
 }
 
 function neverConsumed({ t, observer }: View, group: GroupState) {
-  const subscribed = [...group.membership?.online?.subscriptions.keys() ?? []].filter((topic) =>
-    !isRetryTopic(topic)
-  );
+  const subscribed = subscribedTopics(group);
   const words = group.name.toLowerCase().match(/[a-z]{4,}/g) ?? [];
   const similar = observer.userTopics.map(({ name }) => name).filter((name) =>
     words.some((word) => name.toLowerCase().includes(word))

@@ -122,7 +122,7 @@ export function groupsScreen(view: View): Screen {
         text={w.groups}
         actions={<Actions view={view} links={[[t("New group", "新建消费组"), "/new/group"]]} />}
       />
-      <Filter view={view} selects={selects(view, [], [["", t("Most waiting first", "按堆积")]])} />
+      <Filter view={view} selects={selects(view, [], [["", t("Most waiting", "按堆积")]])} />
     </>
   );
   return { title: w.groups, blocks: [once(() => head), live(table)] };

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
+import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import type { Gate } from "../login/gate.ts";
 import { tokenOf } from "../login/routes.tsx";
+import { readersOf } from "../observe/brokers.ts";
 import { Notice } from "../ui/elements.tsx";
 import { pageResponse } from "../ui/layout.tsx";
 import { live, renderBlock, type Screen } from "../ui/screen.tsx";
@@ -113,5 +115,14 @@ function gapNotice({ observer, t, w, ago, path }: View) {
   const silent = [...Map.groupBy(observer.brokers.values(), ({ broker }) => broker.name)]
     .filter(([, members]) => members.every(({ state }) => !state)).map(([name]) => name);
   const names = [...new Set([...silent, ...observer.failures.map(({ peer }) => peer)])].join(", ");
-  return names && notice(t(`The figures of ${names} are missing.`, `缺少 ${names} 的数据。`));
+  if (names) return notice(t(`The figures of ${names} are missing.`, `缺少 ${names} 的数据。`));
+  const masterless = readersOf(observer.brokers).filter(({ id }) => id !== MASTER_ID).map(({ name }) => name)
+    .join(", ");
+  return masterless &&
+    notice(
+      t(
+        `The figures of ${masterless} come from a slave and may be old or incomplete.`,
+        `${masterless} 的数据来自从节点，可能过时或不完整。`,
+      ),
+    );
 }

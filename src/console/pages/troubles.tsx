@@ -86,7 +86,8 @@ export function brokerTroubles({ observer, t, language, duration, ago }: View): 
     const broker = String(finding.values.broker);
     return {
       level: finding.state === "problem" ? "bad" : "warn",
-      subject,
+      // A finding is a sentence of its own.
+      subject: subject + t(":", "："),
       href: observer.brokers.has(broker) ? href("brokers", broker) : undefined,
       what,
       since: t(`First seen ${ago(finding.sinceMs)}.`, `${ago(finding.sinceMs)}首次发现。`),
