@@ -18,7 +18,6 @@ import { localeOf } from "./text/locale.ts";
 import { masked } from "./text/secrets.ts";
 import { Notice, Title } from "./ui/elements.tsx";
 import { pageResponse } from "./ui/layout.tsx";
-import { requireFewWildcards } from "./ui/table.tsx";
 import { explain, Refusal, type View } from "./view.ts";
 import { ASSETS } from "./web/assets.ts";
 import { type App, formOf, type RequestContext } from "./web/context.ts";
@@ -98,6 +97,10 @@ async function buildView(context: RequestContext, options: AppOptions, resent: R
     user: reader?.credentials?.accessKey,
     isAdmitted: reader !== undefined,
     isSuper: async () => reader !== undefined && await gate.isStillSuper(reader),
+    events: () =>
+      observer.journal.entries.filter(({ change }) =>
+        !change || reader?.isSuper || change.user === reader?.credentials?.accessKey
+      ),
     mayChange: !isReadOnly && (reader?.isSuper ?? false),
     cluster: () => (reader ?? gate.anonymous).cluster.asking(),
   };
@@ -125,10 +128,8 @@ async function answerQuery(context: RequestContext, { runQuery }: AppOptions): P
   const { req, var: { view } } = context;
   const cluster = view.cluster();
   const command = req.path.split("/").slice(2).join(" ");
-  const hideSecret = (key: string, value: unknown) => typeof value === "string" ? masked(key, value) : value;
+  const { searchParams } = new URL(req.url);
   try {
-    const { searchParams } = new URL(req.url);
-    searchParams.forEach(requireFewWildcards);
     const json = await runQuery(command, searchParams, cluster);
     // Messages are shown as they were sent, and come as one document per line.
     const text = command.startsWith("message ") ? json : `${JSON.stringify(JSON.parse(json), hideSecret)}\n`;
@@ -142,6 +143,11 @@ async function answerQuery(context: RequestContext, { runQuery }: AppOptions): P
       error instanceof UsageError || error instanceof Refusal ? 400 : 502,
     );
   }
+}
+
+/** A JSON replacer. A name stands either before its value, or beside it as in `{ key, value }`. */
+function hideSecret(this: { key?: string }, name: string, value: unknown): unknown {
+  return typeof value === "string" ? masked(name === "value" ? this.key ?? name : name, value) : value;
 }
 
 function errorPage({ req, var: { view } }: RequestContext, error: unknown): Response {

@@ -2,6 +2,7 @@
 import type { Cluster } from "../client/admin/cluster.ts";
 import { describeError } from "../client/admin/sentences.ts";
 import type { ResentLetters } from "./messages/resent.ts";
+import type { Entry } from "./observe/journal.ts";
 import type { Observer } from "./observe/observer.ts";
 import type { Locale, Text } from "./text/locale.ts";
 
@@ -20,6 +21,8 @@ export interface View extends Locale {
   readonly mayChange: boolean;
   /** Asks a broker whether the reader is a super user. True without login. */
   isSuper(): Promise<boolean>;
+  /** The journal without the changes of others, unless the reader is a super user: they hold rules and settings. */
+  events(): Entry[];
   readonly resent: ResentLetters;
   /** Default values of the broker keys. */
   readonly brokerDefaults: ReadonlyMap<string, string>;

@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { Cluster } from "../../src/client/admin/cluster.ts";
 import { createUser, getUser, updateUser } from "../../src/client/admin/users.ts";
 import { Gate } from "../../src/console/login/gate.ts";
-import type { Connect } from "../../src/console/login/verify.ts";
+import { type Connect, Verifier } from "../../src/console/login/verify.ts";
 import { Observer } from "../../src/console/observe/observer.ts";
 import { Authority, opensslTest } from "../harness/certificates.ts";
 import { logged } from "../harness/logged.ts";
@@ -104,7 +104,7 @@ test(
 );
 
 test(
-  "a session ends within a minute after its user is disabled, and guessing is slowed down",
+  "a session ends within a minute after its user is disabled or demoted, and guessing is slowed down",
   PATIENT,
   () =>
     withScene(
@@ -121,6 +121,13 @@ test(
           const token = await gate.logIn(ANN);
           await clock.advance(60_000);
           assert.equal((await gate.readerOf(token))?.isSuper, false);
+          await updateUser(broker, { username: "ann", userType: "Super" });
+          const asSuper = await gate.logIn(ANN);
+          await clock.advance(60_000);
+          assert.equal((await gate.readerOf(asSuper))?.isSuper, true);
+          await updateUser(broker, { username: "ann", userType: "Normal" });
+          await clock.advance(60_000);
+          assert.equal((await gate.readerOf(asSuper))?.isSuper, undefined);
           await updateUser(broker, { username: "ann", userStatus: "disable" });
           await clock.advance(60_000);
           assert.equal(await gate.readerOf(token), undefined);
@@ -178,7 +185,10 @@ test(
     const accounts = [{ ...admin, admin: true }, normal, { ...listed, whiteRemoteAddress: "127.0.0.1" }];
     writeFileSync(join(home, "acl.yml"), JSON.stringify({ accounts }));
     await withScene(
-      async ({ visitor }) => {
+      async ({ visitor, cluster, set }) => {
+        const connect: Connect = (credentials) =>
+          new Cluster({ nameServers: cluster.nameServers[0], timeoutMs: 30_000, credentials });
+        assert.equal(await new Verifier(connect, set.master.address).isNormalUser(admin), false);
         await eventually(async () => (await visitor.logIn({ ...admin, secretKey: "wrong" })).status === 401);
         for (const account of [admin, normal]) {
           await visitor.logIn(account);

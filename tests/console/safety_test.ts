@@ -54,7 +54,7 @@ test(
       }
       await visitor.sees(`/api/topic/list?namesrv=${address}`, /unknown parameter/);
       for (const path of ["/topics?name=", "/api/topic/list?pattern="]) {
-        await visitor.sees(`${path}*a*a*a*a`, /at most 3 times/);
+        await visitor.sees(`${path}*o*r*d*s`, /orders/);
       }
       await visitor.sees("/api/topic/delete?topic=orders", /unknown query/);
       const [, token] = /name="confirmed" value="([^"]+)"/.exec(
@@ -100,6 +100,22 @@ test("what a producer wrote stays text", PATIENT, () =>
     assert.deepEqual([html, headers.get("content-type")], [markup, "application/octet-stream"]);
     assert.match(headers.get("content-disposition")!, /^attachment/);
   }));
+
+test(
+  "a password in the key-value table is hidden in pages and in JSON",
+  PATIENT,
+  () =>
+    withScene(async ({ visitor, cluster }) => {
+      await cluster.eachNameServer((server) => server.putKv("shop", "dbPassword", "hunter2"));
+      for (const path of ["/name-servers?", "/api/kv/list?", "/api/kv/get?key=dbPassword&"]) {
+        assert.doesNotMatch(
+          (await visitor.sees(`${path}namespace=shop`, /dbPassword/)).html,
+          /hunter2/,
+          path,
+        );
+      }
+    }),
+);
 
 test("no source of the console bypasses escaping", () => {
   const folder = new URL("../../src/console/", import.meta.url);

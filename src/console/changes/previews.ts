@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { randomUUID } from "node:crypto";
+import { keyToDrop } from "../login/fair_share.ts";
 import { Refusal, type View } from "../view.ts";
 import type { Plan } from "./change.ts";
 
@@ -16,25 +17,37 @@ export interface Preview {
   resultPath?: Promise<string>;
 }
 
-const ownerOf = ({ path, user }: View) => JSON.stringify([path, user]);
-
 /** The previews that can be confirmed, by token. */
 export class Previews {
-  readonly #byToken = new Map<string, { owner: string; preview: Preview }>();
+  readonly #byToken = new Map<string, Pick<View, "path" | "user"> & { preview: Preview }>();
+  /** The latest running confirmation, by path. */
+  readonly #turns = new Map<string, Promise<unknown>>();
 
   add(view: View, preview: Preview): string {
     for (const [token, { preview }] of this.#byToken) {
-      if (this.#byToken.size >= MAX_PREVIEWS || isExpired(preview)) this.#byToken.delete(token);
+      if (isExpired(preview)) this.#byToken.delete(token);
+    }
+    if (this.#byToken.size >= MAX_PREVIEWS) {
+      this.#byToken.delete(keyToDrop(this.#byToken, ({ user }) => user));
     }
     const token = randomUUID();
-    this.#byToken.set(token, { owner: ownerOf(view), preview });
+    this.#byToken.set(token, { path: view.path, user: view.user, preview });
     return token;
+  }
+
+  /** Runs confirmations of the same form one after the other, so that each sees what the last one did. */
+  inTurn<T>({ path }: View, confirm: () => Promise<T>): Promise<T> {
+    const turn = this.#turns.get(path)?.then(confirm, confirm) ?? confirm();
+    this.#turns.set(path, turn);
+    return turn.finally(() => this.#turns.get(path) === turn && this.#turns.delete(path));
   }
 
   /** @throws Refusal */
   get(view: View, token: string): Preview {
     const known = this.#byToken.get(token);
-    if (known?.owner === ownerOf(view) && !isExpired(known.preview)) return known.preview;
+    if (known && known.path === view.path && known.user === view.user && !isExpired(known.preview)) {
+      return known.preview;
+    }
     throw new Refusal(
       "This preview has expired. Check Changes, then fill in the form again.",
       "预览已过期。请先查看“变更”，再重新填写。",

@@ -8,7 +8,8 @@ import type { Child } from "hono/jsx";
 import { printable } from "../../base/printable.ts";
 import { AllFailedError, type Cluster } from "../../client/admin/cluster.ts";
 import { describeError } from "../../client/admin/sentences.ts";
-import type { Answer } from "../observe/journal.ts";
+import { type Answer, bounded } from "../observe/journal.ts";
+import { excerpt } from "../text/body.ts";
 import { UNKNOWN } from "../text/numbers.ts";
 import { Notice } from "../ui/elements.tsx";
 import { pageResponse } from "../ui/layout.tsx";
@@ -28,7 +29,8 @@ import { USER_CHANGES } from "./users.ts";
 
 const logger = getLogger(["rmq", "console", "changes"]);
 
-const MAX_DETAILS = 1024;
+/** Of the details that stay in memory; the log has all. */
+const MAX_DETAILS_LENGTH = 65_536;
 
 export const CHANGES = {
   ...TOPIC_CHANGES,
@@ -59,7 +61,9 @@ export function addChangeRoutes(app: App, isReadOnly: boolean): void {
       const step = new Step(context, view, change, previews);
       const values = shown?.form ?? form;
       if (form.has("edit") || !isPost && change.fields.length > 0) return step.form(values);
-      const response = shown ? step.confirm(shown, form.get("typed")) : step.preview(values);
+      const response = shown
+        ? previews.inTurn(view, () => step.confirm(shown, form.get("typed")))
+        : step.preview(values);
       return await response.catch((error) => step.form(values, error));
     });
   }
@@ -102,8 +106,9 @@ class Step {
 
   async confirm(shown: Preview, typed: string | null): Promise<Response> {
     const { t } = this.#view;
+    if (shown.resultPath) return this.#context.redirect(await shown.resultPath, 303);
     const { plan, basis } = await this.#plan(shown.form, shown.nowMs);
-    if (!shown.resultPath && basis !== shown.basis) {
+    if (basis !== shown.basis) {
       return await this.preview(
         shown.form,
         t("The cluster has changed since the preview. Check it again.", "预览之后集群已有变化，请再次确认。"),
@@ -112,7 +117,7 @@ class Step {
     if (plan.nameToType !== undefined && typed?.trim() !== plan.nameToType) {
       return await this.preview(shown.form, t("The name does not match.", "输入的名称不一致。"));
     }
-    return this.#context.redirect(await (shown.resultPath ??= this.#apply(shown.pinned ?? plan)), 303);
+    return this.#context.redirect(await (shown.resultPath = this.#apply(shown.pinned ?? plan)), 303);
   }
 
   async #plan(form: URLSearchParams, nowMs: number): Promise<{ plan: Plan; basis: string }> {
@@ -133,15 +138,18 @@ class Step {
     const done = await apply(this.#cluster).catch((error): Answer[] => {
       return error instanceof AllFailedError ? [] : [{ peer: observer.name, error: describeError(error) }];
     });
-    const answers: Answer[] = [...this.#cluster.failures, ...done];
-    const details = differences.map(([name, before, after]) =>
-      before === UNKNOWN ? `${name}: ${after}` : `${name}: ${before} → ${after}`
+    const { what, details, answers } = bounded(
+      effect,
+      differences.map(([name, before, after]) =>
+        before === UNKNOWN ? `${name}: ${after}` : `${name}: ${before} → ${after}`
+      ),
+      [...this.#cluster.failures, ...done],
     );
     const address = addressOf(this.#context);
     logger.info("{user} at {address}: {what} [{details}] {answers}", {
       user: printable(user ?? "anonymous"),
       address,
-      what: printable(effect[0]),
+      what: printable(what[0]),
       details: printable(details.join("; ")),
       answers: printable(
         answers.map(({ peer, error, remark }) => `${peer}: ${error ? `FAILED, ${error}` : remark ?? "ok"}`)
@@ -149,9 +157,9 @@ class Step {
       ),
     });
     const { id } = observer.journal.add({
-      what: effect,
+      what,
       href: answers.some(({ error }) => !error) && next || backOf(this.#view, this.#change),
-      change: { user, address, details: details.slice(0, MAX_DETAILS), answers },
+      change: { user, address, details: excerpt(details.join("\n"), MAX_DETAILS_LENGTH), answers },
     });
     await observer.refresh();
     return href("changes", id);

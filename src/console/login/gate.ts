@@ -94,13 +94,16 @@ export class Gate {
     this.anonymous.cluster.close();
   }
 
-  /** Ends a session that the cluster rejects by now. An outage ends none: that is when people need them. */
+  /** Ends the session of a rejected or demoted user. An outage ends none: that is when people need them. */
   async #verifyAgain(token: string): Promise<void> {
     const reader = this.sessions.peek(token);
     const nowMs = this.#options.clock.monotonicMs();
     if (!reader?.credentials || nowMs - reader.verifiedMs < VERIFY_EVERY_MS) return;
     reader.verifiedMs = nowMs;
-    if (await this.#verifiers().at(0)?.rejects(reader.credentials).catch(() => false)) {
+    const verifier = this.#verifiers().at(0);
+    const isRejected = await verifier?.rejects(reader.credentials).catch(() => undefined);
+    if (isRejected === undefined) return;
+    if (isRejected || reader.isSuper && await verifier?.isNormalUser(reader.credentials)) {
       this.sessions.close(token);
     }
   }

@@ -4,6 +4,7 @@
 import { getLogger } from "@logtape/logtape";
 import { deleteCookie, getCookie, setCookie } from "hono/cookie";
 import { printable } from "../../base/printable.ts";
+import { excerpt } from "../text/body.ts";
 import { Notice } from "../ui/elements.tsx";
 import { pageResponse } from "../ui/layout.tsx";
 import { explain, Refusal } from "../view.ts";
@@ -32,7 +33,7 @@ export function addLoginRoutes(app: App, gate: Gate): void {
   app.post("/login", async (context) => {
     const form = await formOf(context);
     const back = localPath(form.get("back"));
-    const accessKey = (form.get("user") ?? "").trim().slice(0, MAX_NAME_LENGTH);
+    const accessKey = excerpt((form.get("user") ?? "").trim(), MAX_NAME_LENGTH);
     const address = addressOf(context);
     try {
       const token = await gate.logIn({ accessKey, secretKey: form.get("password") ?? "" });

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { randomBytes } from "node:crypto";
 import type { Clock } from "../../base/clock.ts";
+import { keyToDrop } from "./fair_share.ts";
 import type { Reader } from "./verify.ts";
 
 const IDLE_MS = 8 * 3_600_000;
@@ -23,8 +24,11 @@ export class Sessions {
   /** @returns the token */
   open(reader: Reader): string {
     for (const token of this.#open.keys()) {
-      if (this.#open.size < MAX_SESSIONS && this.peek(token)) break;
+      if (this.peek(token)) break;
       this.close(token);
+    }
+    if (this.#open.size >= MAX_SESSIONS) {
+      this.close(keyToDrop(this.#open, ({ reader }) => reader.credentials?.accessKey));
     }
     const token = randomBytes(32).toString("base64url");
     this.#open.set(token, { reader, usedMs: this.#clock.monotonicMs() });

@@ -6,6 +6,7 @@ import type { Cluster, ClusterOptions } from "../../client/admin/cluster.ts";
 import { getUser } from "../../client/admin/users.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import { Refusal } from "../view.ts";
 
 export type Credentials = NonNullable<ClusterOptions["credentials"]>;
@@ -66,6 +67,15 @@ export class Verifier {
       const user = await getUser(broker, credentials.accessKey).catch(() => undefined);
       return { isSuper: user?.userType === "Super" };
     });
+  }
+
+  /** False if the broker cannot tell, as under ACL 1.0. */
+  isNormalUser(credentials: Credentials): Promise<boolean> {
+    return this.#asking(credentials, (cluster) => getUser(cluster.at(this.#address), credentials.accessKey))
+      .then(
+        (user) => user?.userType === "Normal",
+        (error) => error instanceof ResponseError && error.code === ResponseCode.NO_PERMISSION,
+      );
   }
 
   async rejects(credentials: Credentials): Promise<boolean> {

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import { excerpt } from "../text/body.ts";
 import type { Text } from "../text/locale.ts";
 
 /** Per kind, so that a flapping consumer cannot push out the changes that people made. */
 const MAX_ENTRIES = 1000;
+const MAX_TEXT_LENGTH = 4096;
 
 /** A server's response to a change. */
 export interface Answer {
@@ -22,8 +24,22 @@ export interface Entry {
     readonly user: string | undefined;
     readonly address: string;
     /** Lines of the form `name: before → after`. */
-    readonly details: readonly string[];
+    readonly details: string;
     readonly answers: readonly Answer[];
+  };
+}
+
+/** Shortens the texts of a change, which may quote megabytes of a form. */
+export function bounded([english, chinese]: Text, details: readonly string[], answers: readonly Answer[]) {
+  const cut = (text: string) => excerpt(text, MAX_TEXT_LENGTH);
+  return {
+    what: [cut(english), cut(chinese)] as const,
+    details: details.map(cut),
+    answers: answers.map(({ peer, error, remark }) => ({
+      peer: cut(peer),
+      error: error && cut(error),
+      remark: remark && cut(remark),
+    })),
   };
 }
 

@@ -47,7 +47,7 @@ export function changesScreen(view: View): Screen {
   ];
   const table = () => {
     const matches = nameFilter(query.name);
-    const rows = observer.journal.entries.filter(({ what, change }) =>
+    const rows = view.events().filter(({ what, change }) =>
       (change || !query.kind) && (matches(t(...what)) || change && matches(whoOf(change)))
     );
     return (
@@ -76,12 +76,12 @@ export function changesScreen(view: View): Screen {
 }
 
 export function changeScreen(view: View): Screen {
-  const { t, observer, params, dateTime } = view;
-  const entry = observer.journal.entries.find(({ id }) => String(id) === params.id);
+  const { t, params, dateTime } = view;
+  const entry = view.events().find(({ id }) => String(id) === params.id);
   if (!entry?.change) {
     throw new Refusal(
-      "This change is not in memory. See the console's log.",
-      "内存中没有此变更，请查看控制台日志。",
+      "This change is not in memory, or is another user's. See the console's log.",
+      "内存中没有此变更，或它属于其他用户，请查看控制台日志。",
       404,
     );
   }
@@ -98,7 +98,7 @@ export function changeScreen(view: View): Screen {
           </Notice>
         ))}
       </div>
-      {change.details.length > 0 && <pre tabindex={0}>{visible(change.details.join("\n"))}</pre>}
+      {change.details.length > 0 && <pre tabindex={0}>{visible(change.details)}</pre>}
       <div class="actions">
         <a class="button primary" href={entry.href}>{t("Continue", "继续")}</a>
       </div>

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Makes message bodies and properties readable without changing what they say. */
 
+import { Buffer } from "node:buffer";
+
 const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:"]+/g;
 /** Without a limit, the output would grow with the square of the nesting. */
 const MAX_INDENT = 16;
@@ -28,6 +30,11 @@ export function visible(text: string): string {
   return text.replace(/(?![\n\t]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu, (char) => {
     return `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`;
   });
+}
+
+/** A shortened copy to keep. A mere slice would hold the whole form that it came from in memory. */
+export function excerpt(text: string, maxLength: number): string {
+  return Buffer.from(shortened(text, maxLength)).toString();
 }
 
 export function shortened(text: string, maxLength: number): string {

@@ -25,14 +25,14 @@ interface ChartProps {
   readonly note?: string | false;
 }
 
-export function Chart({ view: { observer, w, t, duration }, lines, about, note }: ChartProps) {
+export function Chart({ view: { observer, events, w, t, duration }, lines, about, note }: ChartProps) {
   const endMs = observer.times.latest ?? Date.now();
   const times = observer.times.last().filter((ms) => endMs - ms <= SPANS_MS.at(-1)!);
   const spanMs = SPANS_MS.find((ms) => ms >= endMs - times[0]) ?? SPANS_MS[0];
   const x = (ms: number) => round(Math.min(1, 1 - (endMs - ms) / spanMs) * WIDTH);
   const series = lines.map(([figure, , history]) => ({ figure, values: history?.last(times.length) ?? [] }));
   const top = roundTop(series.flatMap(({ values }) => values));
-  const marks = observer.journal.entries
+  const marks = events()
     .filter(({ atMs, href }) => atMs > endMs - spanMs && (about === undefined || href === about)).slice(
       0,
       MAX_MARKS,

@@ -5,13 +5,11 @@
 import type { Child } from "hono/jsx";
 import { matcher } from "../../client/admin/names.ts";
 import { count } from "../text/numbers.ts";
-import { Refusal, type View, wholeNumber } from "../view.ts";
+import { type View, wholeNumber } from "../view.ts";
 import { withQuery } from "../web/href.ts";
 import { type Choice, Empty, Options, shown } from "./elements.tsx";
 
 export const PAGE_ROWS = 100;
-/** Matching takes exponentially longer with each wildcard, and the console may share a broker's thread. */
-const MAX_WILDCARDS = 3;
 
 /** Styles: `n` is a number, `spare` is left out on phones, `wrap` may take several lines. */
 export type Column<T> = readonly [head: string, cell: (row: T) => Child, style?: string];
@@ -63,19 +61,9 @@ export function PagedTable<T>({ view, rows, ...table }: TableProps<T> & { view: 
   );
 }
 
-/** Matches a part of a name, or a pattern with `*` and `?`. @throws Refusal */
+/** Matches a part of a name, or a pattern with `*` and `?`. */
 export function nameFilter(pattern = ""): (name: string) => boolean {
-  requireFewWildcards(pattern);
   return matcher(pattern.trim() || undefined);
-}
-
-/** @throws Refusal */
-export function requireFewWildcards(pattern: string): void {
-  if (pattern.split("*").length - 1 <= MAX_WILDCARDS) return;
-  throw new Refusal(
-    `A filter may contain * at most ${MAX_WILDCARDS} times.`,
-    `筛选条件最多包含 ${MAX_WILDCARDS} 个 *。`,
-  );
 }
 
 export type Select = readonly [name: string, label: string, choices: readonly Choice[]];
