@@ -22,9 +22,21 @@ const WILDCARD = /[*?]/;
 export function matcher(pattern: string | undefined): (name: string) => boolean {
   if (pattern === undefined) return () => true;
   if (!WILDCARD.test(pattern)) return (name) => name.toLowerCase().includes(pattern.toLowerCase());
-  const source = pattern.replace(/[.+^${}()|[\]\\]/g, "\\$&").replaceAll("*", ".*").replaceAll("?", ".");
-  const regex = new RegExp(`^${source}$`, "i");
-  return (name) => regex.test(name);
+  const folded = pattern.toLowerCase().replace(/\*+/g, "*");
+  return (name) => fits(folded, name.toLowerCase());
+}
+
+/** Goes back only to the latest `*`. A regular expression takes exponentially longer with each one. */
+function fits(pattern: string, name: string): boolean {
+  let [inPattern, inName, afterStar, starEnd] = [0, 0, 0, 0];
+  while (inName < name.length) {
+    const char = pattern[inPattern++];
+    if (char === "*") [afterStar, starEnd] = [inPattern, inName];
+    else if (char === "?" || char === name[inName]) inName++;
+    else if (afterStar > 0) [inPattern, inName] = [afterStar, ++starEnd];
+    else return false;
+  }
+  return ["", "*"].includes(pattern.slice(inPattern));
 }
 
 /** The first of a broker's rates over 10, 60 and 600 seconds; 0 if not measured yet. */
