@@ -44,6 +44,11 @@ test(
       );
       assert.match(warnings.join(), /the port is in use.*running without it/);
 
+      const tls = { ...settings.tls, server: { ...settings.tls.server, clientAuth: "require" as const } };
+      const unasked = await openOwnConsole({ ...settings, tls }, [address], await freePort());
+      await unasked?.stop();
+      assert.equal(unasked, undefined, "it would let in local users who have no client certificate");
+
       const alone = await rmq(
         ["console", "-n", address, "--port=0"],
         (visitor) => visitor.change("/new/topic", { name: "orders" }),

@@ -110,7 +110,8 @@ export async function openOwnConsole(
   nameServers: readonly string[],
   defaultPort = 0,
 ): Promise<RunningConsole | undefined> {
-  const port = settings.consolePort ?? defaultPort;
+  // The console lends the server's client certificate to its readers, which nobody may get unasked.
+  const port = settings.consolePort ?? (settings.tls.server.clientAuth === "require" ? 0 : defaultPort);
   if (port === 0) return undefined;
   if (nameServers.length === 0) throw new Error("consolePort needs the name servers: set -n or namesrvAddr");
   const cluster = {
