@@ -2,7 +2,7 @@
 /** What every folder of a broker is given when it opens. */
 import { lookup } from "node:dns/promises";
 import { join } from "node:path";
-import { AcceptCounts } from "../base/accept_counts.ts";
+import { AcceptCounts } from "../base/tls/accept_counts.ts";
 import type { Clock } from "../base/clock.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import { RemotingClient } from "../remoting/client.ts";

@@ -27,7 +27,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { isRetryTopic, retryTopicOf } from "../protocol/message/retry_topic.ts";
 import { PullSysFlag } from "../protocol/message/sys_flag.ts";
 import { RemotingClient } from "../remoting/client.ts";
-import type { ClientTls } from "../base/connect.ts";
+import type { ClientTls } from "../base/tls/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
 import { Dispatch } from "../remoting/dispatch.ts";

@@ -9,7 +9,7 @@ export type { OutgoingMessage } from "./outgoing_message.ts";
 export { Producer, type ProducerOptions, type SendResult } from "./producer.ts";
 export type { Reply } from "./replies.ts";
 export type { Decide, Decision } from "./transactions.ts";
-export type { ClientTls } from "../base/connect.ts";
+export type { ClientTls } from "../base/tls/connect.ts";
 export type { Credentials } from "../remoting/signature.ts";
 export { ResponseError, ResponseError as RemotingError } from "../protocol/response_error.ts";
 export { RemotingIoError } from "../remoting/errors.ts";

@@ -28,7 +28,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { isRetryTopic } from "../protocol/message/retry_topic.ts";
 import { RemotingClient } from "../remoting/client.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
-import type { ClientTls } from "../base/connect.ts";
+import type { ClientTls } from "../base/tls/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import { successful } from "./answer.ts";
 import { runListener } from "./run_listener.ts";

@@ -13,7 +13,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { retryTopicOf } from "../protocol/message/retry_topic.ts";
 import { SysFlag } from "../protocol/message/sys_flag.ts";
 import { CONNECT_TIMEOUT_MS, RemotingClient } from "../remoting/client.ts";
-import type { ClientTls } from "../base/connect.ts";
+import type { ClientTls } from "../base/tls/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
 import { Dispatch } from "../remoting/dispatch.ts";

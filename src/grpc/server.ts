@@ -2,7 +2,7 @@
 /** The gRPC port of a broker. The services load with the first connection, which keeps the start fast. */
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
-import { Acceptor } from "../base/acceptor.ts";
+import { Acceptor } from "../base/tls/acceptor.ts";
 import { listenOn } from "../base/hosts.ts";
 import { listenProblem } from "../base/listen_problem.ts";
 import type { Operations } from "../broker/operations.ts";

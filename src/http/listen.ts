@@ -41,7 +41,7 @@ export async function listenHttp(
 }
 
 async function secureServer(certificate: Certificate, listener: Listener) {
-  const { ServerCertificates } = await import("../base/certificates.ts");
+  const { ServerCertificates } = await import("../base/tls/certificates.ts");
   const { systemClock } = await import("../base/system_clock.ts");
   const files = new ServerCertificates(certificate, systemClock, () => {});
   files.close();

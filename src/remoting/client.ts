@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Socket } from "node:net";
 import type { Clock } from "../base/clock.ts";
-import { type ClientTls, type Connect, connector } from "../base/connect.ts";
+import { type ClientTls, type Connect, connector } from "../base/tls/connect.ts";
 import { systemClock } from "../base/system_clock.ts";
 import type { Command, OutgoingRequest } from "./command.ts";
 import type { Connection } from "./connection.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import type { AcceptCounts } from "../base/accept_counts.ts";
-import { type Accepted, Acceptor } from "../base/acceptor.ts";
-import type { ServerTls } from "../base/certificates.ts";
+import type { AcceptCounts } from "../base/tls/accept_counts.ts";
+import { type Accepted, Acceptor } from "../base/tls/acceptor.ts";
+import type { ServerTls } from "../base/tls/certificates.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { systemClock } from "../base/system_clock.ts";
 import { listenOn } from "../base/hosts.ts";

@@ -3,11 +3,11 @@
 import { getLogger } from "@logtape/logtape";
 import { readFileSync } from "node:fs";
 import type { Socket } from "node:net";
-import type { AcceptCounts } from "../base/accept_counts.ts";
-import { type Accepted, Acceptor, HANDSHAKE_TIMEOUT_MS } from "../base/acceptor.ts";
-import type { ServerTls } from "../base/certificates.ts";
+import type { AcceptCounts } from "../base/tls/accept_counts.ts";
+import { type Accepted, Acceptor, HANDSHAKE_TIMEOUT_MS } from "../base/tls/acceptor.ts";
+import type { ServerTls } from "../base/tls/certificates.ts";
 import type { Clock } from "../base/clock.ts";
-import { type ClientTls, type Connect, connector, openSocket } from "../base/connect.ts";
+import { type ClientTls, type Connect, connector, openSocket } from "../base/tls/connect.ts";
 import { messageOf } from "../base/message_of.ts";
 import { Handshake, HELLO, type Requirements } from "./handshake.ts";
 import type { BytePipe, Network, PipeServer } from "./pipe.ts";

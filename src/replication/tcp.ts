@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
-import { openSocket } from "../base/connect.ts";
+import { openSocket } from "../base/tls/connect.ts";
 import { listenOn } from "../base/hosts.ts";
 import { ReceivedBytes } from "../base/received_bytes.ts";
 import type { BytePipe, Network, PipeListener, PipeServer } from "./pipe.ts";

@@ -10,7 +10,7 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { adminPeer } from "../../src/client/admin/ask.ts";
 import { createUser, putRules } from "../../src/client/admin/users.ts";
-import { connector, openSocket } from "../../src/base/connect.ts";
+import { connector, openSocket } from "../../src/base/tls/connect.ts";
 import { systemClock } from "../../src/base/system_clock.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";

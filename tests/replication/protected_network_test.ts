@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { AcceptCounts } from "../../src/base/accept_counts.ts";
-import { HANDSHAKE_TIMEOUT_MS } from "../../src/base/acceptor.ts";
+import { AcceptCounts } from "../../src/base/tls/accept_counts.ts";
+import { HANDSHAKE_TIMEOUT_MS } from "../../src/base/tls/acceptor.ts";
 import { HELLO } from "../../src/replication/handshake.ts";
 import type { BytePipe, Network } from "../../src/replication/pipe.ts";
 import { ProtectedNetwork, type Protection } from "../../src/replication/protected_network.ts";

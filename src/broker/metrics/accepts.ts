@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Metrics of connections before their first request, and of the server's certificate. */
-import type { AcceptCounts } from "../../base/accept_counts.ts";
+import type { AcceptCounts } from "../../base/tls/accept_counts.ts";
 import { type Family, gauge } from "../stats/family.ts";
 
 export function acceptMetrics(counts: AcceptCounts): Family[] {

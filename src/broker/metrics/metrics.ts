@@ -19,7 +19,7 @@ import type { Statistics } from "../stats/statistics.ts";
 import type { Timers } from "../schedule/timers.ts";
 import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import type { Topics } from "../topics/topics.ts";
-import type { AcceptCounts } from "../../base/accept_counts.ts";
+import type { AcceptCounts } from "../../base/tls/accept_counts.ts";
 import { acceptMetrics } from "./accepts.ts";
 import { brokerMetrics, connectionMetrics, storeMetrics } from "./broker.ts";
 import { exporterMetrics } from "./exporter.ts";

@@ -3,8 +3,8 @@
 import { X509Certificate } from "node:crypto";
 import type { TLSSocket } from "node:tls";
 import { isWellKnown, passwordWeakness } from "../../access/passwords.ts";
-import { CertificateFiles, type CertificatePaths, expiryMs } from "../../base/certificate_files.ts";
-import { connector, openSocket } from "../../base/connect.ts";
+import { CertificateFiles, type CertificatePaths, expiryMs } from "../../base/tls/certificate_files.ts";
+import { connector, openSocket } from "../../base/tls/connect.ts";
 import { printable } from "../../base/printable.ts";
 import { type AdminPeer, ask } from "../../client/admin/ask.ts";
 import { runtimeInfo } from "../../client/admin/brokers.ts";

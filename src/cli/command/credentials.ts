@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Credentials } from "../../remoting/signature.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import type { ClientTls } from "../../base/connect.ts";
+import type { ClientTls } from "../../base/tls/connect.ts";
 import type { Given, Options } from "./args.ts";
 
 export interface GivenCredentials {

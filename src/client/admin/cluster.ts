@@ -8,7 +8,7 @@ import { RemotingClient } from "../../remoting/client.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
-import type { ClientTls } from "../../base/connect.ts";
+import type { ClientTls } from "../../base/tls/connect.ts";
 import type { Credentials } from "../../remoting/signature.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { describeError } from "./sentences.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { ServerTls } from "../../base/certificates.ts";
-import type { ClientTls } from "../../base/connect.ts";
+import type { ServerTls } from "../../base/tls/certificates.ts";
+import type { ClientTls } from "../../base/tls/connect.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { networkMatcher } from "../../base/proxy_header.ts";
-import { TLS_VERSIONS } from "../../base/tls_policy.ts";
+import { networkMatcher } from "../../base/tls/proxy_header.ts";
+import { TLS_VERSIONS } from "../../base/tls/tls_policy.ts";
 import { area, type ComputedDefault, key, type ValuesOf } from "../key.ts";
 import { flag, oneOf, text } from "../kinds.ts";
 

@@ -3,7 +3,7 @@
 import { getLogger } from "@logtape/logtape";
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { messageOf } from "./message_of.ts";
+import { messageOf } from "../message_of.ts";
 
 const logger = getLogger(["rmq", "tls"]);
 

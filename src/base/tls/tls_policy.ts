@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Limits TLS versions and cipher suites, which are named as in Java. */
 import type { SecureContextOptions, TLSSocket } from "node:tls";
-import { CAN_LIMIT_CIPHERS } from "./runtime/tls.ts";
+import { CAN_LIMIT_CIPHERS } from "../runtime/tls.ts";
 
 export interface TlsPolicy {
   /** `TLSv1.2`, `TLSv1.3`; both by default. */

@@ -4,8 +4,8 @@ import { connect, isIP, type Socket } from "node:net";
 import { clearTimeout, setTimeout } from "node:timers";
 import type { SecureContext, TLSSocket } from "node:tls";
 import { CertificateFiles, type CertificatePaths } from "./certificate_files.ts";
-import { messageOf } from "./message_of.ts";
-import { distrust } from "./runtime/tls.ts";
+import { messageOf } from "../message_of.ts";
+import { distrust } from "../runtime/tls.ts";
 import { nodeTls, policyBreach, policyOptions, type TlsPolicy } from "./tls_policy.ts";
 
 /** TLS for outgoing connections. The files are read again for each new connection. */

@@ -7,22 +7,22 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
-import { AcceptCounts } from "../../src/base/accept_counts.ts";
+import { AcceptCounts } from "../../../src/base/tls/accept_counts.ts";
 import {
   type Accepted,
   Acceptor,
   type AcceptorOptions,
   HANDSHAKE_TIMEOUT_MS,
-} from "../../src/base/acceptor.ts";
-import { CertificateFiles } from "../../src/base/certificate_files.ts";
-import { RELOAD_INTERVAL_MS } from "../../src/base/certificates.ts";
-import { type ClientTls, connector } from "../../src/base/connect.ts";
-import { listenOn } from "../../src/base/hosts.ts";
-import { runtimeName } from "../../src/base/runtime/name.ts";
-import { Authority, openssl, opensslTest, withAuthority } from "../harness/certificates.ts";
-import { logged } from "../harness/logged.ts";
-import { ManualClock } from "../harness/manual_clock.ts";
-import { turns, until } from "../harness/until.ts";
+} from "../../../src/base/tls/acceptor.ts";
+import { CertificateFiles } from "../../../src/base/tls/certificate_files.ts";
+import { RELOAD_INTERVAL_MS } from "../../../src/base/tls/certificates.ts";
+import { type ClientTls, connector } from "../../../src/base/tls/connect.ts";
+import { listenOn } from "../../../src/base/hosts.ts";
+import { runtimeName } from "../../../src/base/runtime/name.ts";
+import { Authority, openssl, opensslTest, withAuthority } from "../../harness/certificates.ts";
+import { logged } from "../../harness/logged.ts";
+import { ManualClock } from "../../harness/manual_clock.ts";
+import { turns, until } from "../../harness/until.ts";
 
 const host = "127.0.0.1";
 const ANY_SERVER = { verifiesServer: false };
