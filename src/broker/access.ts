@@ -40,7 +40,8 @@ export async function openBrokerAccess(ground: Ground, store: MessageStore) {
   return {
     access: control ?? OPEN_ACCESS,
     protect,
-    mayProduce: (connection: Connection, topic: string) => gate?.mayProduce(connection, topic) ?? true,
+    mayProduce: (connection: Connection, topic: string) =>
+      connection.producesTo?.(topic) ?? gate?.mayProduce(connection, topic) ?? true,
     isGenuine: (record: MessageRecord) => control === undefined || store.isQueued(record),
     accessCopySteps: copySteps(ground, users),
     takeUsers: (slave: AskedSlave) => takeUsers(ground, users, slave),

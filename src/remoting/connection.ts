@@ -36,6 +36,8 @@ export interface Connection {
   request(request: OutgoingRequest, timeoutMs: number): Promise<Command>;
   /** Sends a one-way request. Does nothing once closed. */
   notify(request: OutgoingRequest): void;
+  /** Whether the peer can be asked about transactions in a topic. Absent if it can for every topic. */
+  producesTo?(topic: string): boolean;
   /** Closes immediately; responses already written are still sent. */
   close(): void;
   /** Calls `listener` once when either side closes the connection, or immediately if it is closed. */

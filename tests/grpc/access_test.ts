@@ -2,9 +2,11 @@
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { ask } from "../../src/client/admin/ask.ts";
 import { onlineGroup } from "../../src/client/admin/groups.ts";
 import { createUser, putRules } from "../../src/client/admin/users.ts";
-import { Code } from "../../src/grpc/generated/definition_pb.ts";
+import { Code, MessageType } from "../../src/grpc/generated/definition_pb.ts";
+import { PROPERTIES, send } from "../access/closed_broker.ts";
 import { until } from "../harness/until.ts";
 import { frame, message, METHODS, receiveRequest, type TestClient } from "./client.ts";
 import { ACCESS_CONTROL, createTopic, grpcTest, ROOT } from "./world.ts";
@@ -95,5 +97,21 @@ grpcTest(
     await until(() => endings.length > 0);
     assert.match(endings[0], /too many incomplete requests/);
     await root.send("t", "x".repeat(2_000_000));
+  },
+);
+
+grpcTest(
+  "a producer does not use up the transaction checks of a group that is named like its topic",
+  [...PAIRS, "transactionTimeOut=100", "transactionCheckInterval=1000"],
+  async ({ admin, connect }) => {
+    for (const topic of ["pg", "secret"]) await createTopic(admin, topic, "TRANSACTION");
+    const client = sign(connect(), ROOT.accessKey, ROOT.secretKey);
+    const { responses } = await client.join("pg");
+    const half = send("secret", { i: `${PROPERTIES}TRAN_MSG\x01true\x02PGROUP\x01pg\x02` });
+    await ask(admin, half.code, half.fields!, half.body!);
+    await client.send("pg", "own", { messageType: MessageType.TRANSACTION });
+    await until(() => responses.length > 1);
+    // Each check stores a copy, so the first copy follows the two half messages.
+    assert.match(responses[1].command.value.transactionId, /^2-/);
   },
 );

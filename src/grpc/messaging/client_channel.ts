@@ -32,6 +32,8 @@ const CONSUME_RESULTS: ReadonlyMap<Code | undefined, string> = new Map([
 export class ClientChannel extends CallConnection {
   /** Undefined for a producer. */
   consumer: ConsumerData | undefined;
+  /** The topics whose transactions the client may be asked about. */
+  topics: readonly string[] = [];
   /** Commands that await a reply, by nonce. */
   #pending: Map<string, (reply: TelemetryCommand) => void> | undefined;
   readonly #connectedMs = this.call.peer.broker.clock.nowMs();
@@ -40,6 +42,10 @@ export class ClientChannel extends CallConnection {
   constructor(call: GrpcCall) {
     super(call);
     call.onClose(() => this.leave());
+  }
+
+  producesTo(topic: string): boolean {
+    return this.topics.includes(topic);
   }
 
   /** Unregisters the client. The stream stays open, because a client reopens one that the server ends. */

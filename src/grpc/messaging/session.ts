@@ -21,8 +21,6 @@ export class Session {
   /** The client's long polls. */
   readonly polls = new Set<{ stopWaiting(): void }>();
   readonly #broker: Operations;
-  /** The topics whose transactions the client may be asked about. */
-  #topics: readonly string[] = [];
   /** The group's configuration as the client was last told. */
   #toldGroup: GroupConfig | undefined;
 
@@ -52,7 +50,7 @@ export class Session {
 
   /** Lets a producer be asked about its transactions in a topic that it did not declare. */
   addTopic(topic: string): void {
-    if (!this.#topics.includes(topic)) this.#register([topic]);
+    if (!this.channel.producesTo(topic)) this.#register([topic]);
   }
 
   onHeartbeat(): void {
@@ -69,13 +67,13 @@ export class Session {
   #register(moreTopics: readonly string[]): void {
     const { channel: connection } = this;
     const clientId = clientIdOf(connection.call);
-    const producerGroups = [...new Set([...this.#topics, ...moreTopics])];
+    const producerGroups = [...new Set([...connection.topics, ...moreTopics])];
     const consumers = connection.consumer === undefined ? [] : [connection.consumer];
     this.#broker.heartbeat(
       { connection, clientId, language: this.#language(), version: CURRENT_VERSION },
       { clientId, producerGroups, consumers, fingerprint: 0, withoutSubscriptions: false },
     );
-    this.#topics = producerGroups;
+    connection.topics = producerGroups;
   }
 
   /** The Node.js client's header says HTTP, so the user agent comes first. */
