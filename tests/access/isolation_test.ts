@@ -177,6 +177,38 @@ test("a recall cancels only messages of its own topic", () =>
     assert.equal(await countOf("secret"), 2);
   }));
 
+test("a half message can't pose as the copy of another topic's transaction", () =>
+  withBroker([...CLOSED, "transactionTimeOut=100", "transactionCheckInterval=1000"], async (broker) => {
+    await broker.addUser("eve", ...RIGHTS);
+    /** Returns the connection of a producer that has been checked twice. */
+    const begin = async (user: string, topic: string, properties: Fields) => {
+      const connection = new MemoryConnection();
+      const body = encodeJson({ clientID: user, producerDataSet: [{ groupName: properties.PGROUP }] });
+      await broker.ask(signed(user, { code: RequestCode.HEART_BEAT, body }), connection);
+      await store(broker, user, topic, { TRAN_MSG: "true", ...properties });
+      await eventually(async () => (broker.clock.advance(500), connection.notifications.length >= 2));
+      return connection;
+    };
+    const { code, fields } = rollback(0);
+    const commit = { code, fields: { ...fields, commitOrRollback: String(SysFlag.TRANSACTION_COMMIT) } };
+    await begin("root", "secret", { PGROUP: "pg" });
+    const eve = await begin("eve", "mine", { PGROUP: "eve", TRAN_PREPARED_QUEUE_OFFSET: "0" });
+    const own = { ...fields, ...eve.notifications.at(-1)!.fields, producerGroup: "eve" };
+    assert.equal(await broker.codeOf(signed("eve", { code, fields: own })), 0);
+    assert.equal(await broker.codeOf(signed("root", commit)), 0);
+    const count = { code: RequestCode.GET_MAX_OFFSET, fields: { topic: "secret", queueId: "0" } };
+    assert.equal((await broker.ask(signed("root", count))).fields!.offset, "1");
+  }));
+
+test("a reply, which needs no right, is not stored as an inner batch", () =>
+  withBroker(CLOSED, async (broker) => {
+    await broker.addUser("eve");
+    const forged = { f: String(SysFlag.INNER_BATCH), i: propertiesOf({ INNER_NUM: "9", INNER_BASE: "0" }) };
+    const reply = { ...send("DefaultCluster_REPLY_TOPIC", forged), code: RequestCode.SEND_REPLY_MESSAGE_V2 };
+    const { code, fields } = await broker.ask(signed("eve", reply));
+    assert.deepEqual([code, fields!.queueOffset], [13, undefined]);
+  }));
+
 test("only a super user names the master to which a slave sends its signed requests", () =>
   withBroker(CLOSED, async (broker) => {
     await broker.addUser("eve", allow("*", "All"));

@@ -32,16 +32,21 @@ export function requireSupportedKind(
       "INNER_MULTI_DISPATCH: dispatch to several queues is disabled (enableMultiDispatch, enableLmq)",
     );
   }
-  if (properties.has(Property.INNER_NUM) || (sysFlag & (SysFlag.INNER_BATCH | SysFlag.NEED_UNWRAP)) !== 0) {
-    throw illegal(
-      "inner batches are created only by the broker, from batches sent to a topic with queue.type=BatchCQ",
-    );
-  }
+  requireNoInnerBatch(sysFlag, properties);
   // A consumer may still resend a message that Apache has stored.
   if (properties.has(Property.LITE_TOPIC) && reconsumeTimes === 0) {
     throw illegal("lite topics are not supported (property __LITE_TOPIC)");
   }
   if (Number.isNaN(delayLevel)) throw illegal("its property DELAY is not a delay level");
+}
+
+/** @throws ResponseError MESSAGE_ILLEGAL */
+export function requireNoInnerBatch(sysFlag: number, properties: ReadonlyMap<string, string>): void {
+  if (properties.has(Property.INNER_NUM) || (sysFlag & (SysFlag.INNER_BATCH | SysFlag.NEED_UNWRAP)) !== 0) {
+    throw illegal(
+      "inner batches are created only by the broker, from batches sent to a topic with queue.type=BatchCQ",
+    );
+  }
 }
 
 /** @throws ResponseError MESSAGE_ILLEGAL: the messages of a batch share one queue and are stored unchanged */

@@ -25,6 +25,7 @@ import {
   StoreRefusedError,
 } from "../../store/types.ts";
 import type { Outcome } from "../durability/durability.ts";
+import { requireNoInnerBatch } from "./draft_rules.ts";
 import { stampFields, type StampSettings } from "./send_stamp.ts";
 import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
 
@@ -67,6 +68,7 @@ class Replies {
     const { storeReplies } = this.#options.settings();
     const fields = stampFields(this.#options.settings());
     try {
+      requireNoInnerBatch(send.sysFlag, parseProperties(send.properties));
       const { queueId } = this.#target.of(send);
       // Push and store concurrently, so that their latencies do not add up.
       const pushed = this.#push(request, send);
