@@ -110,6 +110,7 @@ export async function writeBrokerFile(
     brokerClusterName: "DefaultCluster",
     brokerName,
     brokerId: 0,
+    bindAddress: "127.0.0.1",
     brokerIP1: "127.0.0.1",
     listenPort: port,
     storePathRootDir: store,

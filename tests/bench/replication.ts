@@ -110,6 +110,7 @@ class World {
       brokerName: name,
       brokerRole: role,
       brokerId: role === "SLAVE" ? 1 : 0,
+      bindAddress: "127.0.0.1",
       brokerIP1: "127.0.0.1",
       brokerIP2: "127.0.0.1",
       namesrvAddr: this.nameServer,

@@ -116,7 +116,6 @@ async function reconnects(server: RunningPeer, tls: readonly string[]): Promise<
 async function measure(peer: Peer, ca: Authority): Promise<void> {
   const { certPath, keyPath } = ca.issue("server", { isRsa: true });
   const keys = {
-    bindAddress: "127.0.0.1",
     "tls.server.mode": "permissive",
     "tls.test.mode.enable": "false",
     "tls.server.certPath": certPath,
