@@ -8,7 +8,7 @@
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -55,10 +55,8 @@ for (const name of ["stopped", "killed", "with_light_queues"]) {
   test(`the released store "${name}" opens whole`, { timeout: 120_000 }, async () => {
     const hasLightQueues = name === "with_light_queues";
     await using cleanup = new AsyncDisposableStack();
-    const directory = mkdtempSync(join(tmpdir(), "rmq-format-"));
-    cleanup.defer(() => rmSync(directory, { recursive: true }));
-    execFileSync("tar", ["-xzf", ARCHIVE, "-C", directory, name]);
-    const broker = await openTenMinutesLater(join(directory, name), hasLightQueues);
+    const store = unpack(name, cleanup);
+    const broker = await openTenMinutesLater(store, hasLightQueues);
     cleanup.defer(broker.stop);
     const requests = cleanup.adopt(new PopRequests(broker.address, broker.name), (one) => one.close());
     const admin = cleanup.adopt(new AdminApi(broker.address), (one) => one.close());
@@ -85,8 +83,31 @@ for (const name of ["stopped", "killed", "with_light_queues"]) {
     assert.equal(JSON.parse(text(groups.body)).subscriptionGroupTable.billing.retryMaxTimes, 3);
 
     await broker.stop();
-    await new Rmq("").ok("store", "verify", join(directory, name));
+    await new Rmq("").ok("store", "verify", store);
   });
+}
+
+test("a released store opens beside RocksDB files that Apache left, unless Apache has had it since", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  for (const name of ["stopped", "killed"]) {
+    const [served, returned] = [unpack(name, cleanup), unpack(name, cleanup)];
+    for (const store of [served, returned]) {
+      mkdirSync(join(store, "consumequeue_rocksdb"));
+      writeFileSync(join(store, "consumequeue_rocksdb", "CURRENT"), "MANIFEST-000005");
+    }
+    await (await openTenMinutesLater(served, false)).stop();
+    const later = new Date(WRITTEN_MS + 60_000);
+    utimesSync(join(returned, "lock"), later, later);
+    await assert.rejects(openTenMinutesLater(returned, false), /queues in RocksDB/);
+    await assert.rejects(openTenMinutesLater(returned, false), /queues in RocksDB/, "a second try");
+  }
+});
+
+function unpack(name: string, cleanup: AsyncDisposableStack): string {
+  const directory = mkdtempSync(join(tmpdir(), "rmq-format-"));
+  cleanup.defer(() => rmSync(directory, { recursive: true }));
+  execFileSync("tar", ["-xzf", ARCHIVE, "-C", directory, name]);
+  return join(directory, name);
 }
 
 function openTenMinutesLater(store: string, hasLightQueues: boolean) {

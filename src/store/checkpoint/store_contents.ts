@@ -16,12 +16,16 @@ type Content = readonly (readonly [path: string, what: string])[];
 const ROCKSDB_STORE = "timed messages, transactions or an index in RocksDB " +
   "(timerRocksDBEnable, transRocksDBEnable, indexRocksDBEnable)";
 
-const REFUSED: Content = [
+/** The first release ignored these, so a store that rmq already serves may have them and must still open. */
+const REFUSED_FROM_APACHE: Content = [
   ["consumequeue_rocksdb", "queues in RocksDB (useSeparateStorePathForRocksdbCQ)"],
   ["config/metadata", "topics, groups and consumer offsets in RocksDB (useSingleRocksDBForAllConfigs)"],
   // Apache creates this database even if nothing uses it.
   ["rocksdbstore/*.sst", ROCKSDB_STORE],
   ["rocksdbstore/*.log", ROCKSDB_STORE],
+];
+
+const REFUSED: Content = [
   ["consumequeue/CURRENT", "queues in RocksDB (storeType=defaultRocksDB)"],
   [
     "kvStore",
@@ -35,6 +39,7 @@ const REFUSED: Content = [
 ];
 
 const LEFT_ALONE: Content = [
+  ...REFUSED_FROM_APACHE.map(([path, what]) => [path, `left by Apache and ignored: ${what}`] as const),
   [
     "compaction/compactionLog",
     "topics that are compacted (cleanup.policy=COMPACTION) are served from the CommitLog, uncompacted, and take no messages",
@@ -52,7 +57,8 @@ const LEFT_ALONE: Content = [
 
 /** @throws StoreCorruptError for the first unsupported feature; changes nothing */
 export function rejectUnsupported(files: Files, directory: string): void {
-  for (const [path, what] of REFUSED) {
+  const refused = wasLastServedByRmq(files, directory) ? REFUSED : [...REFUSED_FROM_APACHE, ...REFUSED];
+  for (const [path, what] of refused) {
     const found = find(files, directory, path);
     if (found === undefined) continue;
     throw new StoreCorruptError(
@@ -67,6 +73,12 @@ export function warnOfUnusedData(files: Files, directory: string): void {
     const found = find(files, directory, path);
     if (found !== undefined) logger.warn("{path}: {what}", { path: found, what });
   }
+}
+
+/** Apache rewrites `lock` at every start; rmq does not. */
+function wasLastServedByRmq(files: Files, directory: string): boolean {
+  const modifiedMs = (path: string) => files.stat(join(directory, path))?.modifiedMs;
+  return (modifiedMs("rmq") ?? 0) > (modifiedMs("lock") ?? Infinity);
 }
 
 function find(files: Files, directory: string, path: string): string | undefined {
