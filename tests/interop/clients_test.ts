@@ -577,6 +577,9 @@ async function startWorld(): Promise<World> {
 /** So that a cold JVM on either side is not met by all clients in the same instant. */
 const START_GAP_MS = 300;
 
+/** Scenarios on the OLD broker take turns: the sends of one would expire the messages of another. */
+let oldBrokerFree: Promise<unknown> = Promise.resolve();
+
 function startScenarios(driver: Driver, namesrv: string): Map<string, Promise<Result>> {
   const results = new Map<string, Promise<Result>>();
   const suffix = driver.version.replaceAll(".", "_");
@@ -591,7 +594,9 @@ function startScenarios(driver: Driver, namesrv: string): Map<string, Promise<Re
       if (args?.cluster) await createTopic(driver, namesrv, String(args.cluster), name);
       return driver.run(scenario, { namesrv, topic: name, group: `group_${name}`, ...args });
     };
-    results.set(key, run());
+    const result = args === OLD ? oldBrokerFree.then(run, run) : run();
+    if (args === OLD) oldBrokerFree = result;
+    results.set(key, result);
   }
   return results;
 }

@@ -24,7 +24,8 @@ const { values: options, positionals } = parseArgs({
   options: { bun: { type: "boolean" }, quick: { type: "boolean" } },
   allowPositionals: true,
 });
-const interop = options.quick ? "none" : process.env.RMQ_INTEROP ?? "";
+const defaultLevel = positionals.length > 0 ? "" : "smoke";
+const interop = options.quick ? "none" : process.env.RMQ_INTEROP ?? defaultLevel;
 const [runtime, ...testArgs] = options.bun
   ? [bunPath(), "test", "--timeout=120000"]
   : [process.execPath, "test", "-A", "--no-check", "--preload=./tests/harness/uncaught.ts"];
