@@ -146,3 +146,5 @@ await withAuthority(async (ca) => {
   if (options.only !== "apache") await measure(await rmqPeer(root, options.executable), ca);
   if (options.only !== "rmq") await measure(await apachePeer(), ca);
 });
+// Deno may otherwise wait for the pipes of processes that have ended.
+process.exit(0);

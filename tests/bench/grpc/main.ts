@@ -131,3 +131,5 @@ async function main(directory: string): Promise<void> {
 }
 
 await inWorkshop(join(ROOT, "dist"), main);
+// Deno may otherwise wait for the pipes of processes that have ended.
+process.exit(0);
