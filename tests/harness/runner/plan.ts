@@ -37,14 +37,22 @@ function kindOf(file: string, source: string): Kind {
   return /^tests\/(fault|fuzz)\//.test(file) ? "simulation" : "unit";
 }
 
-/** Leaves out Java and the crash tests, and loads the modules once for all unit tests of a folder. */
+/** Whether a file kills or takes down brokers, and so waits for recoveries and failovers. */
+function killsBrokers(file: string): boolean {
+  return /^tests\/fault\/|power_cut/.test(file) ||
+    /from ".*\/(set_steps|two_sets)\.ts"/.test(readFileSync(file, "utf8"));
+}
+
+/**
+ * Leaves out Java and the kills, and loads the modules once for the files of a folder. Such a job alternates
+ * between work and waiting, like a test with servers.
+ */
 export function quickJobs(jobs: readonly Job[]): Job[] {
-  const kept = jobs.filter(({ kind, files }) => kind !== "interop" && !files[0].startsWith("tests/fault/"));
-  const groups = Map.groupBy(kept, ({ kind, files }) => kind === "unit" ? dirname(files[0]) : files[0]);
-  return [...groups.values()].map((group) => ({
-    kind: group[0].kind,
-    files: group.flatMap((job) => job.files),
-  }));
+  const kept = jobs.filter(({ kind, files }) => kind !== "interop" && !killsBrokers(files[0]));
+  const groups = Map.groupBy(kept, ({ kind, files }) => `${kind} ${dirname(files[0])}`);
+  return [...groups.values()]
+    .map((group): Job => ({ kind: "servers", files: group.flatMap((job) => job.files) }))
+    .sort((a, b) => b.files.length - a.files.length);
 }
 
 /** Starts the jobs in order, each as soon as it fits on the cores. */
