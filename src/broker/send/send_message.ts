@@ -141,13 +141,7 @@ function encodeResult(result: SendResult, fields: Fields): Response {
 }
 
 /** Properties that the broker sets, or that belong to an earlier delivery of the message. */
-const NOT_FROM_SENDERS = [
-  Property.POP_CK,
-  Property.MSG_REGION,
-  Property.TRACE_ON,
-  Property.CLUSTER,
-  Property.TRANSACTION_PREPARED_QUEUE_OFFSET,
-];
+const NOT_FROM_SENDERS = [Property.POP_CK, Property.MSG_REGION, Property.TRACE_ON, Property.CLUSTER];
 
 class Sender {
   #options: SendOptions;

@@ -39,6 +39,8 @@ export function isHalf(reconsumeTimes: number, properties: ReadonlyMap<string, s
 /** Converts a draft into a half message, saving its destination in the properties. */
 export function toHalf(draft: MessageDraft): MessageDraft {
   const propertyMap = new Map(draft.propertyMap);
+  // With this property, a sender could pass its message off as the copy of another topic's transaction.
+  propertyMap.delete(Property.TRANSACTION_PREPARED_QUEUE_OFFSET);
   const uniqueKey = propertyMap.get(Property.UNIQ_KEY);
   if (uniqueKey !== undefined) propertyMap.set(Property.TRANSACTION_ID, uniqueKey);
   propertyMap.set(Property.REAL_TOPIC, draft.topic);
