@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The master and the in-sync set of a broker set, as controllers state them. [RMQ SyncStateSet] */
+import { type Fields, MalformedError } from "../header.ts";
+import { masterHeader } from "../headers/controller.ts";
+import { encodeJson, parseJsonObject } from "../java_json.ts";
+import type { BrokerMemberGroup } from "./broker_member_group.ts";
+import { asArray, asInteger } from "./json_fields.ts";
+
+export interface SyncStateSet {
+  /** Member ids, including the master's. */
+  readonly syncStateSet: readonly number[];
+  readonly syncStateSetEpoch: number;
+}
+
+export interface SetState extends SyncStateSet {
+  /** Absent without a master; in the response to a registration, also if the master is not alive. */
+  readonly master?: { readonly id: number; readonly address: string } | undefined;
+  /** 0 before the first election, and in the response to a registration that names no master. */
+  readonly masterEpoch: number;
+}
+
+export function encodeSyncStateSet({ syncStateSet, syncStateSetEpoch }: SyncStateSet): Uint8Array {
+  return encodeJson({ syncStateSet, syncStateSetEpoch });
+}
+
+/** Returns the ids sorted and without duplicates. @throws MalformedError */
+export function decodeSyncStateSet(body: Uint8Array | null): SyncStateSet {
+  const json = parseJsonObject(body);
+  const ids = asArray(json.syncStateSet).map((id) => asInteger(id, NaN));
+  if (!ids.every(Number.isSafeInteger)) {
+    throw new MalformedError("syncStateSet must hold broker ids; RocketMQ before 5.1.1 is not supported");
+  }
+  return {
+    syncStateSet: [...new Set(ids)].sort((a, b) => a - b),
+    syncStateSetEpoch: asInteger(json.syncStateSetEpoch, 0),
+  };
+}
+
+/** Header and body of 1008 and of the responses to 1002-1004. Only the response to 1002 has `members`. */
+export function encodeSetState(
+  { master, masterEpoch, syncStateSet, syncStateSetEpoch }: SetState,
+  members?: BrokerMemberGroup,
+): { fields: Fields; body: Uint8Array } {
+  return {
+    fields: masterHeader.encode({
+      masterBrokerId: master?.id,
+      masterAddress: master?.address,
+      masterEpoch,
+      syncStateSetEpoch,
+    }),
+    body: encodeJson({ brokerMemberGroup: members, syncStateSet, syncStateSetEpoch }),
+  };
+}
+
+/** Reads 1008 and the responses to 1002-1004. @throws MalformedError */
+export function decodeSetState(frame: { fields: Fields | null; body: Uint8Array | null }): SetState {
+  const { masterBrokerId: id, masterAddress: address, ...epochs } = masterHeader.decode(frame.fields);
+  const set = decodeSyncStateSet(frame.body);
+  return {
+    master: id === undefined || !address ? undefined : { id, address },
+    masterEpoch: epochs.masterEpoch ?? 0,
+    syncStateSet: set.syncStateSet,
+    // Apache's response to 1002 has it in the header only, that to 1004 in the body only.
+    syncStateSetEpoch: epochs.syncStateSetEpoch ?? set.syncStateSetEpoch,
+  };
+}
