@@ -5,6 +5,7 @@ import { ConfigError } from "./config_error.ts";
 import { keysOf } from "./key.ts";
 import { roleContradiction } from "./keys/identity.ts";
 import { nameServerArea, nameServerFileArea, nameServerLookupArea } from "./keys/name_server.ts";
+import { otlpContradiction } from "./keys/otlp.ts";
 import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import type { Role } from "./resolve.ts";
 import { haProtectionArea, tlsArea } from "./keys/tls.ts";
@@ -37,7 +38,7 @@ const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
   ],
   contradiction: (values) =>
     roleContradiction(values) ?? tlsContradiction(values) ?? haContradiction(values) ??
-      accessContradiction(values),
+      accessContradiction(values) ?? otlpContradiction(values),
   risks: (values) => [...tlsRisks(values), ...haRisks(values), ...accessRisks(values)],
   toSettings: brokerSettings,
 };

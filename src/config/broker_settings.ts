@@ -8,6 +8,7 @@ import { grpcArea } from "./keys/grpc.ts";
 import { identityArea } from "./keys/identity.ts";
 import { networkArea, portAbove } from "./keys/network.ts";
 import { observationArea } from "./keys/observation.ts";
+import { otlpSettings } from "./keys/otlp.ts";
 import { popArea } from "./keys/pop.ts";
 import { registrationArea } from "./keys/registration.ts";
 import { failoverArea, replicationArea } from "./keys/replication.ts";
@@ -104,11 +105,12 @@ export function brokerSettings(values: BrokerValues) {
     haProtection: haProtection(values),
     multiDispatch: values.enableMultiDispatch && values.enableLmq,
     haMaxBytesPerSecond: values.haFlowControlEnable ? values.maxHaTransferByteInSecond : Infinity,
-    /** Undefined if disabled. `logIntervalMs` is undefined for the Prometheus exporter. */
+    /** Undefined if disabled. `logIntervalMs` and `otlp` are undefined for the Prometheus exporter. */
     metrics: ["DISABLE", "0"].includes(values.metricsExporterType) ? undefined : {
       logIntervalMs: ["LOG", "3"].includes(values.metricsExporterType)
         ? Math.max(MIN_LOG_INTERVAL_MS, values.metricLoggingExporterIntervalInMills)
         : undefined,
+      otlp: otlpSettings(values),
       host: values.metricsPromExporterHost || values.brokerIP1,
       port: values.metricsPromExporterPort,
       labels: values.metricsLabel,

@@ -1,12 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The official Python client of RocketMQ 5, whose HTTP/2 is gRPC's C core. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { createHash } from "node:crypto";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { adminPeer } from "../../src/client/admin/ask.ts";
 import { putGroup } from "../../src/client/admin/groups.ts";
 import { AdminApi } from "../../src/client/mod.ts";
@@ -14,13 +9,9 @@ import { groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { Child, PATIENCE_MS } from "./child.ts";
 import { freePort } from "./ports.ts";
+import { PYTHON_ENV, PYTHON_SOURCE, whyNoPython } from "./python_packages.ts";
 import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
-import { lazily, runsAll } from "./suite.ts";
-
-const SOURCE = fileURLToPath(new URL("python", import.meta.url));
-const REQUIREMENTS = join(SOURCE, "requirements.txt");
-const HASH = createHash("sha256").update(readFileSync(REQUIREMENTS)).digest("hex").slice(0, 16);
-const PACKAGES = fileURLToPath(new URL(`../../node_modules/.cache/python-${HASH}`, import.meta.url));
+import { lazily } from "./suite.ts";
 
 const SCENARIOS: Record<string, [messageType: string, what: string]> = {
   normal: ["NORMAL", "small and large messages keep their ID, tag, keys and properties"],
@@ -71,50 +62,21 @@ const world = lazily(async () => {
   const broker = await startBroker("rmq", site, workspace);
   await createResources(site.address);
   // The client writes its log below HOME.
-  const env = {
-    PYTHONPATH: PACKAGES,
-    PYTHONDONTWRITEBYTECODE: "1",
-    HOME: workspace.path,
-    no_grpc_proxy: "127.0.0.1",
-  };
+  const env = { ...PYTHON_ENV, HOME: workspace.path };
   const python = new Child("python3", ["main.py", `127.0.0.1:${grpcServerPort}`], {
     name: "python",
-    cwd: SOURCE,
+    cwd: PYTHON_SOURCE,
     env,
   });
   for (const name of Object.keys(SCENARIOS)) python.write(`${name}\n`);
   return { workspace, nameServer, site, broker, python };
 });
 
-/** Installs the client if it is missing. */
-function whySkipped(): string | undefined {
-  if (!runsAll) return "it takes long: RMQ_INTEROP=all runs it";
-  if (existsSync(join(PACKAGES, ".complete"))) return undefined;
-  const install = [
-    "-m",
-    "pip",
-    "install",
-    "--quiet",
-    "--no-deps",
-    "--upgrade",
-    "--target",
-    PACKAGES,
-    "-r",
-    REQUIREMENTS,
-  ];
-  const { status, stderr, error } = spawnSync("python3", install, { encoding: "utf8" });
-  if (status !== 0) {
-    return `the Python client cannot be installed: ${error?.message ?? stderr.split("\n")[0]}`;
-  }
-  writeFileSync(join(PACKAGES, ".complete"), "");
-  return undefined;
-}
-
 async function assertPassed(python: Child, name: string): Promise<void> {
   assert.equal(await python.waitForLine(new RegExp(`^(ok|wrong) ${name}\\b`)), `ok ${name}`);
 }
 
-const skip = whySkipped();
+const skip = whyNoPython();
 const options = skip ? { skip } : { timeout: 600_000 };
 
 for (const [name, [, what]] of Object.entries(SCENARIOS)) {

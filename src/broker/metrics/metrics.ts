@@ -4,7 +4,7 @@ import { httpApp, type HttpViews } from "../../http/app.ts";
 import { listenProblem } from "../../base/listen_problem.ts";
 import { listenHttp } from "../../http/listen.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
-import { type MetricsPage, metricsPage } from "./page.ts";
+import { type MetricsPage, metricsPage, type PageOptions } from "./page.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { eachSliced } from "../../base/each_sliced.ts";
@@ -59,7 +59,7 @@ export interface MetricsOptions {
 }
 
 export interface ShownMetrics {
-  /** Absent for the LOG exporter. */
+  /** Only the Prometheus exporter has one. */
   readonly port?: number;
   stop(): Promise<void> | void;
 }
@@ -100,25 +100,27 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
     ...config.ofPop ? popMetrics(options.pop) : [],
     ...config.ofExporter ? exporterFamilies(options, readQueueCount, nowMs) : [],
   ];
-  const ofThisBroker = {
-    otel_scope_name: "broker-meter",
-    cluster: clusterName,
-    node_type: "broker",
-    node_id: brokerName,
-  };
-  const labels = { ...ofThisBroker, ...config.labels };
-  const metrics = await metricsPage({
-    families,
-    labels,
-    clock: options.clock,
-    maxSamples: config.maxSamples,
-  });
-  const shown = config.logIntervalMs === undefined
-    ? await serveMetrics(config.host, config.port, { metrics, unreadiness: () => store.trouble })
-    : writeMetrics(metrics, options.clock, config.logIntervalMs);
+  const labels = { cluster: clusterName, node_type: "broker", node_id: brokerName, ...config.labels };
+  const shown = await show({ families, labels, maxSamples: config.maxSamples }, config, options);
   dispatch.observe(requests.observe);
   options.grpc.onCall = requests.observeGrpc;
   return shown;
+}
+
+async function show(
+  content: Omit<PageOptions, "clock">,
+  config: NonNullable<BrokerSettings["metrics"]>,
+  { clock, store }: MetricsOptions,
+): Promise<ShownMetrics> {
+  if (config.otlp !== undefined) {
+    const { MetricsPush } = await import("./otlp/push.ts");
+    return new MetricsPush({ ...content, ...config.otlp, clock });
+  }
+  const labels = { otel_scope_name: "broker-meter", ...content.labels };
+  const metrics = await metricsPage({ ...content, labels, clock });
+  return config.logIntervalMs === undefined
+    ? await serveMetrics(config.host, config.port, { metrics, unreadiness: () => store.trouble })
+    : writeMetrics(metrics, clock, config.logIntervalMs);
 }
 
 function exporterFamilies(
@@ -128,7 +130,8 @@ function exporterFamilies(
 ): Family[] {
   const { clusterName, brokerName } = options.settings();
   const topics = () => options.topics.table.values();
-  return exporterMetrics({ ...options, clusterName, brokerName, readQueueCount, nowMs, topics });
+  return exporterMetrics({ ...options, clusterName, brokerName, readQueueCount, nowMs, topics })
+    .map((family) => ({ ...family, hasFractions: true }));
 }
 
 const logger = getLogger(["rmq", "metrics"]);

@@ -15,6 +15,8 @@ export interface Family {
   name: string;
   help: string;
   type: "gauge" | "counter" | "histogram";
+  /** Values may have fractions, so OTLP sends all of them as doubles. */
+  hasFractions?: boolean;
   /** @param page identifies the scrape; all families get the same object */
   samples(page?: object): Iterable<Sample>;
 }

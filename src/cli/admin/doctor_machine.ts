@@ -110,7 +110,7 @@ async function portChecks(settings: BrokerSettings): Promise<MachineFinding[]> {
     [vipListenPort, "broker, for older clients"],
     [haListenPort, "replication"],
     [grpcPort, "gRPC"],
-    [metrics && metrics.logIntervalMs === undefined ? metrics.port : 0, "metrics"],
+    [metrics && metrics.logIntervalMs === undefined && !metrics.otlp ? metrics.port : 0, "metrics"],
     [consolePort, "console"],
   ];
   // Port 0 stands for any free port, or for none.

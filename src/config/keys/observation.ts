@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, ignored, ignoredKey, key } from "../key.ts";
-import { count, flag, int, labels, long, ms, oneOf, optionalHost, port, text } from "../kinds.ts";
+import { count, flag, int, labels, long, ms, oneOf, optionalHost, port } from "../kinds.ts";
+import { otlpKeys } from "./otlp.ts";
 
 export const observationArea = area("Counters and metrics", {
   ...ignored(`
@@ -11,26 +12,22 @@ export const observationArea = area("Counters and metrics", {
   ...ignored(`enableLmqStats=false  commercialBaseCount=1  commercialSizePerMsg=4096  highSpeedMode=false`),
   slowRequestThresholdMs: key(ms(0), 1000, { live: true }).as("slowRequestMs")
     .doc("Log requests and event loop stalls that last this long; 0 disables it."),
-  metricsExporterType: key(oneOf("DISABLE", "PROM", "OTLP_GRPC", "LOG", "0", "1", "2", "3"), "DISABLE", {
-    reject: (value) =>
-      ["OTLP_GRPC", "1"].includes(value)
-        ? "metrics are not pushed; use PROM, which OpenTelemetry's prometheus receiver can scrape"
-        : undefined,
-  }).doc("DISABLE (0), PROM (2) to serve Prometheus, or LOG (3) to write broker_metrics.log."),
+  metricsExporterType: key(oneOf("DISABLE", "PROM", "OTLP_GRPC", "LOG", "0", "1", "2", "3"), "DISABLE").doc(
+    "DISABLE (0), OTLP_GRPC (1) to push to a collector, PROM (2) to serve Prometheus, or LOG (3) to write " +
+      "broker_metrics.log.",
+  ),
   metricsPromExporterPort: key(port(), 5557)
     .doc("Port for Prometheus, and for health checks (/healthz, /readyz)."),
   metricsPromExporterHost: key(optionalHost(), "")
     .doc("Address that the Prometheus port listens on; empty: brokerIP1."),
-  ...ignored(`metricsGrpcExporterTarget:text=`),
-  metricsGrpcExporterHeader: ignoredKey(text("key:value,…"), "", { secret: true }),
-  ...ignored(`metricGrpcExporterTimeOutInMills:ms64=3000  metricGrpcExporterIntervalInMills:ms64=60000`),
+  ...otlpKeys,
   metricLoggingExporterIntervalInMills: key(long("ms", 1), 10000)
     .doc("How often the LOG exporter writes metrics; at most once a second."),
   metricsOtelCardinalityLimit: key(count(), 50000).doc("Maximum samples per metric."),
   metricsLabel: key(labels(), "").doc("Labels added to all metrics."),
   exporterMetricsEnable: key(flag(), false)
     .doc("Also export metrics under rocketmq-exporter's names, for existing dashboards."),
-  ...ignored(`metricsInDelta=false  enableRemotingMetrics=true  enableMessageStoreMetrics=true`),
+  ...ignored(`enableRemotingMetrics=true  enableMessageStoreMetrics=true`),
   enablePopMetrics: key(flag(), true).doc("Export POP metrics."),
   ...ignored(`enableConnectionMetrics=true`),
   enableTransactionMetrics: key(flag(), true).doc("Export transaction metrics."),
