@@ -34,7 +34,7 @@ export interface RunningPeer {
   stop(): Promise<void>;
 }
 
-export const APACHE_VERSION = "5.4.0";
+export const APACHE_VERSION = "5.5.0";
 
 /** Rebuilds the executable, so that a stale build is never measured. */
 export async function rmqPeer(root: string, executable: string | undefined): Promise<Peer> {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Compares the tables with a reflection dump of Apache 5.4.0's configuration classes. */
+/** Compares the tables with a reflection dump of Apache 5.5.0's configuration classes. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -17,7 +17,7 @@ interface ApacheKey {
   important: boolean;
 }
 
-const apacheKeys: ApacheKey[] = readFileSync(new URL("apache_5_4_0_keys.tsv", import.meta.url), "utf8")
+const apacheKeys: ApacheKey[] = readFileSync(new URL("apache_5_5_0_keys.tsv", import.meta.url), "utf8")
   .split("\n").filter((line) => line !== "" && !line.startsWith("#"))
   .map((line) => {
     const [className, name, type, fallback = "", important] = line.split("\t");
@@ -47,7 +47,7 @@ const OTHER_DEFAULT = new Set([
   "transactionOpBatchInterval",
 ]);
 
-test("no key of Apache 5.4.0 is missing", () => {
+test("no key of Apache 5.5.0 is missing", () => {
   assert.ok(apacheKeys.length > 500);
   const missing = apacheKeys.filter(({ className, name }) =>
     tablesOf(className).some((table) => !Object.hasOwn(table, name))
@@ -55,7 +55,7 @@ test("no key of Apache 5.4.0 is missing", () => {
   assert.deepEqual(missing, []);
 });
 
-test("defaults are those of Apache 5.4.0", () => {
+test("defaults are those of Apache 5.5.0", () => {
   for (const { className, name, fallback } of apacheKeys) {
     if (OTHER_DEFAULT.has(name)) continue;
     for (const table of tablesOf(className)) {
@@ -64,7 +64,7 @@ test("defaults are those of Apache 5.4.0", () => {
   }
 });
 
-test("a key is of the type that it has in Apache 5.4.0", () => {
+test("a key is of the type that it has in Apache 5.5.0", () => {
   const isLong = (key: Key) => key.kind.allowed.includes("9223372036854775807");
   for (const { className, name, type } of apacheKeys) {
     for (const table of tablesOf(className)) {
@@ -77,7 +77,7 @@ test("a key is of the type that it has in Apache 5.4.0", () => {
   }
 });
 
-test("-m shows the keys that Apache 5.4.0 calls important", () => {
+test("-m shows the keys that Apache 5.5.0 calls important", () => {
   const names = (keys: string[]) => [...new Set(keys)].sort();
   const important = apacheKeys.filter((key) => key.important).map(({ name }) => name);
   const ours = Object.entries(brokerKeys).filter(([, key]) => key.important).map(([name]) => name);

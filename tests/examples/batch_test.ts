@@ -20,6 +20,6 @@ test("the TypeScript example of batches does what it says", { timeout: 300_000 }
   await assertBatch((nameServer) => runTypeScript("batch", nameServer));
 });
 
-interopTest("the Java example of batches does what it says", { needs: ["5.4.0"] }, async () => {
+interopTest("the Java example of batches does what it says", { needs: ["5.5.0"] }, async () => {
   await assertBatch((nameServer) => runJava("Batch", nameServer));
 });

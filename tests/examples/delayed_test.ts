@@ -23,7 +23,7 @@ test("the TypeScript example of delayed messages does what it says", { timeout: 
   }
 });
 
-interopTest("the Java example of delayed messages does what it says", { needs: ["5.4.0"] }, async () => {
+interopTest("the Java example of delayed messages does what it says", { needs: ["5.5.0"] }, async () => {
   const cluster = await startTestCluster("recallMessageEnable=true", "messageDelayLevel=1s 5s");
   try {
     assertAllCame(await runJava("Delayed", cluster.nameServer.address));

@@ -17,15 +17,15 @@ export async function runTypeScript(name: string, ...args: string[]): Promise<st
   return await linesOf(new Child(process.execPath, [...run, ...args], { name }));
 }
 
-/** What the class of `examples/java/NAME.java` prints, with the clients of Apache 5.4.0. */
+/** What the class of `examples/java/NAME.java` prints, with the clients of Apache 5.5.0. */
 export async function runJava(name: string, ...args: string[]): Promise<string[]> {
   const home = await mkdtemp(join(tmpdir(), "rmq-example-"));
   try {
     const sources = (await readdir(join(examples, "java"))).filter((file) => file.endsWith(".java"));
-    const classes = await compileJava("5.4.0", sources.map((file) => join(examples, "java", file)));
+    const classes = await compileJava("5.5.0", sources.map((file) => join(examples, "java", file)));
     // consumers look for new queues every 20 seconds otherwise
     const systemProperties = { "rocketmq.client.rebalance.waitInterval": "1000" };
-    return await linesOf(await startJava("5.4.0", name, args, { name, home, classes, systemProperties }));
+    return await linesOf(await startJava("5.5.0", name, args, { name, home, classes, systemProperties }));
   } finally {
     await rm(home, { recursive: true, force: true, maxRetries: 5 });
   }

@@ -26,6 +26,6 @@ test("the TypeScript example of filters does what it says", { timeout: 300_000 }
   await withCluster(async (nameServer) => assertFiltered(await runTypeScript("filters", nameServer)));
 });
 
-interopTest("the Java example of filters does what it says", { needs: ["5.4.0"] }, async () => {
+interopTest("the Java example of filters does what it says", { needs: ["5.5.0"] }, async () => {
   await withCluster(async (nameServer) => assertFiltered(await runJava("Filters", nameServer)));
 });

@@ -126,7 +126,7 @@ for (const { about, typescript, java, check } of EXAMPLES) {
       }
     });
   }
-  interopTest(`the Java example of ${about} does what it says`, { needs: ["5.4.0"] }, async () => {
+  interopTest(`the Java example of ${about} does what it says`, { needs: ["5.5.0"] }, async () => {
     const cluster = await startCluster();
     try {
       check(await runJava(java, cluster.nameServer.address));

@@ -22,7 +22,7 @@ test("the TypeScript example of POP does what it says", { timeout: 300_000 }, as
   }
 });
 
-interopTest("the Java example of POP does what it says", { needs: ["5.4.0"] }, async () => {
+interopTest("the Java example of POP does what it says", { needs: ["5.5.0"] }, async () => {
   const cluster = await startTestCluster();
   try {
     assertAllDone(await runJava("Pop", cluster.nameServer.address));

@@ -16,7 +16,7 @@ import { interopTest } from "./suite.ts";
 const ADMIN = "operator";
 const SECRET = "correct horse";
 const CLUSTER = "ClusterA";
-const VERSION: ApacheVersion = "5.4.0";
+const VERSION: ApacheVersion = "5.5.0";
 
 /** Broker configuration that requires authentication. */
 function closedBroker(home: string): Record<string, string | boolean> {

@@ -14,7 +14,7 @@ import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { Child, runToEnd } from "./child.ts";
 
-export type ApacheVersion = "5.4.0" | "4.9.7";
+export type ApacheVersion = "5.5.0" | "5.4.0" | "4.9.7";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
 const cache = process.env.APACHE_ROCKETMQ_CACHE ?? join(homedir(), ".cache", "apache-rocketmq");

@@ -30,13 +30,13 @@ const ROUND_MESSAGES = 10 + BATCHES;
 const ROUND_UNITS = 2 * BATCHES;
 /** Small enough that files roll. */
 const UNITS_PER_FILE = 10;
-const MAKES: readonly Make[] = ["rmq", "apache-5.4.0", "rmq", "apache-5.4.0"];
+const MAKES: readonly Make[] = ["rmq", "apache-5.5.0", "rmq", "apache-5.5.0"];
 const UNIT_BYTES = 46;
 
 const world = lazily(async () => {
   const workspace = await Workspace.create();
   const [driver, nameServer] = await Promise.all([
-    Driver.start("5.4.0", workspace, { "rocketmq.client.rebalance.waitInterval": "1000" }),
+    Driver.start("5.5.0", workspace, { "rocketmq.client.rebalance.waitInterval": "1000" }),
     startNameServer("rmq", workspace),
   ]);
   return { workspace, driver, nameServer };
@@ -152,7 +152,7 @@ const TURNS = lazily(chain);
 const chainTest = (name: string, check: (turns: Turn[]) => void) =>
   interopTest(
     `batch queues, ours and Apache's in turn: ${name}`,
-    { needs: ["5.4.0"], isLong: true },
+    { needs: ["5.5.0"], isLong: true },
     async () => {
       check(await TURNS.get());
     },
@@ -191,7 +191,7 @@ chainTest("units and records of the others stay as they are, and new ones look a
   for (const turn of [1, 2, 3]) assert.deepEqual(ofTurn(turn), ofTurn(0));
 });
 
-interopTest("push consumers get each message of a batch", { needs: ["5.4.0"], isLong: true }, async () => {
+interopTest("push consumers get each message of a batch", { needs: ["5.5.0"], isLong: true }, async () => {
   const { workspace, driver, nameServer } = await world.get();
   const namesrv = nameServer.address;
   const name = "consume-batches";
@@ -228,10 +228,10 @@ interopTest("push consumers get each message of a batch", { needs: ["5.4.0"], is
   }
 });
 
-const masters: readonly Make[] = isLong ? ["rmq", "apache-5.4.0"] : ["rmq"];
+const masters: readonly Make[] = isLong ? ["rmq", "apache-5.5.0"] : ["rmq"];
 for (const make of masters) {
   interopTest(`a slave of ${make} has the same batch queue, also of a topic that it learns of late`, {
-    needs: ["5.4.0"],
+    needs: ["5.5.0"],
     isLong: true,
   }, async () => {
     const { workspace, driver, nameServer } = await world.get();
@@ -264,7 +264,7 @@ for (const make of masters) {
 
 interopTest(
   "the servers stop on SIGTERM",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const started = await world.started();
     if (!started) return;

@@ -8,7 +8,7 @@ import { Driver, type Result } from "./driver.ts";
 import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
-const MAKES: readonly Make[] = ["apache-5.4.0", "rmq", "apache-5.4.0"];
+const MAKES: readonly Make[] = ["apache-5.5.0", "rmq", "apache-5.5.0"];
 
 interface Turn {
   /** The output of mqadmin when asked to create another compacted topic. */
@@ -22,7 +22,7 @@ interface Turn {
 const TURNS = lazily(async () => {
   const workspace = await Workspace.create();
   const [driver, nameServer] = await Promise.all([
-    Driver.start("5.4.0", workspace),
+    Driver.start("5.5.0", workspace),
     startNameServer("rmq", workspace),
   ]);
   const namesrv = nameServer.address;
@@ -56,7 +56,7 @@ const TURNS = lazily(async () => {
 
 interopTest(
   "a topic that Apache compacts is read, and takes no messages",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const [before, { created, sent, read, status }] = await TURNS.get();
     assert.match(before.created, /success/);
@@ -69,7 +69,7 @@ interopTest(
 );
 
 interopTest("the compacted topic still works when Apache reopens the store", {
-  needs: ["5.4.0"],
+  needs: ["5.5.0"],
   isLong: true,
 }, async () => {
   const [, , { sent, read }] = await TURNS.get();

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * The requests that the RocketMQ Dashboard makes of name server and broker, page by page: `rmq` answers them as Apache
- * 5.4.0 does. DASHBOARD_PRINT=1 prints all answers.
+ * 5.5.0 does. DASHBOARD_PRINT=1 prints all answers.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -97,11 +97,11 @@ function answersOf(result: Result, make: Make, places: [string, string][]): Read
 
 async function startWorld(): Promise<World> {
   const workspace = await Workspace.create();
-  const driver = await Driver.start("5.4.0", workspace, { "rocketmq.client.rebalance.waitInterval": "1000" });
+  const driver = await Driver.start("5.5.0", workspace, { "rocketmq.client.rebalance.waitInterval": "1000" });
   const servers: Child[] = [];
   const [rmq, apache] = await Promise.all([
     look("rmq", driver, workspace, servers),
-    look("apache-5.4.0", driver, workspace, servers),
+    look("apache-5.5.0", driver, workspace, servers),
   ]);
   return { workspace, driver, servers, rmq, apache };
 }
@@ -197,7 +197,7 @@ const PAGES: readonly (readonly [page: string, calls: readonly string[]])[] = [
 for (const [page, calls] of PAGES) {
   for (const call of calls) {
     const claim = OF_USERS.has(call) ? "succeeds" : "as Apache answers it";
-    interopTest(`Dashboard, ${page}: ${call}: ${claim}`, { needs: ["5.4.0"], isLong: true }, async () => {
+    interopTest(`Dashboard, ${page}: ${call}: ${claim}`, { needs: ["5.5.0"], isLong: true }, async () => {
       check(call, await world.get());
     });
   }
@@ -205,7 +205,7 @@ for (const [page, calls] of PAGES) {
 
 interopTest(
   "every call of the Dashboard's pages is looked at",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const looked = new Set(PAGES.flatMap(([, calls]) => calls));
     assert.deepEqual([...(await world.get()).apache.keys()].filter((call) => !looked.has(call)), []);
@@ -214,7 +214,7 @@ interopTest(
 
 interopTest(
   "the servers stop on SIGTERM",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const started = await world.started();
     if (!started) return;

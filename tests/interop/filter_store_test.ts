@@ -23,7 +23,7 @@ const PROPERTIES = {
   ...{ enablePropertyFilter: true, enableConsumeQueueExt: true, enableCalcFilterBitMap: true },
   ...{ mappedFileSizeConsumeQueue: 20 * 40, mappedFileSizeConsumeQueueExt: 64 << 10 },
 };
-const APACHE: Make = "apache-5.4.0";
+const APACHE: Make = "apache-5.5.0";
 const ROUND = 120;
 /** Long runs switch back again and include a kill. */
 const TURNS: readonly [Make, "stop" | "kill"][] = process.env.INTEROP_LONG === "1"
@@ -41,7 +41,7 @@ const received = (result: Result) => {
 
 interopTest(
   "extended entries and consumer filters carry over between Apache and rmq",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const workspace = await Workspace.create();
     let driver: Driver | undefined;
@@ -49,7 +49,7 @@ interopTest(
     try {
       nameServer = await startNameServer(underTest, workspace);
       const namesrv = nameServer.address;
-      driver = await Driver.start("5.4.0", workspace);
+      driver = await Driver.start("5.5.0", workspace);
       const site = await newBrokerSite(workspace, {
         ...{ name: "broker-ext", cluster: "ClusterExt", namesrv },
         properties: PROPERTIES,

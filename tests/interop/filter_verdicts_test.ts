@@ -19,9 +19,9 @@ import { interopTest } from "./suite.ts";
 const SEED = Number(process.env.FILTER_SEED ?? Date.now() % 1_000_000);
 const COUNT = Number(process.env.FILTER_COUNT ?? 4000);
 
-interopTest(`filters say what Apache's say (seed ${SEED})`, { needs: ["5.4.0"] }, async () => {
+interopTest(`filters say what Apache's say (seed ${SEED})`, { needs: ["5.5.0"] }, async () => {
   const workspace = await Workspace.create();
-  const driver = await Driver.start("5.4.0", workspace);
+  const driver = await Driver.start("5.5.0", workspace);
   try {
     const directory = await workspace.directory("filters");
     const corpus = join(directory, "corpus");

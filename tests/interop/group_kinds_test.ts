@@ -109,12 +109,12 @@ function assertQueueOrder(result: Result): void {
 // ---- POP and pull in one group, priorities
 
 interopTest(
-  "a 4.9.7 client pulls for a group in pop mode, and a 5.4.0 client pops from its offset",
+  "a 4.9.7 client pulls for a group in pop mode, and a 5.5.0 client pops from its offset",
   { needs: VERSIONS, isLong: true },
   async () => {
     const { namesrv, sites, drivers, create } = await world.get();
     const [newer, older] = [
-      drivers.find(({ version }) => version === "5.4.0")!,
+      drivers.find(({ version }) => version === "5.5.0")!,
       drivers.find(({ version }) => version === "4.9.7")!,
     ];
     const [topic, group] = ["Mixed", "group_Mixed"];
@@ -135,13 +135,13 @@ interopTest(
 );
 
 interopTest(
-  "client 5.4.0: a priority is the number of a queue, the last one for those beyond; with a delay there is none",
-  { needs: ["5.4.0"], isLong: true },
+  "client 5.5.0: a priority is the number of a queue, the last one for those beyond; with a delay there is none",
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const { namesrv, sites, drivers, create } = await world.get();
     await create("Priorities", sites[0].address);
     const args = { namesrv, topic: "Priorities", group: "group_Priorities" };
-    const result = await drivers.find(({ version }) => version === "5.4.0")!.mustRun("Priorities", args);
+    const result = await drivers.find(({ version }) => version === "5.5.0")!.mustRun("Priorities", args);
     const found = result.all("FOUND");
     for (let priority = 0; priority < 7; priority++) {
       const [message] = found.filter(({ body }) => body === `priority ${priority}`);
@@ -160,7 +160,7 @@ interopTest(
 
 const whyShort = process.env.INTEROP_LONG === "1" ? undefined : "it takes more than a minute: INTEROP_LONG=1";
 
-for (const [dies, takes] of whyShort === undefined ? [["5.4.0", "4.9.7"], ["4.9.7", "5.4.0"]] as const : []) {
+for (const [dies, takes] of whyShort === undefined ? [["5.5.0", "4.9.7"], ["4.9.7", "5.5.0"]] as const : []) {
   interopTest(
     `the queues of an orderly ${dies} consumer that died go to a ${takes} one when their locks expire`,
     { needs: VERSIONS, isLong: true },

@@ -130,11 +130,11 @@ for (const version of VERSIONS) {
 }
 
 interopTest(
-  "client 5.4.0: batches that the client gathers are stored once each",
-  { needs: ["5.4.0"] },
+  "client 5.5.0: batches that the client gathers are stored once each",
+  { needs: ["5.5.0"] },
   async () => {
-    const result = await resultOf("5.4.0");
-    const found = result.all("RECV", { by: topicOf("5.4.0") }).filter(({ body }) => body.startsWith("auto "));
+    const result = await resultOf("5.5.0");
+    const found = result.all("RECV", { by: topicOf("5.5.0") }).filter(({ body }) => body.startsWith("auto "));
     assert.deepEqual(
       found.map(({ body }) => body).sort(),
       Array.from({ length: 60 }, (_, i) => `auto ${i}`).sort(),

@@ -126,7 +126,7 @@ for (const version of VERSIONS.filter((version) => isLong || version === "4.9.7"
     }));
 }
 
-for (const version of VERSIONS.filter((version) => isLong || version === "5.4.0")) {
+for (const version of VERSIONS.filter((version) => isLong || version === "5.5.0")) {
   const name = suffixOf(version);
   interopTest(`rmq as a slave copies the log and the tables of Apache ${version}`, {
     needs: [version],

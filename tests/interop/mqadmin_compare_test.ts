@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Every sub-command of the stock mqadmin that makes sense on a live cluster, given to `rmq` and to Apache 5.4.0 in turn:
+ * Every sub-command of the stock mqadmin that makes sense on a live cluster, given to `rmq` and to Apache 5.5.0 in turn:
  * both make it print the same. Then what 4.9.7 has, against `rmq` alone.
  *
  * One JVM runs the tool of a version, as its start costs more than most commands. MQADMIN_PRINT=1 prints all answers.
@@ -100,10 +100,10 @@ async function filesFor(workspace: Workspace): Promise<string> {
 async function startWorld(): Promise<World> {
   const workspace = await Workspace.create();
   const old = run497(workspace);
-  const driver = await Driver.start("5.4.0", workspace);
+  const driver = await Driver.start("5.5.0", workspace);
   const clusters = await Promise.all([
     startCluster("rmq", driver, workspace),
-    startCluster("apache-5.4.0", driver, workspace),
+    startCluster("apache-5.5.0", driver, workspace),
   ]);
   const [rmq, apache] = clusters.map(({ side }): Session => ({ side, printed: new Map(), files: new Map() }));
   for (const step of STEPS) {
@@ -234,8 +234,8 @@ const CLAIMS = {
 
 for (const step of STEPS) {
   interopTest(
-    `mqadmin 5.4.0 ${nameOf(step)}: ${CLAIMS[step.agreement]}`,
-    { needs: ["5.4.0"], isLong: true },
+    `mqadmin 5.5.0 ${nameOf(step)}: ${CLAIMS[step.agreement]}`,
+    { needs: ["5.5.0"], isLong: true },
     async () => {
       check(step, await world.get());
     },
@@ -243,8 +243,8 @@ for (const step of STEPS) {
 }
 
 interopTest(
-  "every sub-command of mqadmin 5.4.0 is tried, or there is a reason",
-  { needs: ["5.4.0"], isLong: true },
+  "every sub-command of mqadmin 5.5.0 is tried, or there is a reason",
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const { help } = await world.get();
     const all = [...help.matchAll(/^ {3}(\w+) +\S/gm)].map(([, name]) => name);
@@ -258,7 +258,7 @@ for (const step of STEPS_497) {
   const claim = step.agreement === "refused" ? "is refused with a sentence" : "is answered by rmq";
   interopTest(
     `mqadmin 4.9.7 ${nameOf(step)}: ${claim}`,
-    { needs: ["5.4.0", "4.9.7"], isLong: true },
+    { needs: ["5.5.0", "4.9.7"], isLong: true },
     async () => {
       const said = (await world.get()).rmq497!.printed.get(step)!;
       if (step.agreement === "refused") return assertRefused(said);
@@ -270,7 +270,7 @@ for (const step of STEPS_497) {
 
 interopTest(
   "the servers stop on SIGTERM",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const started = await world.started();
     if (!started) return;

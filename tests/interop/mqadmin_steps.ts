@@ -201,11 +201,15 @@ export const STEPS: readonly Step[] = [
   ...LAST,
 ];
 
-/** Sub-commands of 5.4.0 that are not tried. */
+/** Sub-commands of 5.5.0 that are not tried. */
 export const LEFT_OUT: Readonly<Record<string, string>> = {
   ...Object.fromEntries(
     ["create", "update", "delete", "get", "list", "copy"].flatMap((verb) => [`${verb}User`, `${verb}Acl`])
       .map((name) => [name, "users_test.ts runs it, on brokers that have users"]),
+  ),
+  ...Object.fromEntries(
+    ["getBrokerLiteInfo", "getParentTopicInfo", "getLiteTopicInfo", "getLiteClientInfo", "getLiteGroupInfo"]
+      .concat("triggerLiteDispatch").map((name) => [name, "it needs lite topics and their gRPC clients"]),
   ),
   remappingStaticTopic: "it moves a static topic, and updateStaticTopic makes none",
   clusterRT: "it never ends: it sends to each cluster, again and again",

@@ -399,7 +399,7 @@ const CHECKS: Check[] = [
   },
   {
     name: "clusterList prints the broker, its address and version",
-    // mqadmin 4.9.7 dies of a statistic that Apache 5.4.0 has renamed.
+    // mqadmin 4.9.7 dies of a statistic that Apache 5.5.0 has renamed.
     onlyRmq: (version) => version === "4.9.7",
     check(session, { site }) {
       const [row] = session.rows("clusterList");

@@ -23,13 +23,13 @@ import { interopTest, lazily, VERSIONS } from "./suite.ts";
 const NAME_SERVERS: readonly (readonly [name: string, make: Make])[] = [
   ["first", underTest],
   ["second", underTest],
-  ["apache-5.4.0", "apache-5.4.0"],
+  ["apache-5.5.0", "apache-5.5.0"],
   ["apache-4.9.7", "apache-4.9.7"],
 ];
 
 const BROKERS: readonly (readonly [name: string, make: Make])[] = [
   ["broker-tested", underTest],
-  ["broker-apache5", "apache-5.4.0"],
+  ["broker-apache5", "apache-5.5.0"],
   ["broker-apache4", "apache-4.9.7"],
 ];
 
@@ -46,7 +46,7 @@ interface World {
 async function startWorld(): Promise<World> {
   const workspace = await Workspace.create();
   const [driver, ...started] = await Promise.all([
-    Driver.start("5.4.0", workspace),
+    Driver.start("5.5.0", workspace),
     ...NAME_SERVERS.map(([, make]) => startNameServer(make, workspace)),
   ]);
   const nameServers = new Map(NAME_SERVERS.map(([name], i) => [name, started[i]]));
@@ -147,7 +147,7 @@ interopTest(
 
 interopTest("brokers stay registered with the name servers that are left", { needs: NEEDS }, async () => {
   const started = await world.get();
-  for (const name of ["second", "apache-5.4.0", "apache-4.9.7"]) {
+  for (const name of ["second", "apache-5.5.0", "apache-4.9.7"]) {
     await assertKnows(started, name, BROKERS.map(([broker]) => broker));
   }
 });
@@ -157,7 +157,7 @@ for (const [gone, ...left] of [BROKERS.map(([name]) => name), BROKERS.slice(1).m
     const started = await world.get();
     await started.brokers.get(gone)!.stop();
     started.brokers.delete(gone);
-    for (const name of ["second", "apache-5.4.0", "apache-4.9.7"]) await assertKnows(started, name, left);
+    for (const name of ["second", "apache-5.5.0", "apache-4.9.7"]) await assertKnows(started, name, left);
   });
 }
 
@@ -165,7 +165,7 @@ interopTest("a killed broker is forgotten when its connections break", { needs: 
   const started = await world.get();
   await started.brokers.get("broker-apache4")!.kill();
   started.brokers.delete("broker-apache4");
-  for (const name of ["second", "apache-5.4.0", "apache-4.9.7"]) await assertKnows(started, name, []);
+  for (const name of ["second", "apache-5.5.0", "apache-4.9.7"]) await assertKnows(started, name, []);
 });
 
 interopTest("the servers stop on SIGTERM", { needs: NEEDS }, async () => {

@@ -26,7 +26,7 @@ import {
 import { interopTest, lazily } from "./suite.ts";
 
 const CLUSTER = "ClusterP";
-const APACHE: Make = "apache-5.4.0";
+const APACHE: Make = "apache-5.5.0";
 
 interface World {
   readonly workspace: Workspace;
@@ -107,7 +107,7 @@ interface PushRun {
 const pushRun = lazily(async (): Promise<PushRun> => {
   const { workspace, nameServer } = await world.get();
   const [driver, place] = await Promise.all([
-    Driver.start("5.4.0", workspace),
+    Driver.start("5.5.0", workspace),
     Place.open("push-a", { enablePopBufferMerge: true }),
   ]);
   const requests = await place.start(underTest);
@@ -145,7 +145,7 @@ const pushRun = lazily(async (): Promise<PushRun> => {
 });
 
 const pushTest = (name: string, check: (run: PushRun) => void) =>
-  interopTest(`POP push consumers of 5.4.0: ${name}`, { needs: ["5.4.0"] }, async () => {
+  interopTest(`POP push consumers of 5.5.0: ${name}`, { needs: ["5.5.0"] }, async () => {
     startAll();
     const run = await pushRun.get();
     assert.equal(run.result.failure, undefined);
@@ -327,7 +327,7 @@ async function scriptInOrder(
 
 const scripts = lazily(() => Promise.all([script(underTest), script(APACHE)]));
 
-interopTest("POP requests are answered as Apache 5.4.0 answers them", { needs: ["5.4.0"] }, async () => {
+interopTest("POP requests are answered as Apache 5.5.0 answers them", { needs: ["5.5.0"] }, async () => {
   startAll();
   const [ours, theirs] = await scripts.get();
   assert.deepEqual(Object.keys(ours), Object.keys(theirs));
@@ -406,7 +406,7 @@ for (const { name, from, to, end } of exchanges) {
   const isWithApache = from === APACHE || to === APACHE;
   interopTest(
     `POP: a directory ${name}: unacknowledged messages are redelivered`,
-    { needs: isWithApache ? ["5.4.0"] : [] },
+    { needs: isWithApache ? ["5.5.0"] : [] },
     async () => {
       if (isWithApache) startAll();
       const { came, ordered } = await exchanged.get(name)!.get();

@@ -10,11 +10,11 @@ const COUNT = 100;
 
 interopTest(
   "Apache recovers a log of ours that was killed, checking every record",
-  { needs: ["5.4.0"] },
+  { needs: ["5.5.0"] },
   async () => {
     const workspace = await Workspace.create();
     const [driver, nameServer] = await Promise.all([
-      Driver.start("5.4.0", workspace),
+      Driver.start("5.5.0", workspace),
       startNameServer("rmq", workspace),
     ]);
     const namesrv = nameServer.address;
@@ -41,7 +41,7 @@ interopTest(
         await driver.mustRun("SendBatch", { ...args, topic: "BatchCrc" });
       });
       // To Apache a record that lacks its checksum, or does not fit it, is the end of the log.
-      await served("apache-5.4.0", async () => {
+      await served("apache-5.5.0", async () => {
         const pulled = await driver.mustRun("PullAll", { ...args, expect: COUNT });
         assert.equal(pulled.all("RECV").length, COUNT);
         await driver.mustRun("SendMany", { ...args, prefix: "two", count: COUNT, bytes: 200 });

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * One interface to name servers and brokers, so that every scenario can run against `rmq` and against
- * the real Apache RocketMQ. INTEROP_SERVER (`rmq` or `apache-5.4.0`) says which one is under test.
+ * the real Apache RocketMQ. INTEROP_SERVER (`rmq` or `apache-5.5.0`) says which one is under test.
  */
 import { rmSync } from "node:fs";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -24,8 +24,8 @@ export function apacheVersionOf(make: Make): ApacheVersion | undefined {
 }
 
 function parseMake(text: string): Make {
-  if (text === "rmq" || text === "apache-5.4.0") return text;
-  throw new Error(`INTEROP_SERVER is ${text}, and neither rmq nor apache-5.4.0`);
+  if (text === "rmq" || text === "apache-5.5.0" || text === "apache-5.4.0") return text;
+  throw new Error(`INTEROP_SERVER is ${text}, not rmq, apache-5.5.0 or apache-5.4.0`);
 }
 
 const workspaces = new Set<string>();

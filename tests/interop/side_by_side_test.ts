@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Sends the same timed and transactional messages to rmq and Apache, and compares the delivered properties
- * and the metrics. No message is both: Apache 5.4.0 delays the half message and then can't find it.
+ * and the metrics. No message is both: Apache 5.5.0 delays the half message and then can't find it.
  */
 import assert from "node:assert/strict";
 import { AdminApi, Consumer, Producer, type ReceivedMessage } from "../../src/client/mod.ts";
@@ -10,7 +10,7 @@ import { interopTest, lazily } from "./suite.ts";
 import { freePort } from "./ports.ts";
 import { eventually, until } from "../harness/until.ts";
 
-const MAKES: readonly Make[] = ["rmq", "apache-5.4.0"];
+const MAKES: readonly Make[] = ["rmq", "apache-5.5.0"];
 const TOPIC = "Sides";
 
 interface Seen {
@@ -113,7 +113,7 @@ const sides = lazily(async () => {
   return { ours, theirs };
 });
 
-const NEEDS = { needs: ["5.4.0"], isLong: true } as const;
+const NEEDS = { needs: ["5.5.0"], isLong: true } as const;
 
 interopTest("rmq and Apache deliver timed and transactional messages alike", NEEDS, async () => {
   const { ours, theirs } = await sides.get();

@@ -67,7 +67,7 @@ async function chain(version: ApacheVersion): Promise<Chain> {
   const topics = ["Batch", "Bulk", "Retry", "Trans", "V6"].map((kind) => `${kind}_${name}`);
   const [batch, bulk, retry, trans, v6] = topics;
   const group = `Group_${name}`;
-  // the tools of 5.4.0 ask for what a broker of 4.9 does not know
+  // the tools of 5.5.0 ask for what a broker of 4.9 does not know
   const peer = version === driver.version ? driver : await Driver.start(version, workspace);
   let offsetMsgId = "";
   const look = async (): Promise<Seen> => {
@@ -210,7 +210,7 @@ const chains = new Map(VERSIONS.map((version) => [version, lazily(() => chain(ve
 for (const version of VERSIONS) {
   const kindsTest = (name: string, check: (chain: Chain) => void) =>
     interopTest(`all kinds of Apache ${version}: ${name}`, {
-      needs: ["5.4.0", version],
+      needs: ["5.5.0", version],
       isLong: true,
     }, async () => {
       check(await chains.get(version)!.get());

@@ -270,7 +270,7 @@ function assertDelayed(seen: Seen, prefixes: readonly string[]): void {
 }
 
 for (const version of VERSIONS) {
-  const options: NeedsOptions = { needs: ["5.4.0", version], isLong: version === "4.9.7" };
+  const options: NeedsOptions = { needs: ["5.5.0", version], isLong: version === "4.9.7" };
   const chain = chains.get(version)!;
   const apacheFirstTest = (
     name: string,
@@ -343,7 +343,7 @@ for (const version of VERSIONS) {
 
 interopTest(
   "store killed twice: we read, find and go on from all that was there",
-  { needs: ["5.4.0"] },
+  { needs: ["5.5.0"] },
   async () => {
     startAll();
     const { ours, directory } = await oursOnlyChain.get();

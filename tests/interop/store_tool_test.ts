@@ -102,7 +102,7 @@ const chains = new Map(VERSIONS.map((version) => [version, lazily(() => chain(ve
 for (const version of VERSIONS) {
   const toolTest = (name: string, check: (seen: Awaited<ReturnType<typeof chain>>) => void) => {
     interopTest(`store of Apache ${version}: ${name}`, {
-      needs: ["5.4.0", version],
+      needs: ["5.5.0", version],
       isLong: true,
     }, async () => {
       check(await chains.get(version)!.get());
@@ -129,7 +129,7 @@ for (const version of VERSIONS) {
     );
     assert.deepEqual(dumped.map(place).sort(), acknowledged.sort());
     // Only 5.x writes it, where it is told to; the checks above hold it against the messages.
-    if (version !== "5.4.0") return;
+    if (version !== "5.5.0") return;
     for (const { properties } of dumped) assert.match(properties["__CRC32#"], /^\d{10}$/);
   });
   toolTest("what is missing of queues is found, and built again", ({ damaged, repaired }) => {
@@ -156,7 +156,7 @@ for (const version of VERSIONS) {
 
 interopTest(
   "the servers stop on SIGTERM",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const started = await world.started();
     if (!started) return;

@@ -8,7 +8,11 @@ import { test } from "node:test";
 import { apacheMissing, type ApacheVersion } from "./apache.ts";
 import { apacheVersionOf, underTest } from "./servers.ts";
 
-export const VERSIONS: readonly ApacheVersion[] = ["5.4.0", "4.9.7"];
+/** The releases that most tests run with: the newest, and the last of 4.x. */
+export const VERSIONS: readonly ApacheVersion[] = ["5.5.0", "4.9.7"];
+
+/** With 5.4.0, for tests of failover and of what differs between 5.4 and 5.5. */
+export const ALL_VERSIONS: readonly ApacheVersion[] = ["5.5.0", "5.4.0", "4.9.7"];
 
 /** Catches a startup that hangs; scenarios have a shorter limit of their own. */
 const TIMEOUT_MS = 600_000;
@@ -16,9 +20,9 @@ const TIMEOUT_MS = 600_000;
 const runsNone = process.env.RMQ_INTEROP === "none";
 
 const missing = new Map(
-  runsNone
-    ? []
-    : await Promise.all(VERSIONS.map(async (version) => [version, await apacheMissing(version)] as const)),
+  runsNone ? [] : await Promise.all(
+    ALL_VERSIONS.map(async (version) => [version, await apacheMissing(version)] as const),
+  ),
 );
 
 for (const [version, reason] of missing) {
@@ -45,7 +49,7 @@ export function interopTest(name: string, options: NeedsOptions, run: () => Prom
 
 function whySkipped(options: NeedsOptions): string | undefined {
   if (runsNone && options.needs.length > 0) return "RMQ_INTEROP=none leaves out Java";
-  // Tests that need only 4.9.7 mostly repeat those of 5.4.0.
+  // Tests that need only 4.9.7 mostly repeat those of 5.5.0.
   const isLong = options.isLong || (options.needs.length === 1 && options.needs[0] === "4.9.7");
   if (isLong && !runsAll) return "it takes long: RMQ_INTEROP=all runs it";
   if (options.onlyRmq && underTest !== "rmq") return `an expectation of rmq; the server is ${underTest}`;

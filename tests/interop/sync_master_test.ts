@@ -78,7 +78,7 @@ async function withPair(
     // Without this, an Apache 5.x master does not wait for slaves.
     master: {
       brokerRole: "SYNC_MASTER",
-      ...(makes.master === "apache-5.4.0" ? { inSyncReplicas: 2, totalReplicas: 2 } : {}),
+      ...(makes.master === "apache-5.5.0" ? { inSyncReplicas: 2, totalReplicas: 2 } : {}),
     },
   });
   let load: Load | undefined;

@@ -9,7 +9,7 @@ import { type BrokerSite, type Make, newBrokerSite, underTest } from "./servers.
 import { interopTest, lazily } from "./suite.ts";
 import { startWorld, withBroker, type World } from "./world.ts";
 
-const APACHE: Make = "apache-5.4.0";
+const APACHE: Make = "apache-5.5.0";
 
 const world = lazily(() => startWorld());
 
@@ -130,8 +130,8 @@ function assertNotEarly(result: Result): void {
 const namesOf = (result: Result) => [...new Set(result.column("CAME", "name"))].sort();
 
 interopTest(
-  "timers of Apache 5.4.0: rmq delivers the pending messages in Apache's store",
-  { needs: ["5.4.0"], isLong: true },
+  "timers of Apache 5.5.0: rmq delivers the pending messages in Apache's store",
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     startAll();
     const { ours } = await apacheFirst.get();
@@ -141,8 +141,8 @@ interopTest(
 );
 
 interopTest(
-  "timers of Apache 5.4.0: mqadmin shows how many wait",
-  { needs: ["5.4.0"], isLong: true },
+  "timers of Apache 5.5.0: mqadmin shows how many wait",
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     startAll();
     const { ours } = await apacheFirst.get();
@@ -151,8 +151,8 @@ interopTest(
 );
 
 interopTest(
-  "timers of Apache 5.4.0: after a kill, all but the recalled messages arrive at least once",
-  { needs: ["5.4.0"], isLong: true },
+  "timers of Apache 5.5.0: after a kill, all but the recalled messages arrive at least once",
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     startAll();
     const { last } = await apacheFirst.get();
@@ -165,8 +165,8 @@ interopTest(
 );
 
 interopTest(
-  "timers of rmq: Apache 5.4.0 delivers them after rmq was killed twice",
-  { needs: ["5.4.0"], isLong: true },
+  "timers of rmq: Apache 5.5.0 delivers them after rmq was killed twice",
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     startAll();
     const { theirs, last } = await oursFirst.get();
@@ -181,7 +181,7 @@ interopTest(
 
 interopTest(
   "the servers stop on SIGTERM",
-  { needs: ["5.4.0"], isLong: true },
+  { needs: ["5.5.0"], isLong: true },
   async () => {
     const started = await world.started();
     if (!started) return;

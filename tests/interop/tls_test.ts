@@ -22,7 +22,7 @@ const ADMIN = { accessKey: "operator", secretKey: "correct-horse-battery" };
 const USER = { user: "shop", password: "staple-in-the-shop" };
 const CLUSTER = "Closed";
 const GO_SOURCE = fileURLToPath(new URL("go_tls", import.meta.url));
-const OPTIONS = { needs: ["5.4.0"], isLong: true, onlyRmq: true } as const;
+const OPTIONS = { needs: ["5.5.0"], isLong: true, onlyRmq: true } as const;
 /** The Go client can't present a certificate. */
 const FOR_GO = { "tls.server.need.client.auth": "optional" };
 
@@ -77,7 +77,7 @@ const drivers = new Map(VERSIONS.map((version) => [
 
 const mixed = lazily(async () => {
   const { namesrv, addBroker } = await world.get();
-  const [driver] = await Promise.all([drivers.get("5.4.0")!.get(), addBroker("apache-5.4.0", "broker-b")]);
+  const [driver] = await Promise.all([drivers.get("5.5.0")!.get(), addBroker("apache-5.5.0", "broker-b")]);
   const where = ["-n", namesrv, "-c", CLUSTER];
   await driver.adminUntil(/broker-a[^]*broker-b/, "clusterList", "-n", namesrv);
   const twice = /success[^]*success/;

@@ -49,7 +49,7 @@ const world = lazily(async () => {
   }
   const servers: Child[] = [child];
   const driver = (version: ApacheVersion) => drivers[VERSIONS.indexOf(version)];
-  const mqadmin = (line: string, version: ApacheVersion = "5.4.0") =>
+  const mqadmin = (line: string, version: ApacheVersion = "5.5.0") =>
     driver(version).admin(...line.split(" "), "-n", namesrv);
   const change = async (line: string, version?: ApacheVersion) =>
     assert.match(await mqadmin(line, version), /success/);
@@ -65,7 +65,7 @@ const world = lazily(async () => {
     async start(make: Make, site: BrokerSite) {
       const broker = await startBroker(make, site, workspace);
       servers.push(broker);
-      await driver("5.4.0").adminUntil(
+      await driver("5.5.0").adminUntil(
         new RegExp(site.address),
         "topicRoute",
         "-t",
@@ -129,14 +129,14 @@ interopTest(
       }
       return lines.sort();
     };
-    const apache = await start("apache-5.4.0", master);
+    const apache = await start("apache-5.5.0", master);
     await createUsers();
     const expected = await tables(master);
     assert.match(expected.join("\n"), /Topic:App\*.*127.0.0.0\/8/);
 
     const slaveSite = await site("broker-a", { ...ACL_2, brokerId: 1, brokerRole: "SLAVE" });
     const slave = await start("rmq", slaveSite);
-    await driver("5.4.0").adminUntil(/service/, "listUser", "-b", slaveSite.address, "-n", namesrv);
+    await driver("5.5.0").adminUntil(/service/, "listUser", "-b", slaveSite.address, "-n", namesrv);
     assert.deepEqual(await tables(slaveSite), expected);
     await slave.stop();
     await apache.kill();

@@ -16,7 +16,7 @@ import { presentVersions } from "./suite.ts";
 /** System properties that make consumers rebalance every second. */
 export const HURRY = { "rocketmq.client.rebalance.waitInterval": "1000" };
 
-/** One driver, of 5.4.0. */
+/** One driver, of 5.5.0. */
 export interface World {
   readonly workspace: Workspace;
   readonly driver: Driver;
@@ -26,7 +26,7 @@ export interface World {
 export async function startWorld(nameServerMake: Make = underTest): Promise<World> {
   const workspace = await Workspace.create();
   const [driver, nameServer] = await Promise.all([
-    Driver.start("5.4.0", workspace),
+    Driver.start("5.5.0", workspace),
     startNameServer(nameServerMake, workspace),
   ]);
   return { workspace, driver, nameServer };

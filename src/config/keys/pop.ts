@@ -61,4 +61,13 @@ export const popArea = area("POP consumption", {
   popConsumerKVServiceInit: fixed(flag(), false, NO_ROCKSDB).doc("Open a RocksDB for POP state."),
   popConsumerKVServiceEnable: fixed(flag(), false, NO_ROCKSDB).doc("Keep POP state in RocksDB."),
   ...ignored(`popConsumerKVServiceLog=false`),
+  ...ignored(`
+    popReviveSkipIfGroupAbsent=true  useMessageFilterForNotification=true  maxMessageFilterNumForNotification=64
+    enableLmqQuota=false  enableLiteEventMode=true  liteEventCheckInterval:ms64=10000
+    liteTtlCheckInterval:ms64=120000  minLiteTTl:ms64=900000  liteSubscriptionCheckInterval:ms64=120000
+    liteSubscriptionCheckTimeoutMills:ms64=180000  maxLiteSubscriptionCount:count64=100000
+    enableLitePopLog=false  maxClientEventCount=100  liteEventFullDispatchDelayTime:ms64=10000
+    liteEventFullDispatchDelayTimeForWildcardGroup:ms64=10000  liteLagLatencyCollectEnable=false
+    liteLagLatencyMetricsEnable=false  liteLagCountMetricsEnable=false  liteLagLatencyTopK=50
+  `),
 }, "[POP](pop.md) needs `timerWheelEnable`: checkpoints are timed messages.");

@@ -11,7 +11,10 @@ export const rocksdbArea = area("RocksDB", {
   ...ignored(`
     combineCQLoadingCQTypes:text=default;defaultRocksDB  combineCQPreferCQType:text=default
     combineAssignOffsetCQType:text=default  combineCQEnableCheckSelf=false
-    combineCQMaxExtraSearchCommitLogFiles=3
+    combineCQMaxExtraSearchCommitLogFiles=3  combineCQUseRocksdbForLmq=false
+    useSeparateStorePathForRocksdbCQ=false  iteratorWhenUseRocksdbConsumeQueue=true
+    transactionCheckRocksdbCoreThreads=2  transactionCheckRocksdbMaxThreads=5
+    transactionCheckRocksdbQueueCapacity=2000  persistConsumerOffsetIncrementally=false
   `),
   cleanRocksDBDirtyCQIntervalMin: ignoredKey(long("min"), 60),
   ...ignored(`

@@ -31,6 +31,7 @@ export const logArea = area("Commit log", {
   mappedFileSizeCommitLog: key(bytes(4096), 1073741824).as("commitLogFileBytes")
     .doc("Size of a commit log file; must fit the largest message. Don't change it for an existing store."),
   checkCRCOnRecover: key(flag(), true).as("checkCrcOnRecover").doc("Verify body checksums during recovery."),
+  ...ignored(`checkCommitLogOffsetOnRecover=false`),
   ...ignored(`
     maxRecoveryCommitlogFiles=30  commitLogRecoverMaxNum=10  enableAcceleratedRecovery=false
     *transientStorePoolEnable=false  transientStorePoolSize=5  fastFailIfNoBufferInStorePool=false

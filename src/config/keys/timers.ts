@@ -29,7 +29,10 @@ export const timerArea = area("Timed messages", {
     .doc("How often the timer wheel is written to disk."),
   ...ignored(`timerWheelSnapshotFlush=false  timerWheelSnapshotIntervalMs:ms=10000`),
   mappedFileSizeTimerLog: key(bytes(68), 104857600).as("timerLogFileBytes").doc("Size of a timer log file."),
-  ...ignored(`timerGetMessageThreadNum=3  timerPutMessageThreadNum=3`),
+  ...ignored(`
+    timerGetMessageThreadNum=3  timerPutMessageThreadNum=3  timerReputServiceCorePoolSize=6
+    timerReputServiceMaxPoolSize=6  timerReputServiceQueueCapacity=10000
+  `),
   timerStopEnqueue: key(flag(), false, { live: true }).as("timerIntakeStopped")
     .doc("Pause adding messages to the timer wheel."),
   timerStopDequeue: key(flag(), false, { live: true }).as("timerDeliveryStopped")

@@ -84,7 +84,7 @@ async function runJob(job: Job): Promise<Counts> {
 
 /** Downloads and compiles once what the first test files would otherwise each prepare. */
 async function prepareJava(): Promise<void> {
-  for (const version of ["5.4.0", "4.9.7"] as const) {
+  for (const version of ["5.5.0", "5.4.0", "4.9.7"] as const) {
     const reason = await apacheMissing(version);
     if (reason) console.log(`tests that need Apache RocketMQ ${version} are skipped: ${reason}`);
     else await compileDriver(version);
