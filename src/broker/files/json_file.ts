@@ -6,6 +6,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { Buffer } from "node:buffer";
+import { crc32 } from "node:zlib";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { Slices } from "../../base/slices.ts";
@@ -34,6 +35,16 @@ export class ConfigFileError extends Error {
   }
 }
 
+/** Identifies the content of a file. */
+export interface Digest {
+  readonly bytes: number;
+  readonly checksum: number;
+}
+
+export function digestOf(content: Uint8Array): Digest {
+  return { bytes: content.length, checksum: crc32(content) };
+}
+
 export class JsonFile {
   readonly #files: Files;
   readonly #clock: Clock;
@@ -49,12 +60,18 @@ export class JsonFile {
   #writing: Promise<void> = Promise.resolve();
   /** Counts successful `write` calls; each supersedes a running `writeInPieces`. */
   #writeCount = 0;
+  #digest: Digest | undefined;
 
   constructor(files: Files, clock: Clock, path: string) {
     this.#files = files;
     this.#clock = clock;
     this.#path = path;
     this.#backup = `${path}.bak`;
+  }
+
+  /** The digest of the content that was last loaded or written, if any. */
+  get digest(): Digest | undefined {
+    return this.#digest;
   }
 
   /**
@@ -101,6 +118,7 @@ export class JsonFile {
     }
     this.#tookMs = this.#clock.monotonicMs() - startMs;
     this.#replacesBackup = true;
+    this.#digest = digestOf(content);
     this.#writeCount++;
     this.#pending?.timer.cancel();
     this.#pending = undefined;
@@ -148,13 +166,16 @@ export class JsonFile {
     const temporary = `${this.#path}.pieces.tmp`;
     this.#files.remove(temporary);
     const file = this.#files.create(temporary, 0);
+    let position = 0;
+    let checksum = 0;
     try {
-      let position = 0;
       const slices = new Slices(this.#clock);
       for (const part of textParts(pieces)) {
         if (part !== undefined) {
           file.writeAt(part, position);
           position += part.length;
+          // zlib restarts the checksum when it is given no buffer, which an empty one may become.
+          if (part.length > 0) checksum = crc32(part, checksum);
         }
         if (!slices.isOver) continue;
         await slices.pause();
@@ -170,6 +191,7 @@ export class JsonFile {
     }
     this.#files.replaceBy(this.#path, temporary, this.#replacesBackup ? this.#backup : undefined);
     this.#replacesBackup = true;
+    this.#digest = { bytes: position, checksum };
     return true;
   }
 
@@ -210,7 +232,9 @@ export class JsonFile {
     }
     if (bytes.length === 0) return { kind: "empty" };
     try {
-      return { kind: "value", value: decode(parseJsonObject(bytes)) };
+      const value = decode(parseJsonObject(bytes));
+      this.#digest = digestOf(bytes);
+      return { kind: "value", value };
     } catch (error) {
       if (error instanceof MalformedError) return { kind: "broken", error };
       throw error;

@@ -7,6 +7,7 @@
  * Each line holds a CRC-32 as 8 hex digits, a space, and JSON. Reading stops at the first invalid line, which
  * is a write torn by a crash or a change that failed.
  */
+import { Buffer } from "node:buffer";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import type { Files, StoreFile } from "../../store/files/files.ts";
@@ -39,6 +40,11 @@ export class TableJournal {
     return this.#first === this.#number && this.#file === undefined;
   }
 
+  /** The length of the file that is being appended to. */
+  get bytes(): number {
+    return this.#file === undefined ? 0 : this.#length;
+  }
+
   /** All valid entries, oldest first. @throws on an I/O error */
   read(): string[] {
     return readJournal(this.#files, this.#directory, this.#name);
@@ -51,9 +57,9 @@ export class TableJournal {
    * appending again.
    */
   append(entry: string, isDurable: boolean): void {
-    const text = new TextEncoder().encode(entry);
-    const checksum = crc32(text).toString(16).padStart(CHECKSUM_CHARACTERS, "0");
-    const line = new TextEncoder().encode(`${checksum} ${entry}\n`);
+    const line = Buffer.from(`${"0".repeat(CHECKSUM_CHARACTERS)} ${entry}\n`);
+    const checksum = crc32(line.subarray(CHECKSUM_CHARACTERS + 1, -1)).toString(16);
+    line.write(checksum, CHECKSUM_CHARACTERS - checksum.length);
     const file = this.#file ?? this.#create();
     file.writeAt(line, this.#length);
     this.#isUnsynced = true;
@@ -65,6 +71,13 @@ export class TableJournal {
   sync(): void {
     if (!this.#isUnsynced) return;
     this.#file!.syncNow();
+    this.#isUnsynced = false;
+  }
+
+  /** Like `sync`, without blocking. Call no other method until it has settled. */
+  async syncInBackground(): Promise<void> {
+    if (!this.#isUnsynced) return;
+    await this.#file!.sync();
     this.#isUnsynced = false;
   }
 

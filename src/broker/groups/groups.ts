@@ -7,22 +7,21 @@
  * recreate them.
  */
 import { getLogger } from "@logtape/logtape";
-import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import type { Clock } from "../../base/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
-import { storedTable } from "../../protocol/bodies/json_fields.ts";
 import {
   FORBIDDEN_READ,
   type GroupConfig,
   groupConfig,
   type GroupTable,
-  groupTableFromJson,
   groupTableToJson,
 } from "../../protocol/bodies/subscription_group.ts";
 import type { Files } from "../../store/files/files.ts";
 import { alterAttributes, GROUP_ATTRIBUTES } from "../topics/attributes.ts";
-import { JsonFile } from "../files/json_file.ts";
+import { JournaledFile } from "../files/journaled_file.ts";
 import { groupNameProblem, isBrokerGroup, isLightName } from "../../protocol/topic_name.ts";
+import { type GroupRow, GROUPS_FORMAT, isEmptyRow } from "./groups_format.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -36,6 +35,8 @@ export interface GroupsOptions {
   readonly lightQueues?: boolean;
   /** Auto-creation stops at this many groups, because clients choose the names. */
   readonly maxAutoCreated?: number;
+  /** Above this many groups, changes go to a journal. */
+  readonly maxPlainGroups?: number;
 }
 
 export interface GroupsSettings {
@@ -60,29 +61,31 @@ const BUILT_IN_GROUPS = [
 
 export class Groups {
   readonly #options: GroupsOptions;
-  readonly #file: JsonFile;
+  readonly #file: JournaledFile<GroupRow>;
   readonly #groups = new Map<string, GroupConfig>();
-  readonly #forbidden = new Map<string, Map<string, number>>();
+  readonly #forbidden = new Map<string, ReadonlyMap<string, number>>();
   #dataVersion: DataVersion;
 
   private constructor(options: GroupsOptions) {
     this.#options = options;
-    const { files, clock, directory } = options;
-    this.#file = new JsonFile(files, clock, join(directory, "subscriptionGroup.json"));
-    this.#dataVersion = DataVersion.initial(clock.nowMs());
+    this.#file = new JournaledFile(options, GROUPS_FORMAT, {
+      maxPlainRows: options.maxPlainGroups,
+      rowCount: () => this.#groups.size + this.#forbidden.size,
+      dataVersion: () => this.#dataVersion,
+      toJson: () => groupTableToJson(this.table),
+    });
+    this.#dataVersion = DataVersion.initial(options.clock.nowMs());
     for (const name of BUILT_IN_GROUPS) this.#groups.set(name, groupConfig(name));
   }
 
   /** Loads the table, which overrides the defaults of built-in groups. @throws ConfigFileError */
   static open(options: GroupsOptions): Groups {
     const groups = new Groups(options);
-    const loaded = groups.#file.load((object) => {
-      storedTable(object, "subscriptionGroupTable");
-      return groupTableFromJson(object);
-    });
+    const loaded = groups.#file.load();
     if (loaded === undefined) return groups;
-    for (const [name, config] of loaded.groups) groups.#groups.set(name, config);
-    for (const [name, topics] of loaded.forbidden) groups.#forbidden.set(name, new Map(topics));
+    for (const row of loaded.table.values()) {
+      groups.#put({ ...row, config: row.config ?? groups.#groups.get(row.name) });
+    }
     groups.#dataVersion = loaded.dataVersion;
     return groups;
   }
@@ -129,10 +132,7 @@ export class Groups {
     });
     if (configs.length === 0) return;
     const before = configs.map((config) => this.#groups.get(config.groupName));
-    this.#change(
-      () => configs.forEach((config) => this.#groups.set(config.groupName, config)),
-      () => configs.forEach((config, i) => restore(this.#groups, config.groupName, before[i])),
-    );
+    this.#change(configs.map((config) => ({ ...this.#row(config.groupName), config })));
     for (const [i, { groupName, ...config }] of configs.entries()) {
       const done = before[i] === undefined ? "created" : "changed";
       logger.info("{done} the group {groupName}: {config}", { done, groupName, config });
@@ -141,17 +141,8 @@ export class Groups {
 
   /** Removes a group and its forbidden topics. False if it does not exist. @throws ResponseError */
   delete(group: string): boolean {
-    const config = this.#groups.get(group);
-    if (config === undefined) return false;
-    const forbidden = this.#forbidden.get(group);
-    const remove = () => {
-      this.#groups.delete(group);
-      this.#forbidden.delete(group);
-    };
-    this.#change(remove, () => {
-      this.#groups.set(group, config);
-      restore(this.#forbidden, group, forbidden);
-    });
+    if (!this.#groups.has(group)) return false;
+    this.#change([{ name: group, config: undefined, forbidden: undefined }]);
     logger.info("deleted the group {group}", { group });
     return true;
   }
@@ -164,27 +155,31 @@ export class Groups {
   /** @throws ResponseError if the write fails */
   setReadForbidden(group: string, topic: string, isForbidden: boolean): void {
     if (this.isReadForbidden(group, topic) === isForbidden) return;
-    const before = this.#forbidden.get(group);
-    const topics = new Map(before);
+    const topics = new Map(this.#forbidden.get(group));
     const bits = (topics.get(topic) ?? 0) ^ FORBIDDEN_READ;
     if (bits === 0) topics.delete(topic);
     else topics.set(topic, bits);
-    this.#change(
-      () => restore(this.#forbidden, group, topics.size === 0 ? undefined : topics),
-      () => restore(this.#forbidden, group, before),
-    );
+    this.#change([{ ...this.#row(group), forbidden: topics.size === 0 ? undefined : topics }]);
   }
 
   /** Adopts another broker's table and version, keeping built-in groups. The write is deferred. */
-  adopt({ dataVersion, groups, forbidden }: GroupTable): void {
-    if (dataVersion.equals(this.#dataVersion)) return;
-    const builtIn = BUILT_IN_GROUPS.map((name) => [name, this.#groups.get(name)!] as const);
-    this.#groups.clear();
-    for (const [name, config] of [...builtIn, ...groups]) this.#groups.set(name, config);
-    this.#forbidden.clear();
-    for (const [name, topics] of forbidden) this.#forbidden.set(name, new Map(topics));
-    this.#dataVersion = dataVersion;
-    this.#writeSoon();
+  adopt(table: GroupTable): void {
+    if (table.dataVersion.equals(this.#dataVersion)) return;
+    const changed: GroupRow[] = [];
+    for (
+      const name of new Set([
+        ...table.groups.keys(),
+        ...table.forbidden.keys(),
+        ...this.#groups.keys(),
+        ...this.#forbidden.keys(),
+      ])
+    ) {
+      const own = this.#row(name);
+      const config = table.groups.get(name) ?? (Groups.isBuiltIn(name) ? own.config : undefined);
+      const row = { name, config, forbidden: table.forbidden.get(name) };
+      if (!isDeepStrictEqual(row, own)) changed.push(row);
+    }
+    this.#change(changed, true, table.dataVersion);
   }
 
   /** Whether every broker has the group. */
@@ -192,9 +187,14 @@ export class Groups {
     return (BUILT_IN_GROUPS as readonly string[]).includes(group);
   }
 
-  /** Writes pending changes. @throws ResponseError if the write fails */
-  flush(): Promise<void> {
-    return this.#file.flush();
+  /** Brings `subscriptionGroup.json` up to date. @throws ResponseError if the write fails */
+  flush(): void {
+    this.#file.flush();
+  }
+
+  /** Flushes and waits for background writes. Rejects with ResponseError if the write fails. */
+  close(): Promise<void> {
+    return this.#file.close();
   }
 
   #autoCreate(group: string): GroupConfig | undefined {
@@ -211,26 +211,32 @@ export class Groups {
       return undefined;
     }
     const config = groupConfig(group);
-    this.#groups.set(group, config);
-    this.#dataVersion = this.#dataVersion.next(this.#options.clock.nowMs());
-    this.#writeSoon();
+    this.#change([{ ...this.#row(group), config }], true);
     logger.info("auto-created the group {group}", { group });
     return config;
   }
 
-  #writeSoon(): void {
-    this.#file.writeSoon(() => groupTableToJson(this.table));
+  #row(name: string): GroupRow {
+    return { name, config: this.#groups.get(name), forbidden: this.#forbidden.get(name) };
   }
 
-  #change(apply: () => void, undo: () => void): void {
-    const before = this.#dataVersion;
-    apply();
-    this.#dataVersion = before.next(this.#options.clock.nowMs());
+  #put({ name, config, forbidden }: GroupRow): void {
+    restore(this.#groups, name, config);
+    restore(this.#forbidden, name, forbidden);
+  }
+
+  /** @param soon defer the write, which then can't fail */
+  #change(rows: readonly GroupRow[], soon = false, version?: DataVersion): void {
+    const from = this.#dataVersion;
+    const before = rows.map(({ name }) => this.#row(name));
+    for (const row of rows) this.#put(row);
+    this.#dataVersion = version ?? from.next(this.#options.clock.nowMs());
     try {
-      this.#file.write(groupTableToJson(this.table));
+      const gone = rows.filter(isEmptyRow).map(({ name }) => name);
+      this.#file.keep({ from, changed: rows.filter((row) => !isEmptyRow(row)), gone }, soon);
     } catch (error) {
-      undo();
-      this.#dataVersion = before;
+      for (const row of before) this.#put(row);
+      this.#dataVersion = from;
       throw error;
     }
   }

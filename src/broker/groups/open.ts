@@ -4,6 +4,6 @@ import { Groups } from "./groups.ts";
 
 export function openGroups(ground: Ground): Groups {
   const groups = Groups.open({ ...ground.settings(), ...ground });
-  ground.onStop(() => groups.flush());
+  ground.onStop(() => groups.close());
   return groups;
 }

@@ -1,29 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Consumer offsets: `config/consumerOffset.json`, keyed by `topic@group`.
+ * Consumer offsets, keyed by `topic@group`; `offsets_file.ts` persists them.
  *
  * A stored offset may lag, which redelivers messages. It must never pass what the group has consumed or the
  * end of the queue, which would lose messages, so `cutAbove` runs after recovery and before serving. Commits
  * are durable within the flush interval or at `close`. Pending resets and pull offsets are not stored.
  */
 import { getLogger } from "@logtape/logtape";
-import { join } from "node:path";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
-import type { JsonObject } from "../../protocol/bodies/json_fields.ts";
-import { jsonPieces } from "../../protocol/java_json.ts";
 import type { Files } from "../../store/files/files.ts";
-import { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../files/json_file.ts";
 import {
   type CommittedOffset,
   jsonOf,
   NO_OFFSET,
   OffsetTable,
-  parseOffsets,
   positionsOf,
   SEPARATOR,
   tableOf,
 } from "./offset_table.ts";
+import { type OffsetsContent, OffsetsFile } from "./offsets_file.ts";
+import { LIGHT_OFFSETS_NAME, OFFSETS_NAME } from "./offsets_journal.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import { SlaveCommits } from "./slave_commits.ts";
 
@@ -35,6 +33,8 @@ export interface ConsumerOffsetsOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly flushIntervalMs: number;
+  /** Above this size of the table's file, changes go to a journal. */
+  readonly maxPlainBytes?: number;
   /** Use `lmqConsumerOffset.json`, which has an extra section for light groups. */
   readonly lightQueues?: boolean;
   /**
@@ -48,24 +48,22 @@ export interface ConsumerOffsetsOptions {
   readonly onReset?: (group: string, topic: string, queueId: number, version: DataVersion) => void;
 }
 
-const FILE = "consumerOffset.json";
-const LIGHT_FILE = "lmqConsumerOffset.json";
 /** [RMQ consumerOffsetUpdateVersionStep] */
 const COMMITS_PER_VERSION = 500;
 /** Connections are numbered from 1. */
 const NO_CONNECTION = 0;
 
 export class ConsumerOffsets {
-  readonly #file: JsonFile;
+  readonly #file: OffsetsFile;
   /** Read if `#file` does not exist yet. */
-  readonly #fallbackFile: JsonFile | undefined;
+  readonly #fallbackFile: OffsetsFile | undefined;
   readonly #hasLightQueues: boolean;
   readonly #clock: Clock;
-  #committed = new OffsetTable();
-  readonly #pulled = new OffsetTable();
-  readonly #resets = new OffsetTable();
+  #committed = OffsetTable.indexed();
+  readonly #pulled = OffsetTable.indexed();
+  readonly #resets = OffsetTable.indexed();
   /** For each pending reset that was sent to a client, the id of that client's connection. */
-  readonly #notified = new OffsetTable();
+  readonly #notified = OffsetTable.indexed();
   /** Slave only: the resets pending on the master. */
   #mastersResets = new OffsetTable();
   readonly #timer: Timer;
@@ -73,15 +71,17 @@ export class ConsumerOffsets {
   readonly #onReset: ConsumerOffsetsOptions["onReset"];
   #dataVersion: DataVersion;
   #commitCount = 0;
-  #isChanged = false;
   #writing: Promise<void> | undefined;
 
   private constructor(options: ConsumerOffsetsOptions) {
-    const fileOf = (name: string) =>
-      new JsonFile(options.files, options.clock, join(options.directory, name));
+    const content: OffsetsContent = {
+      maxPlainBytes: options.maxPlainBytes,
+      current: () => ({ table: this.#committed, dataVersion: this.#dataVersion }),
+      toJson: () => this.toJson(),
+    };
     this.#hasLightQueues = options.lightQueues ?? false;
-    this.#file = fileOf(this.#hasLightQueues ? LIGHT_FILE : FILE);
-    this.#fallbackFile = this.#hasLightQueues ? fileOf(FILE) : undefined;
+    this.#file = new OffsetsFile(options, this.#hasLightQueues ? LIGHT_OFFSETS_NAME : OFFSETS_NAME, content);
+    this.#fallbackFile = this.#hasLightQueues ? new OffsetsFile(options, OFFSETS_NAME, content) : undefined;
     this.#clock = options.clock;
     this.#dataVersion = DataVersion.initial(options.clock.nowMs());
     this.#slaveCommits = options.ownFile && new SlaveCommits(options.ownFile);
@@ -108,8 +108,7 @@ export class ConsumerOffsets {
 
   /** Stores the offset of the next message to consume. It may be lower than the previous one. */
   commit(group: string, topic: string, queueId: number, offset: number): void {
-    this.#committed.set(group, topic, queueId, offset);
-    this.#isChanged = true;
+    this.#set(group, topic, queueId, offset);
     if (this.#slaveCommits !== undefined) this.#slaveCommits.set(group, topic, queueId, offset);
     else if (++this.#commitCount % COMMITS_PER_VERSION === 0) this.#nextVersion();
   }
@@ -118,7 +117,6 @@ export class ConsumerOffsets {
   advanceVersionPast(version: DataVersion): void {
     if (version.compare(this.#dataVersion) <= 0) return;
     this.#dataVersion = version;
-    this.#isChanged = true;
     this.#nextVersion();
   }
 
@@ -158,9 +156,10 @@ export class ConsumerOffsets {
     const moved = this.#keysOf(toGroup, topic);
     const known = new Set(moved.map(({ queueId }) => queueId));
     this.#committed.removeTopicOf(toGroup, topic);
+    this.#file.noteRow(toGroup, topic);
     this.#resets.removeTopicOf(toGroup, topic);
     for (const [queueId, offset] of copy) {
-      this.#committed.set(toGroup, topic, queueId, offset);
+      this.#set(toGroup, topic, queueId, offset);
       if (known.has(queueId)) this.#setReset(toGroup, topic, queueId, offset);
     }
     this.#changed();
@@ -180,7 +179,7 @@ export class ConsumerOffsets {
   /** Commits the offset at once, and sends it to the next client that pulls from the queue. */
   reset(group: string, topic: string, queueId: number, offset: number): void {
     this.#setReset(group, topic, queueId, offset);
-    this.#committed.set(group, topic, queueId, offset);
+    this.#set(group, topic, queueId, offset);
     this.#changed();
     this.#onReset?.(group, topic, queueId, this.#dataVersion);
   }
@@ -253,13 +252,13 @@ export class ConsumerOffsets {
    */
   rewindQueue(topic: string, queueId: number): void {
     for (const group of this.groupsOf(topic)) {
-      if (this.query(group, topic, queueId) > 0) this.#committed.set(group, topic, queueId, 0);
+      if (this.query(group, topic, queueId) > 0) this.#set(group, topic, queueId, 0);
     }
-    this.#isChanged = true;
   }
 
   removeTopic(topic: string): void {
     const gone = this.groupsOf(topic).flatMap((group) => this.#keysOf(group, topic));
+    for (const { group } of gone) this.#file.noteRow(group, topic);
     for (const table of this.#tables()) table.removeTopic(topic);
     this.#slaveCommits?.removeTopic(topic);
     this.#changed();
@@ -268,6 +267,7 @@ export class ConsumerOffsets {
 
   removeGroup(group: string): void {
     const gone = this.topicsOf(group).flatMap((topic) => this.#keysOf(group, topic));
+    for (const { topic } of gone) this.#file.noteRow(group, topic);
     for (const table of this.#tables()) table.removeGroup(group);
     this.#slaveCommits?.removeGroup(group);
     this.#changed();
@@ -286,8 +286,8 @@ export class ConsumerOffsets {
       for (const [queueId, offset] of queues) {
         const maxOffset = maxOffsetOf(topic, queueId, group);
         if (offset <= maxOffset) continue;
-        if (maxOffset >= 0) queues.set(queueId, maxOffset);
-        else queues.delete(queueId);
+        if (maxOffset >= 0) this.#set(group, topic, queueId, maxOffset);
+        else this.#remove(group, topic, queueId);
         count++;
         logger.warn(
           "{group} was at {offset} in {topic} queue {queueId}, past the end: reset to {maxOffset}",
@@ -320,15 +320,17 @@ export class ConsumerOffsets {
     for (const { group, topic, queueId, offset } of positionsOf(this.#resets)) {
       if (masters.get(group, topic, queueId) !== offset) this.#resets.remove(group, topic, queueId);
     }
-    if (kept.length === 0 && version.equals(this.#dataVersion) && this.#committed.equals(masters)) return [];
-    for (const { group, topic, queueId, offset } of kept) masters.set(group, topic, queueId, offset);
-    // Record rewinds: if this broker is promoted, another slave may not know of them.
+    masters.setAll(kept);
     for (const { group, topic, queueId, offset } of positionsOf(this.#committed)) {
-      if (masters.get(group, topic, queueId) < offset) this.#onReset?.(group, topic, queueId, version);
+      const adopted = masters.get(group, topic, queueId);
+      // Record rewinds: if this broker is promoted, another slave may not know of them.
+      if (adopted < offset) this.#onReset?.(group, topic, queueId, version);
+      if (adopted === NO_OFFSET) this.#remove(group, topic, queueId);
     }
-    this.#committed = masters;
-    if (kept.length === 0) this.#dataVersion = version;
-    this.#isChanged = true;
+    for (const [group, topic, queues] of masters.entries()) {
+      for (const [queueId, offset] of queues) this.#set(group, topic, queueId, offset);
+    }
+    if (kept.length === 0 && !version.equals(this.#dataVersion)) this.#setVersion(version);
     return kept;
   }
 
@@ -355,7 +357,7 @@ export class ConsumerOffsets {
     for (const item of table) {
       const { group, topic, queueId, offset } = item;
       if (offset <= this.#committed.get(group, topic, queueId) || !isWanted(item)) continue;
-      this.#committed.set(group, topic, queueId, offset);
+      this.#set(group, topic, queueId, offset);
       count++;
     }
     if (count > 0) this.#changed();
@@ -376,7 +378,7 @@ export class ConsumerOffsets {
 
   /** The GET_ALL_CONSUMER_OFFSET body: the table, plus pending resets for rmq slaves. */
   forSlaves(): Record<string, unknown> {
-    const isAny = this.#resets.groups().length > 0;
+    const isAny = !this.#resets.isEmpty;
     return isAny ? { ...this.toJson(), pendingResets: jsonOf(this.#resets) } : this.toJson();
   }
 
@@ -393,35 +395,43 @@ export class ConsumerOffsets {
     return { dataVersion, lmqOffsetTable: this.#lightEntries(), offsetTable };
   }
 
-  /** Writes all earlier commits. @throws on an I/O error */
+  /** Makes all earlier commits durable. @throws on an I/O error */
   async flush(): Promise<void> {
     while (this.#writing !== undefined) await this.#writing.catch(() => {});
-    if (!this.#isChanged && !this.#slaveCommits?.isChanged) return;
-    this.#isChanged = false;
-    this.#writing = this.#writeAll();
+    await this.#write(false);
+  }
+
+  /** Completes Apache's file and stops the periodic flush. @throws if the write fails */
+  async close(): Promise<void> {
+    this.#timer.cancel();
+    while (this.#writing !== undefined) await this.#writing.catch(() => {});
+    this.#slaveCommits?.write(this.#dataVersion);
+    this.#file.close();
+  }
+
+  async #write(compacts: boolean): Promise<void> {
+    if (!compacts && !this.#file.isChanged && !this.#slaveCommits?.isChanged) return;
+    this.#writing = this.#writeFiles(compacts);
     try {
       await this.#writing;
-    } catch (error) {
-      this.#isChanged = true;
-      throw error;
     } finally {
       this.#writing = undefined;
     }
   }
 
-  /** Writes pending changes and stops the periodic flush. @throws ResponseError if the write fails */
-  async close(): Promise<void> {
-    this.#timer.cancel();
-    while (this.#writing !== undefined) await this.#writing.catch(() => {});
-    this.#slaveCommits?.write(this.#dataVersion);
-    if (this.#isChanged) this.#file.write(this.toJson());
-    this.#isChanged = false;
+  /** Slave commits go first: the table alone does not show which offsets the master lacks. */
+  async #writeFiles(compacts: boolean): Promise<void> {
+    await this.#slaveCommits?.flush(this.#dataVersion);
+    await this.#file.flush(compacts);
   }
 
-  /** Slave commits go first: the table alone does not show which offsets the master lacks. */
-  async #writeAll(): Promise<void> {
-    await this.#slaveCommits?.flush(this.#dataVersion);
-    await this.#file.writeInPieces(jsonPieces(this.toJson()));
+  #set(group: string, topic: string, queueId: number, offset: number): void {
+    if (this.#committed.set(group, topic, queueId, offset)) this.#file.noteRow(group, topic);
+  }
+
+  #remove(group: string, topic: string, queueId: number): void {
+    this.#committed.remove(group, topic, queueId);
+    this.#file.noteRow(group, topic);
   }
 
   #setReset(group: string, topic: string, queueId: number, offset: number): void {
@@ -432,21 +442,21 @@ export class ConsumerOffsets {
   async #flushLater(): Promise<void> {
     if (this.#writing !== undefined) return;
     try {
-      await this.flush();
+      await this.#write(this.#file.isCompactionDue);
     } catch (error) {
       logger.error("consumer offsets can't be written: {error}; retrying at the next interval", { error });
     }
   }
 
   #load(): void {
-    const decode = (object: JsonObject) => {
-      this.#committed = tableOf(parseOffsets(object));
-      this.#dataVersion = DataVersion.fromJson(object.dataVersion);
-      return true;
-    };
-    if (this.#file.load(decode) === undefined) this.#fallbackFile?.load(decode);
+    const stored = this.#file.load() ?? this.#fallbackFile?.load();
+    if (stored !== undefined) {
+      this.#committed = stored.table;
+      this.#dataVersion = stored.dataVersion;
+    }
+    this.#file.compactAfterCrash();
     for (const { group, topic, queueId, offset } of this.#slaveCommits?.restored() ?? []) {
-      if (offset > this.query(group, topic, queueId)) this.#committed.set(group, topic, queueId, offset);
+      if (offset > this.query(group, topic, queueId)) this.#set(group, topic, queueId, offset);
     }
   }
 
@@ -473,14 +483,18 @@ export class ConsumerOffsets {
   }
 
   #changed(): void {
-    this.#isChanged = true;
     // A slave's version tracks its master's.
     if (this.#slaveCommits === undefined) this.#nextVersion();
   }
 
   /** The timestamp never decreases, because it is used to decide whether a table includes a reset. */
   #nextVersion(): void {
-    this.#dataVersion = this.#dataVersion.next(Math.max(this.#clock.nowMs(), this.#dataVersion.timestampMs));
+    this.#setVersion(this.#dataVersion.next(Math.max(this.#clock.nowMs(), this.#dataVersion.timestampMs)));
+  }
+
+  #setVersion(version: DataVersion): void {
+    this.#dataVersion = version;
+    this.#file.noteVersion();
   }
 
   #tables(): readonly OffsetTable[] {

@@ -16,20 +16,50 @@ export const SEPARATOR = "@";
 
 export const NO_OFFSET = -1;
 
-/** Group to topic to queueId to offset. Empty inner maps are removed. */
+/** Group to topic to queueId to offset. A row is one group's offsets in one topic; empty rows are removed. */
 export class OffsetTable {
   readonly #groups = new Map<string, Map<string, Map<number, number>>>();
+  /** Topic to groups. A single group needs no set, which matters with a million light queues. */
+  #byTopic: Map<string, string | Set<string>> | undefined;
+  #rowCount = 0;
+
+  /** A table in which `groupsOf` and `removeTopic` don't visit other topics' groups. */
+  static indexed(): OffsetTable {
+    const table = new OffsetTable();
+    table.#byTopic = new Map();
+    return table;
+  }
+
+  get rowCount(): number {
+    return this.#rowCount;
+  }
 
   get(group: string, topic: string, queueId: number): number {
     return this.#groups.get(group)?.get(topic)?.get(queueId) ?? NO_OFFSET;
   }
 
-  set(group: string, topic: string, queueId: number, offset: number): void {
+  /** @returns whether the offset changed */
+  set(group: string, topic: string, queueId: number, offset: number): boolean {
+    const queues = this.#groups.get(group)?.get(topic) ?? this.#addRow(group, topic);
+    if (queues.get(queueId) === offset) return false;
+    queues.set(queueId, offset);
+    return true;
+  }
+
+  setAll(positions: Iterable<CommittedOffset>): void {
+    for (const { group, topic, queueId, offset } of positions) this.set(group, topic, queueId, offset);
+  }
+
+  #addRow(group: string, topic: string): Map<number, number> {
     let topics = this.#groups.get(group);
     if (topics === undefined) this.#groups.set(group, topics = new Map());
-    let queues = topics.get(topic);
-    if (queues === undefined) topics.set(topic, queues = new Map());
-    queues.set(queueId, offset);
+    const queues = new Map<number, number>();
+    topics.set(topic, queues);
+    this.#rowCount++;
+    const others = this.#byTopic?.get(topic);
+    if (typeof others === "object") others.add(group);
+    else this.#byTopic?.set(topic, others === undefined ? group : new Set([others, group]));
+    return queues;
   }
 
   remove(group: string, topic: string, queueId: number): void {
@@ -40,8 +70,12 @@ export class OffsetTable {
 
   removeTopicOf(group: string, topic: string): void {
     const topics = this.#groups.get(group);
-    topics?.delete(topic);
-    if (topics?.size === 0) this.#groups.delete(group);
+    if (!topics?.delete(topic)) return;
+    if (topics.size === 0) this.#groups.delete(group);
+    this.#rowCount--;
+    const groups = this.#byTopic?.get(topic);
+    if (typeof groups === "object" && groups.size > 1) groups.delete(group);
+    else this.#byTopic?.delete(topic);
   }
 
   removeTopic(topic: string): void {
@@ -49,7 +83,7 @@ export class OffsetTable {
   }
 
   removeGroup(group: string): void {
-    this.#groups.delete(group);
+    for (const topic of this.topicsOf(group)) this.removeTopicOf(group, topic);
   }
 
   queuesOf(group: string, topic: string): Map<number, number> | undefined {
@@ -61,7 +95,11 @@ export class OffsetTable {
   }
 
   groupsOf(topic: string): string[] {
-    return this.groups().filter((group) => this.#groups.get(group)!.has(topic));
+    if (this.#byTopic === undefined) {
+      return this.groups().filter((group) => this.#groups.get(group)!.has(topic));
+    }
+    const groups = this.#byTopic.get(topic) ?? [];
+    return typeof groups === "string" ? [groups] : [...groups];
   }
 
   groups(): string[] {
@@ -70,18 +108,6 @@ export class OffsetTable {
 
   get isEmpty(): boolean {
     return this.#groups.size === 0;
-  }
-
-  equals(other: OffsetTable): boolean {
-    return this.#isWithin(other) && other.#isWithin(this);
-  }
-
-  #isWithin(other: OffsetTable): boolean {
-    for (const [group, topic, queues] of this.entries()) {
-      const others = other.queuesOf(group, topic);
-      for (const [queueId, offset] of queues) if (others?.get(queueId) !== offset) return false;
-    }
-    return true;
   }
 
   *entries(): Iterable<[group: string, topic: string, queues: Map<number, number>]> {
@@ -98,7 +124,7 @@ export function* jsonOf(table: OffsetTable): Iterable<[string, ReadonlyMap<numbe
 
 export function tableOf(positions: Iterable<CommittedOffset>): OffsetTable {
   const table = new OffsetTable();
-  for (const { group, topic, queueId, offset } of positions) table.set(group, topic, queueId, offset);
+  table.setAll(positions);
   return table;
 }
 
@@ -133,7 +159,8 @@ export function* iterateOffsets(object: JsonObject): Iterable<CommittedOffset> {
   }
 }
 
-function partsOf(key: string): { topic: string; group: string } {
+/** @throws MalformedError */
+export function partsOf(key: string): { topic: string; group: string } {
   const at = key.indexOf(SEPARATOR);
   if (at <= 0) throw new MalformedError(`the key ${key.slice(0, 128)} is not of the form topic@group`);
   return { topic: key.slice(0, at), group: key.slice(at + 1) };

@@ -1,205 +1,45 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * Persists the topic table in `config/topics.json`, plus a journal if the table is large.
- *
- * Rewriting the table for each new topic is slow: 10 ms for 1,000 topics, 40 ms for 10,000. For a large
- * table, each change is synced to a journal, and the table is rewritten in the background soon afterwards.
- * Batching changes instead would delay the responses, which wait for durability. Apache reads only
- * `topics.json`: it is complete after a clean stop, and may lack about the last second after a crash.
- *
- * At startup the journal is replayed if its versions match the table's. If another broker has changed the
- * table since, only missing topics are added.
- */
-import { getLogger } from "@logtape/logtape";
-import { dirname, join } from "node:path";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { topicConfigTableToJson } from "../../protocol/bodies/topic_config.ts";
-import { jsonPieces } from "../../protocol/java_json.ts";
-import type { Files } from "../../store/files/files.ts";
-import { JsonFile } from "../files/json_file.ts";
-import { TableJournal } from "../files/table_journal.ts";
+/** Persists the topic table in `config/topics.json`, plus a journal if the table is large. */
+import { DataVersion } from "../../protocol/bodies/data_version.ts";
+import { storedTable } from "../../protocol/bodies/json_fields.ts";
 import {
-  applyTopicsJournal,
-  encodeTopicChange,
-  type TopicChange,
-  TOPICS_JOURNAL,
-  type TopicTable,
-  topicTableFromJson,
-} from "./topics_journal.ts";
+  type TopicConfig,
+  topicConfigFromJson,
+  topicConfigTableFromJson,
+  topicConfigTableToJson,
+  topicConfigToJson,
+} from "../../protocol/bodies/topic_config.ts";
+import { JournaledFile, type TablePlace } from "../files/journaled_file.ts";
+import type { TableFormat, VersionedTable } from "../files/table_changes.ts";
 
-const logger = getLogger(["rmq", "broker"]);
+export const TOPICS_FORMAT: TableFormat<TopicConfig> = {
+  name: "topics",
+  rows: "topics",
+  fromJson: (object) => ({
+    table: topicConfigTableFromJson(storedTable(object, "topicConfigTable")),
+    dataVersion: DataVersion.fromJson(object.dataVersion),
+  }),
+  nameOf: (config) => config.topicName,
+  rowToJson: topicConfigToJson,
+  rowFromJson: topicConfigFromJson,
+};
 
-/** Up to this size, rewriting the table takes no longer than the sync. */
-const MAX_PLAIN_TOPICS = 200;
-/** Compaction follows a change after this delay, or ten times its last duration if that is longer. */
-const COMPACT_MS = 1000;
-const COMPACT_PAUSE = 10;
-const RETRY_MS = 5000;
-
-export interface TopicsFileOptions {
-  readonly files: Files;
-  readonly clock: Clock;
-  /** The store's `config` directory. */
-  readonly directory: string;
-  readonly current: () => TopicTable;
+export interface TopicsFileOptions extends TablePlace {
+  readonly current: () => VersionedTable<TopicConfig>;
   /** For tests. */
   readonly maxPlainTopics?: number;
 }
 
-export class TopicsFile {
-  readonly #options: TopicsFileOptions;
-  readonly #path: string;
-  readonly #file: JsonFile;
-  readonly #journal: TableJournal;
-  #isCompacting = false;
-  /** Set by a change during compaction, which may not be saved anywhere yet. */
-  #compactsAgain = false;
-  #compacting: Promise<void> | undefined;
-  #isClosed = false;
-  #compactTimer: Timer | undefined;
-  #compactTookMs = 0;
-  /** The journal may lack a change or hold a rejected one, so the whole table must be written. */
-  #mustWriteAll = false;
-
-  constructor(options: TopicsFileOptions) {
-    const { files, clock, directory } = options;
-    this.#options = options;
-    this.#path = join(directory, "topics.json");
-    this.#file = new JsonFile(files, clock, this.#path);
-    this.#journal = new TableJournal(files, join(dirname(directory), "rmq"), TOPICS_JOURNAL);
-  }
-
-  /** The stored table with its journal replayed, if any. @throws ConfigFileError */
-  load(): TopicTable | undefined {
-    const loaded = this.#file.load(topicTableFromJson);
-    if (this.#journal.isEmpty) return loaded;
-    const entries = this.#journal.read();
-    this.#mustWriteAll = true;
-    this.#compactSoon(0);
-    return entries.length === 0 ? loaded : this.#applied(loaded, entries);
-  }
-
-  /**
-   * Persists a change that is already applied to the table. Durable on return unless `soon` is set.
-   * @throws ResponseError if the write fails
-   */
-  keep(change: TopicChange, soon = false): void {
-    const { maxPlainTopics = MAX_PLAIN_TOPICS, current } = this.#options;
-    const isPlain = current().table.size <= maxPlainTopics && this.#journal.isEmpty && !this.#isCompacting;
-    if (isPlain && soon) return this.#file.writeSoon(() => this.#toJson());
-    if (isPlain || this.#mustWriteAll || this.#file.isPending) {
-      if (!soon) return this.writeAll();
-      this.#mustWriteAll = true;
-      return this.#compactSoon();
-    }
-    try {
-      this.#journal.append(encodeTopicChange(change, current().dataVersion), !soon);
-      this.#compactSoon();
-    } catch (error) {
-      logger.error("can't write the topic journal, writing the whole table instead: {error}", { error });
-      this.#mustWriteAll = true;
-      if (soon) this.#compactSoon();
-      else this.writeAll();
-    }
-  }
-
-  /** Writes the whole table; durable on return. @throws ResponseError if the write fails */
-  writeAll(): void {
-    this.#file.write(this.#toJson());
-    this.#mustWriteAll = false;
-    this.#compactTimer?.cancel();
-    this.#compactTimer = undefined;
-    this.#forget(this.#journal.startNext());
-  }
-
-  /** Brings `topics.json` up to date. @throws ResponseError if the write fails */
-  flush(): void {
-    if (this.#journal.isEmpty && !this.#mustWriteAll && this.#compactTimer === undefined) this.#file.flush();
-    else this.writeAll();
-  }
-
-  /** Flushes and waits for background writes. Rejects with ResponseError if the write fails. */
-  async close(): Promise<void> {
-    try {
-      this.flush();
-      await this.#file.flush();
-    } finally {
-      this.#isClosed = true;
-      this.#compactTimer?.cancel();
-      await this.#compacting;
-      this.#journal.close();
-    }
-  }
-
-  /** @throws on an I/O error, after which the journal may be incomplete */
-  #syncJournal(): void {
-    try {
-      this.#journal.sync();
-    } catch (error) {
-      this.#mustWriteAll = true;
-      throw error;
-    }
-  }
-
-  /** A leftover journal file is harmless: the table already has its entries. */
-  #forget(number: number): void {
-    try {
-      this.#journal.forget(number);
-    } catch (error) {
-      logger.warn("can't remove a topic journal: {error}", { error });
-    }
-  }
-
-  #compactSoon(delayMs = Math.max(COMPACT_MS, this.#compactTookMs * COMPACT_PAUSE)): void {
-    if (this.#isCompacting) this.#compactsAgain = true;
-    if (this.#compactTimer !== undefined || this.#isCompacting || this.#isClosed) return;
-    this.#compactTimer = this.#options.clock.after(delayMs, () => {
-      this.#compactTimer = undefined;
-      this.#compacting = this.#compact();
+export class TopicsFile extends JournaledFile<TopicConfig> {
+  constructor({ files, clock, directory, current, maxPlainTopics }: TopicsFileOptions) {
+    super({ files, clock, directory }, TOPICS_FORMAT, {
+      maxPlainRows: maxPlainTopics,
+      rowCount: () => current().table.size,
+      dataVersion: () => current().dataVersion,
+      toJson: () => ({
+        dataVersion: current().dataVersion.toJson(),
+        topicConfigTable: topicConfigTableToJson(current().table),
+      }),
     });
-  }
-
-  /** Writes the whole table in the background. */
-  async #compact(): Promise<void> {
-    const { clock } = this.#options;
-    const startMs = clock.monotonicMs();
-    this.#isCompacting = true;
-    this.#compactsAgain = false;
-    let delayMs: number | undefined;
-    try {
-      this.#syncJournal();
-      const last = this.#journal.startNext();
-      const wasDoubtful = this.#mustWriteAll;
-      const isWritten = await this.#file.writeInPieces(jsonPieces(this.#toJson()));
-      this.#compactTookMs = clock.monotonicMs() - startMs;
-      if (isWritten) {
-        if (wasDoubtful) this.#mustWriteAll = this.#compactsAgain;
-        this.#forget(last);
-      }
-    } catch (error) {
-      logger.error("{path} can't be written, will retry: {error}", { path: this.#path, error });
-      delayMs = RETRY_MS;
-    } finally {
-      this.#isCompacting = false;
-    }
-    if (this.#compactsAgain || !this.#journal.isEmpty || this.#mustWriteAll) this.#compactSoon(delayMs);
-  }
-
-  #applied(loaded: TopicTable | undefined, entries: readonly string[]): TopicTable {
-    const { topics, added } = applyTopicsJournal(loaded, entries, this.#options.clock.nowMs());
-    if (added === undefined) {
-      logger.info("replayed {count} journal entries for {path}", { count: entries.length, path: this.#path });
-    } else {
-      logger.warn(
-        "{path} was changed externally after a crash; topics added from the journal: {names}",
-        { path: this.#path, names: added.join(", ") || "none" },
-      );
-    }
-    return topics;
-  }
-
-  #toJson(): Record<string, unknown> {
-    const { table, dataVersion } = this.#options.current();
-    return { dataVersion: dataVersion.toJson(), topicConfigTable: topicConfigTableToJson(table) };
   }
 }

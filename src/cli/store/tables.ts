@@ -2,18 +2,21 @@
 /** Reads and validates the tables in a store's `config` folder as a broker would, without writing. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { type Digest, digestOf } from "../../broker/files/json_file.ts";
+import { replayChanges } from "../../broker/files/table_changes.ts";
 import { readJournal } from "../../broker/files/table_journal.ts";
-import { parseOffsets } from "../../broker/offsets/offset_table.ts";
-import { keepsInnerBatches } from "../../broker/topics/queue_kinds.ts";
+import { GROUPS_FORMAT } from "../../broker/groups/groups_format.ts";
+import { type CommittedOffset, OffsetTable, positionsOf } from "../../broker/offsets/offset_table.ts";
 import {
-  applyTopicsJournal,
-  TOPICS_JOURNAL,
-  type TopicTable,
-  topicTableFromJson,
-} from "../../broker/topics/topics_journal.ts";
+  LIGHT_OFFSETS_NAME,
+  OFFSETS_NAME,
+  replayOffsets,
+  storedOffsets,
+} from "../../broker/offsets/offsets_journal.ts";
+import { keepsInnerBatches } from "../../broker/topics/queue_kinds.ts";
+import { TOPICS_FORMAT } from "../../broker/topics/topics_file.ts";
 import { deletedTopicsFromJson } from "../../protocol/bodies/deleted_topics.ts";
 import { asInteger, type JsonObject, storedTable } from "../../protocol/bodies/json_fields.ts";
-import { groupTableFromJson } from "../../protocol/bodies/subscription_group.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { parseJsonObject } from "../../protocol/java_json.ts";
@@ -31,13 +34,13 @@ export function readTables(reader: StoreReader, directory: string, findings?: Fi
     return valueOf(readTable(reader, join(config, name), decode, findings));
   };
   const configs = readTopics(reader, directory, findings);
-  table("subscriptionGroup.json", (object) => {
-    storedTable(object, "subscriptionGroupTable");
-    return groupTableFromJson(object);
-  });
+  journalOf(reader, directory, GROUPS_FORMAT.name, findings);
+  table("subscriptionGroup.json", GROUPS_FORMAT.fromJson);
   const known = ["topics.json", "subscriptionGroup.json", "consumerOffset.json", "delayOffset.json"];
   // With enableLmq Apache keeps the offsets under another name.
-  const offsets = ["consumerOffset.json", "lmqConsumerOffset.json"].map((name) => table(name, parseOffsets));
+  const offsets = [OFFSETS_NAME, LIGHT_OFFSETS_NAME].map((name) =>
+    readOffsets(reader, directory, name, findings)
+  );
   const delayOffsets = table("delayOffset.json", delayOffsetsOf);
   for (const name of otherTables(reader, config, [...known, "lmqConsumerOffset.json"])) table(name, () => {});
   const deletedFile = join(directory, "rmq", "deleted_topics.json");
@@ -89,19 +92,48 @@ function readTopics(
   directory: string,
   findings?: Findings,
 ): ReadonlyMap<string, TopicConfig> | undefined {
-  const rmq = join(directory, "rmq");
-  let entries: string[] | undefined;
-  try {
-    entries = readJournal(reader, rmq, TOPICS_JOURNAL);
-  } catch (error) {
-    const file = join(rmq, `${TOPICS_JOURNAL}.*.journal`);
-    findings?.add("TOPICS_JOURNAL_UNREADABLE", { file }, (error as Error).message);
-  }
-  const path = join(directory, "config", "topics.json");
-  const loaded = readTable<TopicTable>(reader, path, topicTableFromJson, findings);
+  const entries = journalOf(reader, directory, TOPICS_FORMAT.name, findings);
+  const loaded = readTable(
+    reader,
+    join(directory, "config", "topics.json"),
+    TOPICS_FORMAT.fromJson,
+    findings,
+  );
   if (entries === undefined || loaded.kind === "broken") return undefined;
   if (entries.length === 0) return valueOf(loaded)?.table;
-  return applyTopicsJournal(valueOf(loaded), entries, Date.now()).topics.table;
+  return replayChanges(TOPICS_FORMAT, valueOf(loaded), entries, Date.now()).table;
+}
+
+/** Consumer offsets with the journal applied; undefined if the table is missing or unreadable. */
+function readOffsets(
+  reader: StoreReader,
+  directory: string,
+  name: string,
+  findings?: Findings,
+): CommittedOffset[] | undefined {
+  const entries = journalOf(reader, directory, name, findings) ?? [];
+  const path = join(directory, "config", `${name}.json`);
+  const loaded = readTable(reader, path, (object) => storedOffsets(object, new OffsetTable()), findings);
+  if (loaded.kind !== "value") return undefined;
+  replayOffsets(loaded.value, loaded.digest, entries);
+  return [...positionsOf(loaded.value.table)];
+}
+
+/** A journal's entries; undefined if it is unreadable. */
+function journalOf(
+  reader: StoreReader,
+  directory: string,
+  name: string,
+  findings?: Findings,
+): string[] | undefined {
+  const rmq = join(directory, "rmq");
+  try {
+    return readJournal(reader, rmq, name);
+  } catch (error) {
+    const kind = name === TOPICS_FORMAT.name ? "TOPICS_JOURNAL_UNREADABLE" : "JOURNAL_UNREADABLE";
+    findings?.add(kind, { file: join(rmq, `${name}.*.journal`) }, (error as Error).message);
+    return undefined;
+  }
 }
 
 function batchTopicsOf(configs: ReadonlyMap<string, TopicConfig>): Set<string> {
@@ -116,7 +148,7 @@ function delayOffsetsOf(object: JsonObject): Map<number, number> {
   );
 }
 
-type Outcome<T> = { kind: "value"; value: T } | { kind: "missing" | "empty" } | {
+type Outcome<T> = { kind: "value"; value: T; digest: Digest } | { kind: "missing" | "empty" } | {
   kind: "broken";
   why: string;
 };
@@ -161,7 +193,7 @@ function readOne<T>(reader: StoreReader, path: string, decode: (object: JsonObje
   }
   if (bytes.length === 0) return { kind: "empty" };
   try {
-    return { kind: "value", value: decode(parseJsonObject(bytes)) };
+    return { kind: "value", value: decode(parseJsonObject(bytes)), digest: digestOf(bytes) };
   } catch (error) {
     if (error instanceof MalformedError) return { kind: "broken", why: error.message };
     throw error;

@@ -221,6 +221,11 @@ const KINDS = {
     means: "The file is intact, but its .bak is unusable.",
     todo: "None: the next change writes both.",
   },
+  JOURNAL_UNREADABLE: {
+    severity: "wrong",
+    means: "The last changes to groups or consumer offsets exist only in the journal. rmq does not start.",
+    todo: "Restore the files from a backup, or move them away, then check your groups and their offsets.",
+  },
   TOPICS_JOURNAL_UNREADABLE: {
     severity: "wrong",
     means: "Topics created just before a crash exist only in the journal. rmq does not start.",
