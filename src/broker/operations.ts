@@ -21,7 +21,9 @@ import type { BrokerParts } from "./parts.ts";
 import { type PopOperations, popOperations } from "./pop/requests.ts";
 import { type PullOperation, pullOperation } from "./pull/pull_message.ts";
 import { recallOperation, type RecallRequest, type RecallResult } from "./schedule/recall_message.ts";
-import { intakeOf } from "./send/intake.ts";
+import { fastSendOperation } from "./send/fast/fast_operation.ts";
+import { FastPuts } from "./send/fast/fast_put.ts";
+import { fastIntakeOf, intakeOf } from "./send/intake.ts";
 import { sendBackOperation } from "./send/send_back.ts";
 import { mayWait, type SendOperation, sendOperation } from "./send/send_message.ts";
 import { slaveRejection } from "./slave/slave_requests.ts";
@@ -55,6 +57,8 @@ interface BrokerView extends
  */
 export interface Operations extends PopOperations, BrokerView {
   readonly send: SendOperation;
+  /** Like `send`, but cheaper for plain messages. Read the fields of its result; don't copy it by spreading. */
+  readonly fastSend: SendOperation;
   readonly sendBack: Operation<SendBackRequest, void>;
   readonly recall: Operation<RecallRequest, RecallResult>;
   readonly endTransaction: Operation<EndTransactionRequest, EndResult>;
@@ -78,15 +82,17 @@ export function openOperations(parts: BrokerParts): Operations {
     delayLevelCount: delayLevelsMs.length,
     timed: (draft: MessageDraft) => parts.timers.draftFor(draft),
   };
+  const send = sendOperation({
+    ...writing,
+    // A producer that does not wait needs no replicas. [RMQ CommitLog.needHandleHA]
+    ...intakeOf(parts, ({ propertyMap }) => mayWait(propertyMap)),
+    hasLocks: (group) => parts.locks.hasLiveLock(group),
+    onBegun: (topic) => transactions.metrics.onBegun(topic),
+  });
   const operations: Operations = {
     ...viewOf(parts),
-    send: sendOperation({
-      ...writing,
-      // A producer that does not wait needs no replicas. [RMQ CommitLog.needHandleHA]
-      ...intakeOf(parts, ({ propertyMap }) => mayWait(propertyMap)),
-      hasLocks: (group) => parts.locks.hasLiveLock(group),
-      onBegun: (topic) => transactions.metrics.onBegun(topic),
-    }),
+    send,
+    fastSend: fastSendOperation(new FastPuts({ ...parts, clusterName, store: fastIntakeOf(parts) }), send),
     sendBack: sendBackOperation(writing),
     recall: recallOperation(writing),
     endTransaction: transactions.end,
@@ -134,9 +140,11 @@ function slaveOperations(master: Operations, parts: BrokerParts): Operations {
   const whileActing = <I, R>(code: number, operation: Operation<I, R> | undefined): Operation<I, R> => {
     return (input, call) => operation && parts.isActing() ? operation(input, call) : reject(code, call);
   };
+  const send: SendOperation = (_message, _body, _version, call) => reject(RequestCode.SEND_MESSAGE, call);
   return {
     ...master,
-    send: (_message, _body, _version, call) => reject(RequestCode.SEND_MESSAGE, call),
+    send,
+    fastSend: send,
     sendBack: (_, call) => reject(RequestCode.CONSUMER_SEND_MSG_BACK, call),
     recall: (_, call) => reject(RequestCode.RECALL_MESSAGE, call),
     endTransaction: whileActing(RequestCode.END_TRANSACTION, parts.endElsewhere),

@@ -98,7 +98,7 @@ export class SendTarget {
     if (!isWritable(brokerPermission)) return false;
     if (acceptSendsFromMs > 0 && acceptSendsFromMs > this.#clock.nowMs()) return false;
     const config = this.#topics.get(topic);
-    return config !== undefined && config.attributes.size === 0 &&
+    return config !== undefined && storesPlainly(config) &&
       (queueId < config.readQueueNums || queueId < config.writeQueueNums);
   }
 
@@ -134,4 +134,9 @@ export class SendTarget {
       `topic[${topic}] not exist, apply first please! See https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details.`,
     );
   }
+}
+
+/** A topic's message type restricts only gRPC producers. Any other attribute may change how it is stored. */
+function storesPlainly({ attributes }: TopicConfig): boolean {
+  return attributes.size === 0 || attributes.size === 1 && attributes.has("message.type");
 }

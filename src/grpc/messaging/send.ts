@@ -2,6 +2,7 @@
 /** SendMessage. Each message of a call is stored and answered separately, after all have been validated. */
 import type { Buffer } from "node:buffer";
 import { onTopic } from "../../access/access.ts";
+import type { Call } from "../../broker/call.ts";
 import type { Operations, SendResult } from "../../broker/operations.ts";
 import { DEFAULT_TOPIC, isWritable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { SendRequest } from "../../protocol/headers/send.ts";
@@ -11,7 +12,7 @@ import { CURRENT_VERSION } from "../../protocol/version.ts";
 import type { GrpcCall } from "../call.ts";
 import { Code, MessageType } from "../generated/definition_pb.ts";
 import { SendMessageRequestSchema } from "../generated/service_pb.ts";
-import { BrokerCall, CallConnection } from "./broker_call.ts";
+import { CallConnection } from "./broker_call.ts";
 import { authorize } from "./caller.ts";
 import type { Context } from "./context.ts";
 import { fifoQueueOf } from "./fifo_queue.ts";
@@ -36,11 +37,47 @@ const EntryField = { STATUS: 1, MESSAGE_ID: 2, TRANSACTION_ID: 3, OFFSET: 4, REC
 const ENTRIES = 2;
 const ANY_QUEUE = -1;
 
-interface Entry {
-  readonly id: string;
-  readonly isTransactional: boolean;
-  status: Status;
+/** The messages of one call. The response waits for the last of them. */
+class Sending {
+  readonly entries: Entry[] = [];
+  /** The first failure. */
+  rejection: Status | undefined;
+
+  constructor(
+    readonly broker: Operations,
+    readonly connection: CallConnection,
+    public pendingCount: number,
+  ) {}
+
+  onSettled(): void {
+    if (--this.pendingCount === 0) respondWithEntries(this.broker, this.connection.call, this.entries);
+  }
+}
+
+class Entry implements Call<SendResult> {
+  status = OK;
   result: SendResult | undefined;
+
+  constructor(readonly sending: Sending, readonly id: string, readonly isTransactional: boolean) {}
+
+  get connection(): CallConnection {
+    return this.sending.connection;
+  }
+
+  answer(result: SendResult): void {
+    this.status = OUTCOMES[result.outcome];
+    this.result = result;
+    this.sending.onSettled();
+  }
+
+  fail(error: unknown): void {
+    this.status = statusOf(this.connection.call, error);
+    this.sending.rejection ??= this.status;
+    this.sending.onSettled();
+  }
+
+  /** A send is never held. */
+  release(): void {}
 }
 
 export function sendMessage({ broker, sessions }: Context, call: GrpcCall, bytes: Buffer): void {
@@ -52,30 +89,14 @@ export function sendMessage({ broker, sessions }: Context, call: GrpcCall, bytes
   prepare(broker, config, messages, nowMs);
   if (messages.some((message) => message.isTransactional)) sessions.of(call)?.addTopic(topic);
 
-  const connection = new CallConnection(call);
-  const entries: Entry[] = [];
-  let pendingCount = messages.length;
-  let rejection: Status | undefined;
+  const sending = new Sending(broker, new CallConnection(call), messages.length);
   for (const message of messages) {
-    const entry: Entry = {
-      id: message.id,
-      isTransactional: message.isTransactional,
-      status: OK,
-      result: undefined,
-    };
-    entries.push(entry);
-    const stored = new BrokerCall<SendResult>(connection, (result) => {
-      entry.status = OUTCOMES[result.outcome];
-      entry.result = result;
-      if (--pendingCount === 0) respondWithEntries(broker, call, entries);
-    }, (error) => {
-      entry.status = statusOf(call, error);
-      rejection ??= entry.status;
-      if (--pendingCount === 0) respondWithEntries(broker, call, entries);
-    });
+    const entry = new Entry(sending, message.id, message.isTransactional);
+    sending.entries.push(entry);
+    const { rejection } = sending;
     // Storing the messages after a rejected one would leave a gap in their order.
-    if (rejection) stored.fail(new StatusError(rejection.code, "an earlier message of the call failed"));
-    else broker.send(requestOf(message, config, nowMs), message.body, CURRENT_VERSION, stored);
+    if (rejection) entry.fail(new StatusError(rejection.code, "an earlier message of the call failed"));
+    else broker.fastSend(requestOf(message, config, nowMs), message.body, CURRENT_VERSION, entry);
   }
 }
 
@@ -142,8 +163,8 @@ function respondWithEntries(broker: Operations, call: GrpcCall, entries: readonl
     const start = writer.begin(ENTRIES);
     writeStatus(writer, EntryField.STATUS, status).string(EntryField.MESSAGE_ID, id);
     if (result !== undefined) {
-      const { queueOffset, msgId, recallHandle } = result;
-      const half = isTransactional ? parseOffsetMessageId(msgId) : undefined;
+      const { queueOffset, recallHandle } = result;
+      const half = isTransactional ? parseOffsetMessageId(result.msgId) : undefined;
       writer.string(
         EntryField.TRANSACTION_ID,
         half ? transactionIdOf(broker.settings().brokerName, id, queueOffset, half.physicalOffset) : id,

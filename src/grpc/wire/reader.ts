@@ -99,6 +99,14 @@ export class Reader {
   }
 
   #varint(): number {
+    // Tags and most lengths are one byte.
+    const first = this.#at < this.#end ? this.#bytes[this.#at] : 0x80;
+    if (first >= 0x80) return this.#longVarint();
+    this.#at++;
+    return first;
+  }
+
+  #longVarint(): number {
     let low = 0;
     let high = 0;
     for (let shift = 0; shift < MAX_VARINT_BYTES * 7 && this.#at < this.#end; shift += 7) {

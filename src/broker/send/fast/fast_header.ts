@@ -78,16 +78,16 @@ export class FastHeader {
     return !header.has(SendField.BATCH) || header.is(SendField.BATCH, FALSE);
   }
 
-  /** Undefined for system, retry and dead-letter topics, which need the ordinary path. */
   #topic(header: JsonHeaderScan): KnownName | undefined {
     if (!header.has(SendField.TOPIC)) return undefined;
     const name = this.#names.of(header.bytes, header.start(SendField.TOPIC), header.end(SendField.TOPIC));
-    const { text } = name;
-    if (text.startsWith("%") || text.startsWith(SYSTEM_TOPIC_PREFIX) || SYSTEM_TOPICS.has(text)) {
-      return undefined;
-    }
-    return name;
+    return isUserTopic(name.text) ? name : undefined;
   }
+}
+
+/** False for system, retry and dead-letter topics, which need the ordinary path. */
+export function isUserTopic(topic: string): boolean {
+  return !topic.startsWith("%") && !topic.startsWith(SYSTEM_TOPIC_PREFIX) && !SYSTEM_TOPICS.has(topic);
 }
 
 function isInt(value: number): boolean {

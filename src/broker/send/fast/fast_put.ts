@@ -13,7 +13,7 @@ import type { SlowRequests } from "../../../remoting/slow_requests.ts";
 import type { Appended, EncodedMessage, EncodedParts } from "../../../store/types.ts";
 import type { Outcome, Waiter } from "../../durability/durability.ts";
 import { sendAnswer } from "../../durability/put_outcome.ts";
-import type { Statistics } from "../../stats/statistics.ts";
+import type { MessageKind, Statistics } from "../../stats/statistics.ts";
 import type { SendOptions, SendSettings } from "../send_message.ts";
 import { SendStamp } from "../send_stamp.ts";
 import { SendTarget } from "../send_target.ts";
@@ -37,6 +37,7 @@ export const STAMP_BYTES = 1024;
 
 export class FastPuts {
   readonly options: PlainPutOptions;
+  readonly target: SendTarget;
   readonly header: FastHeader;
   /** Reused for every send. */
   readonly message: EncodedMessage;
@@ -47,7 +48,8 @@ export class FastPuts {
 
   constructor(options: PlainPutOptions) {
     this.options = options;
-    this.header = new FastHeader(new SendTarget(options));
+    this.target = new SendTarget(options);
+    this.header = new FastHeader(this.target);
     this.message = blankMessage(options.storeHost);
     this.#nowMs = new TurnValue(() => options.clock.monotonicMs());
   }
@@ -67,6 +69,24 @@ export class FastPuts {
   /** The properties that the broker adds to messages, as of the last call of `answer`. */
   get stamp(): Uint8Array {
     return this.#stamp;
+  }
+
+  /** The monotonic time of this turn. */
+  get nowMs(): number {
+    return this.#nowMs.value;
+  }
+
+  /** Appends and counts `message`. Undefined if the store rejects it: the ordinary path reports the error. */
+  append(kind: MessageKind): Appended | undefined {
+    const { message, options } = this;
+    let appended: Appended;
+    try {
+      appended = options.store.appendEncoded(message);
+    } catch {
+      return undefined;
+    }
+    options.statistics.onStoredIn(message.knownTopic, 1, appended.endOffset - appended.physicalOffset, kind);
+    return appended;
   }
 
   /** Holds a put until its messages may be acknowledged. */

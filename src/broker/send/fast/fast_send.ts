@@ -47,14 +47,8 @@ export class FastSends implements FastPath {
     message.body = request.bytes;
     message.bodyStart = request.headerEnd;
     message.bodyEnd = request.bodyEnd;
-    let appended: Appended;
-    try {
-      appended = puts.options.store.appendEncoded(message);
-    } catch {
-      return false; // The ordinary path reports the error.
-    }
-    const { endOffset, physicalOffset } = appended;
-    puts.options.statistics.onStoredIn(message.knownTopic, 1, endOffset - physicalOffset, details.kind);
+    const appended = puts.append(details.kind);
+    if (appended === undefined) return false;
     const keyEnd = details.keyStart + message.uniqueKeyEnd - message.uniqueKeyStart;
     const put = new PendingSend(puts, answer, request, details.opaque, appended, details.keyStart, keyEnd);
     puts.wait(put, details.mayWait);

@@ -95,6 +95,14 @@ describe("takes the fast path, with the result of the ordinary path:", () => {
     });
   }
 
+  test("a message to a topic with a message type", async () => {
+    const both = await pair();
+    for (const { topics } of [both.short, both.long]) {
+      topics.update({ ...topics.get("T")!, attributes: new Map([["+message.type", "FIFO"]]) });
+    }
+    assert.ok(await same(both, stock()));
+  });
+
   test("messages that differ in keys and tags from the one before", async () => {
     const both = await pair();
     const keys = ["order-1", "order-2", "order 3", "order-4", "or\\er-5"];
@@ -271,14 +279,6 @@ describe("leaves to the ordinary path:", () => {
 
   test("every send to a read-only broker", async () => {
     const both = await pair(["brokerPermission=4"]);
-    assert.equal(await same(both, stock()), false);
-  });
-
-  test("every send to a topic with a message type", async () => {
-    const both = await pair();
-    for (const { topics } of [both.short, both.long]) {
-      topics.update({ ...topics.get("T")!, attributes: new Map([["+message.type", "FIFO"]]) });
-    }
     assert.equal(await same(both, stock()), false);
   });
 });

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * The fast path for protocols other than remoting: a plain message is stored without parsing its properties into
+ * a map. All other sends and every rejection go to the ordinary operation.
+ */
+import { Buffer } from "node:buffer";
+import type { SendRequest } from "../../../protocol/headers/send.ts";
+import type { KnownName } from "../../../protocol/known_names.ts";
+import { offsetMessageId } from "../../../protocol/message/message_id.ts";
+import { Property, PropertyText } from "../../../protocol/message/properties.ts";
+import { PropertyScan } from "../../../protocol/message/property_scan.ts";
+import { MAX_PROPERTIES_BYTES } from "../../../protocol/message/record.ts";
+import type { Appended } from "../../../store/types.ts";
+import type { Call } from "../../call.ts";
+import type { Outcome, Waiter } from "../../durability/durability.ts";
+import { asResponseError } from "../../durability/put_outcome.ts";
+import type { SendOperation, SendResult } from "../send_message.ts";
+import { isUserTopic } from "./fast_header.ts";
+import { type FastPuts, STAMP_BYTES } from "./fast_put.ts";
+
+const ITEM_END = 2;
+/** The cache of topic names is cleared at this size. */
+const MAX_TOPICS = 20_000;
+
+/** Behaves like `ordinary`; `fast_operation_test.ts` compares the two. */
+export function fastSendOperation(puts: FastPuts, ordinary: SendOperation): SendOperation {
+  let sender: FastSender | undefined;
+  return (send, body, clientVersion, call) => {
+    if (!(sender ??= new FastSender(puts)).send(send, body, call)) ordinary(send, body, clientVersion, call);
+  };
+}
+
+class FastSender {
+  readonly #puts: FastPuts;
+  readonly #scan = new PropertyScan(0);
+  readonly #text = Buffer.allocUnsafeSlow(MAX_PROPERTIES_BYTES + STAMP_BYTES);
+  readonly #topics = new Map<string, KnownName>();
+
+  constructor(puts: FastPuts) {
+    this.#puts = puts;
+  }
+
+  /** @returns false, without side effects, to leave the send to the ordinary operation */
+  send(send: SendRequest, body: Uint8Array, call: Call<SendResult>): boolean {
+    const puts = this.#puts;
+    const { message, options } = puts;
+    const isPlain = !send.batch && send.sysFlag === 0 && send.reconsumeTimes === 0 && body.length > 0;
+    if (!isPlain || puts.answer() === undefined || !this.#readTarget(send)) return false;
+    if (!this.#readProperties(send.properties)) return false;
+    message.flag = send.flag;
+    message.sysFlag = 0;
+    message.bornTimestampMs = send.bornTimestamp;
+    message.bornHost = call.connection.remote;
+    message.body = body;
+    message.bodyStart = 0;
+    message.bodyEnd = body.length;
+    const appended = puts.append(this.#scan.hasShardingKey ? "fifo" : "normal");
+    if (appended === undefined) return false;
+    const put = new PendingCall(puts, call, send.properties, message.queueId, appended);
+    options.durability.add(put, this.#scan.mayWait);
+    return true;
+  }
+
+  #readTarget({ topic, queueId }: SendRequest): boolean {
+    const { message, options, target } = this.#puts;
+    if (queueId < 0) queueId = Math.floor(Math.random() * (options.topics.get(topic)?.writeQueueNums || NaN));
+    if (!target.isOpen(topic, queueId)) return false;
+    let name = this.#topics.get(topic);
+    if (name === undefined) {
+      if (!isUserTopic(topic)) return false;
+      if (this.#topics.size >= MAX_TOPICS) this.#topics.clear();
+      this.#topics.set(topic, name = { text: topic, bytes: Buffer.from(topic) });
+    }
+    message.knownTopic = name;
+    message.topic = name.bytes;
+    message.queueId = queueId;
+    return true;
+  }
+
+  #readProperties(properties: string): boolean {
+    const text = this.#text;
+    const { message, stamp } = this.#puts;
+    // The scan rejects every byte of a character beyond ASCII, and a text that was cut has another length.
+    const length = text.write(properties, 0, MAX_PROPERTIES_BYTES);
+    if (length !== properties.length || text[length - 1] !== ITEM_END) return false;
+    // The ordinary operation generates a missing unique key.
+    if (!this.#scan.readPlain(text, 0, length) || this.#scan.uniqueKeyEnd === 0) return false;
+    text.set(stamp, length);
+    this.#scan.describe(message, 0, length + stamp.length);
+    return true;
+  }
+}
+
+/** Waits for the watermark and is then the result. Few callers need its ids, so they are computed on demand. */
+class PendingCall implements Waiter<Outcome>, SendResult {
+  dueMs = 0;
+  outcome: SendResult["outcome"] = "STORED";
+  readonly endOffset: number;
+  readonly queueOffset: number;
+  readonly #puts: FastPuts;
+  readonly #call: Call<SendResult>;
+  readonly #properties: string;
+  readonly #physicalOffset: number;
+  readonly #startMs: number;
+
+  constructor(
+    puts: FastPuts,
+    call: Call<SendResult>,
+    properties: string,
+    readonly queueId: number,
+    appended: Appended,
+  ) {
+    this.endOffset = appended.endOffset;
+    this.queueOffset = appended.queueOffset;
+    this.#puts = puts;
+    this.#call = call;
+    this.#properties = properties;
+    this.#physicalOffset = appended.physicalOffset;
+    this.#startMs = puts.nowMs;
+  }
+
+  get msgId(): string {
+    return offsetMessageId(this.#puts.options.storeHost, this.#physicalOffset);
+  }
+
+  get transactionId(): string | undefined {
+    return new PropertyText(this.#properties).get(Property.UNIQ_KEY);
+  }
+
+  settle(outcome: Outcome): void {
+    this.#puts.onSettled(this.#startMs);
+    if (outcome instanceof Error) {
+      this.#puts.options.statistics.onRefused();
+      return this.#call.fail(asResponseError(outcome));
+    }
+    this.outcome = outcome;
+    this.#call.answer(this);
+  }
+}
