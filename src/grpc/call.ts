@@ -79,8 +79,7 @@ export class GrpcCall implements StreamListener {
 
   keepOpen(): void {
     this.isHeld = true;
-    this.peer.endless.add(this);
-    this.onClose(() => this.peer.endless.delete(this));
+    if (!this.#isClosed) this.peer.endless.add(this);
   }
 
   onClose(listener: () => void): void {
@@ -156,6 +155,7 @@ export class GrpcCall implements StreamListener {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#buffer.clear();
+    if (this.isHeld) this.peer.endless.delete(this);
     const { grpc, clock } = this.peer.broker;
     grpc.onCall?.(this.method.label, outcome, this.isHeld, clock.monotonicMs() - this.#startMs);
     this.#closeListeners?.forEach((listener) => listener());

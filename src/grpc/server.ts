@@ -39,7 +39,7 @@ export async function listenGrpc(broker: Operations, wantedPort: number) {
   });
 
   async function accept(socket: Socket): Promise<void> {
-    socket.on("error", () => socket.destroy()).setKeepAlive(true, KEEP_ALIVE_MS);
+    socket.on("error", destroy).setKeepAlive(true, KEEP_ALIVE_MS);
     if (connections === undefined) {
       await (loading ??= import("./connections.ts").then(({ Connections }) =>
         connections = new Connections(broker)
@@ -74,4 +74,9 @@ export async function listenGrpc(broker: Operations, wantedPort: number) {
       await connections?.close();
     },
   };
+}
+
+/** One listener for all sockets: a closure for each would cost thousands of idle clients memory. */
+function destroy(this: Socket): void {
+  this.destroy();
 }

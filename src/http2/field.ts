@@ -49,3 +49,22 @@ export class Field {
     return this.name.length + this.value.length + OVERHEAD_BYTES;
   }
 }
+
+const MAX_SHARED_BYTES = 160;
+const MAX_SHARED_NAMES = 256;
+const MAX_SHARED_VALUES = 8;
+/** The most recent fields of each name. */
+const recent = new Map<string, Field[]>();
+
+/** An equal field that another connection holds, or else `field`. Most clients send the same headers. */
+export function shared(field: Field): Field {
+  if (field.byteCount > MAX_SHARED_BYTES || field.name === "authorization") return field;
+  let fields = recent.get(field.name);
+  if (fields === undefined) {
+    if (recent.size >= MAX_SHARED_NAMES) recent.clear();
+    recent.set(field.name, fields = []);
+  }
+  const known = fields.find(({ value }) => value === field.value);
+  if (known === undefined && fields.push(field) > MAX_SHARED_VALUES) fields.shift();
+  return known ?? field;
+}

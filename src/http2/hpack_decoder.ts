@@ -2,7 +2,7 @@
 import type { Buffer } from "node:buffer";
 import { recurringText } from "../base/recurring_text.ts";
 import { hpackError, limitError } from "./errors.ts";
-import { Field } from "./field.ts";
+import { Field, shared } from "./field.ts";
 import { HpackTable } from "./hpack_table.ts";
 import { decodeHuffman, type ToText } from "./huffman.ts";
 
@@ -49,7 +49,7 @@ export class HpackDecoder {
     const first = bytes[this.#at];
     if (first & INDEXED) return this.#table.at(this.#integer(bytes, INDEXED - 1));
     if (first & ADDED_LITERAL) {
-      const field = this.#literal(bytes, ADDED_LITERAL - 1);
+      const field = shared(this.#literal(bytes, ADDED_LITERAL - 1));
       this.#table.add(field);
       return field;
     }

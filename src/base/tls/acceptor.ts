@@ -62,6 +62,7 @@ interface Caller {
   state: State | undefined;
   deadline: Timer | undefined;
   stopReading(): void;
+  readonly onClose: () => void;
 }
 
 export class Acceptor {
@@ -117,8 +118,9 @@ export class Acceptor {
       state: undefined,
       deadline: undefined,
       stopReading: () => void socket.off("data", onData).off("end", onEnd),
+      onClose: () => this.#forget(caller),
     };
-    socket.on("data", onData).on("end", onEnd).on("close", () => this.#forget(caller));
+    socket.on("data", onData).on("end", onEnd).on("close", caller.onClose);
     this.#enter(caller, "silent");
   }
 
@@ -243,7 +245,7 @@ export class Acceptor {
   #handOn(caller: Caller, secure: TLSSocket | undefined): void {
     const { socket, remote, bytes: first } = caller;
     const isSecure = secure !== undefined;
-    caller.bytes = NO_BYTES;
+    socket.off("close", caller.onClose);
     this.#forget(caller);
     if (!this.#options.isInternal) this.#counts.accepted[isSecure ? "tls" : "plain"]++;
     const alpn = secure?.alpnProtocol || undefined;
