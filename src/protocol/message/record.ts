@@ -331,6 +331,15 @@ function writeHost(target: Buffer, host: { ip: Uint8Array; port: number }, at: n
   return at + host.ip.length + 4;
 }
 
+/** Most records come from a few hosts, and a view costs more than the rest of a record's fixed fields. */
+const recentIps: Buffer[] = Array(64).fill(Buffer.alloc(4));
+
 function readHost(source: Buffer, at: number, ipBytes: number): { ip: Uint8Array; port: number } {
-  return { ip: source.subarray(at, at + ipBytes), port: source.readInt32BE(at + ipBytes) };
+  const port = source.readInt32BE(at + ipBytes);
+  if (ipBytes !== 4) return { ip: source.subarray(at, at + ipBytes), port };
+  const slot = source[at + 3] % recentIps.length;
+  if (recentIps[slot].readInt32BE(0) !== source.readInt32BE(at)) {
+    source.copy(recentIps[slot] = Buffer.alloc(4), 0, at, at + 4);
+  }
+  return { ip: recentIps[slot], port };
 }
