@@ -2,7 +2,7 @@
 /** The brokers that are compared, each started on an empty store with the same configuration file. */
 import { mkdir, writeFile } from "node:fs/promises";
 import { createConnection } from "node:net";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { apacheMissing, startJava } from "../interop/apache.ts";
@@ -42,7 +42,7 @@ export async function rmqPeer(root: string, executable: string | undefined): Pro
     const run = "Deno" in globalThis ? ["run", "-A"] : [];
     await runToEnd(process.execPath, [...run, "build.ts"], { name: "build", cwd: root });
   }
-  const program = executable ?? join(root, "dist", "rmq");
+  const program = executable === undefined ? join(root, "dist", "rmq") : resolve(executable);
   const commit = lineOf("git", ["-C", root, "describe", "--always", "--dirty"]);
   return {
     name: "rmq",
