@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Successive headers from one sender differ in a few values, usually of the same length. Comparing a header
- * word by word with an earlier one, with those values masked, costs a tenth of parsing it.
+ * with an earlier one, outside of those values, costs a tenth of parsing it.
  */
-import { wordsOf } from "../protocol/message/words.ts";
 
 /** The byte range of a value, relative to the start of the header. */
 export interface ValueRange {
@@ -13,31 +12,47 @@ export interface ValueRange {
 
 export class HeaderPattern {
   readonly #bytes: number;
-  readonly #words: Int32Array;
-  /** 0 for the bits that may differ. */
-  readonly #masks: Int32Array;
+  /** Eight bytes are compared at once, as a double. */
+  readonly #wordPlaces: Int32Array;
+  readonly #words: Float64Array;
+  /** Pairs of place and byte, for what no word covers. */
+  readonly #singles: Int32Array;
 
-  /**
-   * @param header of at least four bytes
-   * @param values that may differ from one header to the next
-   */
+  /** @param values that may differ from one header to the next */
   constructor(header: Uint8Array, values: readonly ValueRange[]) {
+    const view = new DataView(header.buffer, header.byteOffset, header.length);
+    const isFixed = new Uint8Array(header.length + 1).fill(1, 0, header.length);
+    for (const { start, end } of values) isFixed.fill(0, start, end);
+    const wordPlaces: number[] = [];
+    const singles: number[] = [];
+    for (let start = isFixed.indexOf(1); start >= 0;) {
+      const end = isFixed.indexOf(0, start);
+      for (let at = start; at < end; at += 8) {
+        const place = Math.min(at, end - 8);
+        // Equal doubles have equal bytes, except for the two zeros; NaN equals nothing.
+        if (place >= start && view.getFloat64(place, true)) wordPlaces.push(place);
+        else for (let one = at; one < Math.min(at + 8, end); one++) singles.push(one, header[one]);
+      }
+      start = isFixed.indexOf(1, end);
+    }
     this.#bytes = header.length;
-    this.#words = wordsOf(header);
-    const masks = new Uint8Array(header.length).fill(0xff);
-    for (const { start, end } of values) masks.fill(0, start, end);
-    this.#masks = wordsOf(masks);
+    this.#wordPlaces = Int32Array.from(wordPlaces);
+    this.#words = Float64Array.from(wordPlaces, (place) => view.getFloat64(place, true));
+    this.#singles = Int32Array.from(singles);
   }
 
-  /** True if `view[start..end)` equals the pattern outside the masked values. */
+  /** True if `view[start..end)` equals the pattern outside the values. */
   fits(view: DataView, start: number, end: number): boolean {
     if (end - start !== this.#bytes) return false;
+    const places = this.#wordPlaces;
     const words = this.#words;
-    const masks = this.#masks;
-    const last = words.length - 1;
-    for (let index = 0, at = start; index < last; index++, at += 4) {
-      if (((view.getInt32(at, true) ^ words[index]) & masks[index]) !== 0) return false;
+    for (let index = 0; index < words.length; index++) {
+      if (view.getFloat64(start + places[index], true) !== words[index]) return false;
     }
-    return ((view.getInt32(end - 4, true) ^ words[last]) & masks[last]) === 0;
+    const singles = this.#singles;
+    for (let index = 0; index < singles.length; index += 2) {
+      if (view.getUint8(start + singles[index]) !== singles[index + 1]) return false;
+    }
+    return true;
   }
 }

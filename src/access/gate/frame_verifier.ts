@@ -10,9 +10,14 @@ import { sha1Into } from "../../base/runtime/sha1.ts";
 import type { FastRequest } from "../../remoting/fast_path.ts";
 import type { ValueRange } from "../../remoting/header_pattern.ts";
 
+export interface SignedValue extends ValueRange {
+  /** The value is the same in every header that is verified with this layout. */
+  readonly isFixed: boolean;
+}
+
 export interface SignedLayout {
   /** The fields' values in the order in which they are signed. */
-  readonly values: readonly ValueRange[];
+  readonly values: readonly SignedValue[];
   readonly signature: ValueRange;
 }
 
@@ -36,6 +41,9 @@ const digest = new Uint8Array(DIGEST_BYTES + 1);
 let used = inner.subarray(0, 0);
 /** The key whose pads are in `inner` and `outer`. */
 let paddedKey: Uint8Array | undefined;
+/** The values that are in `inner`, and where each begins and ends there. */
+let heldValues: readonly SignedValue[] | undefined;
+const heldBounds = [BLOCK_BYTES];
 
 export class FrameVerifier {
   readonly #key = new Uint8Array(BLOCK_BYTES);
@@ -53,11 +61,8 @@ export class FrameVerifier {
     if (signature.end - signature.start !== SIGNATURE_BYTES) return false;
     if (BLOCK_BYTES + headerEnd - headerStart > CONTENT_BYTES) return false;
     if (paddedKey !== this.#key) writePads(this.#key);
-    let at = BLOCK_BYTES;
-    for (let index = 0; index < values.length; index++) {
-      at = appendValue(bytes, view, headerStart + values[index].start, headerStart + values[index].end, at);
-      if (at < 0) return false;
-    }
+    const at = writeValues(bytes, view, headerStart, values);
+    if (at < 0) return false;
     hashWithBody(at, bytes, headerEnd, bodyEnd);
     sha1Into(outer, digest);
     return isDigestAt(bytes, headerStart + signature.start);
@@ -70,6 +75,27 @@ function writePads(key: Uint8Array): void {
     outer[at] = key[at] ^ OUTER_PAD;
   }
   paddedKey = key;
+}
+
+/** Skips the fixed values that are still in place from the last header. @returns their end in `inner`, or -1 */
+function writeValues(
+  bytes: Buffer,
+  view: DataView,
+  headerStart: number,
+  values: readonly SignedValue[],
+): number {
+  let isInPlace = heldValues === values;
+  heldValues = undefined;
+  for (let index = 0; index < values.length; index++) {
+    const { start, end, isFixed } = values[index];
+    if (isFixed && isInPlace) continue;
+    const at = appendValue(bytes, view, headerStart + start, headerStart + end, heldBounds[index]);
+    if (at < 0) return -1;
+    isInPlace &&= at === heldBounds[index + 1];
+    heldBounds[index + 1] = at;
+  }
+  heldValues = values;
+  return heldBounds[values.length];
 }
 
 /** Unescapes the content of a JSON string into `inner`. @returns its end there, or -1 */

@@ -102,8 +102,10 @@ export class SignedSends {
     const username = this.#text(scan, LongField.ACCESS_KEY);
     const topic = this.#text(scan, TOPIC);
     if (username === undefined || topic === undefined) return undefined;
-    const values: ValueRange[] = [];
-    for (const field of SIGNING_ORDER) if (scan.has(field)) values.push(rangeOf(scan, field, headerStart));
+    const values = SIGNING_ORDER.filter((field) => scan.has(field)).map((field) => {
+      const { start, end } = rangeOf(scan, field, headerStart);
+      return { start, end, isFixed: !VARYING.includes(field) };
+    });
     return { username, topic, values, signature: rangeOf(scan, LongField.SIGNATURE, headerStart) };
   }
 

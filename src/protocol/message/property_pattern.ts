@@ -4,7 +4,6 @@
  * layout word by word is much faster than scanning its items.
  */
 import type { Buffer } from "node:buffer";
-import { wordsOf } from "./words.ts";
 
 const NAME_END = 1;
 const ITEM_END = 2;
@@ -54,4 +53,14 @@ function isLike(word: number, expected: number, mask: number): boolean {
 /** Whether all four bytes are ASCII and above the separator codes. */
 export function isOrdinary(bytes: number): boolean {
   return ((bytes | (bytes - 0x03030303)) & 0x80808080) === 0;
+}
+
+/** Packs bytes into little-endian 32-bit words for masked comparison. The last two words may overlap. */
+function wordsOf(bytes: Uint8Array): Int32Array {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const words = new Int32Array(Math.ceil(bytes.length / 4));
+  for (let index = 0; index < words.length; index++) {
+    words[index] = view.getInt32(Math.min(index * 4, bytes.length - 4), true);
+  }
+  return words;
 }
