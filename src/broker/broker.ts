@@ -59,6 +59,8 @@ export interface RunningBroker {
   readonly port: number;
   /** The `host:port` that gRPC clients are given; undefined if gRPC is off. */
   readonly grpcAddress: string | undefined;
+  /** The open ports of further protocols, by name in lower case. */
+  readonly protocols: ReadonlyMap<string, { readonly address: string }>;
   /** Undefined if metrics are off. */
   readonly metricsPort: number | undefined;
   /**
@@ -159,6 +161,7 @@ async function serve(parts: Awaited<ReturnType<typeof openParts>>, options: Brok
     address,
     port: parts.storeHost.port,
     grpcAddress: parts.grpc.address,
+    protocols: parts.protocols,
     metricsPort: metrics?.port,
   };
 }

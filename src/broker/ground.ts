@@ -18,6 +18,18 @@ export interface GrpcReport {
   onCall?: (method: string, outcome: string, wasHeld: boolean, ms: number) => void;
 }
 
+/** The open port of a further protocol, such as AMQP. Its server opens last and adds itself to `protocols`. */
+export interface ProtocolReport {
+  /** The `host:port` that its clients connect to. */
+  readonly address: string;
+  readonly families: readonly {
+    name: string;
+    help: string;
+    type: "gauge" | "counter";
+    samples(): Iterable<{ labels: Readonly<Record<string, string | number>>; value: number }>;
+  }[];
+}
+
 export interface Ground {
   /** The current settings; some change while the broker runs. */
   readonly settings: () => BrokerSettings;
@@ -35,6 +47,8 @@ export interface Ground {
   /** For requests to name servers and other brokers. */
   readonly client: RemotingClient;
   readonly grpc: GrpcReport;
+  /** By name in lower case. */
+  readonly protocols: Map<string, ProtocolReport>;
   /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
   readonly onStop: (step: () => unknown) => void;
 }
@@ -51,6 +65,7 @@ export async function openGround(
     acceptCounts: new AcceptCounts(),
     storeHost,
     grpc: {},
+    protocols: new Map(),
     address: () => formatAddress({ host: advertisedHost, port: storeHost.port }),
     client: new RemotingClient({
       clock: given.clock,

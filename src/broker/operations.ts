@@ -37,7 +37,7 @@ export type { SendResult } from "./send/send_message.ts";
 interface BrokerView extends
   Pick<
     BrokerParts,
-    "settings" | "clock" | "address" | "storeHost" | "published" | "grpc" | "acceptCounts"
+    "settings" | "clock" | "address" | "storeHost" | "published" | "grpc" | "protocols" | "acceptCounts"
   > {
   /** The operations authorize nothing; their caller does. */
   readonly access: Access;

@@ -38,7 +38,7 @@ import type { TransactionService } from "./transactions/open.ts";
 /** The key of the runtime table from which other brokers learn this one's gRPC address. */
 export const GRPC_ADDRESS = "grpcAddress";
 
-export interface BrokerParts extends Pick<Ground, "client" | "grpc" | "acceptCounts"> {
+export interface BrokerParts extends Pick<Ground, "client" | "grpc" | "protocols" | "acceptCounts"> {
   access: Access;
   clock: Clock;
   store: MessageStore;
@@ -99,6 +99,7 @@ export function runtimeInfoOf(parts: BrokerParts): ReadonlyMap<string, string> {
     timerStatus: () => parts.timers.status(),
   });
   if (parts.grpc.address !== undefined) info.set(GRPC_ADDRESS, parts.grpc.address);
+  for (const [name, { address }] of parts.protocols) info.set(`${name}Address`, address);
   // The replaced master may still be alive; it learns here that it was replaced.
   const { replacedMaster } = parts.replicaSet;
   if (replacedMaster !== undefined) {

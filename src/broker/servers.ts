@@ -21,7 +21,7 @@ export interface ServerOptions {
   /** Opens a remoting server; by default on a socket. */
   listen?: (options: RemotingServerOptions) => Promise<Listening>;
   /** Servers of other protocols. They open after recovery and close before the store. */
-  servers?: readonly ((operations: Operations) => Promise<Listening | undefined>)[];
+  servers?: readonly ((operations: Operations, dispatch: Dispatch) => Promise<Listening | undefined>)[];
 }
 
 export async function openServers(
@@ -42,7 +42,7 @@ export async function openServers(
   storeHost.port = await openPort(listenPort, dispatch);
   if (vipListenPort > 0) await openPort(vipListenPort, dispatch.without(...NOT_ON_VIP_PORT));
   for (const open of servers) {
-    const server = await open(operations);
+    const server = await open(operations, dispatch);
     onStop(() => server?.close());
   }
 }

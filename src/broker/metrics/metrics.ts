@@ -13,7 +13,7 @@ import type { Dispatch } from "../../remoting/dispatch.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Clients } from "../clients/clients.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
-import type { GrpcReport } from "../ground.ts";
+import type { GrpcReport, ProtocolReport } from "../ground.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Timers } from "../schedule/timers.ts";
@@ -47,6 +47,7 @@ export interface MetricsOptions {
   dispatch: Dispatch;
   accessMetrics?: readonly Family[];
   grpc: GrpcReport;
+  protocols?: ReadonlyMap<string, ProtocolReport>;
   /** The advertised `host:port`. */
   address: () => string;
   runtimeInfo: () => ReadonlyMap<string, string>;
@@ -101,7 +102,14 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
     ...config.ofExporter ? exporterFamilies(options, readQueueCount, nowMs) : [],
   ];
   const labels = { cluster: clusterName, node_type: "broker", node_id: brokerName, ...config.labels };
-  const shown = await show({ families, labels, maxSamples: config.maxSamples }, config, options);
+  const all = {
+    // Servers of further protocols open later.
+    *[Symbol.iterator]() {
+      yield* families;
+      for (const protocol of options.protocols?.values() ?? []) yield* protocol.families;
+    },
+  };
+  const shown = await show({ families: all, labels, maxSamples: config.maxSamples }, config, options);
   dispatch.observe(requests.observe);
   options.grpc.onCall = requests.observeGrpc;
   return shown;

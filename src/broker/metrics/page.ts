@@ -8,7 +8,8 @@ import type { Family, Labels } from "../stats/family.ts";
 const logger = getLogger(["rmq", "broker"]);
 
 export interface PageOptions {
-  families: readonly Family[];
+  /** Iterated for each scrape. */
+  families: Iterable<Family>;
   /** On every sample. */
   labels: Labels;
   /** Limit per family. Without it, names chosen by clients could exhaust the collector's memory. */
@@ -40,19 +41,20 @@ export async function metricsPage(
   registry.setDefaultLabels(labels);
   /** The samples that prom-client renders next. */
   let values: Value[] = [];
-  for (const { name, help, type } of families) {
+  const register = ({ name, help, type }: Family) => {
     const get = () => ({ name, help, type, aggregator: "omit", values });
     // The shape that prom-client's registry uses for metrics of other processes.
     registry.registerMetric(
       { name, help, type, get } as unknown as Parameters<typeof registry.registerMetric>[0],
     );
-  }
+  };
   const text = async () => {
     const page = {};
     // Rendering thousands of topics and groups takes long, so yield regularly.
     const slices = new Slices(clock);
     const texts: string[] = [];
     for (const family of families) {
+      if (registry.getSingleMetric(family.name) === undefined) register(family);
       const pieces: string[] = [];
       for (const piece of piecesOf(family, page, maxSamples, slices)) {
         values = piece;

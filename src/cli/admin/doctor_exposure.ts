@@ -42,9 +42,18 @@ export function* exposure(config: ServerConfig): Generator<SecurityFinding> {
   if (isBroker && (hasUsers || isEnforcing)) yield* sidePorts(config);
 }
 
+/** The port keys of further protocols, and the keys of their addresses in a broker's runtime table. */
+export const PROTOCOL_PORTS = new Map([
+  ["grpcServerPort", "grpcAddress"],
+  ["amqpPort", "amqpAddress"],
+  ["mqttPort", "mqttAddress"],
+]);
+
 function clientPorts(config: ServerConfig): number[] {
-  const [main, grpc] = ["listenPort", "grpcServerPort"].map((key) => Number(textOf(config, key)));
-  return [main, ...config.isBroker ? [main - 2, grpc].filter((port) => port > 0) : []];
+  const [main, ...others] = ["listenPort", ...PROTOCOL_PORTS.keys()].map((key) =>
+    Number(textOf(config, key))
+  );
+  return [main, ...config.isBroker ? [main - 2, ...others].filter((port) => port > 0) : []];
 }
 
 function* gapsInAccessControl(config: ServerConfig): Generator<SecurityFinding> {

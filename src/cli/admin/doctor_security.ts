@@ -17,7 +17,7 @@ import { HIDDEN_PASSWORD, type UserInfo } from "../../protocol/bodies/users.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import { parseAddress } from "../../remoting/host_address.ts";
-import { exposure, isOn, type ServerConfig, textOf, usersKey } from "./doctor_exposure.ts";
+import { exposure, isOn, PROTOCOL_PORTS, type ServerConfig, textOf, usersKey } from "./doctor_exposure.ts";
 import { type SecurityFinding, securityFinding } from "./doctor_security_findings.ts";
 
 const EXPIRY_WARNING_MS = 30 * 86_400_000;
@@ -54,7 +54,7 @@ async function serverSecurity(cluster: Cluster, peer: AdminPeer, server: string,
   try {
     const code = isBroker ? RequestCode.GET_BROKER_CONFIG : RequestCode.GET_NAMESRV_CONFIG;
     const entries = new Map(parseSettings(await askText(peer, code)));
-    if (isBroker) await addDefaultGrpcPort(entries, peer);
+    if (isBroker) await addDefaultPorts(entries, peer);
     const config = { server, isBroker, entries };
     findings.push(...exposure(config), ...await presentedCertificate(cluster, peer, config));
     if (isOn(config, usersKey(config))) findings.push(...userFindings(server, await listUsers(peer)));
@@ -66,11 +66,14 @@ async function serverSecurity(cluster: Cluster, peer: AdminPeer, server: string,
   return findings;
 }
 
-/** `standalone` and `--enable-proxy` serve gRPC without a port in the configuration. */
-async function addDefaultGrpcPort(entries: Map<string, string>, broker: AdminPeer): Promise<void> {
-  if (Number(entries.get("grpcServerPort")) > 0) return;
-  const address = (await runtimeInfo(broker)).get("grpcAddress");
-  if (address !== undefined) entries.set("grpcServerPort", String(parseAddress(address).port));
+/** `standalone` and `--enable-proxy` open ports that are not in the configuration. */
+async function addDefaultPorts(entries: Map<string, string>, broker: AdminPeer): Promise<void> {
+  const info = await runtimeInfo(broker);
+  for (const [key, name] of PROTOCOL_PORTS) {
+    const address = info.get(name);
+    if (address === undefined || Number(entries.get(key)) > 0) continue;
+    entries.set(key, String(parseAddress(address).port));
+  }
 }
 
 async function askText(peer: AdminPeer, code: number): Promise<string> {
