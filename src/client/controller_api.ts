@@ -18,7 +18,8 @@ import type { Peer } from "./name_server_api.ts";
 
 /** Send it to every controller, one-way or as a request. */
 export function heartbeatRequest(heartbeat: headers.MemberHeartbeat): OutgoingRequest {
-  return { code: RequestCode.BROKER_HEARTBEAT, fields: headers.memberHeartbeat.encode(heartbeat) };
+  const fields = headers.memberHeartbeat.encode({ syncStateSetEpoch: undefined, ...heartbeat });
+  return { code: RequestCode.BROKER_HEARTBEAT, fields };
 }
 
 /**
@@ -54,7 +55,11 @@ export class ControllerApi {
 
   /** `isNew` is false if the former master stays. */
   async elect(request: headers.ElectMasterRequest): Promise<SetState & { isNew: boolean }> {
-    const fields = headers.electMasterRequest.encode(request);
+    const fields = headers.electMasterRequest.encode({
+      unclean: undefined,
+      resignedEpoch: undefined,
+      ...request,
+    });
     const answer = await this.#peer.request(
       { code: RequestCode.CONTROLLER_ELECT_MASTER, fields },
       this.#timeoutMs,
@@ -74,7 +79,7 @@ export class ControllerApi {
     master: headers.AlterSyncStateSetRequest,
     wanted: SyncStateSet,
   ): Promise<SyncStateSet> {
-    const fields = headers.alterSyncStateSetRequest.encode(master);
+    const fields = headers.alterSyncStateSetRequest.encode({ fence: undefined, ...master });
     const body = encodeSyncStateSet(wanted);
     return decodeSyncStateSet(
       (await this.#call(RequestCode.CONTROLLER_ALTER_SYNC_STATE_SET, fields, body)).body,

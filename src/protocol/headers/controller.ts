@@ -2,9 +2,18 @@
 /** Headers of requests to controllers. An unknown value must be absent: Java takes "" and "0" for values. */
 import { bool, header, type HeaderOf, int, long, optional, text, withDefault } from "../header.ts";
 
+/** Makes the extensions `K` optional. */
+type Extended<T, K extends keyof T> = Omit<T, K> & Partial<Pick<T, K>>;
+
 /** The body is the wanted set, with the set epoch that the master knows. */
-export const alterSyncStateSetRequest = header({ brokerName: text, masterBrokerId: long, masterEpoch: int });
-export type AlterSyncStateSetRequest = HeaderOf<typeof alterSyncStateSetRequest>;
+export const alterSyncStateSetRequest = header({
+  brokerName: text,
+  masterBrokerId: long,
+  masterEpoch: int,
+  /** An rmq extension: accept an equal set, whose new epoch fences earlier requests that are still in flight. */
+  fence: optional(bool),
+});
+export type AlterSyncStateSetRequest = Extended<HeaderOf<typeof alterSyncStateSetRequest>, "fence">;
 export const alterSyncStateSetResponse = header({ newSyncStateSetEpoch: int });
 
 /** In `electMasterRequest`: the controller chooses. */
@@ -18,8 +27,10 @@ export const electMasterRequest = header({
   designateElect: bool,
   /** An rmq extension, ignored by Apache: the designated broker may be outside the in-sync set. */
   unclean: optional(bool),
+  /** An rmq extension: if the requesting broker is master of this epoch, it wants to be so in a new one. */
+  resignedEpoch: optional(int),
 });
-export type ElectMasterRequest = HeaderOf<typeof electMasterRequest>;
+export type ElectMasterRequest = Extended<HeaderOf<typeof electMasterRequest>, "unclean" | "resignedEpoch">;
 
 /** The responses to 1002, 1003 and 1004, and NOTIFY_BROKER_ROLE_CHANGED. The body has the in-sync set. */
 export const masterHeader = header({
@@ -91,5 +102,7 @@ export const memberHeartbeat = header({
   heartbeatTimeoutMills: withDefault(long, 10_000),
   /** The lower value wins among members with equal logs. */
   electionPriority: withDefault(int, 0x7fffffff),
+  /** An rmq extension: the latest that the member knows. It reveals a record restored from a backup. */
+  syncStateSetEpoch: optional(int),
 });
-export type MemberHeartbeat = HeaderOf<typeof memberHeartbeat>;
+export type MemberHeartbeat = Extended<HeaderOf<typeof memberHeartbeat>, "syncStateSetEpoch">;

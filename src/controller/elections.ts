@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Decides who is master. Safety rests on two rules: every change of master raises the epoch, and only members of
+ * the in-sync set are elected. Heartbeats only decide when, and among whom.
+ */
+import { encodeSetState } from "../protocol/bodies/sync_state.ts";
+import { ANY_BROKER, type ElectMasterRequest } from "../protocol/headers/controller.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import type { Response } from "../remoting/command.ts";
+import { memberOf, newRecord, type SetRecord, stateOf, withMember } from "./record.ts";
+import {
+  type Decision,
+  isAlive,
+  type KnownView,
+  refuse,
+  type Sighting,
+  sightingOf,
+  type View,
+} from "./view.ts";
+
+export const MAX_MEMBERS = 64;
+
+/** An outdated record skips this many ids and epochs, which brokers that are down may have used. */
+const SKIPPED = { ids: 100, epochs: 1000, setEpochs: 100_000 };
+
+/** Begins the next epoch. Without `master`, the in-sync set stays for a later election. */
+export function nextEpoch(view: KnownView, master: number | undefined, reason: string): SetRecord {
+  const { record, controller, nowMs: timeMs } = view;
+  const election = { timeMs, reason, controller };
+  if (master === undefined) return { ...record, master, epoch: record.epoch + 1, election };
+  const isOutdated = record.phase === "outdated";
+  return {
+    ...record,
+    phase: "running",
+    nextId: record.nextId + (isOutdated ? SKIPPED.ids : 0),
+    master,
+    epoch: record.epoch + (isOutdated ? SKIPPED.epochs : 1),
+    inSync: [master],
+    setEpoch: record.setEpoch + (isOutdated ? SKIPPED.setEpochs : 1),
+    election,
+  };
+}
+
+/**
+ * The best in-sync member other than the master. Its heartbeat must be fresh: it becomes the only member of the
+ * in-sync set, so electing one that is about to time out would leave no candidate.
+ */
+export function successor(view: KnownView, requester?: number): number | undefined {
+  const { inSync, master } = view.record;
+  const candidates = inSync.flatMap((id) => {
+    const sighting = sightingOf(view, id);
+    const isFit = id !== master && sighting?.own?.isFresh && (isAlive(sighting) || id === requester);
+    return isFit ? [{ id, ...sighting.own! }] : [];
+  });
+  candidates.sort((a, b) => b.epoch - a.epoch || b.maxOffset - a.maxOffset || a.priority - b.priority);
+  return candidates[0]?.id;
+}
+
+/** Why the set needs a master, or undefined if it has one or this controller can't tell yet. */
+function vacancy(view: KnownView): string | undefined {
+  const { master } = view.record;
+  if (master === undefined) return "the set had no master";
+  const sighting = sightingOf(view, master);
+  if (isAlive(sighting) || sighting?.own !== undefined || !view.isSettled) return undefined;
+  const loss = sighting?.losses[0] ?? (view.isWarm ? "no heartbeat" : undefined);
+  return loss && `master ${master}: ${loss}`;
+}
+
+/** The change that a controller makes unasked, if any. */
+export function review(view: View): SetRecord | undefined {
+  const repaired = repair(view);
+  const { record } = view;
+  if (repaired !== undefined || record?.phase !== "running") return repaired;
+  const known = { ...view, record };
+  const reason = vacancy(known);
+  const master = successor(known);
+  return reason === undefined || master === undefined ? undefined : nextEpoch(known, master, reason);
+}
+
+/**
+ * Rebuilds a record that is behind the brokers. Only the acting master is known to have every message, so it is
+ * confirmed in a new epoch; without one, an operator must choose. Runs before every other decision.
+ */
+export function repair(view: View): SetRecord | undefined {
+  const { claims, record: stored } = view;
+  const heard = view.sightings.filter(({ own }) => own !== undefined);
+  if (heard.length === 0) return undefined;
+  let record = stored ?? newRecord(heard[0].cluster);
+  const isBehind = claims.epoch > record.epoch || claims.setEpoch > record.setEpoch;
+  if (isBehind) record = outdated(record, claims);
+  if (record.phase !== "outdated") return undefined;
+  for (const sighting of heard) record = adopting(record, sighting);
+  const known = { ...view, record };
+  const acting = record.members.find(({ address }) => address === claims.master?.address);
+  if (view.isWarm && sightingOf(known, acting?.id)?.own && claims.master!.epoch >= record.epoch) {
+    return nextEpoch(known, acting!.id, "the record was outdated; the acting master stays");
+  }
+  return record === stored ? undefined : record;
+}
+
+export function outdated(
+  record: SetRecord,
+  { epoch, setEpoch }: { epoch: number; setEpoch: number },
+): SetRecord {
+  return {
+    ...record,
+    phase: "outdated",
+    master: undefined,
+    epoch: Math.max(record.epoch, epoch),
+    inSync: [],
+    setEpoch: Math.max(record.setEpoch, setEpoch),
+  };
+}
+
+function adopting(record: SetRecord, { id, address, cluster }: Sighting): SetRecord {
+  const isKnown = memberOf(record, id) !== undefined || record.forgotten.includes(id);
+  if (isKnown || cluster !== record.cluster || record.members.length >= MAX_MEMBERS) return record;
+  return withMember(record, { id, address, checkCode: "" });
+}
+
+/** CONTROLLER_ELECT_MASTER, from a broker without a master or from an operator. */
+export function elect(view: View, request: ElectMasterRequest): Decision {
+  const { record, brokerName } = view;
+  if (record === undefined || record.members.length === 0) {
+    return refuse(
+      ResponseCode.CONTROLLER_BROKER_NEED_TO_BE_REGISTERED,
+      `no broker of ${brokerName} is registered`,
+    );
+  }
+  const known = { ...view, record };
+  const { brokerId, designateElect } = request;
+  if (designateElect) return designate(known, brokerId, request.unclean ?? false);
+  if (record.phase === "new" && memberOf(record, brokerId) !== undefined) {
+    return elected(known, brokerId, "first election");
+  }
+  if (record.master === brokerId && record.epoch === request.resignedEpoch) {
+    return elected(known, brokerId, `master ${brokerId}: asked for a new epoch`);
+  }
+  const master = sightingOf(known, record.master);
+  if (isAlive(master) || master?.own !== undefined) return stays(known);
+  const reason = vacancy(known);
+  const best = successor(known, brokerId);
+  if (reason !== undefined && best !== undefined) return elected(known, best, reason);
+  const code = brokerId === ANY_BROKER
+    ? ResponseCode.CONTROLLER_MASTER_NOT_AVAILABLE
+    : ResponseCode.CONTROLLER_ELECT_MASTER_FAILED;
+  return refuse(code, whyNoMaster(known));
+}
+
+function designate(view: KnownView, id: number, isUnclean: boolean): Decision {
+  const { record, brokerName } = view;
+  const failed = (reason: string) =>
+    refuse(ResponseCode.CONTROLLER_ELECT_MASTER_FAILED, `broker ${id} of ${brokerName} ${reason}`);
+  if (memberOf(record, id) === undefined) return failed("does not exist");
+  if (!isAlive(sightingOf(view, id))) return failed("sends no heartbeats");
+  if (id === record.master) return stays(view);
+  if (record.inSync.includes(id) || record.phase === "new") return elected(view, id, "ordered");
+  if (!isUnclean) return failed("is not in the in-sync set, so it may lack acknowledged messages");
+  const living = record.inSync.find((other) => isAlive(sightingOf(view, other)));
+  if (living !== undefined) return failed(`is not in the in-sync set, whose member ${living} is alive`);
+  return elected(view, id, "ordered, outside the in-sync set");
+}
+
+/** For a set whose master is absent or not alive. */
+export function whyNoMaster(view: KnownView): string {
+  const { record, brokerName } = view;
+  if (record.phase === "new") return `${brokerName} waits for its first broker`;
+  if (record.inSync.length === 0) {
+    return `no member of ${brokerName} is known to have every message; ` +
+      `start its last master and run: rmq broker elect ${brokerName} ID --unclean`;
+  }
+  return successor(view) === undefined
+    ? `${brokerName} waits for a member of its in-sync set: ${record.inSync.join(", ")}`
+    : `the controller has just started or reconnected, and waits for the master of ${brokerName}`;
+}
+
+function elected(view: KnownView, id: number, reason: string): Decision {
+  const next = nextEpoch(view, id, reason);
+  return { next, response: electionResponse(view.brokerName, next, ResponseCode.SUCCESS) };
+}
+
+function stays({ brokerName, record }: KnownView): Decision {
+  const response = electionResponse(brokerName, record, ResponseCode.CONTROLLER_MASTER_STILL_EXIST);
+  return {
+    response: { ...response, remark: `broker ${record.master} is master of ${brokerName} and alive` },
+  };
+}
+
+function electionResponse(brokerName: string, record: SetRecord, code: number): Response {
+  const brokerAddrs = new Map(record.members.map(({ id, address }) => [id, address]));
+  return { code, ...encodeSetState(stateOf(record), { brokerAddrs, brokerName, cluster: record.cluster }) };
+}

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+import { getLogger } from "@logtape/logtape";
+import type { Clock } from "../base/clock.ts";
+import type { MemberHeartbeat } from "../protocol/headers/controller.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import { ResponseError } from "../protocol/response_error.ts";
+import type { Connection } from "../remoting/connection.ts";
+import type { Identity, LastHeartbeat } from "./view.ts";
+
+const logger = getLogger(["rmq", "controller"]);
+
+/** How often `tick` must be called. */
+export const TICK_MS = 250;
+/** Keeps a controller's report below etcd's request limit. */
+export const MAX_BROKERS = 2048;
+/** How long a lost broker counts against the controllers that still hear it. */
+const LOSS_KEPT_MS = 60_000;
+
+/** A broker that this controller hears, or has lost for the reason `loss`. */
+export interface Report extends Identity {
+  readonly loss?: string | undefined;
+}
+
+interface Broker {
+  readonly identity: Identity;
+  heartbeat: MemberHeartbeat;
+  connection: Connection;
+  /** On the clock of `awakeMs`. */
+  heardMs: number;
+  loss?: string | undefined;
+}
+
+export function keyOf({ brokerName, cluster, id, address }: Identity): string {
+  return `${brokerName}\n${cluster}\n${id}\n${address}`;
+}
+
+/** The brokers whose heartbeats reach this controller. */
+export class Heartbeats {
+  readonly #clock: Clock;
+  readonly #onChange: () => void;
+  readonly #brokers = new Map<string, Broker>();
+  readonly #watched = new WeakSet<Connection>();
+  #tickedMs: number;
+  #awakeAtTickMs = 0;
+
+  /** `onChange` is called when a broker is first heard or lost. */
+  constructor(clock: Clock, onChange: () => void) {
+    this.#clock = clock;
+    this.#onChange = onChange;
+    this.#tickedMs = clock.monotonicMs();
+  }
+
+  /** The time since the start, without stalls: heartbeats that wait unread in a socket are not silence. */
+  get awakeMs(): number {
+    return this.#awakeAtTickMs + Math.min(this.#clock.monotonicMs() - this.#tickedMs, 2 * TICK_MS);
+  }
+
+  /** @throws ResponseError if there are too many brokers */
+  hear(identity: Identity, heartbeat: MemberHeartbeat, connection: Connection): void {
+    const key = keyOf(identity);
+    const former = this.#brokers.get(key);
+    if (former === undefined && this.#brokers.size >= MAX_BROKERS) {
+      throw new ResponseError(
+        ResponseCode.CONTROLLER_INVALID_REQUEST,
+        `a controller serves at most ${MAX_BROKERS} brokers`,
+      );
+    }
+    this.#brokers.set(key, { identity, heartbeat, connection, heardMs: this.awakeMs });
+    if (former === undefined || former.loss !== undefined) {
+      logger.info("broker {id} of {brokerName} at {address} sends heartbeats", { ...identity });
+      this.#onChange();
+    }
+    if (connection.closed || !this.#watched.has(connection)) this.#watch(connection);
+  }
+
+  tick(): void {
+    const nowMs = this.#awakeAtTickMs = this.awakeMs;
+    this.#tickedMs = this.#clock.monotonicMs();
+    for (const [key, broker] of this.#brokers) {
+      const silentMs = nowMs - broker.heardMs;
+      const timeoutMs = broker.heartbeat.heartbeatTimeoutMills;
+      if (broker.loss !== undefined && silentMs > timeoutMs + LOSS_KEPT_MS) this.#brokers.delete(key);
+      else if (silentMs >= timeoutMs) this.#lose(broker, `silent for ${(silentMs / 1000).toFixed(1)} s`);
+    }
+  }
+
+  reports(): Report[] {
+    return [...this.#brokers.values()].map(({ identity, loss }) => ({ ...identity, loss }));
+  }
+
+  /** The brokers that are heard now. */
+  heard(): { identity: Identity; heartbeat: MemberHeartbeat }[] {
+    return [...this.#brokers.values()].filter(({ loss }) => loss === undefined);
+  }
+
+  last(identity: Identity): LastHeartbeat | undefined {
+    const broker = this.#brokers.get(keyOf(identity));
+    if (broker === undefined || broker.loss !== undefined) return undefined;
+    const { epoch, maxOffset, electionPriority: priority, heartbeatTimeoutMills } = broker.heartbeat;
+    return { epoch, maxOffset, priority, isFresh: this.awakeMs - broker.heardMs < heartbeatTimeoutMills / 2 };
+  }
+
+  /** Call it before closing connections, which would otherwise count as deaths. */
+  clear(): void {
+    this.#brokers.clear();
+  }
+
+  #watch(connection: Connection): void {
+    this.#watched.add(connection);
+    connection.onClose(() => {
+      for (const broker of this.#brokers.values()) {
+        if (broker.connection === connection) this.#lose(broker, "connection ended");
+      }
+    });
+  }
+
+  #lose(broker: Broker, loss: string): void {
+    if (broker.loss !== undefined) return;
+    broker.loss = loss;
+    logger.warn("lost broker {id} of {brokerName} at {address}: {loss}", { ...broker.identity, loss });
+    this.#onChange();
+  }
+}

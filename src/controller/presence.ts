@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Each controller publishes which brokers it hears, in one key that ends with its lease. */
+import * as v from "valibot";
+import type { Clock } from "../base/clock.ts";
+import type { Engine, Entry } from "./engine.ts";
+import { type Heartbeats, keyOf, type Report } from "./heartbeats.ts";
+import type { Sighting } from "./view.ts";
+
+export const CONTROLLERS = "controllers/";
+export const LEASE_SECONDS = 3;
+
+const schema = v.object({
+  address: v.string(),
+  brokers: v.array(v.object({
+    brokerName: v.string(),
+    cluster: v.string(),
+    id: v.number(),
+    address: v.string(),
+    loss: v.optional(v.string()),
+  })),
+});
+
+/** One controller and the brokers that it has met. */
+export interface Witness {
+  readonly address: string;
+  readonly brokers: readonly Report[];
+}
+
+export class Presence {
+  readonly #engine: Engine;
+  readonly #clock: Clock;
+  readonly #heartbeats: Heartbeats;
+  readonly #address: string;
+  #lease: { id: string; grantedMs: number; renewedMs: number } | undefined;
+  #published: string | undefined;
+
+  constructor(engine: Engine, clock: Clock, heartbeats: Heartbeats, address: string) {
+    this.#engine = engine;
+    this.#clock = clock;
+    this.#heartbeats = heartbeats;
+    this.#address = address;
+  }
+
+  /** After an outage of the engine all leases may be gone; the other controllers get time to publish again. */
+  get isSettled(): boolean {
+    return this.#lease !== undefined &&
+      this.#clock.monotonicMs() - this.#lease.grantedMs >= LEASE_SECONDS * 1000;
+  }
+
+  /** Keeps the lease and the key up to date. Calls must not overlap. */
+  async publish(): Promise<void> {
+    const lease = await this.#liveLease();
+    const value = JSON.stringify(this.#own());
+    if (value === this.#published) return;
+    this.#published = undefined;
+    await this.#engine.put(CONTROLLERS + lease, value, lease);
+    this.#published = value;
+  }
+
+  /** A write that timed out can overwrite a later one, and would keep a dead master alive. */
+  verify(entries: readonly Entry[]): void {
+    if (entries.find(({ key }) => this.#isOwn(key))?.value !== this.#published) this.#published = undefined;
+  }
+
+  /** All controllers, this one first and with its latest knowledge. */
+  witnesses(entries: readonly Entry[]): Witness[] {
+    const others = entries.filter(({ key }) => key.startsWith(CONTROLLERS) && !this.#isOwn(key));
+    return [this.#own(), ...others.flatMap(({ value }) => parseWitness(value))];
+  }
+
+  /** Merges the reports of all controllers, by broker name. */
+  sightings(witnesses: readonly Witness[]): Map<string, Sighting[]> {
+    const merged = new Map<string, Sighting>();
+    for (const witness of witnesses) {
+      for (const { loss, ...identity } of witness.brokers) {
+        const key = keyOf(identity);
+        const sighting = merged.get(key) ??
+          { ...identity, heardBy: [], losses: [], own: this.#heartbeats.last(identity) };
+        merged.set(key, sighting);
+        if (loss === undefined) sighting.heardBy.push(witness.address);
+        else sighting.losses.push(loss);
+      }
+    }
+    return Map.groupBy(merged.values(), ({ brokerName }) => brokerName);
+  }
+
+  /** Removes the key at once, instead of when the lease ends. */
+  async withdraw(): Promise<void> {
+    if (this.#lease !== undefined) await this.#engine.revoke(this.#lease.id);
+  }
+
+  async #liveLease(): Promise<string> {
+    const nowMs = this.#clock.monotonicMs();
+    const lease = this.#lease;
+    if (lease !== undefined) {
+      if (nowMs - lease.renewedMs < LEASE_SECONDS * 1000 / 4) return lease.id;
+      if (await this.#engine.renew(lease.id)) return lease.renewedMs = nowMs, lease.id;
+    }
+    this.#lease = this.#published = undefined;
+    const id = await this.#engine.grant(LEASE_SECONDS);
+    this.#lease = { id, grantedMs: this.#clock.monotonicMs(), renewedMs: nowMs };
+    return id;
+  }
+
+  #own(): Witness {
+    return { address: this.#address, brokers: this.#heartbeats.reports() };
+  }
+
+  #isOwn(key: string): boolean {
+    return key === CONTROLLERS + this.#lease?.id;
+  }
+}
+
+/** An unreadable key counts as a controller that hears nothing. */
+function parseWitness(value: string): Witness[] {
+  try {
+    return [v.parse(schema, JSON.parse(value))];
+  } catch {
+    return [];
+  }
+}
