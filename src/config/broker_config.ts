@@ -8,6 +8,7 @@ import { nameServerArea, nameServerFileArea, nameServerLookupArea } from "./keys
 import { otlpContradiction } from "./keys/otlp.ts";
 import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import type { Role } from "./resolve.ts";
+import { logPathContradiction } from "./keys/store_files.ts";
 import { haProtectionArea, tlsArea } from "./keys/tls.ts";
 import { haContradiction, haRisks, tlsContradiction, tlsRisks } from "./tls_checks.ts";
 import {
@@ -38,7 +39,7 @@ const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
   ],
   contradiction: (values) =>
     roleContradiction(values) ?? tlsContradiction(values) ?? haContradiction(values) ??
-      accessContradiction(values) ?? otlpContradiction(values),
+      accessContradiction(values) ?? otlpContradiction(values) ?? logPathContradiction(values),
   risks: (values) => [...tlsRisks(values), ...haRisks(values), ...accessRisks(values)],
   toSettings: brokerSettings,
 };

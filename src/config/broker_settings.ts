@@ -14,7 +14,7 @@ import { registrationArea } from "./keys/registration.ts";
 import { failoverArea, replicationArea } from "./keys/replication.ts";
 import { rocksdbArea, tieredArea } from "./keys/rocksdb.ts";
 import { accessArea } from "./keys/security.ts";
-import { indexArea, logArea, queueArea, storePathArea } from "./keys/store_files.ts";
+import { indexArea, logArea, logPathSettings, queueArea, storePathArea } from "./keys/store_files.ts";
 import { threadArea, waitingArea } from "./keys/threads.ts";
 import { delayArea, timerArea } from "./keys/timers.ts";
 import { consoleArea } from "./keys/console.ts";
@@ -80,6 +80,7 @@ export function brokerSettings(values: BrokerValues) {
   const { listenPort, haListenPort } = values;
   return {
     ...settingsOf(brokerKeys, values),
+    ...logPathSettings(values),
     /** Port for the "VIP channel" of older clients; 0 if `listenPort` is 0. */
     vipListenPort: Math.max(listenPort - 2, 0),
     haListenPort: haListenPort > 0 ? haListenPort : portAbove(listenPort),

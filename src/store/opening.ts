@@ -5,6 +5,7 @@ import { queuePaths, readCleanStop, savedQueues, statesAtStop } from "./checkpoi
 import { DurableMarkFile, readDurableMarks } from "./checkpoint/durable_mark.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DeletedFiles } from "./files/deleted_files.ts";
+import { allLogDirectories, spreadOf } from "./files/log_directories.ts";
 import { OpenFiles } from "./files/open_files.ts";
 import { SegmentFiles } from "./files/segment_files.ts";
 import { MessageIndex } from "./index/message_index.ts";
@@ -73,7 +74,8 @@ function openLog({ options, directory }: Opening, open: OpenFiles): SegmentFiles
     fileBytes: options.commitLogFileBytes,
     files: options.files,
     open,
-    unsyncedDirectories: directory.wasStoppedCleanly ? [] : [options.commitLogDirectory],
+    unsyncedDirectories: directory.wasStoppedCleanly ? [] : allLogDirectories(options),
+    spread: spreadOf(options),
     keepsUnsyncedOpen: true,
   });
 }

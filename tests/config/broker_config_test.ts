@@ -213,8 +213,6 @@ const REFUSED = [
   "popConsumerKVServiceInit=true",
   "popConsumerKVServiceEnable=true",
   "messageStorePlugIn=org.apache.rocketmq.tieredstore.TieredMessageStore",
-  "storePathCommitLog=/a,/b",
-  "readOnlyCommitLogStorePaths=/a",
 ];
 
 test("keys that are unsafe to ignore are rejected with a reason", () => {

@@ -16,7 +16,11 @@ export interface RuntimeStore {
   readonly dispatchedOffset: number;
   /** Store time of the oldest message; -1 in an empty log. */
   earliestTimestamp(): number;
-  diskUse(): { commitLogPercent: number; consumeQueuePercent: number };
+  diskUse(): {
+    commitLogPercent: number;
+    consumeQueuePercent: number;
+    logPercents?: ReadonlyMap<string, number>;
+  };
 }
 
 export interface RuntimeInfoOptions {
@@ -140,18 +144,21 @@ function addTotals(set: Setter, statistics: Statistics): void {
 function addDisks(set: Setter, options: RuntimeInfoOptions): void {
   let commitLogRatio = -1;
   let consumeQueueRatio = -1;
+  let byDirectory: ReadonlyMap<string, number> | undefined;
   let space = { totalBytes: 0, usableBytes: 0 };
   try {
     const use = options.store.diskUse();
     commitLogRatio = Math.ceil(use.commitLogPercent) / 100;
     consumeQueueRatio = Math.ceil(use.consumeQueuePercent) / 100;
+    byDirectory = use.logPercents;
     space = options.space(options.storeDirectory);
   } catch (error) {
     logger.warn("can't read the disk usage: {error}", { error });
   }
   const { totalBytes, usableBytes } = space;
   set("commitLogDirCapacity", `Total : ${bytesText(totalBytes)}, Free : ${bytesText(usableBytes)}.`);
-  set(`commitLogDiskRatio_${options.commitLogDirectory}`, commitLogRatio);
+  for (const [directory, percent] of byDirectory ?? []) set(`commitLogDiskRatio_${directory}`, percent / 100);
+  if (byDirectory === undefined) set(`commitLogDiskRatio_${options.commitLogDirectory}`, commitLogRatio);
   set("commitLogDiskRatio", commitLogRatio);
   set("consumeQueueDiskRatio", consumeQueueRatio);
 }

@@ -7,6 +7,9 @@ import { usableMemory } from "../../base/memory.ts";
 import { runtimeTitle } from "../../base/runtime/name.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { descriptorLimit } from "../../remoting/descriptor_limit.ts";
+import { diskFiles } from "../../store/files/disk_files.ts";
+import { usedPercent } from "../../store/files/files.ts";
+import { writableLogDirectories } from "../../store/files/log_directories.ts";
 import { processOf } from "../process/running.ts";
 import { formatBytes } from "../command/text.ts";
 import { VERSION } from "../../base/version.ts";
@@ -56,8 +59,11 @@ function memoryCheck(): MachineFinding {
 }
 
 function diskChecks(settings: BrokerSettings): MachineFinding[] {
-  const { storeDirectory, commitLogDirectory } = settings;
-  const directories = new Map([[existingPart(commitLogDirectory), "log"]]);
+  const { storeDirectory } = settings;
+  // A full disk of the log stops nothing while another one has room.
+  const logs = writableLogDirectories(settings).map(existingPart);
+  const roomy = logs.filter((log) => (usedPercent(diskFiles, log) ?? 0) < settings.diskMaxUsedPercent);
+  const directories = new Map((roomy.length > 0 ? roomy : logs).map((log) => [log, "log"]));
   if (!directories.has(existingPart(storeDirectory))) {
     directories.set(existingPart(storeDirectory), "store");
   }

@@ -13,7 +13,7 @@ const PORT_TIMEOUT_MS = 1000;
 const SOCKET_TABLES = ["/proc/net/tcp", "/proc/net/tcp6"];
 /** Captures the port of a socket in the state LISTEN. [Linux proc_net_tcp] */
 const LISTENING = /^ *\d+: \w+:(\w{4}) \S+ 0A /gm;
-const STORE_KEYS = ["storePathRootDir", "storePathCommitLog"];
+const STORE_KEYS = ["storePathRootDir", "storePathCommitLog", "readOnlyCommitLogStorePaths"];
 
 /** Whether a process listens on a port. The kernel's tables cover every local address. */
 export async function isPortInUse(port: number): Promise<boolean> {

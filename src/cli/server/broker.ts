@@ -9,6 +9,7 @@ import type { Configuration } from "../../config/configuration.ts";
 import type { Source } from "../../config/resolve.ts";
 import { sourceOfKey, sourceOfPairs } from "../../config/sources.ts";
 import { describeOptions, type Given, parseOptions } from "../command/args.ts";
+import { allLogDirectories, type LogPlaces } from "../../store/files/log_directories.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
@@ -162,18 +163,13 @@ function uniqueNames(files: readonly string[]): string[] {
  * @throws UsageError if two brokers use the same store, log or port
  */
 function requireNoSharing(
-  brokers: readonly {
-    file: string;
-    storeDirectory: string;
-    commitLogDirectory: string;
-    listenPort: number;
-  }[],
+  brokers: readonly (LogPlaces & { file: string; storeDirectory: string; listenPort: number })[],
 ): void {
   const takers = new Map<string, string>();
-  for (const { file, storeDirectory, commitLogDirectory, listenPort } of brokers) {
+  for (const { file, storeDirectory, listenPort, ...places } of brokers) {
     const wanted = [
       `the store ${storeDirectory} (storePathRootDir)`,
-      `the log ${commitLogDirectory} (storePathCommitLog)`,
+      ...allLogDirectories(places).map((log) => `the log ${log} (storePathCommitLog)`),
     ];
     if (listenPort > 0) wanted.push(`the port ${listenPort} (listenPort)`);
     for (const one of wanted) {

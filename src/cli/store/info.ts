@@ -64,6 +64,7 @@ function gather(store: OpenedStore, overview: Overview, tables: StoredTables) {
     pid: store.holder?.pid ?? null,
     commitLog: {
       directory: log.directory,
+      directories: layout.logDirectories,
       fileCount: log.files.length,
       fileBytes: log.fileBytes,
       minOffset: overview.logStart,
@@ -127,7 +128,9 @@ function describe(facts: Facts, withQueues: boolean): string {
     `${facts.directory}`,
     `  ${facts.stateText}`,
     "",
-    `log       ${counted(log.fileCount, "file")} of ${formatBytes(log.fileBytes)} in ${log.directory}`,
+    `log       ${counted(log.fileCount, "file")} of ${formatBytes(log.fileBytes)} in ${
+      log.directories.join(", ")
+    }`,
     `          offsets ${log.minOffset} to ${log.endOffset}, ${formatBytes(log.endOffset - log.minOffset)}`,
     `          oldest message ${describeMark(log.oldest)}`,
     `          newest message ${describeMark(log.newest)}`,

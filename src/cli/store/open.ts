@@ -2,6 +2,8 @@
 import { join, resolve } from "node:path";
 import { findLockHolder, type LockHolder } from "../../base/runtime/file_lock.ts";
 import { UsageError } from "../../base/usage_error.ts";
+import { splitPaths } from "../../config/keys/store_files.ts";
+import { notedLogDirectories } from "../../store/files/log_directories.ts";
 import type { Findings } from "../../store/inspect/findings.ts";
 import { readLayout, type StoreLayout } from "../../store/inspect/layout.ts";
 import type { StoreState } from "../../store/inspect/queue_check.ts";
@@ -10,7 +12,10 @@ import type { Option } from "../command/args.ts";
 
 /** Options shared by all store commands. */
 export const storeOptions = {
-  commitlog: { value: "DIR", help: "Log directory, if not DIR/commitlog (storePathCommitLog)" },
+  commitlog: {
+    value: "DIR",
+    help: "Log directory, if not DIR/commitlog (storePathCommitLog); several with commas",
+  },
   json: { help: "JSON instead of text" },
   help: { short: "h", help: "Show this help" },
 } as const satisfies Record<string, Option>;
@@ -29,6 +34,13 @@ export function directoryOf(operands: readonly string[]): string {
   return resolve(operands[0]);
 }
 
+/** The directories given with `--commitlog`, or else those that the store's broker last used. */
+export function logDirectoriesOf(directory: string, commitlog: string | undefined): string[] {
+  const given = splitPaths(commitlog ?? "");
+  if (given.length > 0) return given;
+  return notedLogDirectories(diskReader(), directory) ?? [join(directory, "commitlog")];
+}
+
 /**
  * Lists a store's files and finds its lock holder, without writing. @throws if there is no store
  * @param options `findings` collects invalid names and sizes; `isOurs` if this process holds the lock
@@ -40,13 +52,14 @@ export async function openStore(
 ): Promise<OpenedStore> {
   const reader = diskReader();
   if (reader.stat(directory)?.kind !== "directory") throw new Error(`there is no directory ${directory}.`);
-  const commitLogDirectory = commitlog === undefined ? join(directory, "commitlog") : resolve(commitlog);
+  const logDirectories = logDirectoriesOf(directory, commitlog);
   const holder = options.isOurs ? undefined : await findLockHolder(join(directory, "lock"));
-  const layout = readLayout(reader, directory, commitLogDirectory, options.findings);
-  const hasLog = reader.stat(commitLogDirectory)?.kind === "directory";
+  const layout = readLayout(reader, directory, logDirectories, options.findings);
+  const missing = logDirectories.find((path) => reader.stat(path)?.kind !== "directory");
+  const hasLog = missing === undefined;
   if (!hasLog && (commitlog !== undefined || layout.queues.length > 0)) {
     throw new Error(
-      `there is no log in ${commitLogDirectory}. If storePathCommitLog is set, pass it with --commitlog.`,
+      `there is no log in ${missing}. If storePathCommitLog is set, pass it with --commitlog.`,
     );
   }
   if (!hasLog && !reader.list(directory).includes("checkpoint")) {

@@ -3,7 +3,6 @@ import { join, resolve } from "node:path";
 import { area, fixed, ignored, ignoredKey, key } from "../key.ts";
 import { bytes, count, flag, int, oneOf, path, text } from "../kinds.ts";
 
-const ONE_DIRECTORY = "a log in several directories is not supported; move all its files into one";
 const NO_ROCKSDB = "rmq has no RocksDB, so queues kept there would be invisible";
 
 export const storePathArea = area("Directories", {
@@ -13,15 +12,38 @@ export const storePathArea = area("Directories", {
   storePathCommitLog: key(path(), {
     words: "commitlog in storePathRootDir",
     of: (_, textOf) => commitLogUnder(textOf("storePathRootDir")),
-  }, { important: true, reject: (value) => (value.includes(",") ? ONE_DIRECTORY : undefined) }).as(
-    "commitLogDirectory",
-    resolve,
-  ).doc("Commit log directory."),
-  readOnlyCommitLogStorePaths: fixed(text("paths"), "", ONE_DIRECTORY)
-    .doc("Read-only commit log directories."),
+  }, { important: true }).doc("Commit log directory, or [several](log-directories.md) separated by commas."),
+  readOnlyCommitLogStorePaths: key(text("paths"), "")
+    .doc("Commit log directories that get no new files, separated by commas."),
   storeType: fixed(oneOf("default", "defaultRocksDB"), "default", NO_ROCKSDB, { important: true })
     .doc("Storage for consume queues: files or RocksDB."),
 });
+
+interface LogPathValues {
+  readonly storePathCommitLog: string;
+  readonly readOnlyCommitLogStorePaths: string;
+}
+
+/** The absolute paths of a comma-separated list, each once. */
+export function splitPaths(list: string): string[] {
+  return [...new Set(list.split(",").map((one) => one.trim()).filter(Boolean).map((one) => resolve(one)))];
+}
+
+/** A directory in both lists is read-only, as in Apache. */
+export function logPathSettings(values: LogPathValues) {
+  const readOnly = splitPaths(values.readOnlyCommitLogStorePaths);
+  const writable = splitPaths(values.storePathCommitLog).filter((one) => !readOnly.includes(one));
+  const isSpread = writable.length + readOnly.length > 1;
+  return { commitLogDirectory: writable[0], logSpread: isSpread ? { writable, readOnly } : undefined };
+}
+
+export function logPathContradiction(values: LogPathValues): { key: string; reason: string } | undefined {
+  if (logPathSettings(values).commitLogDirectory !== undefined) return undefined;
+  return {
+    key: "storePathCommitLog",
+    reason: "no directory is left for new files (readOnlyCommitLogStorePaths)",
+  };
+}
 
 function commitLogUnder(storeDirectory: string | undefined): string | undefined {
   return storeDirectory === undefined ? undefined : join(storeDirectory.trim(), "commitlog");

@@ -16,16 +16,16 @@ import { pid } from "node:process";
 import { getLogger } from "@logtape/logtape";
 import { type FileLock, FileLockedError, lockFile } from "../../base/runtime/file_lock.ts";
 import type { Files } from "../files/files.ts";
+import { type LogPlaces, openLogDirectories } from "../files/log_directories.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
 import { finishExchange } from "../index/index_exchange.ts";
 import { rejectUnsupported, warnOfUnusedData } from "./store_contents.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-export interface StoreDirectoryOptions {
+export interface StoreDirectoryOptions extends LogPlaces {
   files: Files;
   storeDirectory: string;
-  commitLogDirectory: string;
 }
 
 export class StoreDirectory {
@@ -81,7 +81,7 @@ export class StoreDirectory {
     this.wasStoppedCleanly = this.#files.stat(this.abort) === undefined && !isOurs;
     this.wasLeftCleanly = this.wasStoppedCleanly && ourMark === undefined;
     if (!this.wasStoppedCleanly) this.#doubtfulFrom = this.#readDoubt();
-    makeDurableDirectory(this.#files, options.commitLogDirectory);
+    openLogDirectories(options);
     makeDurableDirectory(this.#files, this.consumeQueue);
     finishExchange(options);
     makeDurableDirectory(this.#files, this.index);

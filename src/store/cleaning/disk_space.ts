@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Files } from "../files/files.ts";
+import { type Files, usedPercent } from "../files/files.ts";
+import { allLogDirectories, type LogPlaces, writableLogDirectories } from "../files/log_directories.ts";
 
 /** Disk usage thresholds. */
-export interface DiskLimits {
+export interface DiskLimits extends LogPlaces {
   storeDirectory: string;
-  commitLogDirectory: string;
   /** Above this, expired files are deleted at any hour. */
   diskMaxUsedPercent: number;
   /** Above this, files are deleted before they expire. */
@@ -34,10 +34,14 @@ export class DiskSpace {
     this.#limits = limits;
   }
 
-  use(): { commitLogPercent: number; consumeQueuePercent: number } {
+  /** `logPercents` is set for a log in several directories. */
+  use(): { commitLogPercent: number; consumeQueuePercent: number; logPercents?: Map<string, number> } {
+    const percents = () =>
+      allLogDirectories(this.#limits).map((one) => [one, usedPercent(this.#files, one) ?? 0] as const);
     return {
-      commitLogPercent: this.#percent(this.#limits.commitLogDirectory),
-      consumeQueuePercent: this.#percent(this.#limits.storeDirectory),
+      ...this.#limits.logSpread && { logPercents: new Map(percents()) },
+      commitLogPercent: this.#roomiestLog().percent,
+      consumeQueuePercent: usedPercent(this.#files, this.#limits.storeDirectory) ?? 0,
     };
   }
 
@@ -45,8 +49,9 @@ export class DiskSpace {
     const { commitLogPercent, consumeQueuePercent } = this.use();
     const percent = Math.max(commitLogPercent, consumeQueuePercent);
     const { diskMaxUsedPercent, diskCleanForciblyPercent, diskWarningPercent } = this.#limits;
-    const { commitLogDirectory, storeDirectory } = this.#limits;
-    const directory = commitLogPercent === percent ? commitLogDirectory : storeDirectory;
+    const directory = commitLogPercent === percent
+      ? this.#roomiestLog().directory
+      : this.#limits.storeDirectory;
     return {
       cleanNow: percent > diskMaxUsedPercent,
       cleanForcibly: percent > diskCleanForciblyPercent,
@@ -57,15 +62,13 @@ export class DiskSpace {
     };
   }
 
-  /** Rounded up; 0 if the file system reports no usage. */
-  #percent(directory: string): number {
-    try {
-      const { totalBytes, usableBytes, freeBytes } = this.#files.space(directory);
-      const usedBytes = totalBytes - freeBytes;
-      const reachableBytes = usedBytes + usableBytes;
-      return reachableBytes > 0 ? Math.ceil(usedBytes * 100 / reachableBytes) : 0;
-    } catch {
-      return 0;
-    }
+  /** New files go to the least full of the log's disks, so that disk counts. */
+  #roomiestLog(): { directory: string; percent: number } {
+    const known = writableLogDirectories(this.#limits).flatMap((directory) => {
+      const percent = usedPercent(this.#files, directory);
+      return percent === undefined ? [] : [{ directory, percent }];
+    });
+    return known.sort((a, b) => a.percent - b.percent)[0] ??
+      { directory: this.#limits.commitLogDirectory, percent: 0 };
   }
 }

@@ -89,3 +89,15 @@ const MEDIUM_CODES: readonly unknown[] = ["EIO", "EREMOTEIO", "ENODATA", "EBADMS
 export function isMediumError(error: unknown): boolean {
   return MEDIUM_CODES.includes((error as { code?: unknown } | null | undefined)?.code);
 }
+
+/** How full the disk of a directory is, rounded up and without reserved blocks; undefined if unknown. */
+export function usedPercent(files: Pick<Files, "space">, directory: string): number | undefined {
+  try {
+    const { totalBytes, usableBytes, freeBytes } = files.space(directory);
+    const usedBytes = totalBytes - freeBytes;
+    const reachableBytes = usedBytes + usableBytes;
+    return reachableBytes > 0 ? Math.ceil(usedBytes * 100 / reachableBytes) : 0;
+  } catch {
+    return undefined;
+  }
+}

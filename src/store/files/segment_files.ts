@@ -4,13 +4,14 @@ import { getLogger } from "@logtape/logtape";
 import { SmallSet } from "../../base/small_set.ts";
 import { StoreCorruptError } from "../types.ts";
 import type { Files, StoreFile } from "./files.ts";
+import { findSegmentFiles, type FoundFile, SEGMENT_NAME } from "./find_segments.ts";
 import { makeDirectory, makeDirectoryAsync } from "./make_directory.ts";
 import type { OpenFiles } from "./open_files.ts";
 import { UnsyncedNames } from "./unsynced_names.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-export const SEGMENT_NAME = /^[0-9]{20}$/;
+export { SEGMENT_NAME };
 const REWRITE_BYTES = 4 << 20;
 
 export interface SegmentFilesOptions {
@@ -25,6 +26,18 @@ export interface SegmentFilesOptions {
    * writing its pages back has failed, and a later sync would not report it.
    */
   keepsUnsyncedOpen?: boolean;
+  /** Set if the files are in several directories, which must exist. */
+  spread?: SegmentSpread | undefined;
+}
+
+/**
+ * Disks make their changes durable independently. So a file is created or removed only when the previous
+ * such change is durable; otherwise a power failure could leave a hole in the sequence.
+ */
+export interface SegmentSpread {
+  readonly directories: readonly string[];
+  /** The directory for a new file. */
+  choose(fileNumber: number): string;
 }
 
 /**
@@ -46,8 +59,11 @@ export class SegmentFiles {
   #generation = 0;
   /** Files pinned until their next sync, by start offset. */
   readonly #kept: Map<number, string> | undefined;
+  /** `homes` has the directory of each file, by start offset. */
+  readonly #spread: (SegmentSpread & { homes: Map<number, string> }) | undefined;
 
   private constructor(options: SegmentFilesOptions) {
+    this.#spread = options.spread && { ...options.spread, homes: new Map() };
     this.directory = options.directory;
     this.#names = options.unsyncedDirectories &&
       new UnsyncedNames(options.files, options.unsyncedDirectories);
@@ -81,6 +97,10 @@ export class SegmentFiles {
     return this.#startOffset + this.#count * this.fileBytes;
   }
 
+  get isSpread(): boolean {
+    return this.#spread !== undefined;
+  }
+
   get fileCount(): number {
     return this.#count;
   }
@@ -95,7 +115,11 @@ export class SegmentFiles {
   }
 
   path(startOffset: number): string {
-    return this.#kept?.get(startOffset) ?? segmentPath(this.directory, startOffset);
+    return this.#kept?.get(startOffset) ?? segmentPath(this.#homeOf(startOffset), startOffset);
+  }
+
+  #homeOf(startOffset: number): string {
+    return this.#spread?.homes.get(startOffset) ?? this.directory;
   }
 
   has(offset: number): boolean {
@@ -111,6 +135,10 @@ export class SegmentFiles {
       throw new Error(`${this.directory}: the next file starts at ${this.endOffset}, not at ${start}`);
     }
     if (this.#count === 0) makeDirectory(this.#files, this.directory, this.#changed);
+    if (this.#spread !== undefined) {
+      this.#names?.syncNow();
+      this.#spread.homes.set(start, this.#spread.choose(start / this.fileBytes));
+    }
     this.#open.create(this.path(start), this.fileBytes);
     this.#take(start);
   }
@@ -118,7 +146,7 @@ export class SegmentFiles {
   /** Asynchronous `add`. Yields to a concurrent `add`, and cleans up if the files are removed meanwhile. */
   async addAhead(offset: number): Promise<void> {
     const start = this.startOf(offset);
-    if (!this.#isNext(start)) return;
+    if (!this.#isNext(start) || this.#spread !== undefined) return;
     const generation = this.#generation;
     const isWanted = () => generation === this.#generation && this.#isNext(start);
     try {
@@ -147,7 +175,7 @@ export class SegmentFiles {
 
   /** Adds a created file to the sequence. */
   #take(start: number): void {
-    this.#changed.add(this.directory);
+    this.#changed.add(this.#homeOf(start));
     if (this.#count === 0) this.#startOffset = start;
     this.#count++;
   }
@@ -284,16 +312,20 @@ export class SegmentFiles {
 
   /** Removes the first file; durable once the directory is synced. */
   removeFirst(): void {
+    if (this.#spread !== undefined) this.#names?.syncNow();
     const path = this.path(this.#startOffset);
     this.#open.close(path);
     this.#files.remove(path);
-    this.#changed.add(this.directory);
+    this.#changed.add(this.#homeOf(this.#startOffset));
+    this.#spread?.homes.delete(this.#startOffset);
     this.#passFirst();
   }
 
   /** Drops the first file at once and restores it if removal fails. One call at a time. @throws I/O errors */
   async removeFirstAsync(): Promise<void> {
-    const path = this.path(this.#startOffset);
+    if (this.#spread !== undefined) await this.syncNamesAsync();
+    const start = this.#startOffset;
+    const path = this.path(start);
     this.#open.close(path);
     this.#passFirst();
     try {
@@ -303,7 +335,8 @@ export class SegmentFiles {
       this.#count++;
       throw error;
     }
-    this.#changed.add(this.directory);
+    this.#changed.add(this.#homeOf(start));
+    this.#spread?.homes.delete(start);
   }
 
   #passFirst(): void {
@@ -315,6 +348,7 @@ export class SegmentFiles {
   /** Whether the first file was deleted externally. If the last is missing too, the disk may be unmounted. */
   get lacksFirst(): boolean {
     return this.#count > 1 && this.#files.stat(this.path(this.#startOffset)) === undefined &&
+      this.#files.stat(this.#homeOf(this.#startOffset)) !== undefined &&
       this.#files.stat(this.path(this.endOffset - this.fileBytes)) !== undefined;
   }
 
@@ -343,29 +377,25 @@ export class SegmentFiles {
     this.#files.remove(this.path(start));
     this.#kept?.delete(start);
     this.#count--;
+    if (this.#spread === undefined) return;
+    this.#changed.add(this.#homeOf(start));
+    this.#spread.homes.delete(start);
+    this.#names!.syncNow();
   }
 
   #load(): void {
-    const found: { name: string; sizeBytes: number }[] = [];
-    for (const name of this.#files.list(this.directory)) {
-      const file = join(this.directory, name);
-      const stat = this.#files.stat(file);
-      if (stat?.kind !== "file") continue;
-      if (SEGMENT_NAME.test(name)) found.push({ name, sizeBytes: stat.sizeBytes });
-      else logger.warn("{file} does not belong here: move it away. Apache would not start with it", { file });
+    const found = findSegmentFiles(this.#files, this.#spread?.directories ?? [this.directory]);
+    while (found.at(-1)?.sizeBytes === 0) {
+      const { directory, name } = found.pop()!;
+      this.#files.remove(join(directory, name));
+      // There may be no later sync, and a power failure would restore the file.
+      this.#files.syncDirectory(directory);
     }
-    found.sort((one, other) => one.name < other.name ? -1 : 1);
-    const { length } = found;
-    while (found.at(-1)?.sizeBytes === 0) this.#files.remove(join(this.directory, found.pop()!.name));
-    // There may be no later sync, and a power failure would restore the files.
-    if (found.length < length) this.#files.syncDirectory(this.directory);
-    for (const [index, { name, sizeBytes }] of found.entries()) {
-      this.#adopt(name, sizeBytes, index === found.length - 1);
-    }
+    for (const [index, file] of found.entries()) this.#adopt(file, index === found.length - 1);
   }
 
-  #adopt(name: string, sizeBytes: number, isLast: boolean): void {
-    const path = join(this.directory, name);
+  #adopt({ directory, name, sizeBytes }: FoundFile, isLast: boolean): void {
+    const path = join(directory, name);
     const start = Number(name);
     if (!Number.isSafeInteger(start) || start % this.fileBytes !== 0) {
       throw new StoreCorruptError(path, `its name is not a multiple of the file size ${this.fileBytes}`);
@@ -385,6 +415,7 @@ export class SegmentFiles {
       this.#open.get(path).truncate(this.fileBytes);
     }
     this.#open.take(path);
+    this.#spread?.homes.set(start, directory);
     if (this.#count === 0) this.#startOffset = start;
     this.#count++;
   }

@@ -9,16 +9,16 @@ import { dirname, join } from "node:path";
 import { writeLong } from "../../protocol/message/record.ts";
 import { CHECKPOINT_AT, CHECKPOINT_FILE_BYTES } from "../files/checkpoint_format.ts";
 import type { Files, StoreFile } from "../files/files.ts";
+import { allLogDirectories, type LogPlaces } from "../files/log_directories.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
 import { decodeHeader, HEADER_BYTES } from "./index_format.ts";
 
 /** Holds a repair's rebuilt (`new`) and replaced (`old`) files. Apache ignores it. */
 export const REPAIR_DIRECTORY = "rmq-repair";
 
-export interface IndexPlaces {
+export interface IndexPlaces extends LogPlaces {
   readonly files: Files;
   readonly storeDirectory: string;
-  readonly commitLogDirectory: string;
 }
 
 /**
@@ -44,15 +44,17 @@ export function finishExchange(places: IndexPlaces): void {
   }
 }
 
-function placeIndex({ files, storeDirectory, commitLogDirectory }: IndexPlaces): void {
+function placeIndex(places: IndexPlaces): void {
+  const { files, storeDirectory } = places;
   const built = join(storeDirectory, REPAIR_DIRECTORY, "new", "index");
   // A log without keys produces no index.
   if (files.stat(built) === undefined) return;
   const last = files.list(built).sort().at(-1);
   if (last !== undefined) {
     // Crash recovery removes index files that are newer than the checkpoint.
-    for (const name of files.list(commitLogDirectory)) {
-      const path = join(commitLogDirectory, name);
+    for (
+      const path of allLogDirectories(places).flatMap((log) => files.list(log).map((name) => join(log, name)))
+    ) {
       if (files.stat(path)?.kind === "file") withFile(files, path, (file) => file.syncNow());
     }
     const header = Buffer.alloc(HEADER_BYTES);

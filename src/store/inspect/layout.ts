@@ -40,7 +40,9 @@ export interface IndexPlace {
 
 export interface StoreLayout {
   readonly directory: string;
+  /** Its `directory` is the first of `logDirectories`. */
   readonly log: SegmentSequence;
+  readonly logDirectories: readonly string[];
   /** Batch queues come last. */
   readonly queues: readonly QueuePlace[];
   /** 0 without queue files. */
@@ -69,17 +71,20 @@ const UNKNOWN_PARTS = [
 export function readLayout(
   reader: StoreReader,
   directory: string,
-  commitLogDirectory: string,
+  commitLog: string | readonly string[],
   findings?: Findings,
 ): StoreLayout {
-  const logFiles = listSegments(reader, commitLogDirectory, findings);
-  const log = { directory: commitLogDirectory, fileBytes: logFileBytes(logFiles), files: logFiles };
+  const logDirectories = [commitLog].flat();
+  const logFiles = logDirectories.flatMap((one) => listSegments(reader, one, findings))
+    .sort((a, b) => a.start - b.start);
+  const log = { directory: logDirectories[0], fileBytes: logFileBytes(logFiles), files: logFiles };
   checkLogFiles(log, findings);
   const simple = readQueues(reader, directory, false, findings);
   const batched = readQueues(reader, directory, true, findings);
   return {
     directory,
     log,
+    logDirectories,
     queues: [...simple.queues, ...batched.queues],
     queueFileBytes: simple.fileBytes,
     batchFileBytes: batched.fileBytes,
@@ -182,6 +187,8 @@ function checkSegments(
     }
     if (start % fileBytes !== 0) {
       add(kinds.name, path, `its name is not a multiple of the size of the files, ${fileBytes}`);
+    } else if (start === files[index - 1]?.start) {
+      add(kinds.name, path, `${files[index - 1].path} has the same name`);
     } else if (end !== undefined && start > end) {
       const missing = Math.round((start - end) / fileBytes);
       const which = missing === 1 ? "a file is missing" : `${missing} files are missing`;

@@ -224,7 +224,12 @@ class Builder {
     }
     if (noted.length > 0) note.end(noted);
     if (this.#index !== undefined) {
-      exchangeIndex({ files, storeDirectory: layout.directory, commitLogDirectory: layout.log.directory });
+      exchangeIndex({
+        files,
+        storeDirectory: layout.directory,
+        commitLogDirectory: layout.log.directory,
+        logSpread: { writable: layout.logDirectories, readOnly: [] },
+      });
     }
   }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Apache can spread a log over several directories. If only one is configured here, the log may look complete
+ * A log can be spread over several directories. If one of them is not configured, the log may look complete
  * but lack its last files, and new messages would reuse their offsets and names.
  */
 import { Buffer } from "node:buffer";
@@ -22,7 +22,7 @@ export function requireLastFiles(log: SegmentFiles, checkpoint: CheckpointValues
   throw new StoreCorruptError(
     log.path(log.endOffset),
     "this log file is missing, but the checkpoint covers messages in it. If the log was in several " +
-      `directories (storePathCommitLog, readOnlyCommitLogStorePaths), move all its files into ${log.directory}. ` +
+      "directories, list them all in storePathCommitLog and readOnlyCommitLogStorePaths, and mount their disks. " +
       "To start without these messages, remove the file checkpoint",
   );
 }

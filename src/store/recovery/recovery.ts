@@ -104,7 +104,7 @@ export function recover(options: RecoveryOptions): Recovered {
   if (asLeft !== undefined) return asLeft;
   queues.load();
   if (log.isEmpty) return recoverEmpty(options);
-  if (!isOwnCheckpoint(options)) requireLastFiles(log, options.checkpoint.values);
+  if (log.isSpread || !isOwnCheckpoint(options)) requireLastFiles(log, options.checkpoint.values);
   const durableMs = checkpointMs(options) - CHECKPOINT_MARGIN_MS;
   const isInLog = (queue: AnyQueue) => entryCheck(log, queue);
   const knownEnd = isClean ? recoverQueues(queues, log.endOffset, true, isInLog) : 0;
@@ -177,7 +177,7 @@ export function recover(options: RecoveryOptions): Recovered {
   return { endOffset: end.endOffset, storeTimestampMs, lastRecordOffset: end.lastRecordOffset };
 }
 
-/** Whether rmq wrote the checkpoint. Its log has one directory, so missing files are lost, not elsewhere. */
+/** Whether rmq wrote the checkpoint. Files missing from its only log directory are lost, not elsewhere. */
 function isOwnCheckpoint({ cleanStop, durableMarks, checkpoint }: RecoveryOptions): boolean {
   const { physicMsgTimestampMs } = checkpoint.values;
   return [cleanStop, ...durableMarks].some((own) => own?.physicMsgTimestampMs === physicMsgTimestampMs);

@@ -57,7 +57,7 @@ for (const isKilled of [false, true]) {
     const last = files.read(LAST_FILE);
     files.remove(LAST_FILE);
     for (let i = 0; i < 2; i++) {
-      await assert.rejects(open(), /32768.*move all its files into \/store\/commitlog/);
+      await assert.rejects(open(), /32768.*list them all in storePathCommitLog/);
     }
     files.replace(LAST_FILE, last);
     const store = await open();
