@@ -2,11 +2,11 @@
 /** One gRPC call on an HTTP/2 stream. */
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { Operations } from "../broker/operations.ts";
 import { encodeHeaders } from "../http2/hpack_encoder.ts";
 import type { RequestHead } from "../http2/request_head.ts";
 import type { Http2Stream, StreamListener } from "../http2/stream.ts";
 import { formatAddress, type HostAddress } from "../remoting/connection.ts";
+import type { Backend } from "./backend.ts";
 import { GrpcError, GrpcStatus, malformed } from "./grpc_error.ts";
 import { type RequestBudget, RequestBuffer } from "./request_buffer.ts";
 import type { Writer } from "./wire/writer.ts";
@@ -28,7 +28,7 @@ export type Methods = [path: string, method: Method][];
 
 /** What the calls of one connection share. */
 export interface Peer extends RequestBudget {
-  readonly broker: Pick<Operations, "clock" | "grpc">;
+  readonly broker: Pick<Backend, "clock" | "grpc">;
   readonly remote: HostAddress;
   readonly local: HostAddress;
   /** Calls that never end by themselves, so the server ends them when it stops. */

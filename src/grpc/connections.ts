@@ -3,13 +3,13 @@
 import type { Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
 import { atMost } from "../base/at_most.ts";
-import type { Operations } from "../broker/operations.ts";
 import { Http2Connection } from "../http2/connection.ts";
 import { encodeHeaders } from "../http2/hpack_encoder.ts";
 import type { RequestHead } from "../http2/request_head.ts";
 import type { Http2Stream } from "../http2/stream.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { hostAddress } from "../remoting/host_address.ts";
+import type { Backend } from "./backend.ts";
 import { errorTrailers, GrpcCall, type Method, type Peer } from "./call.ts";
 import { GrpcError } from "./grpc_error.ts";
 import { healthMethods } from "./health.ts";
@@ -30,7 +30,7 @@ const UNSUPPORTED_MEDIA_TYPE = encodeHeaders({ ":status": "415" });
 const STOPPING = new GrpcError("UNAVAILABLE", "the broker is stopping");
 
 export class Connections {
-  readonly #broker: Operations;
+  readonly #broker: Backend;
   readonly #messaging: ReturnType<typeof openMessaging>;
   readonly #methods: ReadonlyMap<string, Method>;
   readonly #open = new Set<Http2Connection>();
@@ -40,7 +40,7 @@ export class Connections {
   /** Set while closing. */
   #onDrained: (() => void) | undefined;
 
-  constructor(broker: Operations) {
+  constructor(broker: Backend) {
     this.#broker = broker;
     const { grpcMaxRequestBytes } = broker.settings();
     this.#strangersBudget = { freeBytes: grpcMaxRequestBytes + STRANGERS_SPARE_REQUEST_BYTES };

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `grpc.health.v1.Health`, for Kubernetes probes and load balancers. Needs no credentials. */
-import type { Operations } from "../broker/operations.ts";
+import type { Backend } from "./backend.ts";
 import type { GrpcCall, Methods } from "./call.ts";
 import {
   Health,
@@ -14,7 +14,7 @@ import { decode, encode } from "./wire/codec.ts";
 
 const WATCH_PERIOD_MS = 1000;
 
-export function healthMethods({ clock, isReady }: Operations): Methods {
+export function healthMethods({ clock, isReady }: Backend): Methods {
   const isKnown = (request: Uint8Array) =>
     ["", MessagingService.typeName].includes(decode(HealthCheckRequestSchema, request).service);
   const current = () => isReady() ? Serving.SERVING : Serving.NOT_SERVING;

@@ -5,9 +5,9 @@ import { getLogger } from "@logtape/logtape";
 import { Acceptor } from "../base/tls/acceptor.ts";
 import { listenOn } from "../base/hosts.ts";
 import { listenProblem } from "../base/listen_problem.ts";
-import type { Operations } from "../broker/operations.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { descriptorLimit } from "../remoting/descriptor_limit.ts";
+import type { Backend } from "./backend.ts";
 import type { Connections } from "./connections.ts";
 
 const logger = getLogger(["rmq", "grpc"]);
@@ -21,7 +21,7 @@ const DESCRIPTOR_SHARE = 0.6;
 /** The port could not be opened. */
 export class GrpcListenError extends Error {}
 
-export async function listenGrpc(broker: Operations, wantedPort: number) {
+export async function listenGrpc(broker: Backend, wantedPort: number) {
   const { bindAddress: host, tls, advertisedHost, grpcAdvertisedHost, grpcAdvertisedPort } = broker
     .settings();
   let connections: Connections | undefined;

@@ -17,6 +17,7 @@ function setUp() {
   const broker = {
     clock,
     settings: () => ({ grpcLeaseMs: 60_000, grpcMaxRenewalMs: 100_000 }),
+    queuesOf: () => broker,
     changeInvisibleTime({ extraInfo, invisibleTime }: any, call: any) {
       state.changed.push(extraInfo);
       const result = { popTime: clock.nowMs(), invisibleTime };

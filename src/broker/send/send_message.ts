@@ -92,6 +92,8 @@ export interface SendResult {
   recallHandle?: string | undefined;
   /** The unique key of a batch that is stored as one record. */
   batchUniqId?: string;
+  /** Set by a proxy: the broker that has stored the message. */
+  brokerName?: string;
 }
 
 export type SendOperation = (

@@ -3,10 +3,11 @@
 import { getLogger } from "@logtape/logtape";
 import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { brokerBackend } from "../../grpc/backend.ts";
 
 const logger = getLogger(["rmq", "grpc"]);
 
-const DEFAULT_PORT = 8081;
+export const DEFAULT_GRPC_PORT = 8081;
 
 /** What to do if `grpcServerPort` is unset: serve no gRPC, use the default port, or use it if it is free. */
 export type GrpcDefault = "off" | "on" | "if-free";
@@ -15,13 +16,13 @@ export function grpcServers(
   { grpcPort, listenPort }: BrokerSettings,
   byDefault: GrpcDefault = "off",
   // A broker that takes any free port does so for all its ports.
-  defaultPort = listenPort === 0 ? 0 : DEFAULT_PORT,
+  defaultPort = listenPort === 0 ? 0 : DEFAULT_GRPC_PORT,
 ): NonNullable<ServerOptions["servers"]> {
   if (grpcPort === undefined ? byDefault === "off" : grpcPort < 0) return [];
   return [async (operations) => {
     const { listenGrpc, GrpcListenError } = await import("../../grpc/server.ts");
     try {
-      return await listenGrpc(operations, grpcPort ?? defaultPort);
+      return await listenGrpc(brokerBackend(operations), grpcPort ?? defaultPort);
     } catch (error) {
       if (!(error instanceof GrpcListenError) || grpcPort !== undefined || byDefault !== "if-free") {
         throw error;

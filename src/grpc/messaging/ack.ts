@@ -8,7 +8,7 @@ import { Reader } from "../wire/reader.ts";
 import { BrokerCall, CallConnection } from "./broker_call.ts";
 import { authorize, consumerNeeds } from "./caller.ts";
 import type { Context } from "./context.ts";
-import { asHandleError, parseLease, requireLive, targetOf } from "./lease.ts";
+import { asHandleError, parseLease, queuesOf, requireLive, targetOf } from "./lease.ts";
 import { RESOURCE_NAME, validGroup, validTopic } from "./resources.ts";
 import {
   commonStatus,
@@ -46,7 +46,8 @@ export function ackMessage({ broker, renewals }: Context, call: GrpcCall, bytes:
       settle();
     });
     try {
-      broker.mergedAck(targetOf(requireLive(broker, parseLease(topic, group, handle))), acked);
+      const lease = requireLive(broker, parseLease(topic, group, handle));
+      queuesOf(broker, lease).mergedAck(targetOf(lease), acked);
     } catch (error) {
       acked.fail(error);
     }

@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { type Need, onGroup, onTopic } from "../../access/access.ts";
-import type { Operations } from "../../broker/operations.ts";
+import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { Code } from "../generated/definition_pb.ts";
 import { StatusError } from "./status.ts";
@@ -13,7 +13,7 @@ import { StatusError } from "./status.ts";
  * @throws AccessDenied, StatusError
  */
 export function authorize(
-  { access }: Operations,
+  { access }: Backend,
   call: GrpcCall,
   request: { typeName: string },
   needs: () => readonly Need[],

@@ -21,6 +21,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Command, OutgoingRequest } from "../../remoting/command.ts";
 import { parseAddress } from "../../remoting/host_address.ts";
+import type { Backend } from "../backend.ts";
 import { topicNotFound } from "./resources.ts";
 
 const logger = getLogger(["rmq", "grpc"]);
@@ -42,13 +43,13 @@ export interface Master extends QueueData {
 }
 
 export class Cluster {
-  readonly #broker: Operations;
+  readonly #broker: Backend;
   readonly #routes: RecentCache<Promise<TopicRouteData | undefined>>;
   readonly #endpoints: RecentCache<Promise<Endpoint | undefined>>;
   /** The result of the last lookup, by remoting address. */
   readonly #lastKnown = new Map<string, Endpoint | undefined>();
 
-  constructor(broker: Operations) {
+  constructor(broker: Backend) {
     this.#broker = broker;
     this.#routes = new RecentCache(
       broker.clock,
@@ -70,7 +71,10 @@ export class Cluster {
     const masters = await Promise.all(route.queueDatas.map(async (queues) => {
       const address = masterAddress(route, queues.brokerName);
       if (address === undefined) return [];
-      const endpoint = address === this.#broker.address() ? this.#own : await this.#endpoints.get(address);
+      const { local } = this.#broker;
+      const endpoint = local === undefined || address === local.address()
+        ? this.#own
+        : await this.#endpoints.get(address);
       return endpoint === undefined ? [] : [{ ...queues, endpoint }];
     }));
     const served = masters.flat().sort((a, b) => a.brokerName < b.brokerName ? -1 : 1);
@@ -90,9 +94,10 @@ export class Cluster {
     return response && topicConfigFromJson(parseJsonObject(response.body), topic);
   }
 
-  isThisMaster(name: string): boolean {
+  /** The broker's own operations, if it is the master of that name. */
+  ownMaster(name: string): Operations | undefined {
     const { brokerName, brokerRole } = this.#broker.settings();
-    return name === brokerName && brokerRole !== "SLAVE";
+    return name === brokerName && brokerRole !== "SLAVE" ? this.#broker.local : undefined;
   }
 
   async recall(brokerName: string, recall: HeaderOf<typeof recallMessageRequest>): Promise<void> {

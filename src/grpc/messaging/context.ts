@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Operations } from "../../broker/operations.ts";
+import type { Backend } from "../backend.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Renewals } from "./renewals.ts";
 import type { Sessions } from "./session.ts";
 
 /** What the methods of `MessagingService` share. */
 export interface Context {
-  readonly broker: Operations;
+  readonly broker: Backend;
   readonly cluster: Cluster;
   readonly sessions: Sessions;
   readonly renewals: Renewals;

@@ -3,11 +3,11 @@
  * A lease is a group's hold on a delivered message. Clients know it by its receipt handle: a pop receipt
  * followed by the message's physical offset. [RMQ ReceiptHandle]
  */
-import type { Operations } from "../../broker/operations.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { encodeReceipt, type PopReceipt, topicOfFlag } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import type { Backend, Queues } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { Code } from "../generated/definition_pb.ts";
 import { perform } from "./broker_call.ts";
@@ -61,10 +61,16 @@ export function parseLease(topic: string, group: string, handle: string): Lease 
 }
 
 /** @throws StatusError */
-export function requireLive(broker: Operations, lease: Lease): Lease {
-  if (lease.brokerName !== broker.settings().brokerName) throw invalidHandle("belongs to another broker");
+export function requireLive(broker: Backend, lease: Lease): Lease {
   if (lease.popTimeMs + lease.invisibleMs <= broker.clock.nowMs()) throw invalidHandle("has expired");
   return lease;
+}
+
+/** @throws StatusError */
+export function queuesOf(broker: Backend, { topic, brokerName }: Lease): Queues {
+  const queues = broker.queuesOf(topic, brokerName);
+  if (queues === undefined) throw invalidHandle("belongs to another broker");
+  return queues;
 }
 
 /** Clients retry forever after any other code, so a handle that can never work must get this one. */
@@ -89,12 +95,12 @@ export function targetOf(lease: Lease) {
 
 /** Makes the message visible `invisibleMs` from now. @returns the handle that replaces the lease's */
 export async function changeLease(
-  broker: Operations,
+  broker: Backend,
   call: GrpcCall,
   lease: Lease,
   invisibleMs: number,
 ): Promise<string> {
-  const result = await perform(call, broker.changeInvisibleTime, {
+  const result = await perform(call, queuesOf(broker, lease).changeInvisibleTime, {
     ...targetOf(lease),
     invisibleTime: invisibleMs,
   });
@@ -108,17 +114,18 @@ export async function changeLease(
 }
 
 /** Stores the dead letter first, and only then acknowledges the message. */
-export async function deadLetter(broker: Operations, call: GrpcCall, lease: Lease): Promise<void> {
+export async function deadLetter(broker: Backend, call: GrpcCall, lease: Lease): Promise<void> {
+  const queues = queuesOf(broker, lease);
   const target = targetOf(lease);
   // The offset comes from the client, who must not copy a message of another topic.
-  const record = broker.messageAt(lease.physicalOffset);
+  const record = await queues.messageAt(lease.physicalOffset);
   if (
     record?.topic !== target.topic || record.queueId !== target.queueId ||
     record.queueOffset !== target.offset
   ) {
     throw invalidHandle("does not match a stored message");
   }
-  await perform(call, broker.sendBack, {
+  await perform(call, queues.sendBack, {
     offset: lease.physicalOffset,
     group: lease.group,
     delayLevel: -1,
@@ -127,7 +134,7 @@ export async function deadLetter(broker: Operations, call: GrpcCall, lease: Leas
     unitMode: false,
     maxReconsumeTimes: 0,
   });
-  await perform(call, broker.ack, target);
+  await perform(call, queues.ack, target);
 }
 
 function invalidHandle(problem: string): StatusError {

@@ -23,7 +23,8 @@ export async function recallMessage(
   const handle = decodeRecallHandle(request.recallHandle);
   if (handle?.topic !== topic) throw new StatusError(Code.BAD_REQUEST, `not a recall handle of ${topic}`);
   const recall = { producerGroup: topic, topic, recallHandle: request.recallHandle };
-  if (cluster.isThisMaster(handle.brokerName)) await perform(call, broker.recall, recall);
+  const own = cluster.ownMaster(handle.brokerName);
+  if (own !== undefined) await perform(call, own.recall, recall);
   else await cluster.recall(handle.brokerName, recall);
   call.end(encode(RecallMessageResponseSchema, { status: OK, messageId: handle.uniqueKey }));
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** ReceiveMessage: a long-polling pop from any queue of this broker. [RMQ ReceiveMessageActivity] */
+/** ReceiveMessage: a long-polling pop from any queue of one broker. [RMQ ReceiveMessageActivity] */
 import { type Duration, durationMs } from "@bufbuild/protobuf/wkt";
 import { getLogger } from "@logtape/logtape";
 import type { Call } from "../../broker/call.ts";
@@ -10,9 +10,10 @@ import { Property } from "../../protocol/message/properties.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { plainBodyOf } from "../../protocol/plain_body.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import type { Queues } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { Code } from "../generated/definition_pb.ts";
-import { ReceiveMessageRequestSchema } from "../generated/service_pb.ts";
+import { type ReceiveMessageRequest, ReceiveMessageRequestSchema } from "../generated/service_pb.ts";
 import { decode } from "../wire/codec.ts";
 import { CallConnection, perform } from "./broker_call.ts";
 import { authorize, clientKeyOf, consumerNeeds } from "./caller.ts";
@@ -46,12 +47,19 @@ interface Query extends Receiver {
   readonly renews: boolean;
 }
 
-export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Array): void {
-  const { broker, renewals } = context;
+export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Array): void | Promise<void> {
+  const { broker } = context;
   const request = decode(ReceiveMessageRequestSchema, bytes);
   const topic = validTopic(nameOf(request.messageQueue?.topic));
   const group = validGroup(nameOf(request.group));
   authorize(broker, call, ReceiveMessageRequestSchema, () => consumerNeeds(topic, group));
+  const loading = broker.load(topic, group);
+  return loading ? loading.then(() => receive(context, call, request)) : receive(context, call, request);
+}
+
+function receive(context: Context, call: GrpcCall, request: ReceiveMessageRequest): void {
+  const { broker, renewals } = context;
+  const [topic, group] = [nameOf(request.messageQueue?.topic), nameOf(request.group)];
   const settings = broker.settings();
   const renews = request.autoRenew;
   if (request.batchSize <= 0) throw new StatusError(Code.BAD_REQUEST, "the batch size must be positive");
@@ -72,7 +80,8 @@ export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Arr
   const attemptId = request.attemptId?.slice(0, MAX_ATTEMPT_ID_LENGTH) || undefined;
   const query = { call, clientKey: clientKeyOf(call), topic, group, attemptId, tags, maxAttempts, renews };
   if (renews) renewals.onAttempt(query);
-  broker.pop({
+  const queues = broker.queuesFor(topic, request.messageQueue?.broker?.name ?? "");
+  queues.pop({
     consumerGroup: group,
     topic,
     queueId: ALL_QUEUES,
@@ -86,7 +95,7 @@ export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Arr
     exp: subString,
     order: consumeMessageOrderly,
     attemptId,
-  }, new Receive(context, query));
+  }, new Receive(context, query, queues));
 }
 
 /** @throws StatusError */
@@ -114,12 +123,14 @@ class Receive implements Call<PopResult> {
   readonly connection: CallConnection;
   readonly #context: Context;
   readonly #query: Query;
+  readonly #queues: Queues;
   #byteCount = 0;
 
-  constructor(context: Context, query: Query) {
+  constructor(context: Context, query: Query, queues: Queues) {
     this.connection = new CallConnection(query.call);
     this.#context = context;
     this.#query = query;
+    this.#queues = queues;
   }
 
   answer(result: PopResult): void {
@@ -151,8 +162,8 @@ class Receive implements Call<PopResult> {
   }
 
   #deliver(result: PopResult): void {
-    const { broker, renewals } = this.#context;
-    const messages = poppedMessages(this.#query.topic, broker.settings().brokerName, result);
+    const { renewals } = this.#context;
+    const messages = poppedMessages(this.#query.topic, this.#queues.brokerName, result);
     const fates = messages.map((message) => this.#fateOf(message));
     const delivered = messages.filter((_, at) => fates[at] === "deliver");
     if (delivered.length > 0) {
@@ -200,7 +211,7 @@ class Receive implements Call<PopResult> {
     const { call, topic, group } = this.#query;
     try {
       const lease = parseLease(topic, group, handle);
-      if (fate === "skip") await perform(call, broker.ack, targetOf(lease));
+      if (fate === "skip") await perform(call, this.#queues.ack, targetOf(lease));
       else if (fate === "release") await changeLease(broker, call, lease, RELEASE_MS);
       else await deadLetter(broker, call, lease);
     } catch (error) {

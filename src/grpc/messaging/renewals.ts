@@ -7,7 +7,7 @@
 import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../../base/clock.ts";
 import { eachSliced } from "../../base/each_sliced.ts";
-import type { Operations } from "../../broker/operations.ts";
+import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { changeLease, parseLease, RELEASE_MS } from "./lease.ts";
 
@@ -48,14 +48,14 @@ interface Renewal {
 }
 
 export class Renewals {
-  readonly #broker: Operations;
+  readonly #broker: Backend;
   readonly #isConnected: (clientKey: string) => boolean;
   readonly #renewals = new Map<string, Renewal>();
   /** Batches in the state "sent", by client and attempt id. */
   readonly #attempts = new Map<string, Batch>();
   readonly #timer: Timer;
 
-  constructor(broker: Operations, isConnected: (clientKey: string) => boolean) {
+  constructor(broker: Backend, isConnected: (clientKey: string) => boolean) {
     this.#broker = broker;
     this.#isConnected = isConnected;
     this.#timer = broker.clock.every(broker.settings().grpcLeaseMs / SWEEPS_PER_LEASE, () => {

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Validates the topics, groups and filters that requests name. All throw StatusError. [RMQ GrpcValidator] */
-import type { Operations } from "../../broker/operations.ts";
 import {
   SQL_EXPRESSION,
   type SubscriptionData,
@@ -15,6 +14,7 @@ import {
   SYSTEM_TOPICS,
   topicNameProblem,
 } from "../../protocol/topic_name.ts";
+import type { Backend } from "../backend.ts";
 import {
   Code,
   type FilterExpression,
@@ -61,7 +61,7 @@ export function topicNotFound(topic: string): StatusError {
 }
 
 /** Creates the group if the broker allows that. */
-export function requireGroup(broker: Operations, group: string): GroupConfig {
+export function requireGroup(broker: Backend, group: string): GroupConfig {
   const config = broker.groups.find(group);
   if (config !== undefined) return config;
   throw new StatusError(
@@ -75,13 +75,13 @@ export function topicTypeOf(config: TopicConfig): string {
 }
 
 /** @param config undefined if it is not known here; the topic's own broker then checks each message */
-export function acceptedTypes(broker: Operations, config: TopicConfig | undefined): MessageType[] {
+export function acceptedTypes(broker: Backend, config: TopicConfig | undefined): MessageType[] {
   if (config === undefined || !broker.settings().grpcChecksMessageType) return MIXED_TYPES;
   return ACCEPTED_TYPES.get(topicTypeOf(config)) ?? [MessageType.MESSAGE_TYPE_UNSPECIFIED];
 }
 
 export function subscriptionOf(
-  broker: Operations,
+  broker: Backend,
   topic: string,
   filter: FilterExpression | undefined,
 ): SubscriptionData {

@@ -4,8 +4,15 @@ import { isIPv4, isIPv6 } from "node:net";
 import { onTopic } from "../../access/access.ts";
 import { isReadable, isWritable } from "../../protocol/bodies/topic_config.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
+import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
-import { AddressScheme, Code, Permission, type Resource } from "../generated/definition_pb.ts";
+import {
+  AddressScheme,
+  Code,
+  type Endpoints,
+  Permission,
+  type Resource,
+} from "../generated/definition_pb.ts";
 import {
   QueryAssignmentRequestSchema,
   QueryAssignmentResponseSchema,
@@ -20,19 +27,22 @@ import { acceptedTypes, nameOf, validGroup, validTopic } from "./resources.ts";
 import { OK, StatusError } from "./status.ts";
 
 const MAX_NAMESPACE_LENGTH = 255;
+const MAX_ENDPOINTS_LENGTH = 1024;
 
 export async function queryRoute(
   { broker, cluster }: Context,
   call: GrpcCall,
   bytes: Uint8Array,
 ): Promise<void> {
-  const topic = echoedTopic(decode(QueryRouteRequestSchema, bytes).topic);
+  const request = decode(QueryRouteRequestSchema, bytes);
+  const topic = echoedTopic(request.topic);
   authorize(broker, call, QueryRouteRequestSchema, () => [onTopic(topic.name, "Pub", "Sub")]);
   const [masters, config] = await Promise.all([cluster.mastersOf(topic.name), cluster.configOf(topic.name)]);
   const acceptMessageTypes = acceptedTypes(broker, config);
+  const asked = askedEndpoints(broker, request.endpoints);
   const messageQueues = masters.flatMap((master) =>
     queueIds(Math.max(1, master.readQueueNums, master.writeQueueNums))
-      .map((id) => ({ ...queueOf(topic, master, id), acceptMessageTypes }))
+      .map((id) => ({ ...queueOf(topic, master, id, asked), acceptMessageTypes }))
   );
   call.end(encode(QueryRouteResponseSchema, { status: OK, messageQueues }));
 }
@@ -47,12 +57,14 @@ export async function queryAssignment(
   const topic = echoedTopic(request.topic);
   const group = validGroup(nameOf(request.group));
   authorize(broker, call, QueryAssignmentRequestSchema, () => consumerNeeds(topic.name, group));
+  await broker.load(topic.name, group);
+  const asked = askedEndpoints(broker, request.endpoints);
   // A FIFO consumer works through each assignment serially, so it gets one per queue.
   const isFifo = broker.groups.get(group)?.consumeMessageOrderly;
   const assignments = (await cluster.mastersOf(topic.name))
     .filter(({ perm, readQueueNums }) => isReadable(perm) && readQueueNums > 0)
     .flatMap((master) =>
-      (isFifo ? queueIds(master.readQueueNums) : [ALL_QUEUES]).map((id) => queueOf(topic, master, id))
+      (isFifo ? queueIds(master.readQueueNums) : [ALL_QUEUES]).map((id) => queueOf(topic, master, id, asked))
     )
     .map((messageQueue) => ({ messageQueue }));
   if (assignments.length === 0) throw new StatusError(Code.FORBIDDEN, "no readable queue");
@@ -73,9 +85,23 @@ function queueIds(count: number): number[] {
   return Array.from({ length: count }, (_, id) => id);
 }
 
-function queueOf(topic: Resource, master: Master, id: number) {
+/**
+ * A proxy tells clients to stay with the endpoints that they have used, which also holds behind NAT and load
+ * balancers. Undefined for a broker, or if the proxy's address is configured.
+ */
+function askedEndpoints({ local, settings }: Backend, asked: Endpoints | undefined): Endpoints | undefined {
+  const { grpcAdvertisedHost, grpcAdvertisedPort } = settings();
+  if (local !== undefined || (grpcAdvertisedHost ?? grpcAdvertisedPort) !== undefined) return undefined;
+  if (asked === undefined || asked.addresses.length === 0) return undefined;
+  if (asked.addresses.reduce((sum, { host }) => sum + host.length + 1, 0) <= MAX_ENDPOINTS_LENGTH) {
+    return asked;
+  }
+  throw new StatusError(Code.ILLEGAL_ACCESS_POINT, `the endpoints exceed ${MAX_ENDPOINTS_LENGTH} characters`);
+}
+
+function queueOf(topic: Resource, master: Master, id: number, asked: Endpoints | undefined) {
   const { brokerName: name, endpoint } = master;
-  const endpoints = { scheme: schemeOf(endpoint.host), addresses: [endpoint] };
+  const endpoints = asked ?? { scheme: schemeOf(endpoint.host), addresses: [endpoint] };
   return { topic, id, permission: permissionOf(master, id), broker: { name, endpoints } };
 }
 

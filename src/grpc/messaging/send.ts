@@ -3,12 +3,13 @@
 import type { Buffer } from "node:buffer";
 import { onTopic } from "../../access/access.ts";
 import type { Call } from "../../broker/call.ts";
-import type { Operations, SendResult } from "../../broker/operations.ts";
+import type { SendResult } from "../../broker/operations.ts";
 import { DEFAULT_TOPIC, isWritable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { SendRequest } from "../../protocol/headers/send.ts";
 import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
 import { isDlqTopic, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { CURRENT_VERSION } from "../../protocol/version.ts";
+import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { Code, MessageType } from "../generated/definition_pb.ts";
 import { SendMessageRequestSchema } from "../generated/service_pb.ts";
@@ -44,7 +45,7 @@ class Sending {
   rejection: Status | undefined;
 
   constructor(
-    readonly broker: Operations,
+    readonly broker: Backend,
     readonly connection: CallConnection,
     public pendingCount: number,
   ) {}
@@ -80,10 +81,16 @@ class Entry implements Call<SendResult> {
   release(): void {}
 }
 
-export function sendMessage({ broker, sessions }: Context, call: GrpcCall, bytes: Buffer): void {
+export function sendMessage(context: Context, call: GrpcCall, bytes: Buffer): void | Promise<void> {
   const messages = decodeSendRequest(bytes);
   const topic = validTopic(messages[0].topic);
-  authorize(broker, call, SendMessageRequestSchema, () => [onTopic(topic, "Pub")]);
+  authorize(context.broker, call, SendMessageRequestSchema, () => [onTopic(topic, "Pub")]);
+  const loading = context.broker.load(topic);
+  return loading ? loading.then(() => send(context, call, messages)) : send(context, call, messages);
+}
+
+function send({ broker, sessions }: Context, call: GrpcCall, messages: SentMessage[]): void {
+  const { topic } = messages[0];
   const nowMs = broker.clock.nowMs();
   const config = writableTopic(broker, topic);
   prepare(broker, config, messages, nowMs);
@@ -100,7 +107,7 @@ export function sendMessage({ broker, sessions }: Context, call: GrpcCall, bytes
   }
 }
 
-function writableTopic(broker: Operations, topic: string): TopicConfig {
+function writableTopic(broker: Backend, topic: string): TopicConfig {
   const config = broker.topics.get(topic);
   if (config === undefined) throw topicNotFound(topic);
   if (isWritable(config.perm) && config.writeQueueNums > 0) return config;
@@ -108,7 +115,7 @@ function writableTopic(broker: Operations, topic: string): TopicConfig {
 }
 
 /** Validates the messages and decompresses their bodies. */
-function prepare(broker: Operations, config: TopicConfig, messages: SentMessage[], nowMs: number): void {
+function prepare(broker: Backend, config: TopicConfig, messages: SentMessage[], nowMs: number): void {
   const settings = broker.settings();
   const accepted = acceptedTypes(broker, config);
   let byteCount = 0;
@@ -156,18 +163,18 @@ function requestOf(
   };
 }
 
-function respondWithEntries(broker: Operations, call: GrpcCall, entries: readonly Entry[]): void {
+function respondWithEntries(broker: Backend, call: GrpcCall, entries: readonly Entry[]): void {
   const overall = commonStatus(entries);
   const writer = startResponse(overall);
   for (const { id, isTransactional, status, result } of entries) {
     const start = writer.begin(ENTRIES);
     writeStatus(writer, EntryField.STATUS, status).string(EntryField.MESSAGE_ID, id);
     if (result !== undefined) {
-      const { queueOffset, recallHandle } = result;
+      const { queueOffset, recallHandle, brokerName = broker.settings().brokerName } = result;
       const half = isTransactional ? parseOffsetMessageId(result.msgId) : undefined;
       writer.string(
         EntryField.TRANSACTION_ID,
-        half ? transactionIdOf(broker.settings().brokerName, id, queueOffset, half.physicalOffset) : id,
+        half ? transactionIdOf(brokerName, id, queueOffset, half.physicalOffset) : id,
       );
       writer.int(EntryField.OFFSET, queueOffset).string(EntryField.RECALL_HANDLE, recallHandle);
     }

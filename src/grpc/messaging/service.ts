@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `apache.rocketmq.v2.MessagingService`: maps each method to its handler. */
 import type { Buffer } from "node:buffer";
-import type { Operations } from "../../broker/operations.ts";
+import type { Backend } from "../backend.ts";
 import type { GrpcCall, Methods } from "../call.ts";
 import { MessagingService } from "../generated/service_pb.ts";
 import { GrpcError } from "../grpc_error.ts";
@@ -51,7 +51,7 @@ const HANDLERS: Record<MethodName, Handler> = {
   syncLiteSubscription: unimplemented(NO_LITE_TOPICS),
 };
 
-export function openMessaging(broker: Operations): { methods: Methods; stop(): void } {
+export function openMessaging(broker: Backend): { methods: Methods; stop(): void } {
   const sessions = new Sessions();
   const renewals = new Renewals(broker, (clientKey) => sessions.has(clientKey));
   const context = { broker, sessions, renewals, cluster: new Cluster(broker) };

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A client with an open telemetry stream. It is a member of its groups for as long as the stream lasts. */
-import type { Operations } from "../../broker/operations.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
 import { CURRENT_VERSION } from "../../protocol/version.ts";
+import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { ClientType, Language, type Settings } from "../generated/definition_pb.ts";
 import { TelemetryCommandSchema } from "../generated/service_pb.ts";
@@ -20,11 +20,11 @@ export class Session {
   readonly channel: ClientChannel;
   /** The client's long polls. */
   readonly polls = new Set<{ stopWaiting(): void }>();
-  readonly #broker: Operations;
+  readonly #broker: Backend;
   /** The group's configuration as the client was last told. */
   #toldGroup: GroupConfig | undefined;
 
-  constructor(broker: Operations, call: GrpcCall, public settings: Settings) {
+  constructor(broker: Backend, call: GrpcCall, public settings: Settings) {
     this.#broker = broker;
     this.channel = new ClientChannel(call);
   }

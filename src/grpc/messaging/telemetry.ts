@@ -17,10 +17,8 @@ import { nameOf, NO_LITE_TOPICS, validGroup, validTopic } from "./resources.ts";
 import { Session } from "./session.ts";
 import { OK, respond, startResponse, StatusError, statusOf } from "./status.ts";
 
-export function telemetry(context: Context, call: GrpcCall, bytes: Uint8Array): void {
-  try {
-    serveCommand(context, call, decode(TelemetryCommandSchema, bytes));
-  } catch (error) {
+export function telemetry(context: Context, call: GrpcCall, bytes: Uint8Array): void | Promise<void> {
+  const reject = (error: unknown) => {
     if (error instanceof GrpcError) throw error;
     // Some clients report the status, and others only the end of the stream.
     const status = statusOf(call, error);
@@ -29,19 +27,34 @@ export function telemetry(context: Context, call: GrpcCall, bytes: Uint8Array): 
       status.code === Code.UNAUTHORIZED ? "UNAUTHENTICATED" : "INVALID_ARGUMENT",
       status.message,
     );
+  };
+  try {
+    return serveCommand(context, call, decode(TelemetryCommandSchema, bytes))?.catch(reject);
+  } catch (error) {
+    reject(error);
   }
 }
 
-function serveCommand({ broker, sessions }: Context, call: GrpcCall, request: TelemetryCommand): void {
+function serveCommand(
+  { broker, sessions }: Context,
+  call: GrpcCall,
+  request: TelemetryCommand,
+): void | Promise<void> {
   const { command } = request;
   const needs = command.case === "settings" ? needsOf(command.value) : [];
   authorize(broker, call, TelemetryCommandSchema, () => needs);
-  const session = sessions.allOf(call).find(({ channel }) => channel.call === call);
-  if (command.case === "settings") {
-    (session ?? sessions.add(new Session(broker, call, command.value))).configure(command.value);
-  } else if (command.case === "threadStackTrace" || command.case === "verifyMessageResult") {
-    session?.channel.onReply(command.value.nonce, request);
+  const session = () => sessions.allOf(call).find(({ channel }) => channel.call === call);
+  if (command.case === "threadStackTrace" || command.case === "verifyMessageResult") {
+    session()?.channel.onReply(command.value.nonce, request);
   }
+  if (command.case !== "settings") return;
+  const configure = () =>
+    (session() ?? sessions.add(new Session(broker, call, command.value))).configure(command.value);
+  const { pubSub } = command.value;
+  const consumer = pubSub.case === "subscription" ? pubSub.value : undefined;
+  const loading = consumer?.subscriptions[0] &&
+    broker.load(nameOf(consumer.subscriptions[0].topic), nameOf(consumer.group));
+  return loading ? loading.then(configure) : configure();
 }
 
 /** Also validates the settings. */

@@ -54,11 +54,12 @@ export async function endTransaction(
     msgId: id,
     transactionId: id,
   };
-  if (cluster.isThisMaster(brokerName)) {
-    requireHalf(broker.messageAt(end.commitLogOffset), topic, id);
-    return respond(call, OUTCOMES[await perform(call, broker.endTransaction, end) ?? "STORED"]);
+  const own = cluster.ownMaster(brokerName);
+  if (own !== undefined) {
+    requireHalf(own.messageAt(end.commitLogOffset), topic, id);
+    return respond(call, OUTCOMES[await perform(call, own.endTransaction, end) ?? "STORED"]);
   }
-  // The Rust client sends its decision to the configured endpoint, not to the message's broker.
+  // Besides a proxy, this serves the Rust client, which sends its decision to the configured endpoint.
   requireHalf(await cluster.messageAt(brokerName, topic, end.commitLogOffset), topic, id);
   await cluster.endTransaction(brokerName, topic, end);
   respond(call, OK);
