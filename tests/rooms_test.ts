@@ -55,7 +55,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
 const ORDER: Record<string, readonly string[]> = {
   store: [
     "message_store.ts",
-    "opening.ts",
+    "opening.ts compaction",
     "background_rounds.ts store_options.ts",
     "recovery cleaning inspect",
     "checkpoint read",

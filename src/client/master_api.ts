@@ -15,9 +15,11 @@ import {
   queueRequest,
   updateOffsetRequest,
 } from "../protocol/headers/offset.ts";
+import { pullRequest, pullResponse } from "../protocol/headers/pull.ts";
 import { viewMessageRequest } from "../protocol/headers/query.ts";
 import { type HaInfo, haInfo, haInfoName } from "../protocol/headers/register_broker.ts";
 import { parseJsonObject } from "../protocol/java_json.ts";
+import { PullSysFlag } from "../protocol/message/sys_flag.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import type { RemotingClient } from "../remoting/client.ts";
@@ -184,6 +186,23 @@ export class MasterApi {
   async maxOffset(topic: string, queueId: number): Promise<number> {
     const { fields } = await this.#call(RequestCode.GET_MAX_OFFSET, queueRequest.encode({ topic, queueId }));
     return offsetResponse.decode(fields).offset;
+  }
+
+  /** The next records of a queue, read as the built-in group of tools; none if the broker has none to give. */
+  async pull(
+    topic: string,
+    queueId: number,
+    queueOffset: number,
+  ): Promise<{ records: Uint8Array; nextBeginOffset: number }> {
+    const fields = pullRequest.encode({
+      ...{ consumerGroup: "TOOLS_CONSUMER", topic, queueId, queueOffset, maxMsgNums: 1024 },
+      ...{ sysFlag: PullSysFlag.SUBSCRIPTION, commitOffset: 0, suspendTimeoutMillis: 0 },
+      ...{ subscription: "*", subVersion: 0, expressionType: "TAG" },
+    });
+    const answer = await this.#peer.request({ code: RequestCode.PULL_MESSAGE, fields }, this.#timeoutMs);
+    if (answer.fields?.nextBeginOffset === undefined) successful(answer);
+    const { nextBeginOffset } = pullResponse.decode(answer.fields);
+    return { records: answer.body ?? new Uint8Array(), nextBeginOffset };
   }
 
   async configuration(): Promise<ReadonlyMap<string, string>> {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { keysOf, settingsOf, type ValuesOf } from "./key.ts";
 import { cleaningArea, coldDataArea } from "./keys/cleaning.ts";
+import { compactionArea, compactionSettings } from "./keys/compaction.ts";
 import { clientArea, filterArea, offsetArea, pullArea, sendArea } from "./keys/delivery.ts";
 import { flushArea } from "./keys/flushing.ts";
 import { formerArea } from "./keys/former.ts";
@@ -33,6 +34,7 @@ export const brokerAreas = [
   flushArea,
   cleaningArea,
   queueArea,
+  compactionArea,
   indexArea,
   sendArea,
   pullArea,
@@ -102,6 +104,7 @@ export function brokerSettings(values: BrokerValues) {
       maxCheckPoints: values.popCkMaxBufferSize,
       maxSteps: values.popCkOffsetMaxQueueSize,
     },
+    compaction: compactionSettings(values),
     tls: tlsSettings(values),
     haProtection: haProtection(values),
     multiDispatch: values.enableMultiDispatch && values.enableLmq,

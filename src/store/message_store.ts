@@ -15,6 +15,8 @@ import { DerivedFlusher } from "./checkpoint/derived_flusher.ts";
 import { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DiskSpace } from "./cleaning/disk_space.ts";
 import { LogExpiry } from "./cleaning/log_expiry.ts";
+import { CompactedTopics } from "./compaction/compacted_topics.ts";
+import { plainQueues } from "./compaction/plain_queues.ts";
 import { type ArrivalListener, type BitMapOf, Dispatcher } from "./dispatch/dispatcher.ts";
 import { enqueue } from "./dispatch/enqueue.ts";
 import { LightQueues } from "./dispatch/light_queues.ts";
@@ -55,6 +57,7 @@ type QueueRestartListener = (queue: Pick<AnyQueue, "topic" | "queueId" | "lastPh
 
 export class MessageStore {
   readonly directory: StoreDirectory;
+  readonly compacted: CompactedTopics;
   readonly #options: StoreOptions;
   readonly #opened: OpenedFiles;
   readonly #log: CommitLog;
@@ -67,6 +70,8 @@ export class MessageStore {
   readonly #copy: LogCopy;
   readonly #replica: ReplicaAppender;
   #isCopy = false;
+  /** Whether this store has served as a master's since it was opened. */
+  #wasAskedToAppend = false;
   readonly #expiry: LogExpiry;
   readonly #disk: DiskSpace;
   readonly #derived: DerivedFlusher;
@@ -121,6 +126,7 @@ export class MessageStore {
       lastRecordOffset: recovered.lastRecordOffset,
       onRestart: (queue) => {
         this.#opened.markFile.forget();
+        if (queue !== undefined) this.compacted.restart(queue);
         if (queue !== undefined) this.#onQueueRestart?.(queue);
       },
     });
@@ -176,8 +182,22 @@ export class MessageStore {
       // Queues that were just built are in memory only.
       settledOffset: directory.wasStoppedCleanly && !directory.isBuildingQueues ? recovered.endOffset : 0,
     });
+    this.compacted = new CompactedTopics({
+      ...{
+        options,
+        open: opened.open,
+        deletedFiles: opened.deletedFiles,
+        isClean: directory.wasStoppedCleanly,
+      },
+      plain: plainQueues({ ...shared, lookup: this.#lookup }, {
+        getMessages: (...read) => this.#plainMessages(...read),
+        startQueueAt: (...start) => this.startQueueAt(...start),
+      }),
+      isOnlySource: () => this.#wasAskedToAppend && !this.#isCopy,
+    });
     this.#expiry = new LogExpiry({
       ...shared,
+      keepFrom: () => this.compacted.keepFrom(),
       derived: this.#derived,
       disk: this.#disk,
       limits: options,
@@ -362,7 +382,8 @@ export class MessageStore {
   // Reading
 
   minOffset(topic: string, queueId: number): number {
-    return this.#queues.minOffset(topic, queueId, this.#log.minOffset);
+    return this.compacted.minOffset(topic, queueId) ??
+      this.#queues.minOffset(topic, queueId, this.#log.minOffset);
   }
 
   /** One past the last message that consumers may see. */
@@ -371,6 +392,16 @@ export class MessageStore {
   }
 
   getMessages(
+    topic: string,
+    queueId: number,
+    offset: number,
+    limits: GetLimits,
+  ): GetResult | Promise<GetResult> {
+    return this.compacted.getMessages(topic, queueId, offset, limits) ??
+      this.#plainMessages(topic, queueId, offset, limits);
+  }
+
+  #plainMessages(
     topic: string,
     queueId: number,
     offset: number,
@@ -438,12 +469,13 @@ export class MessageStore {
 
   /** Store time of a message; -1 if it can't be read. */
   storeTimestampOf(topic: string, queueId: number, queueOffset: number): number {
-    return this.#lookup.storeTimestampOf(topic, queueId, queueOffset);
+    return this.compacted.storeTimestampOf(topic, queueId, queueOffset) ??
+      this.#lookup.storeTimestampOf(topic, queueId, queueOffset);
   }
 
   /** Store time of the oldest message of a queue; -1 if it has none. */
   earliestTimestampOf(topic: string, queueId: number): number {
-    return this.#lookup.storeTimestampOf(topic, queueId, this.minOffset(topic, queueId));
+    return this.storeTimestampOf(topic, queueId, this.minOffset(topic, queueId));
   }
 
   /** Store time of the oldest message of the log; -1 in an empty one. */
@@ -453,7 +485,8 @@ export class MessageStore {
 
   /** See `MessageLookup.offsetByTime`. */
   offsetByTime(topic: string, queueId: number, timestampMs: number, boundary: TimeBoundary): number {
-    return this.#lookup.offsetByTime(topic, queueId, timestampMs, boundary);
+    return this.compacted.offsetByTime(topic, queueId, timestampMs, boundary) ??
+      this.#lookup.offsetByTime(topic, queueId, timestampMs, boundary);
   }
 
   /** See `MessageLookup.queryByKey`. */
@@ -529,6 +562,7 @@ export class MessageStore {
 
   /** Discards a topic's queues; their messages stay in the log until their files expire. */
   deleteTopic(topic: string): void {
+    this.compacted.clear(topic);
     forgetSavedQueues(this.#options.files, this.directory, topic);
     this.#derived.forget(this.#queues.openedOf(topic));
     this.#queues.delete(topic);
@@ -543,6 +577,7 @@ export class MessageStore {
     const queues = this.#queues.queueIdsOf(topic).flatMap((queueId) => this.#queues.get(topic, queueId) ?? [])
       .filter((queue) => queue.maxOffset > 0 && queue.lastPhysicalEnd <= endOffset);
     if (queues.length === 0) return false;
+    this.compacted.clear(topic, queues.map(({ queueId }) => queueId));
     forgetSavedQueues(this.#options.files, this.directory, topic);
     this.#derived.forget(queues);
     // Cleared rather than deleted: newer messages may be awaiting dispatch.
@@ -578,10 +613,11 @@ export class MessageStore {
     this.#refusal.refuse("SHUT_DOWN", "the store is shut down", false);
     // Running tasks may be waiting for a flush.
     this.#flusher.hurry();
-    await this.#rounds.stop();
+    await Promise.all([this.#rounds.stop(), this.compacted.stop()]);
     try {
       this.#turn.end();
       await this.#flusher.stop();
+      await this.compacted.finish();
       await this.#derived.flush(true);
       if (this.#refusal.isFinal || !isClean) return;
       if (this.#queues.hasLeftovers) throw new Error("files of deleted topics could not be removed");
@@ -607,6 +643,7 @@ export class MessageStore {
   }
 
   #checkAppend(): void {
+    this.#wasAskedToAppend = true;
     this.#refusal.check();
     if (this.#isCopy) {
       throw new StoreRefusedError("IS_COPY", "this broker is a slave and does not accept writes");

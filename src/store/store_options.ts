@@ -38,4 +38,6 @@ export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, Re
   commitLogDeletePauseMs: number;
   maxMessageBytes: number;
   delayLevelsMs: readonly number[];
+  /** File sizes, period and memory of compaction; undefined turns it off. */
+  compaction?: { logBytes: number; queueBytes: number; intervalMs: number; keyMapBytes: number } | undefined;
 }

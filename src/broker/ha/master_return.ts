@@ -26,6 +26,7 @@ import {
   type TakeOverOptions,
   takeProgress,
 } from "./slave_progress.ts";
+import { restoreCompacted } from "../slave/compacted_copy.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -61,7 +62,7 @@ export interface MasterReturnOptions extends TakeOverOptions {
    * then adopted, so that messages are not delivered twice.
    */
   announcement?: Announcement | undefined;
-  deletedTopics: Pick<DeletedTopics, "adopt" | "flush">;
+  deletedTopics: Pick<DeletedTopics, "adopt" | "flush" | "ends">;
   /** Appends a slave's log up to `endOffset`. Rejects if the logs have diverged or the slave goes offline. */
   fetchLog: (slave: SlaveSource, endOffset: number) => Promise<void>;
   /** Restores users and rules if this master has lost them. Never rejects. */
@@ -107,6 +108,7 @@ export async function returnToService(options: MasterReturnOptions): Promise<voi
   if (isBehind && isEmpty(options.store)) await takeTables(options, slaves[0]);
   for (const slave of slaves) await options.takeUsers?.(slave);
   await takeLog(options, slaves[0]);
+  if (!options.givesUpSlaveLog) await restoreCompacted(slaves[0], options);
   options.lacking.forget();
   for (const slave of slaves) {
     try {

@@ -28,11 +28,12 @@ import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import type { Topics } from "../topics/topics.ts";
 import { HALF_QUEUE_ID, HALF_TOPIC, TRANSACTION_GROUP } from "../transactions/half.ts";
 import { type ComparedStore, isSameAt } from "./log_comparison.ts";
+import type { CompactingStore } from "../slave/compacted_copy.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
 export interface TakeOverOptions {
-  store: ComparedStore & {
+  store: ComparedStore & CompactingStore & {
     startQueueAt(topic: string, queueId: number, queueOffset: number): void;
     maxOffset(topic: string, queueId: number): number;
     queueEntry(topic: string, queueId: number, queueOffset: number): { physicalOffset: number } | undefined;

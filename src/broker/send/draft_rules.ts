@@ -9,6 +9,8 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { delayLevelOf, TIMER_REQUESTS } from "../schedule/delay_levels.ts";
 import { isHalf } from "../transactions/half.ts";
+import { measureRecord } from "../../protocol/message/record.ts";
+import type { MessageDraft } from "../../store/types.ts";
 
 /**
  * A transactional message that a consumer sends back keeps its TRAN_MSG. With a delay and a retry count it is
@@ -62,4 +64,15 @@ export function requirePlain(properties: ReadonlyMap<string, string>): void {
 
 export function illegal(remark: string): ResponseError {
   return new ResponseError(ResponseCode.MESSAGE_ILLEGAL, `the message is illegal: ${remark}`);
+}
+
+/** Room for the properties that timers and transactions add, and for the end mark of a file. */
+const COMPACTION_ROOM_BYTES = 1024;
+
+/** A message of a compacted topic needs a key, and must fit into a file. @throws ResponseError MESSAGE_ILLEGAL */
+export function requireCompactable(draft: MessageDraft, files: { logBytes: number } | undefined): void {
+  if (!draft.propertyMap.get(Property.KEYS)?.trim()) throw illegal("Required message key is missing");
+  if (files !== undefined && measureRecord(draft).totalBytes + COMPACTION_ROOM_BYTES > files.logBytes) {
+    throw illegal(`the message does not fit into a compaction file of ${files.logBytes} bytes`);
+  }
 }

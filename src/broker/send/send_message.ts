@@ -33,7 +33,7 @@ import { recallHandleOf } from "../schedule/recall_handle.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import type { MessageKind } from "../stats/statistics.ts";
 import { isHalf, toHalf } from "../transactions/half.ts";
-import { illegal, requirePlain, requireSupportedKind } from "./draft_rules.ts";
+import { illegal, requireCompactable, requirePlain, requireSupportedKind } from "./draft_rules.ts";
 import { hasInapplicablePriority } from "./priority.ts";
 import { fittedDeadLetter } from "./property_room.ts";
 import { SendStamp, stampFields, type StampSettings } from "./send_stamp.ts";
@@ -70,6 +70,7 @@ export interface SendOptions {
 export interface SendSettings extends TargetSettings, StampSettings {
   readonly maxMessageBytes: number;
   readonly rejectTransactions: boolean;
+  readonly compaction?: { readonly logBytes: number } | undefined;
   /** Whether a message may name light queues to be dispatched to. */
   readonly multiDispatch: boolean;
 }
@@ -168,13 +169,14 @@ class Sender {
 
   #sendOne(call: Call<SendResult>, send: SendRequest, body: Uint8Array, clientVersion: number): void {
     const propertyMap = parseProperties(send.properties);
-    const { queueId, isNewTopic } = this.#target.of(send, propertyMap);
+    const { queueId, isNewTopic, isCompacted } = this.#target.of(send, propertyMap);
     const { multiDispatch } = this.#options.settings();
     requireSupportedKind(send.sysFlag, send.reconsumeTimes, propertyMap, multiDispatch);
     const lightQueues = propertyMap.get(Property.INNER_MULTI_DISPATCH);
     if (lightQueues !== undefined) this.#requireLightQueues(lightQueues, send.properties.length);
     const bornHost = call.connection.remote;
     let draft = this.#draft(bornHost, send, queueId, body, propertyMap);
+    if (isCompacted) requireCompactable(draft, this.#options.settings().compaction);
     if (isRetryTopic(send.topic)) draft = this.#checkRetry(draft, send, clientVersion);
     const isTransactional = isHalf(send.reconsumeTimes, propertyMap);
     if (isTransactional) draft = this.#half(draft);
@@ -233,7 +235,7 @@ class Sender {
       throw illegal(`the topic of a batch is longer than ${MAX_BATCH_TOPIC_LENGTH} characters`);
     }
     if (isRetryTopic(topic)) throw illegal("a batch can't be sent to a retry topic");
-    const { queueId, isNewTopic, holdsBatches } = this.#target.of(send);
+    const { queueId, isNewTopic, holdsBatches, isCompacted } = this.#target.of(send);
     const outer = parseProperties(send.properties);
     requireSupportedKind(send.sysFlag, send.reconsumeTimes, outer);
     requirePlain(outer);
@@ -243,6 +245,7 @@ class Sender {
       requirePlain(propertyMap);
       const draft = this.#plainDraft(bornHost, send, queueId, part.body, part.properties, propertyMap);
       draft.flag = part.flag;
+      if (isCompacted) requireCompactable(draft, this.#options.settings().compaction);
       return draft;
     });
     if (drafts.length === 0) throw illegal("the batch holds no message");

@@ -9,7 +9,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import { isForbiddenToSend, requireTopicName } from "../../protocol/topic_name.ts";
 import { realPlaceOf } from "../../store/record_draft.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
-import { requireServedAttributes } from "../topics/attributes.ts";
+import { isCompacted } from "../topics/compaction.ts";
 import { keepsInnerBatches } from "../topics/queue_kinds.ts";
 import type { Topics } from "../topics/topics.ts";
 import { isHalf } from "../transactions/half.ts";
@@ -27,6 +27,7 @@ export interface TargetQueue {
   readonly isNewTopic: boolean;
   /** Whether the queue stores a batch as one record. */
   readonly holdsBatches: boolean;
+  readonly isCompacted: boolean;
 }
 
 /** Checks the permissions, topic and queue of a send. [RMQ AbstractSendMessageProcessor.msgCheck] */
@@ -71,7 +72,6 @@ export class SendTarget {
       config = this.#createTopic(send);
     }
     if (topic === TIMER_TOPIC) this.#requireRolled(properties);
-    if (config.attributes.size > 0) requireServedAttributes(config);
     const queueCount = Math.max(config.readQueueNums, config.writeQueueNums);
     if (send.queueId >= queueCount) {
       throw new ResponseError(
@@ -84,12 +84,12 @@ export class SendTarget {
       // Apache divides by zero here, which gives the same code. [RMQ SendMessageProcessor.randomQueueId]
       throw new ResponseError(ResponseCode.SYSTEM_ERROR, `the topic ${topic} has no write queues`);
     }
-    const holdsBatches = keepsInnerBatches(config);
+    const kind = { isNewTopic, holdsBatches: keepsInnerBatches(config), isCompacted: isCompacted(config) };
     if (priority !== undefined) {
-      return { queueId: Math.min(priority, config.writeQueueNums - 1), isNewTopic, holdsBatches };
+      return { queueId: Math.min(priority, config.writeQueueNums - 1), ...kind };
     }
     const queueId = send.queueId < 0 ? Math.floor(Math.random() * config.writeQueueNums) : send.queueId;
-    return { queueId, isNewTopic, holdsBatches };
+    return { queueId, ...kind };
   }
 
   /** For the fast path: whether a plain message may go to this queue of a user topic. */

@@ -17,6 +17,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import { isPeerError } from "./peer_error.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { type CommittedOffset, NO_OFFSET, tableOf } from "../offsets/offset_table.ts";
+import { compactedQueues, type CompactingStore, fetchCompacted } from "./compacted_copy.ts";
 import { OffsetReader, type PeerOffsets } from "./offset_reader.ts";
 import { type DelayDelivery, levelOffsets } from "../schedule/delay_delivery.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
@@ -50,6 +51,8 @@ export interface MetadataCopyOptions {
 
 /** The period of Apache 4.9; 5.x uses a minute. */
 const PERIOD_MS = 10_000;
+/** Per round, so that a large compacted topic does not hold up the other tables. */
+const FETCH_MS = 8000;
 
 export class MetadataCopy {
   readonly #options: MetadataCopyOptions;
@@ -140,7 +143,7 @@ export interface CopiedTables {
   timers: TimersCopy;
   modes: Pick<RequestModes, "adopt">;
   log: HeldLog;
-  store: NumberedStore;
+  store: NumberedStore & CompactingStore;
 }
 
 export const TOPICS_STEP = "topics";
@@ -208,6 +211,7 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
       },
       forget: () => checkpoints.forget(),
     },
+    { what: "compacted messages", copy: (master) => fetchCompacted(master, tables.store, clock, FETCH_MS) },
   ];
 }
 
@@ -223,7 +227,12 @@ function queueStartsStep({ clock, topics, offsets, log, store }: CopiedTables): 
       endBefore = maxOffset;
       // Most messages have yet to arrive.
       if (isFarBehind) return;
-      const lacking = await missingQueueStarts(master, offsets.all(), store, topics);
+      const lacking = await missingQueueStarts(
+        master,
+        [...offsets.all(), ...compactedQueues(store, topics)],
+        store,
+        topics,
+      );
       if (lacking.length === 0) return;
       // Once the log has caught up, a queue that is still empty has no messages before that offset.
       const held = await numbers.acceptWhenCaughtUp(lacking, (await master.log()).maxOffset) ?? [];

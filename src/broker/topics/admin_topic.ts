@@ -204,6 +204,10 @@ function requireChangeable(
   if (config.attributes.get("+message.type") === "MIXED" && !mixedMessageType()) {
     throw invalid("MIXED message type is not supported.");
   }
+  const { attributes } = config;
+  if (attributes.get("+cleanup.policy") === "COMPACTION" && attributes.get("+queue.type") === "BatchCQ") {
+    throw invalid("A topic with queue.type=BatchCQ can't be compacted: its batches have no key.");
+  }
   if (!isValidPerm(perm)) {
     throw invalid(`The permission ${perm} of the topic ${topicName} is not one of 0 to 7.`);
   }

@@ -3,9 +3,7 @@
  * Attributes of topics and groups. Requests use `+name` to set and `-name` to remove; tables store plain
  * names. [RMQ AttributeUtil, TopicAttributes, SubscriptionGroupAttributes]
  */
-import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
-import { ResponseCode } from "../../protocol/response_code.ts";
-import { refused, ResponseError } from "../../protocol/response_error.ts";
+import { refused } from "../../protocol/response_error.ts";
 
 /** An attribute's valid values, and whether it can change after creation. */
 export interface AttributeRule {
@@ -18,7 +16,7 @@ export type AttributeRules = ReadonlyMap<string, AttributeRule>;
 
 export const TOPIC_ATTRIBUTES: AttributeRules = new Map([
   ["queue.type", { changeable: false, problem: oneOf(["SimpleCQ", "BatchCQ"]) }],
-  ["cleanup.policy", { changeable: false, problem: oneOf(["DELETE"], ["COMPACTION"]) }],
+  ["cleanup.policy", { changeable: false, problem: oneOf(["DELETE", "COMPACTION"]) }],
   ["message.type", {
     changeable: true,
     problem: oneOf(["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED"]),
@@ -68,25 +66,8 @@ export function alterAttributes(
   return altered;
 }
 
-/**
- * Rejects sends to a compacted topic inherited from Apache. Apache serves such a topic only from its
- * compaction log, so messages stored by rmq would be invisible after a switch back. [RMQ CompactionStore]
- * @throws ResponseError NO_PERMISSION, which makes producers try another broker
- */
-export function requireServedAttributes({ topicName, attributes }: TopicConfig): void {
-  if (attributes.get("cleanup.policy") !== "COMPACTION") return;
-  throw new ResponseError(
-    ResponseCode.NO_PERMISSION,
-    `the topic[${topicName}] is compacted (cleanup.policy=COMPACTION), which this broker does not support`,
-  );
-}
-
-function oneOf(legal: readonly string[], unsupported: readonly string[] = []): AttributeRule["problem"] {
-  return (value) => {
-    if (legal.includes(value)) return undefined;
-    if (unsupported.includes(value)) return "is not supported by this broker";
-    return `is not one of ${[...legal, ...unsupported].join(", ")}`;
-  };
+function oneOf(legal: readonly string[]): AttributeRule["problem"] {
+  return (value) => legal.includes(value) ? undefined : `is not one of ${legal.join(", ")}`;
 }
 
 function between(min: number, max: number): AttributeRule["problem"] {

@@ -5,6 +5,7 @@ import { usableMemory } from "../../base/memory.ts";
 import { makeDurableDirectory } from "../../store/files/make_directory.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Ground } from "../ground.ts";
+import { followCompaction } from "./compaction.ts";
 import { openStore } from "./queue_kinds.ts";
 import { refuseStaticTopics, warnOfUnknownTopics } from "./start_checks.ts";
 import { Topics } from "./topics.ts";
@@ -39,6 +40,7 @@ export async function openStoreAndTopics(
   onStop(() => store.close(isRecovered));
   makeDurableDirectory(files, directory);
   onStop(() => topics.close());
+  followCompaction(store.compacted, topics);
   warnOfUnknownTopics(store.topics(), topics, join(directory, "topics.json"), ground.isSlave);
   return { store, topics, markRecovered: () => void (isRecovered = true) };
 }

@@ -100,10 +100,6 @@ export const queueArea = area("Consume queues", {
   enableMultiDispatch: key(flag(), false)
     .doc("Put messages into the light queues that they name; needs enableLmq."),
   maxLmqConsumeQueueNum: key(count(1), 20000).as("maxLightQueueCount").doc("Maximum number of light queues."),
-  ...ignored(`
-    enableCompaction=true  compactionMappedFileSize:bytes=104857600  compactionCqMappedFileSize:bytes=10485760
-    compactionScheduleInternal:ms=900000  compactionThreadNum=6  maxOffsetMapSize:bytes=104857600
-  `),
 });
 
 export const indexArea = area("Key index", {

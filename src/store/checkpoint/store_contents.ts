@@ -40,10 +40,6 @@ const REFUSED: Content = [
 
 const LEFT_ALONE: Content = [
   ...REFUSED_FROM_APACHE.map(([path, what]) => [path, `left by Apache and ignored: ${what}`] as const),
-  [
-    "compaction/compactionLog",
-    "topics that are compacted (cleanup.policy=COMPACTION) are served from the CommitLog, uncompacted, and take no messages",
-  ],
   ["config/tieredStoreMetadata.json", "messages that only the tiered store has are not found"],
   [
     "config/lmqConsumerOffset.json",

@@ -24,6 +24,8 @@ export interface LogExpiryOptions {
   disk: Pick<DiskSpace, "check">;
   refusal: Refusal;
   limits: CleanOptions;
+  /** A log offset whose file stays even on a full disk: compacted topics have yet to copy it. */
+  keepFrom?: () => number;
   /** Pause after each file, since deletion loads the disk. */
   deletePauseMs: number;
 }
@@ -55,7 +57,10 @@ export class LogExpiry {
     try {
       while (
         deleted < limits.deleteBatchMaxFiles &&
-        await this.cleaner.deleteOne(state, this.#deletableOffset(state))
+        await this.cleaner.deleteOne(
+          state,
+          Math.min(this.#deletableOffset(state), this.#options.keepFrom?.() ?? Infinity),
+        )
       ) {
         deleted++;
         await new Promise<void>((resolve) => clock.after(deletePauseMs, resolve));

@@ -529,25 +529,15 @@ describe("unsupported kinds of messages", () => {
     }
   });
 
-  test("messages to a topic that Apache compacts: NO_PERMISSION, so that producers try another broker", async () => {
+  test("a message without a key for a compacted topic: MESSAGE_ILLEGAL", async () => {
     const config = broker.topics.get("T")!;
     const table = broker.topics.table as Map<string, typeof config>;
     table.set("T", { ...config, attributes: new Map([["cleanup.policy", "COMPACTION"]]) });
-    await refused(
-      broker.send({ topic: "T", properties: { KEYS: "k" } }),
-      ResponseCode.NO_PERMISSION,
-      /cleanup.policy=COMPACTION/,
-    );
-    await refused(
-      broker.send({ topic: "T", properties: { KEYS: "k", DELAY: "1" } }),
-      ResponseCode.NO_PERMISSION,
-      /COMPACTION/,
-    );
-    await refused(
-      broker.send({ topic: "T", code: RequestCode.SEND_BATCH_MESSAGE, body: batchOf({ body: "a" }) }),
-      ResponseCode.NO_PERMISSION,
-      /COMPACTION/,
-    );
+    const batch = { code: RequestCode.SEND_BATCH_MESSAGE, body: batchOf({ body: "a" }) };
+    for (const sending of [{}, { properties: { KEYS: " " } }, { properties: { DELAY: "1" } }, batch]) {
+      await refused(broker.send({ topic: "T", ...sending }), ResponseCode.MESSAGE_ILLEGAL, /key is missing/);
+    }
+    assert.equal((await broker.send({ topic: "T", properties: { KEYS: "k" } })).code, ResponseCode.SUCCESS);
     for (const attribute of [["cleanup.policy", "DELETE"], ["message.type", "FIFO"]] as const) {
       table.set("T", { ...config, attributes: new Map([attribute]) });
       assert.equal((await broker.send({ topic: "T" })).code, ResponseCode.SUCCESS);

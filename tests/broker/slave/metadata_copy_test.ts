@@ -24,6 +24,8 @@ import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { SYSTEM_TOPICS } from "../../harness/system_topics.ts";
 
+const NOTHING_COMPACTED = { topics: () => [], gaps: () => [], fill: () => Promise.resolve() };
+
 /** Responses of a 5.4.0 master; numeric keys are unquoted. */
 const ANSWERS: Record<number, string> = {
   [RequestCode.GET_ALL_TOPIC_CONFIG]:
@@ -77,7 +79,7 @@ function newSlave(answers: Record<number, string>) {
     modes: new RequestModes(new JsonFile(files, clock, "/config/messageRequestMode.json")),
     timers: new CopiedTimers(files, "/", new JsonFile(files, clock, "/config/timermetrics")),
     log,
-    store: { minPhysicalOffset: 0, maxOffset: () => 0, startQueueAt() {} },
+    store: { minPhysicalOffset: 0, maxOffset: () => 0, startQueueAt() {}, compacted: NOTHING_COMPACTED },
   });
   const tables = { ...open(), clock };
   const asked: OutgoingRequest[] = [];

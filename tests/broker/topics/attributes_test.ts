@@ -53,7 +53,6 @@ describe("alterAttributes()", () => {
   });
 
   test("rejects unsupported values", () => {
-    assert.throws(() => alter(undefined, { "+cleanup.policy": "COMPACTION" }), /not supported/);
     assert.throws(() => alter(undefined, { "+reserve.time": "100" }), /tiered storage/);
   });
 

@@ -164,7 +164,7 @@ test("warns about data that only Apache uses", async () => {
   const warnings = await warningsOf(() => take(files));
   assert.deepEqual(
     warnings.map((line) => line.split(":")[0]).sort(),
-    ["/store/compaction/compactionLog", "/store/config/tieredStoreMetadata.json"],
+    ["/store/config/tieredStoreMetadata.json"],
   );
 });
 
