@@ -70,6 +70,7 @@ function master(ownEnd: number, given: Partial<MasterReturnOptions> = {}) {
     maxPhysicalOffset: ownEnd,
     maxOffset: () => 100,
     startQueueAt() {},
+    compacted: { topics: () => [], gaps: () => [] },
     queueEntry: (_: string, __: number, queueOffset: number) => ({ physicalOffset: queueOffset }),
     readRecord: (physicalOffset: number) => Uint8Array.of(physicalOffset),
   };
