@@ -127,9 +127,7 @@ function viewOf(parts: BrokerParts): BrokerView {
           "SQL92 filters need enablePropertyFilter=true",
         );
       }
-      const subscription = Subscription.parse(topic, expression, expressionType, clock.nowMs());
-      void subscription.filter; // throws on a syntax error
-      return subscription;
+      return Subscription.checked(topic, expression, expressionType, clock.nowMs());
     },
   };
 }

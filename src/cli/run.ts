@@ -9,6 +9,7 @@ import { brokerCommand } from "./server/broker.ts";
 import type { Command, Surroundings } from "./command/command.ts";
 import { printHelp, printUsage } from "./command/help_text.ts";
 import { namesrvCommand } from "./server/namesrv.ts";
+import { proxyCommand } from "./server/proxy.ts";
 import { consoleCommand } from "./server/console.ts";
 import { standaloneCommand } from "./server/standalone.ts";
 import { storeCommand } from "./store/commands.ts";
@@ -17,6 +18,7 @@ import { VERSION } from "../base/version.ts";
 const COMMANDS: ReadonlyMap<string, Command> = new Map([
   ["namesrv", namesrvCommand],
   ["broker", brokerCommand],
+  ["proxy", proxyCommand],
   ["standalone", standaloneCommand],
   ["console", consoleCommand],
   ["store", storeCommand],

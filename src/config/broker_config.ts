@@ -21,7 +21,7 @@ import {
 
 export { brokerKeys };
 
-const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
+export const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
   title: "brokers",
   keys: brokerKeys,
   foreign: {

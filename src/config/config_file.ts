@@ -26,6 +26,11 @@ export function readConfigFile(path: string): Source {
   }
 }
 
+/** A file in UTF-8. @throws ConfigError if it is unreadable */
+export function readConfigText(path: string): string {
+  return Buffer.from(withoutByteOrderMark(path, readBytes(path))).toString("utf8");
+}
+
 /** UTF-8 if valid, else ISO-8859-1. Decided per line, so that a comment in GBK can't change a value. */
 function decodeLine(latin1: string): string {
   const bytes = Buffer.from(latin1, "latin1");

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { createHmac } from "node:crypto";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { ask } from "../../src/client/admin/ask.ts";
 import { onlineGroup } from "../../src/client/admin/groups.ts";
@@ -8,7 +7,7 @@ import { createUser, putRules } from "../../src/client/admin/users.ts";
 import { Code, MessageType } from "../../src/grpc/generated/definition_pb.ts";
 import { PROPERTIES, send } from "../access/closed_broker.ts";
 import { until } from "../harness/until.ts";
-import { frame, message, METHODS, receiveRequest, type TestClient } from "./client.ts";
+import { frame, message, METHODS, receiveRequest, sign, type TestClient } from "./client.ts";
 import { ACCESS_CONTROL, createTopic, grpcTest, ROOT } from "./world.ts";
 
 const PASSWORD = "a-password-for-tests";
@@ -18,14 +17,6 @@ const UNARY = Object.keys(METHODS).filter((name) =>
 const WITHOUT_TOPIC = ["heartbeat", "notifyClientTermination"];
 const WITHOUT_GROUP = ["queryRoute", "sendMessage", "endTransaction", "recallMessage"];
 const PAIRS = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
-
-function sign(client: TestClient, user: string, password: string): TestClient {
-  const date = client.headers["x-mq-date-time"] = "20260101T000000Z";
-  const signature = createHmac("sha1", password).update(date).digest("hex");
-  client.headers.authorization =
-    `MQv2-HMAC-SHA1 Credential=${user}//Rocketmq, SignedHeaders=x-mq-date-time, Signature=${signature}`;
-  return client;
-}
 
 /** The methods that get past access control, given a request with the fields of all of them. */
 async function allowed(client: TestClient, name: string, group: string): Promise<string[]> {

@@ -2,7 +2,7 @@
 /** A gRPC client on `node:http2` and the generated codec, so it shares no wire code with the hot paths. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { randomUUID } from "node:crypto";
+import { createHmac, randomUUID } from "node:crypto";
 import { type ClientHttp2Session, connect, constants } from "node:http2";
 import { create, type DescMethod, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
@@ -134,6 +134,14 @@ export class TestClient {
   close(): void {
     this.#session.destroy();
   }
+}
+
+export function sign(client: TestClient, user: string, password: string): TestClient {
+  const date = client.headers["x-mq-date-time"] = "20260101T000000Z";
+  const signature = createHmac("sha1", password).update(date).digest("hex");
+  client.headers.authorization =
+    `MQv2-HMAC-SHA1 Credential=${user}//Rocketmq, SignedHeaders=x-mq-date-time, Signature=${signature}`;
+  return client;
 }
 
 export function message(name: string, body: string, system = {}, more = {}) {

@@ -105,6 +105,18 @@ export class Subscription implements SubscriptionData {
     });
   }
 
+  /** Like `parse`, but also throws on a syntax error in an SQL92 expression. */
+  static checked(
+    topic: string,
+    expression: string,
+    expressionType: string,
+    subVersion: number,
+  ): Subscription {
+    const subscription = Subscription.parse(topic, expression, expressionType, subVersion);
+    void subscription.filter;
+    return subscription;
+  }
+
   /** Whether a message with this tags code (32-bit hash, sign-extended; 0 without tag) may be wanted. */
   matches(tagsCode: number): boolean {
     return this.filter === undefined || this.filter.matchesEntry(tagsCode);

@@ -42,7 +42,7 @@ export const logOptions = {
 export type LogOptions = { readonly [N in keyof typeof logOptions]?: string | undefined };
 
 /** Names the log file for categories that have no file of their own. */
-export type LogRole = "broker" | "namesrv" | "console";
+export type LogRole = "broker" | "namesrv" | "console" | "proxy";
 
 /** Categories with a file of their own. [RMQ rmq.broker.logback.xml] */
 const OWN_FILES: Readonly<Record<string, string>> = {

@@ -16,6 +16,8 @@ export interface Stage {
   readonly name: string;
   readonly admins: readonly AdminPeer[];
   readonly remoting: Producer;
+  /** Brokers then know the proxy in place of its clients. */
+  readonly isProxied?: boolean;
   startOtherProducer(): Driver;
 }
 
@@ -143,10 +145,12 @@ export const SCENARIOS: Record<string, Scenario> = {
     type: "NORMAL",
     only: "Java",
     isOnOneBroker: true,
-    async run({ driver, name, admins: [admin], remoting }) {
+    async run({ driver, name, admins: [admin], remoting, isProxied }) {
       await driver.run("push", name, name);
+      await eventually(async () => await onlineGroup(admin, name) !== undefined);
       const [{ clientId, language }] = (await onlineGroup(admin, name))!.connections;
-      assert.equal(language, "JAVA");
+      if (isProxied) assert.match(clientId, /@proxy/);
+      else assert.equal(language, "JAVA");
       assert.match((await consumerRunningInfo(admin, name, clientId, true)).jstack!, /Driver\.main/);
       const { offsetMessageId: msgId } = await remoting.send({ topic: name, body: "bad" });
       const { body } = await ask(admin, RequestCode.CONSUME_MESSAGE_DIRECTLY, {

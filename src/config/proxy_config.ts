@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The configuration of `rmq proxy`: Apache's `rmq-proxy.json`, read as the broker keys that apply to gRPC. */
+import { messageOf } from "../base/message_of.ts";
+import { brokerRole } from "./broker_config.ts";
+import type { BrokerSettings } from "./broker_settings.ts";
+import { ConfigError } from "./config_error.ts";
+import { readConfigText } from "./config_file.ts";
+import { keysOf } from "./key.ts";
+import { grpcArea } from "./keys/grpc.ts";
+import { accessArea, accessRisks } from "./keys/security.ts";
+import { tlsArea } from "./keys/tls.ts";
+import { load, type LoadOptions } from "./load.ts";
+import type { Source } from "./resolve.ts";
+import { tlsRisks } from "./tls_checks.ts";
+
+/** The proxy's names for broker keys. */
+const RENAMED: Readonly<Record<string, string>> = {
+  rocketMQClusterName: "brokerClusterName",
+  enableACL: "aclEnable",
+  tlsTestModeEnable: "tls.test.mode.enable",
+  tlsCertPath: "tls.server.certPath",
+  tlsKeyPath: "tls.server.keyPath",
+  tlsKeyPassword: "tls.server.keyPassword",
+};
+const SHARED = new Set([
+  ...Object.keys(keysOf([grpcArea, accessArea, tlsArea])),
+  ...["namesrvAddr", "bindAddress", "maxMessageSize", "rocketmqHome"],
+]);
+/** Apache's keys that look like security settings but need no effect here. */
+const HARMLESS = new Set(["tlsCertWatchIntervalMs", "enableAclRpcHookForClusterMode"]);
+/** These classes fetch users from a broker, which `rmq proxy` always does. */
+const PROXY_PROVIDER =
+  /^org\.apache\.rocketmq\.proxy\.auth\.Proxy(Authentication|Authorization)MetadataProvider$/;
+
+/** @throws ConfigError */
+export function loadProxyConfiguration(
+  { file, overriding = [], ...options }: LoadOptions,
+): { settings: BrokerSettings; warnings: string[] } {
+  const warnings: string[] = [];
+  const sources = [...file === undefined ? [] : [readJson(file)], ...overriding].map((source) =>
+    translated(source, warnings)
+  );
+  const role: typeof brokerRole = {
+    ...brokerRole,
+    title: "proxies",
+    risks: (values) => [...tlsRisks(values), ...accessRisks(values)],
+  };
+  const { settings, warnings: more } = load(role, { ...options, overriding: sources }, "").configuration;
+  const problem = contradiction(settings);
+  if (problem !== undefined) throw configError(file, problem);
+  if (settings.authenticationEnabled && !settings.authorizationEnabled) {
+    warnings.push("authorizationEnabled is off, so every user may send to and consume from all topics.");
+  }
+  return { settings, warnings: [...warnings, ...more] };
+}
+
+function readJson(file: string): Source {
+  const text = readConfigText(file);
+  let values: unknown;
+  try {
+    values = JSON.parse(text);
+  } catch (error) {
+    // The parser's message may quote a password.
+    const position = /position \d+/.exec(messageOf(error))?.[0];
+    throw configError(file, `this is not valid JSON${position ? ` (${position})` : ""}.`);
+  }
+  if (typeof values !== "object" || values === null || Array.isArray(values)) {
+    throw configError(file, "this must be one JSON object of keys and values.");
+  }
+  const entries = Object.entries(values).filter(([, value]) => value !== null)
+    .map(([key, value]) => ({ key, value: typeof value === "string" ? value : JSON.stringify(value) }));
+  return { name: file, entries };
+}
+
+function translated({ name, entries }: Source, warnings: string[]): Source {
+  if (entries.some(({ key, value }) => key === "proxyMode" && value.toUpperCase() !== "CLUSTER")) {
+    throw configError(name, "proxyMode must be CLUSTER; for LOCAL, run `rmq broker --enable-proxy`.");
+  }
+  const given = entries.filter(({ key, value }) => key !== "proxyMode" && !PROXY_PROVIDER.test(value));
+  const applies = (key: string) => SHARED.has(key) || Object.hasOwn(RENAMED, key);
+  const others = given.map(({ key }) => key).filter((key) => !applies(key));
+  // A mistyped switch would leave the port open.
+  const near = others.find((key) => /^(enable)?(auth|acl|tls)/i.test(key) && !HARMLESS.has(key));
+  if (near !== undefined) throw configError(name, `${near} is not a key of the proxy; see docs/proxy.md.`);
+  if (others.length > 0) {
+    warnings.push(`${name}: these keys have no effect in a proxy: ${others.join(", ")}.`);
+  }
+  const known = given.filter(({ key }) => applies(key));
+  return { name, entries: known.map(({ key, value }) => ({ key: RENAMED[key] ?? key, value })) };
+}
+
+function contradiction(settings: BrokerSettings): string | undefined {
+  const checksUsers = settings.authenticationEnabled || settings.authorizationEnabled;
+  if (settings.nameServerAddresses.length === 0) {
+    return "no name server is named: set -n, namesrvAddr or NAMESRV_ADDR.";
+  }
+  if ((settings.grpcPort ?? 0) < 0) return "grpcServerPort must be a port.";
+  if (checksUsers && settings.aclEnable) {
+    return "enableACL (ACL 1.0) can't be combined with ACL 2.0: remove one of them.";
+  }
+  if (checksUsers && settings.innerCredentials === undefined) {
+    return "to fetch the cluster's users, set innerClientAuthenticationCredentials to a super user.";
+  }
+  if (!checksUsers && !settings.aclEnable && settings.innerCredentials !== undefined) {
+    return "any client could act with innerClientAuthenticationCredentials: set authenticationEnabled and authorizationEnabled.";
+  }
+  return undefined;
+}
+
+function configError(place: string | undefined, message: string): ConfigError {
+  return new ConfigError([{ place, key: undefined, message }]);
+}

@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Registers a proxy with brokers in place of its clients: as one member of each of their groups. Brokers then
+ * show the groups as online and ask about open transactions, and the proxy passes such requests on.
+ */
+import type { Clock, Timer } from "../base/clock.ts";
+import { newClientId } from "../client/heartbeats.ts";
+import { type ConsumerData, encodeHeartbeat, type Heartbeat } from "../protocol/bodies/heartbeat.ts";
+import { unregisterClientRequest } from "../protocol/headers/client.ts";
+import { parseProperties, Property } from "../protocol/message/properties.ts";
+import { requireRecord } from "../protocol/message/records.ts";
+import { RequestCode } from "../protocol/request_code.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import { refused } from "../protocol/response_error.ts";
+import type { RemotingClient } from "../remoting/client.ts";
+import type { OutgoingRequest, Response } from "../remoting/command.ts";
+import type { Connection } from "../remoting/connection.ts";
+import type { Handler, Request } from "../remoting/request.ts";
+import type { Catalog } from "./catalog.ts";
+
+const HEARTBEAT_MS = 5000;
+/** Gathers the changes of clients that connect together. */
+const CHANGE_DELAY_MS = 100;
+/** As brokers do, drop a client that has sent no heartbeat for this long. */
+const EXPIRY_MS = 120_000;
+const TIMEOUT_MS = 5000;
+
+interface Client extends Pick<Heartbeat, "producerGroups" | "consumers"> {
+  readonly heardMs: number;
+}
+
+/** The groups that one broker is told of. */
+class Groups {
+  readonly producers = new Set<string>();
+  readonly consumers = new Map<string, ConsumerData>();
+}
+
+export class Presence {
+  readonly #clientId = `${newClientId()}@proxy`;
+  readonly #clock: Clock;
+  readonly #remoting: RemotingClient;
+  readonly #catalog: Catalog;
+  readonly #clients = new Map<Connection, Client>();
+  /** By the broker's address. */
+  #told = new Map<string, Groups>();
+  #timer: Timer | undefined;
+  #isChanged = false;
+  #isStopped = false;
+
+  constructor(clock: Clock, remoting: RemotingClient, catalog: Catalog) {
+    this.#clock = clock;
+    this.#remoting = remoting;
+    this.#catalog = catalog;
+    this.#schedule(HEARTBEAT_MS);
+  }
+
+  heartbeat(connection: Connection, { producerGroups, consumers }: Heartbeat): void {
+    const before = this.#clients.get(connection);
+    this.#clients.set(connection, { producerGroups, consumers, heardMs: this.#clock.monotonicMs() });
+    if (before === undefined) connection.onClose(() => this.#clients.delete(connection) && this.#onChange());
+    if (before?.producerGroups.length !== producerGroups.length) this.#onChange();
+  }
+
+  /** The requests that brokers send to clients. */
+  handlers(): [number, Handler][] {
+    const toConsumer = (request: Request) => this.#askConsumer(request);
+    const ignore = () => ({ code: ResponseCode.SUCCESS });
+    return [
+      [RequestCode.CHECK_TRANSACTION_STATE, (request) => this.#checkTransaction(request)],
+      [RequestCode.GET_CONSUMER_RUNNING_INFO, toConsumer],
+      [RequestCode.CONSUME_MESSAGE_DIRECTLY, toConsumer],
+      [RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, ignore],
+      [RequestCode.RESET_CONSUMER_CLIENT_OFFSET, ignore],
+    ];
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #checkTransaction(request: Request): Response {
+    const group = parseProperties(requireRecord(request.body!, 0, false).properties).get(
+      Property.PRODUCER_GROUP,
+    );
+    this.#any((client) => client.producerGroups.includes(group!))?.notify(passedOn(request));
+    return { code: ResponseCode.SUCCESS };
+  }
+
+  async #askConsumer(request: Request): Promise<Response> {
+    const group = request.fields?.consumerGroup;
+    const consumer = this.#any((client) => client.consumers.some(({ groupName }) => groupName === group));
+    if (consumer === undefined) throw refused("the proxy has no consumer of that group");
+    const response = await consumer.request(passedOn(request), TIMEOUT_MS);
+    return { code: response.code, body: response.body ?? undefined };
+  }
+
+  /** A random one, so that a client that does not reply is not asked every time. */
+  #any(isWanted: (client: Client) => boolean): Connection | undefined {
+    const wanted = [...this.#clients].filter(([, client]) => isWanted(client));
+    return wanted[Math.floor(Math.random() * wanted.length)]?.[0];
+  }
+
+  #onChange(): void {
+    if (!this.#isChanged) this.#schedule(CHANGE_DELAY_MS);
+    this.#isChanged = true;
+  }
+
+  #schedule(delayMs: number): void {
+    this.#timer?.cancel();
+    if (!this.#isStopped) this.#timer = this.#clock.after(delayMs, () => this.#tellBrokers());
+  }
+
+  /** A failed request needs no retry: the next round repeats it, and a closed connection unregisters. */
+  #tellBrokers(): void {
+    this.#isChanged = false;
+    this.#schedule(HEARTBEAT_MS);
+    const wanted = this.#groupsByBroker();
+    const send = (address: string, request: OutgoingRequest) =>
+      void this.#remoting.request(address, request, TIMEOUT_MS).catch(() => {});
+    for (const [address, told] of this.#told) {
+      for (const request of this.#unregistrations(told, wanted.get(address) ?? new Groups())) {
+        send(address, request);
+      }
+    }
+    for (const [address, { producers, consumers }] of wanted) {
+      const groups = { producerGroups: [...producers], consumers: [...consumers.values()] };
+      const body = encodeHeartbeat({
+        clientId: this.#clientId,
+        ...groups,
+        fingerprint: 0,
+        withoutSubscriptions: false,
+      });
+      send(address, { code: RequestCode.HEART_BEAT, body });
+    }
+    this.#told = wanted;
+  }
+
+  #groupsByBroker(): Map<string, Groups> {
+    const byBroker = new Map<string, Groups>();
+    const groupsAt = (topic: string, group?: string) => {
+      // Also keeps the groups of idle clients up to date.
+      const isKnown = this.#catalog.topic(topic) !== undefined;
+      this.#catalog.load(topic, group)?.then(
+        () => !isKnown && this.#catalog.topic(topic) && this.#onChange(),
+        () => {},
+      );
+      return (this.#catalog.topic(topic)?.masters ?? []).map(({ address }) =>
+        byBroker.get(address) ?? byBroker.set(address, new Groups()).get(address)!
+      );
+    };
+    for (const [connection, { producerGroups, consumers, heardMs }] of this.#clients) {
+      if (this.#clock.monotonicMs() - heardMs > EXPIRY_MS) connection.close();
+      // A gRPC producer's groups are its topics.
+      for (const topic of producerGroups) groupsAt(topic).forEach(({ producers }) => producers.add(topic));
+      for (const consumer of consumers) {
+        for (const { topic } of consumer.subscriptionDataSet) {
+          for (const groups of groupsAt(topic, consumer.groupName)) {
+            groups.consumers.set(consumer.groupName, consumer);
+          }
+        }
+      }
+    }
+    return byBroker;
+  }
+
+  *#unregistrations(told: Groups, wanted: Groups): Generator<OutgoingRequest> {
+    const request = (producerGroup: string | undefined, consumerGroup: string | undefined) => ({
+      code: RequestCode.UNREGISTER_CLIENT,
+      fields: unregisterClientRequest.encode({ clientID: this.#clientId, producerGroup, consumerGroup }),
+    });
+    for (const group of told.producers) if (!wanted.producers.has(group)) yield request(group, undefined);
+    for (const group of told.consumers.keys()) {
+      if (!wanted.consumers.has(group)) yield request(undefined, group);
+    }
+  }
+}
+
+function passedOn({ code, fields, body }: Request): OutgoingRequest {
+  return { code, fields: fields ?? undefined, body: body ?? undefined };
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+/** `rmq proxy`: serves gRPC clients at one address, and forwards their calls to the cluster's brokers. */
+import { systemClock as clock } from "../base/system_clock.ts";
+import { AcceptCounts } from "../base/tls/accept_counts.ts";
+import { Subscription } from "../broker/filter/subscription.ts";
+import { Routes } from "../client/routes.ts";
+import type { BrokerSettings } from "../config/broker_settings.ts";
+import type { Backend } from "../grpc/backend.ts";
+import { listenGrpc } from "../grpc/server.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import { ResponseError } from "../protocol/response_error.ts";
+import { RemotingClient } from "../remoting/client.ts";
+import { Dispatch } from "../remoting/dispatch.ts";
+import { hostAddress } from "../remoting/host_address.ts";
+import { openProxyAccess } from "./access.ts";
+import { canRead, Catalog } from "./catalog.ts";
+import { Presence } from "./presence.ts";
+import { emptyPop, remoteQueues, type Upstream } from "./remote_queues.ts";
+import { Sender } from "./sender.ts";
+
+export interface RunningProxy {
+  readonly port: number;
+  /** Ends the long polls and completes the other calls in flight. */
+  stop(): Promise<void>;
+}
+
+/** Starts even while the cluster is unreachable. @throws an error with a message for the operator */
+export async function startProxy(settings: BrokerSettings, port: number): Promise<RunningProxy> {
+  const dispatch = new Dispatch();
+  const client = new RemotingClient({
+    dispatch,
+    tls: settings.tls.client,
+    credentials: settings.innerCredentials,
+  });
+  const nameServers = new Routes(client, settings.nameServerAddresses.join(";"));
+  const catalog = new Catalog(clock, client, nameServers);
+  const upstream: Upstream = { client, catalog, polls: new Set() };
+  const { access, isReady, stop: stopAccess } = await openProxyAccess(settings, clock, client, nameServers);
+  const presence = new Presence(clock, client, catalog);
+  dispatch.override(presence.handlers());
+  const close = () => [stopAccess(), presence.stop(), client.close()];
+  const backend = { ...clusterView(upstream, presence), settings: () => settings, access, isReady };
+  const server = await listenGrpc(backend, port).catch((error) => {
+    close();
+    throw error;
+  });
+  return {
+    port: server.port,
+    async stop() {
+      for (const call of upstream.polls) call.answer(emptyPop());
+      upstream.polls.clear();
+      await server.close().finally(close);
+    },
+  };
+}
+
+function clusterView(
+  upstream: Upstream,
+  presence: Presence,
+): Omit<Backend, "settings" | "access" | "isReady"> {
+  const { client, catalog } = upstream;
+  const sender = new Sender(clock, client, catalog);
+  const group = (name: string) => catalog.group(name);
+  return {
+    local: undefined,
+    clock,
+    grpc: {},
+    storeHost: hostAddress("0.0.0.0", 0),
+    acceptCounts: new AcceptCounts(),
+    topics: { get: (name) => catalog.topic(name)?.config },
+    groups: { get: group, find: group },
+    load: (topic, group) => catalog.load(topic, group),
+    published: () => Promise.resolve(),
+    route: async (topic) => (await catalog.load(topic), catalog.topic(topic)?.route),
+    askBroker: (address, request, timeoutMs) => client.request(address, request, timeoutMs),
+    heartbeat: ({ connection }, heartbeat) => (presence.heartbeat(connection, heartbeat), false),
+    subscription: (topic, expression, type) => Subscription.checked(topic, expression, type, clock.nowMs()),
+    fastSend: (send, body, _version, call) =>
+      void sender.send(send, body).then((result) => call.answer(result), (error) => call.fail(error)),
+    queuesOf: (topic, brokerName) => remoteQueues(upstream, topic, brokerName),
+    queuesFor(topic, wanted) {
+      const masters = catalog.topic(topic)?.masters.filter(canRead) ?? [];
+      const master = masters.find(({ brokerName }) => brokerName === wanted) ??
+        masters[Math.floor(Math.random() * masters.length)];
+      if (master !== undefined) return remoteQueues(upstream, topic, master.brokerName);
+      throw new ResponseError(ResponseCode.TOPIC_NOT_EXIST, `the topic ${topic} has no readable queue`);
+    },
+  };
+}

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Forwards the requests of consumers to one master of a topic. */
+import { messageOf } from "../base/message_of.ts";
+import type { Call, Operation } from "../broker/call.ts";
+import type { PopResult } from "../broker/operations.ts";
+import { refusal, successful } from "../client/answer.ts";
+import type { Queues } from "../grpc/backend.ts";
+import type { Fields } from "../protocol/header.ts";
+import {
+  ackRequest,
+  changeInvisibleTimeRequest,
+  changeInvisibleTimeResponse,
+  type PopRequest,
+  popRequest,
+  popResponse,
+} from "../protocol/headers/pop.ts";
+import { viewMessageRequest } from "../protocol/headers/query.ts";
+import { sendBackRequest } from "../protocol/headers/send.ts";
+import { requireRecord } from "../protocol/message/records.ts";
+import { RequestCode } from "../protocol/request_code.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
+import { refused } from "../protocol/response_error.ts";
+import type { RemotingClient } from "../remoting/client.ts";
+import type { Command } from "../remoting/command.ts";
+import type { Catalog } from "./catalog.ts";
+
+const TIMEOUT_MS = 5000;
+/** Apache 5 answers an empty pop without a long poll with PULL_NOT_FOUND. */
+const EMPTY_CODES: readonly number[] = [
+  ResponseCode.POLLING_TIMEOUT,
+  ResponseCode.POLLING_FULL,
+  ResponseCode.PULL_NOT_FOUND,
+];
+
+export interface Upstream {
+  readonly client: RemotingClient;
+  readonly catalog: Catalog;
+  /** Pops that brokers still hold. */
+  readonly polls: Set<Call<PopResult>>;
+}
+
+export function emptyPop(code: number = ResponseCode.POLLING_TIMEOUT): PopResult {
+  const none = { startOffsetInfo: undefined, msgOffsetInfo: undefined, orderCountInfo: undefined };
+  return { code, records: [], popTime: 0, invisibleTime: 0, reviveQid: 0, restNum: 0, ...none };
+}
+
+/** Settles a call with the outcome of `serve`. */
+function forwarded<I, R>(serve: (input: I) => Promise<R>): Operation<I, R> {
+  return (input, call) =>
+    void serve(input).then((result) => call.answer(result), (error) => call.fail(error));
+}
+
+export function remoteQueues(
+  { client, catalog, polls }: Upstream,
+  topic: string,
+  brokerName: string,
+): Queues {
+  async function request(code: number, fields: Fields, timeoutMs = TIMEOUT_MS): Promise<Command> {
+    await catalog.load(topic);
+    const master = catalog.topic(topic)?.masters.find((one) => one.brokerName === brokerName);
+    if (master === undefined) throw refused(`the topic ${topic} has no master on that broker`);
+    return await client.request(master.address, { code, fields }, timeoutMs).catch((error) => {
+      catalog.doubt(topic);
+      throw refused(`${brokerName}: ${messageOf(error)}`);
+    });
+  }
+
+  async function pop(query: PopRequest): Promise<PopResult> {
+    const pollTime = Math.floor(query.pollTime);
+    const fields = popRequest.encode({ ...query, pollTime, bornTime: Date.now() });
+    const response = await request(RequestCode.POP_MESSAGE, fields, pollTime + TIMEOUT_MS);
+    const { code, body } = response;
+    if (EMPTY_CODES.includes(code)) return emptyPop(code);
+    if (code !== ResponseCode.SUCCESS) throw refusal(response);
+    return body === null ? emptyPop() : { ...popResponse.decode(response.fields), code, records: [body] };
+  }
+
+  const ack: Queues["ack"] = forwarded(async (message) => {
+    successful(await request(RequestCode.ACK_MESSAGE, ackRequest.encode(message)));
+  });
+  return {
+    brokerName,
+    pop(query, call) {
+      polls.add(call);
+      call.release();
+      // A call that has left the set was answered when the proxy stopped.
+      pop(query).then(
+        (result) => polls.delete(call) && call.answer(result),
+        (error) => polls.delete(call) && call.fail(error),
+      );
+    },
+    ack,
+    mergedAck: ack,
+    changeInvisibleTime: forwarded(async (change) => {
+      const fields = changeInvisibleTimeRequest.encode(change);
+      const response = await request(RequestCode.CHANGE_MESSAGE_INVISIBLETIME, fields);
+      return changeInvisibleTimeResponse.decode(successful(response).fields);
+    }),
+    sendBack: forwarded(async (message) => {
+      successful(await request(RequestCode.CONSUMER_SEND_MSG_BACK, sendBackRequest.encode(message)));
+    }),
+    async messageAt(offset) {
+      const response = await request(
+        RequestCode.VIEW_MESSAGE_BY_ID,
+        viewMessageRequest.encode({ offset, topic: undefined }),
+      );
+      if (response.code === ResponseCode.SYSTEM_ERROR) return undefined;
+      return requireRecord(successful(response).body!, 0, false);
+    },
+  };
+}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { loadProxyConfiguration } from "../../src/config/proxy_config.ts";
+
+const NAME_SERVER = { namesrvAddr: "127.0.0.1:9876" };
+const INNER = { innerClientAuthenticationCredentials: '{"accessKey":"proxy","secretKey":"secret"}' };
+
+function load(content) {
+  const directory = mkdtempSync(join(tmpdir(), "rmq-proxy-"));
+  try {
+    const file = join(directory, "rmq-proxy.json");
+    writeFileSync(
+      file,
+      typeof content === "string" ? content : JSON.stringify({ ...NAME_SERVER, ...content }),
+    );
+    return loadProxyConfiguration({ file });
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
+test("Apache's file for a proxy with access control is understood", () => {
+  const { settings, warnings } = load({
+    rocketMQClusterName: "Orders",
+    proxyMode: "cluster",
+    grpcServerPort: 9081,
+    remotingListenPort: 8080,
+    authenticationEnabled: true,
+    authenticationMetadataProvider: "org.apache.rocketmq.proxy.auth.ProxyAuthenticationMetadataProvider",
+    authorizationEnabled: true,
+    ...INNER,
+  });
+  const { clusterName, grpcPort, authorizationEnabled, innerCredentials } = settings;
+  assert.deepEqual([clusterName, grpcPort, authorizationEnabled, innerCredentials.accessKey], [
+    "Orders",
+    9081,
+    true,
+    "proxy",
+  ]);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0], /no effect in a proxy: remotingListenPort\.$/);
+});
+
+test("a byte order mark is skipped", () => {
+  assert.equal(load(`\ufeff${JSON.stringify(NAME_SERVER)}`).settings.nameServerAddresses.length, 1);
+});
+
+const REJECTED = [
+  ["namesrvAddr=127.0.0.1:9876", /not valid JSON/],
+  ["[]", /one JSON object/],
+  [{ proxyMode: "LOCAL" }, /rmq broker --enable-proxy/],
+  [{ grpcServerPort: "http" }, /grpcServerPort/],
+  [{ authenticationEnable: true }, /authenticationEnable is not a key/],
+  [{ authenticationEnabled: true }, /set innerClientAuthenticationCredentials/],
+  [INNER, /any client could act/],
+  [{ authenticationEnabled: true, authenticationProvider: "com.example.Own", ...INNER }, /Java classes/],
+];
+for (const [content, reason] of REJECTED) {
+  test(`a proxy does not start with ${JSON.stringify(content)}`, () =>
+    assert.throws(() => load(content), reason));
+}

@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { adminPeer } from "../../src/client/admin/ask.ts";
+import { onlineGroup } from "../../src/client/admin/groups.ts";
+import { createUser, deleteUser, putRules } from "../../src/client/admin/users.ts";
+import { loadProxyConfiguration } from "../../src/config/proxy_config.ts";
+import { sourceOfPairs } from "../../src/config/sources.ts";
+import { Code, MessageType, TransactionResolution } from "../../src/grpc/generated/definition_pb.ts";
+import { startProxy } from "../../src/proxy/proxy.ts";
+import { RemotingClient } from "../../src/remoting/client.ts";
+import { bodyOf, leaseOf, message, METHODS, receiveRequest, sign, TestClient } from "../grpc/client.ts";
+import { ACCESS_CONTROL, createTopic, grpcTest } from "../grpc/world.ts";
+import { startTestCluster } from "../harness/cluster.ts";
+import { eventually, until } from "../harness/until.ts";
+
+async function openProxy({ cluster, defer }, ...pairs) {
+  const { settings } = loadProxyConfiguration({
+    overriding: [sourceOfPairs("test", [
+      "bindAddress=127.0.0.1",
+      `namesrvAddr=${cluster.nameServer.address}`,
+      "grpcClientConsumerMinLongPollingTimeoutMillis=0",
+      ...pairs,
+    ])],
+  });
+  const proxy = await startProxy(settings, 0);
+  defer(() => proxy.stop());
+  const connect = () => {
+    const client = new TestClient(`http://127.0.0.1:${proxy.port}`);
+    defer(() => client.close());
+    return client;
+  };
+  return { proxy, connect };
+}
+
+/** Gives the world a second broker, and both the topic `t` with two queues. */
+async function twoBrokers({ cluster, admin, defer }, type = "NORMAL") {
+  const second = await startTestCluster("brokerName=broker-b", `namesrvAddr=${cluster.nameServer.address}`);
+  defer(() => second.stop());
+  const remoting = new RemotingClient();
+  defer(() => remoting.close());
+  for (const one of [admin, adminPeer(remoting, second.broker.address, 60_000)]) {
+    await createTopic(one, "t", type, 2);
+  }
+  return second;
+}
+
+const from = (name) => ({ messageQueue: { topic: { name: "t" }, broker: { name } } });
+
+grpcTest(
+  "routes name the endpoints that the client has used, for the queues of all brokers",
+  [],
+  async (world) => {
+    await twoBrokers(world);
+    const client = (await openProxy(world)).connect();
+    const endpoints = { scheme: 3, addresses: [{ host: "mq.example.com", port: 443 }] };
+    const { messageQueues } = await client.call("queryRoute", { topic: { name: "t" }, endpoints });
+    assert.deepEqual(
+      messageQueues.map(({ id, broker: { name, endpoints: { addresses: [{ host, port }] } } }) =>
+        `${name} ${id} ${host}:${port}`
+      ),
+      ["broker-a 0", "broker-a 1", "broker-b 0", "broker-b 1"].map((queue) => `${queue} mq.example.com:443`),
+    );
+    assert.equal(await client.code("queryRoute", { topic: { name: "none" } }), "TOPIC_NOT_FOUND");
+    assert.equal(await client.code("sendMessage", { messages: [message("none", "x")] }), "TOPIC_NOT_FOUND");
+  },
+);
+
+grpcTest(
+  "a message group keeps its queue, and another proxy can acknowledge its messages",
+  [],
+  async (world) => {
+    await twoBrokers(world, "FIFO");
+    const [first, second] = [(await openProxy(world)).connect(), (await openProxy(world)).connect()];
+    for (const client of [first, second]) {
+      for (let group = 0; group < 12; group++) {
+        await client.send("t", `${group}`, {
+          messageGroup: `group-${group}`,
+        });
+      }
+    }
+    const places = new Map();
+    for (const name of ["broker-a", "broker-b"]) {
+      for (const one of await first.next("t", "g", from(name))) {
+        places.set(bodyOf(one), [
+          ...places.get(bodyOf(one)) ?? [],
+          `${name} ${one.systemProperties.queueId}`,
+        ]);
+        assert.equal(await second.ack("g", one), "OK");
+      }
+    }
+    assert.equal(places.size, 12);
+    for (const [one, other] of places.values()) assert.equal(one, other);
+  },
+);
+
+grpcTest("a postponed message returns, and can become a dead letter", [], async (world) => {
+  await createTopic(world.admin, "t");
+  await createTopic(world.admin, "other");
+  const client = (await openProxy(world)).connect();
+  await client.send("t", "x");
+  const [first] = await client.next("t", "g");
+  const postponed = { ...leaseOf("g", first), invisibleDuration: durationFromMs(100) };
+  assert.equal(await client.code("changeInvisibleDuration", postponed), "OK");
+  const [again] = await client.next("t", "g");
+  assert.equal(again.systemProperties.deliveryAttempt, 2);
+  const stolen = { ...leaseOf("g", again), topic: { name: "other" } };
+  assert.equal(await client.code("forwardMessageToDeadLetterQueue", stolen), "INVALID_RECEIPT_HANDLE");
+  assert.equal(await client.code("forwardMessageToDeadLetterQueue", leaseOf("g", again)), "OK");
+  assert.deepEqual((await world.client.next("%DLQ%g", "reader")).map(bodyOf), ["x"]);
+});
+
+grpcTest("an open transaction is checked with a producer behind the proxy", [
+  "transactionTimeOut=100",
+  "transactionCheckInterval=100",
+  "transactionCheckMax=1000",
+], async (world) => {
+  await createTopic(world.admin, "t", "TRANSACTION");
+  const client = (await openProxy(world)).connect();
+  const { responses } = await client.join("t");
+  await client.send("t", "x", { messageType: MessageType.TRANSACTION });
+  await until(() => responses.length > 1);
+  const { transactionId } = responses[1].command.value;
+  const commit = { topic: { name: "t" }, transactionId, resolution: TransactionResolution.COMMIT };
+  assert.equal(await client.code("endTransaction", commit), "OK");
+  assert.deepEqual((await client.next("t", "g")).map(bodyOf), ["x"]);
+});
+
+grpcTest("a group is online while it has a consumer behind the proxy", [], async (world) => {
+  await createTopic(world.admin, "t");
+  const call = await (await openProxy(world)).connect().join("t", "g");
+  await eventually(async () => await onlineGroup(world.admin, "g") !== undefined);
+  call.cancel();
+  await eventually(async () => await onlineGroup(world.admin, "g") === undefined);
+});
+
+grpcTest(
+  "sends go on when a broker stops, and a stop of the proxy ends the long polls",
+  [],
+  async (world) => {
+    const second = await twoBrokers(world);
+    const { proxy, connect } = await openProxy(world);
+    const client = connect();
+    await client.send("t", "first");
+    await second.broker.stop();
+    const codes = [];
+    for (let count = 0; count < 20; count++) {
+      codes.push(
+        await client.code("sendMessage", { messages: [message("t", "x")] }),
+      );
+    }
+    assert.ok(codes.filter((code) => code !== "OK").length <= 1, `${codes}`);
+
+    await createTopic(world.admin, "idle");
+    await client.receive("idle", "g");
+    const poll = client.stream(
+      METHODS.receiveMessage,
+      receiveRequest("idle", "g", { longPollingTimeout: durationFromMs(20_000) }),
+    );
+    await client.receive("idle", "g");
+    await proxy.stop();
+    assert.equal((await poll)[0].content.value.code, Code.MESSAGE_NOT_FOUND);
+  },
+);
+
+const CLOSED = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
+
+grpcTest(
+  "the proxy enforces the cluster's users and rules, and follows their changes",
+  CLOSED,
+  async (world) => {
+    const { admin } = world;
+    for (const topic of ["t", "secret"]) await createTopic(admin, topic);
+    await createUser(admin, { username: "app", password: "the password" });
+    const rule = {
+      policyType: "Custom",
+      resource: "Topic:t",
+      actions: ["Pub"],
+      sourceIps: [],
+      decision: "Allow",
+    };
+    await putRules(admin, { username: "app", rules: [rule] });
+    const { connect } = await openProxy(world, ...CLOSED);
+    const send = (client, topic) => client.code("sendMessage", { messages: [message(topic, "x")] });
+    const app = sign(connect(), "app", "the password");
+    assert.equal(await send(app, "t"), "OK");
+    assert.equal(await send(app, "secret"), "UNAUTHORIZED");
+    assert.equal(await app.code("receiveMessage", receiveRequest("t", "g")), "UNAUTHORIZED");
+    assert.equal(await send(connect(), "t"), "UNAUTHORIZED");
+    assert.equal(await send(sign(connect(), "app", "wrong"), "t"), "UNAUTHORIZED");
+    await deleteUser(admin, "app");
+    await eventually(async () => await send(app, "t") === "UNAUTHORIZED");
+  },
+);
