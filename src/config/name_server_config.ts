@@ -3,6 +3,7 @@ import { brokerKeys } from "./broker_settings.ts";
 import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import { nameServerRoleKeys, type NameServerSettings, nameServerSettings } from "./name_server_settings.ts";
 import type { Role } from "./resolve.ts";
+import { controllerArea, controllerContradiction } from "./keys/controller.ts";
 import { tlsArea } from "./keys/tls.ts";
 import { tlsContradiction, tlsRisks } from "./tls_checks.ts";
 import { accessContradiction, accessRisks, fixedAccessKeys, nameServerAccessArea } from "./keys/security.ts";
@@ -21,9 +22,11 @@ const nameServerRole: Role<typeof nameServerRoleKeys, NameServerSettings> = {
     "kvConfigPath",
     "rocketmqHome",
     ...fixedAccessKeys(nameServerAccessArea),
+    ...fixedAccessKeys(controllerArea),
     ...Object.keys(tlsArea.keys),
   ],
-  contradiction: (values) => tlsContradiction(values) ?? accessContradiction(values),
+  contradiction: (values) =>
+    tlsContradiction(values) ?? accessContradiction(values) ?? controllerContradiction(values),
   risks: (values) => [...tlsRisks(values), ...accessRisks(values)],
   toSettings: nameServerSettings,
 };

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { keysOf, settingsOf, type ValuesOf } from "./key.ts";
 import { consoleArea } from "./keys/console.ts";
-import { controllerArea } from "./keys/controller.ts";
+import { controllerArea, controllerSettings } from "./keys/controller.ts";
 import {
   nameServerArea,
   nameServerFileArea,
@@ -35,5 +35,6 @@ export function nameServerSettings(values: ValuesOf<typeof nameServerRoleKeys>) 
     /** How long route requests are rejected after startup. */
     routeHoldMs: values.needWaitForService ? values.waitSecondsForService * 1000 : 0,
     tls: tlsSettings(values),
+    controller: controllerSettings(values),
   };
 }

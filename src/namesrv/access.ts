@@ -5,20 +5,22 @@ import { openAccess } from "../access/open.ts";
 import { openUsers, usersOnDisk } from "../access/users/open.ts";
 import type { Clock } from "../base/clock.ts";
 import type { NameServerSettings } from "../config/name_server_settings.ts";
-import type { Dispatch } from "../remoting/dispatch.ts";
+import type { Dispatch, Guard } from "../remoting/dispatch.ts";
 
 /** Makes a name server require signatures. Its users are stored beside the key-value table. */
 export async function protectNameServer(
   dispatch: Dispatch,
   settings: () => NameServerSettings,
   clock: Clock,
-): Promise<void> {
+): Promise<Guard | undefined> {
   const file = usersOnDisk(join(dirname(settings().kvTableFile), "users.json"));
-  openAccess({
+  const { gate, protect } = openAccess({
     clock,
     users: await openUsers(file, settings(), []),
     checks: { ...settings(), authenticationEnabled: true, authorizationEnabled: true },
     needs: nameServerNeeds(),
     isDryRun: () => settings().accessDryRun,
-  }).protect(dispatch);
+  });
+  protect(dispatch);
+  return gate;
 }

@@ -30,6 +30,8 @@ export interface NameServer {
   /** `host:port` that it listens on. */
   readonly address: string;
   readonly port: number;
+  /** Present if it runs a controller. */
+  readonly controllerPort?: number | undefined;
   /** Applies the settings of live keys. */
   applySettings(settings: NameServerSettings): void;
   /** Closes the port and all connections. */
@@ -90,9 +92,9 @@ export async function startNameServer(
   });
   const kv = new KvTable(settings.kvTableFile);
   const dispatch = nameServerDispatch({ routes, kv, clock, settings: () => settings, config });
-  if (settings.requiresSignatures) {
-    await (await import("./access.ts")).protectNameServer(dispatch, () => settings, clock);
-  }
+  const guard = settings.requiresSignatures
+    ? await (await import("./access.ts")).protectNameServer(dispatch, () => settings, clock)
+    : undefined;
   const server = await RemotingServer.listen({
     host: settings.bindAddress,
     port: settings.listenPort,
@@ -101,16 +103,24 @@ export async function startNameServer(
     idleTimeoutMs: settings.connectionMaxIdleMs,
     dispatch,
   });
+  const controller = settings.controller && await (await import("./controller.ts"))
+    .startController(settings, settings.controller, { clock, routes, notifier: client, guard, config })
+    .catch(async (error) => {
+      await server.close();
+      throw error;
+    });
   const scan = everyWithDelay(clock, settings.brokerScanIntervalMs, (lateMs) => routes.expire(lateMs));
 
   return {
     address: formatAddress({ host: settings.bindAddress, port: server.port }),
     port: server.port,
+    controllerPort: controller?.port,
     applySettings(next) {
       settings = next;
     },
     async stop() {
       scan.cancel();
+      await controller?.stop();
       routes.clear();
       client.close();
       await server.close();

@@ -35,6 +35,7 @@ test("without a file everything has Apache's default", () => {
     authorizationWhitelist: [],
     passwordKeyFile: "",
     routeHoldMs: 0,
+    controller: undefined,
     deleteTopicsByRegistration: false,
     actingMaster: false,
     notifyMinBrokerIdChanged: false,
@@ -75,8 +76,8 @@ test("the file that an earlier run wrote is read where none is named", () =>
     assert.equal(load(`configStorePath=${file}`).settings.orderConfigInRoutes, true);
   }));
 
-test("a controller and another environment are rejected, a broker's keys are a mix-up", () => {
-  assert.throws(() => load("enableControllerInNamesrv=true"), /is rejected: failover by a controller/);
+test("a controller without etcd and another environment are rejected, a broker's keys are a mix-up", () => {
+  assert.throws(() => load("enableControllerInNamesrv=true"), /keep their state in etcd/);
   assert.throws(() => load("clusterTest=true"), /is rejected: asking another environment/);
   assert.deepEqual(load("brokerName=x", "serverWorkerThreads=9").warnings, [
     "--set: brokerName is a key of brokers; name servers ignore it.",

@@ -38,7 +38,7 @@ export async function startRmq(
   return child;
 }
 
-function rmqCommand(): string[] {
+export function rmqCommand(): string[] {
   const executable = process.env.RMQ_EXECUTABLE;
   if (executable) return [executable];
   return "Deno" in globalThis ? [process.execPath, "run", "-A", main] : [process.execPath, "run", main];

@@ -15,6 +15,7 @@ import { SignedSends } from "./signed_sends.ts";
 const CONFIG_CHANGES: readonly number[] = [
   RequestCode.UPDATE_BROKER_CONFIG,
   RequestCode.UPDATE_NAMESRV_CONFIG,
+  RequestCode.UPDATE_CONTROLLER_CONFIG,
 ];
 
 export class Gate implements Guard {

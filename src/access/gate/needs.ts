@@ -65,5 +65,17 @@ export function nameServerNeeds(): NeedsTable {
     DELETE_TOPIC_IN_NAMESRV: ({ topic = "" }) => [onTopic(topic, "Delete")],
     GET_NAMESRV_CONFIG: () => [onCluster("*", "Get")],
     UPDATE_NAMESRV_CONFIG: alwaysSuperUser,
+    // The controller's port.
+    CONTROLLER_GET_METADATA_INFO: anyUser,
+    CONTROLLER_GET_REPLICA_INFO: anyUser,
+    CONTROLLER_GET_SYNC_STATE_DATA: anyUser,
+    CONTROLLER_GET_NEXT_BROKER_ID: broker,
+    CONTROLLER_APPLY_BROKER_ID: broker,
+    CONTROLLER_REGISTER_BROKER: broker,
+    CONTROLLER_ALTER_SYNC_STATE_SET: broker,
+    CONTROLLER_ELECT_MASTER: update,
+    CLEAN_BROKER_DATA: update,
+    GET_CONTROLLER_CONFIG: () => [onCluster("*", "Get")],
+    UPDATE_CONTROLLER_CONFIG: alwaysSuperUser,
   });
 }

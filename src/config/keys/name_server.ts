@@ -25,8 +25,6 @@ export const nameServerArea = area("Routes and brokers", {
     .doc("Routes show a slave as acting master while its master is offline."),
   notifyMinBrokerIdChanged: key(flag(), false, { live: true }).as("notifyMinBrokerIdChanged")
     .doc("Notify the members of a replica set when its lowest broker id changes."),
-  enableControllerInNamesrv: fixed(flag(), false, "failover by a controller is not supported")
-    .doc("Run a controller in the same process."),
   clusterTest: fixed(flag(), false, "asking another environment's name servers is not supported")
     .doc("Ask another environment's name servers for routes that are unknown here."),
   ...ignored(`

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { Clock, Timer } from "../../base/clock.ts";
+import { messageOf } from "../../base/message_of.ts";
+import type { ClientTls } from "../../base/tls/connect.ts";
+import { timeout } from "../../remoting/timeout.ts";
+import { EtcdError, Gateway, Status } from "./gateway.ts";
+
+/** Below the 3 s after which brokers give up. etcd itself takes 7 s to report a lost quorum. */
+const CALL_TIMEOUT_MS = 2500;
+/** After this long the next member is asked too. The first call goes on, since all members may be slow. */
+const HEDGE_MS = 400;
+
+export interface EtcdOptions {
+  /** Origins such as `https://10.0.0.1:2379`. */
+  readonly endpoints: readonly string[];
+  readonly tls: ClientTls;
+  readonly user?: { readonly name: string; readonly password: string } | undefined;
+}
+
+export interface Answer {
+  readonly body: any;
+  /** More than one member was asked, so an earlier copy of the call may have taken effect. */
+  readonly wasRepeated: boolean;
+}
+
+/** Sends each call to the member that answered last, and to the others if it fails or is slow. */
+export class EtcdCluster {
+  readonly #gateways: readonly Gateway[];
+  readonly #user: EtcdOptions["user"];
+  readonly #clock: Clock;
+  readonly #calls = new Set<AbortController>();
+  #preferred = 0;
+  #token: Promise<string | undefined> | undefined;
+  #isClosed = false;
+
+  /** @throws Error if a TLS file is unusable */
+  constructor({ endpoints, tls, user }: EtcdOptions, clock: Clock) {
+    this.#gateways = endpoints.map((origin) => new Gateway(origin, tls));
+    this.#user = user;
+    this.#clock = clock;
+  }
+
+  /** Only for calls that may safely take effect twice. */
+  async call(path: string, body: unknown): Promise<Answer> {
+    const token = this.#token ??= this.#authenticate();
+    try {
+      return await this.#race(path, body, await token);
+    } catch (error) {
+      // Versions of etcd report an expired token in different ways, some by closing the connection.
+      if (this.#token === token) this.#token = undefined;
+      if (!(error instanceof EtcdError) || error.status !== Status.UNAUTHENTICATED) throw error;
+      return {
+        ...await this.#race(path, body, await (this.#token ??= this.#authenticate())),
+        wasRepeated: true,
+      };
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const call of this.#calls) call.abort(new Error("the controller has stopped"));
+    for (const gateway of this.#gateways) gateway.close();
+  }
+
+  async #authenticate(): Promise<string | undefined> {
+    if (this.#user === undefined) return undefined;
+    try {
+      return (await this.#race("auth/authenticate", this.#user, undefined)).body.token;
+    } catch (error) {
+      // Controllers can get their password before etcd begins to require it.
+      if (error instanceof EtcdError && error.status === Status.FAILED_PRECONDITION) return undefined;
+      throw error;
+    }
+  }
+
+  #race(path: string, body: unknown, token: string | undefined): Promise<Answer> {
+    if (this.#isClosed) return Promise.reject(new Error("the controller has stopped"));
+    const count = this.#gateways.length;
+    const first = this.#preferred;
+    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    const pending = new Set<AbortController>();
+    const errors = new Map<Gateway, unknown>();
+    let asked = 0;
+    let hedge: Timer | undefined;
+    let isOver = false;
+    const fail = () => {
+      const reasons = this.#gateways.map((one) =>
+        `${one.origin}: ${messageOf(errors.get(one) ?? "no answer")}`
+      );
+      const status = [...errors.values()].find((error) => error instanceof EtcdError)?.status;
+      reject(new EtcdError(status, `etcd can't be used (${reasons.join("; ")})`));
+    };
+    const askNext = () => {
+      hedge?.cancel();
+      if (isOver || this.#isClosed || asked === count) return;
+      const index = (first + asked++) % count;
+      const call = new AbortController();
+      for (const calls of [pending, this.#calls]) calls.add(call);
+      hedge = this.#clock.after(HEDGE_MS, askNext);
+      this.#gateways[index].post(path, body, token, call.signal).finally(() => {
+        for (const calls of [pending, this.#calls]) calls.delete(call);
+      }).then((body) => {
+        if (!isOver) this.#preferred = index;
+        resolve({ body, wasRepeated: asked > 1 });
+      }, (error) => {
+        errors.set(this.#gateways[index], error);
+        askNext();
+        if (pending.size === 0) fail();
+      });
+    };
+    const deadline = timeout(this.#clock, CALL_TIMEOUT_MS, () => {
+      this.#preferred = (first + asked) % count;
+      fail();
+    });
+    askNext();
+    return promise.finally(() => {
+      isOver = true;
+      deadline.cancel();
+      hedge?.cancel();
+      for (const call of pending) call.abort();
+    });
+  }
+}

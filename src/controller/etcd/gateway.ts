@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Calls to one member of etcd, over its JSON gateway. */
+import { Buffer } from "node:buffer";
+import { Agent, type IncomingMessage, request } from "node:http";
+import type { Socket } from "node:net";
+import { withoutBrackets } from "../../base/hosts.ts";
+import { printable } from "../../base/printable.ts";
+import { type ClientTls, connector, openSocket } from "../../base/tls/connect.ts";
+
+const CONNECT_TIMEOUT_MS = 2500;
+const MAX_RESPONSE_BYTES = 16 << 20;
+const MAX_SOCKETS = 16;
+
+/** The gRPC status codes that need handling. */
+export const Status = { FAILED_PRECONDITION: 9, UNAUTHENTICATED: 16 } as const;
+
+export class EtcdError extends Error {
+  override name = "EtcdError";
+
+  constructor(readonly status: number | undefined, message: string) {
+    super(message);
+  }
+}
+
+export class Gateway {
+  readonly #url: URL;
+  readonly #agent = new Agent({ keepAlive: true, maxSockets: MAX_SOCKETS });
+
+  /** @throws Error if a file of `tls` is unusable */
+  constructor(readonly origin: string, tls: ClientTls) {
+    this.#url = new URL(origin);
+    const isSecure = this.#url.protocol === "https:";
+    const to = {
+      host: withoutBrackets(this.#url.hostname),
+      port: Number(this.#url.port || (isSecure ? 443 : 80)),
+    };
+    // Shared with all other connections, so that certificates are checked and reloaded in one way.
+    const connect = connector(isSecure ? tls : undefined);
+    this.#agent.createConnection = ((_: unknown, done: (error: Error | null, socket?: Socket) => void) => {
+      openSocket(to, CONNECT_TIMEOUT_MS, connect).then((socket) => done(null, socket), done);
+    }) as never;
+  }
+
+  /** Resolves with the parsed body, in which false, 0 and empty values are absent. */
+  async post(path: string, body: unknown, token: string | undefined, signal: AbortSignal): Promise<any> {
+    signal.throwIfAborted();
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      const call = request({
+        agent: this.#agent,
+        host: withoutBrackets(this.#url.hostname),
+        method: "POST",
+        path: `/v3/${path}`,
+        headers: {
+          host: this.#url.host,
+          "content-type": "application/json",
+          ...token && { authorization: token },
+        },
+      }, resolve);
+      signal.addEventListener("abort", () => {
+        reject(signal.reason);
+        call.destroy();
+      }, { once: true });
+      call.on("error", reject).end(JSON.stringify(body));
+    });
+    return parse(response.statusCode, await textOf(response));
+  }
+
+  close(): void {
+    this.#agent.destroy();
+  }
+}
+
+async function textOf(response: IncomingMessage): Promise<string> {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  for await (const chunk of response) {
+    if ((size += chunk.length) > MAX_RESPONSE_BYTES) {
+      throw new Error(`the response exceeds ${MAX_RESPONSE_BYTES} bytes`);
+    }
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString();
+}
+
+function parse(httpStatus: number | undefined, text: string): unknown {
+  let json;
+  try {
+    json = JSON.parse(text);
+  } catch {
+    // The gateway refuses a client certificate with a common name in plain text.
+  }
+  // Streaming calls wrap their message in `result` or `error`.
+  const answer = json?.result ?? json;
+  if (httpStatus === 200 && answer?.header !== undefined) return answer;
+  const error = typeof json?.error === "object" ? json.error : json;
+  const message = error?.message ?? `HTTP ${httpStatus}, not a response of etcd 3.4 or later: ${text.trim()}`;
+  throw new EtcdError(error?.grpc_code ?? error?.code, printable(String(message).slice(0, 240)));
+}
