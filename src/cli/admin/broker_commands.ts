@@ -5,6 +5,7 @@ import { brokerCleanCommand } from "./broker_clean.ts";
 import { brokerConfigCommands } from "./broker_config.ts";
 import { drainCommand, resumeCommand } from "./broker_drain.ts";
 import { brokerReplicationCommand } from "./broker_replication.ts";
+import { brokerSetCommands } from "./broker_sets.ts";
 import {
   ALMOST_FULL_DISK,
   type BrokerState,
@@ -149,6 +150,7 @@ export const brokerCommands = [
   status,
   ...brokerConfigCommands,
   brokerReplicationCommand,
+  ...brokerSetCommands,
   drainCommand,
   resumeCommand,
   brokerCleanCommand,

@@ -53,6 +53,9 @@ function clientPorts(config: ServerConfig): number[] {
   const [main, ...others] = ["listenPort", ...PROTOCOL_PORTS.keys()].map((key) =>
     Number(textOf(config, key))
   );
+  if (isOn(config, "enableControllerInNamesrv") && config.entries.has("controllerListenPort")) {
+    return [main, Number(textOf(config, "controllerListenPort"))];
+  }
   return [main, ...config.isBroker ? [main - 2, ...others].filter((port) => port > 0) : []];
 }
 

@@ -7,6 +7,7 @@ import { AllFailedError, type Answers, type Broker, brokersOf, Cluster, memberNa
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 import { byName } from "./names.ts";
 import { describeError } from "./sentences.ts";
+import { setChecks } from "./set_checks.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 
 /** More clock skew than this distorts delays and searches by time. */
@@ -24,6 +25,7 @@ export async function clusterChecks(
 ): Promise<ClusterFinding[]> {
   const checks = await nameServerChecks(cluster.asking());
   if (!checks.some(({ state }) => state === "ok")) return checks;
+  checks.push(...await setChecks(cluster));
   let brokers: Broker[];
   try {
     brokers = await cluster.brokers();

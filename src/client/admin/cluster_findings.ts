@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the cluster checks can find. Codes and the names of values are stable. */
 import { catalog, type Finding } from "./findings.ts";
+import { SET_KINDS } from "./set_findings.ts";
 
 const NAME_SERVER = ["name server {address}", "NameServer {address}"] as const;
 const BROKER = ["broker {broker}", "Broker {broker}"] as const;
@@ -20,6 +21,7 @@ const DISK = {
 } as const;
 
 const KINDS = {
+  ...SET_KINDS,
   nameServerOk: {
     state: "ok",
     subject: NAME_SERVER,

@@ -16,6 +16,7 @@ import { live, once, type Screen } from "../ui/screen.tsx";
 import { type Column, Filter, nameFilter, PagedTable, Table } from "../ui/table.tsx";
 import { explain, type View } from "../view.ts";
 import { href, withQuery } from "../web/href.ts";
+import { brokerSets } from "./broker_sets.tsx";
 import { brokerOf, observed } from "./subjects.ts";
 import { brokerTroubles, TroubleNotice } from "./troubles.tsx";
 
@@ -79,7 +80,8 @@ export function brokersScreen(view: View): Screen {
       {brokerTroubles(view).map((trouble) => <TroubleNotice {...trouble} />)}
     </>
   );
-  return { title, blocks: [live(head), live(() => <BrokerTable view={view} />)] };
+  const sets = { ...live((cluster) => brokerSets(view, cluster)), placeholder: () => null };
+  return { title, blocks: [live(head), live(() => <BrokerTable view={view} />), sets] };
 }
 
 export async function brokerScreen(view: View): Promise<Screen> {

@@ -1,0 +1,45 @@
+# Alerts for name servers with controllerMetricsPort, scraped by a job named `rocketmq-controller`.
+groups:
+  - name: rmq-controller
+    rules:
+      - alert: RmqControllerDown
+        expr: up{job="rocketmq-controller"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The controller at {{ $labels.instance }} does not answer"
+          description: "Start its name server. Failover works as long as one controller reaches etcd."
+      - alert: RmqFailoverImpossible
+        expr: max by (controller_group) (rmq_controller_engine_up) == 0 or absent(rmq_controller_engine_up)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No controller reaches etcd"
+          description: "Masters keep serving, but none can be replaced, and a slave that fails blocks its master's sends. Restore a majority of etcd's members; rmq doctor shows the error."
+      - alert: RmqSetHasNoMaster
+        expr: max by (cluster, broker_set) (rmq_controller_set_has_master) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.broker_set }} has no master"
+          description: "No member of the in-sync set is alive. rmq broker set names them; start one."
+      - alert: RmqSetHasNoStandby
+        expr: max by (cluster, broker_set) (rmq_controller_set_members_in_sync) < 2
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The master of {{ $labels.broker_set }} can't be replaced"
+          description: "No slave is in sync. rmq broker set says why; start the slaves or see their logs."
+      - alert: RmqSetMemberMissing
+        expr: min by (cluster, broker_set) (rmq_controller_set_members - rmq_controller_set_members_in_sync) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A member of {{ $labels.broker_set }} is not in sync"
+          description: "rmq broker set says why. Remove a member that is gone for good with rmq broker forget."
+      - alert: RmqSetFlaps
+        expr: max by (cluster, broker_set) (changes(rmq_controller_set_epoch[30m])) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.broker_set }} keeps changing its master"
+          description: "The name servers log the reason of each election. Look for crashes, swapping or packet loss."

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Finds the controllers of a cluster, and reads the broker sets that they lead. */
+import { splitAddresses } from "../../base/addresses.ts";
+import type { Replica, ReplicasInfo } from "../../protocol/bodies/replicas_info.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+import { ControllerApi } from "../controller_api.ts";
+import { Controllers, type Requester } from "../controllers.ts";
+import { brokerConfig } from "./brokers.ts";
+import { type Cluster, inParallel } from "./cluster.ts";
+import { byName } from "./names.ts";
+import { parseSettings } from "./settings_text.ts";
+
+const isOn = (config: ReadonlyMap<string, string>, key: string) =>
+  config.get(key)?.trim().toLowerCase() === "true";
+
+/** The controllers in the name servers, or else those that brokers name. Servers that fail are left out. */
+export async function findControllers(cluster: Cluster): Promise<string[]> {
+  const view = cluster.asking();
+  const hosted = await view.eachNameServer(async (nameServer, address) => {
+    const config = parseSettings(await nameServer.config());
+    if (!isOn(config, "enableControllerInNamesrv") || !config.has("controllerListenPort")) return [];
+    return config.get("controllerAdvertisedAddress") ||
+      address.replace(/\d+$/, config.get("controllerListenPort")!);
+  }).then((answers) => answers.flatMap(([, address]) => address), () => []);
+  if (hosted.length > 0) return hosted;
+  const named = await inParallel(await view.readers().catch(() => []), async (broker) => {
+    const config = parseSettings(await brokerConfig(broker).catch(() => ""));
+    return isOn(config, "enableControllerMode") ? splitAddresses(config.get("controllerAddr") ?? "") : [];
+  });
+  return named.find((addresses) => addresses.length > 0) ?? [];
+}
+
+export function requesterOf(cluster: Cluster): Requester {
+  return { request: (address, request, timeoutMs) => cluster.at(address).peer.request(request, timeoutMs) };
+}
+
+export function controllerApi(cluster: Cluster, addresses: readonly string[]): ControllerApi {
+  return new ControllerApi(
+    new Controllers(requesterOf(cluster), () => addresses),
+    cluster.at(addresses[0]).timeoutMs,
+  );
+}
+
+/** All sets, sorted by name. Apache's controllers can't list them, so they are asked for the registered ones. */
+export async function allSets(cluster: Cluster, api: ControllerApi): Promise<[string, ReplicasInfo][]> {
+  const sets = await api.replicas([]).catch(async (error) => {
+    if (!(error instanceof ResponseError) || error.code !== ResponseCode.SYSTEM_ERROR) throw error;
+    const names = [...(await cluster.info()).brokerAddrTable.keys()];
+    return names.length === 0 ? new Map<string, ReplicasInfo>() : api.replicas(names);
+  });
+  return [...sets].sort(([a], [b]) => byName(a, b));
+}
+
+/** Undefined if the set has no master, or one that sends no heartbeats. */
+export function livingMaster({ replicas, masterBrokerId }: ReplicasInfo): Replica | undefined {
+  return replicas.find(({ brokerId, alive }) => alive && brokerId === masterBrokerId);
+}
+
+export type Absence = "silent" | "noMaster" | "notFollowing" | "catchingUp";
+
+/** Why a member can't take over now; undefined if it can. */
+export function absenceOf(set: ReplicasInfo, { alive, inSync, log }: Replica): Absence | undefined {
+  if (!alive) return "silent";
+  if (inSync) return undefined;
+  const master = livingMaster(set);
+  if (master === undefined) return "noMaster";
+  return log && master.log && log.epoch < master.log.epoch ? "notFollowing" : "catchingUp";
+}
+
+export const ABSENCES: Readonly<Record<Absence, readonly [en: string, zh: string]>> = {
+  silent: ["sends no heartbeats", "没有心跳"],
+  noMaster: ["has no master to follow", "没有可跟随的主节点"],
+  notFollowing: ["has not reached the master's epoch", "尚未追到主节点的任期"],
+  catchingUp: ["is catching up", "正在追赶"],
+};
