@@ -34,6 +34,13 @@ export function unpackLz4Frame(frame: Uint8Array, maxBytes: number): Uint8Array 
   return target.bytes;
 }
 
+/** Decompresses one block without a frame, as RocksDB stores it. @throws MalformedError, RangeError */
+export function unpackLz4Block(block: Buffer, maxBytes: number): Uint8Array {
+  const target = new Target(maxBytes);
+  unpackBlock(block, 0, block.length, target);
+  return target.bytes;
+}
+
 /** @throws MalformedError, or RangeError if the frame is truncated */
 function unpack(source: Buffer, target: Target): void {
   if (source.readUInt32LE(0) !== MAGIC) throw new MalformedError("not an LZ4 frame");

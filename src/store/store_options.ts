@@ -10,6 +10,8 @@ export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, Re
   files: Files;
   clock: Clock;
   storeDirectory: string;
+  /** See `StoreDirectoryOptions`. */
+  isImporting?: boolean;
   commitLogDirectory: string;
   commitLogFileBytes: number;
   consumeQueueFileBytes: number;

@@ -6,7 +6,11 @@ import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSyn
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { readRocksDb } from "../../src/base/rocksdb/mod.ts";
+import fc from "fast-check";
+import type { Change, RangeDeletion } from "../../src/base/rocksdb/encoding.ts";
+import { merge } from "../../src/base/rocksdb/merge.ts";
+import { readRocksDb, RocksDb } from "../../src/base/rocksdb/mod.ts";
+import { unpackLz4Block } from "../../src/protocol/lz4_frame.ts";
 import { temporaryDirectory } from "../harness/store.ts";
 
 const ARCHIVE = fileURLToPath(new URL("../golden/rocksdb.tar.gz", import.meta.url));
@@ -61,7 +65,46 @@ test("a damaged or missing file is named", () => {
   });
 });
 
-test("features that are not supported are refused by name", () => {
-  withDatabase("lz4", (directory) => assert.throws(() => readRocksDb(directory), /compression type 4/));
-  withDatabase("range", (directory) => assert.throws(() => readRocksDb(directory), /range deletions/));
+test("compressed blocks and range deletions are read; other features are refused by name", () => {
+  withDatabase("lz4", (directory) => {
+    assert.throws(() => readRocksDb(directory), /compression type 4/);
+    assert.equal(`${readRocksDb(directory, unpackLz4Block).get("user299")}`, "the first value of user 299");
+  });
+  withDatabase("range", (directory) => {
+    const names = Array.from({ length: 300 }, (_, i) => `user${i}`).filter((name) =>
+      !name.startsWith("user1")
+    );
+    assert.deepEqual([...readRocksDb(directory).keys()], names.sort());
+  });
+  withDatabase("mixed", (directory) => {
+    assert.deepEqual([...new RocksDb(directory).entries("missing")], []);
+    assert.throws(() => new RocksDb(directory).entries("other"), /checksum type 4 is not supported/);
+  });
+});
+
+test("merging tables equals applying all writes in order", () => {
+  const key = fc.nat(20).map((byte) => Buffer.of(byte));
+  const write = fc.record({ key, end: fc.option(key, { freq: 2 }), isPut: fc.boolean(), table: fc.nat(3) });
+  fc.assert(
+    fc.property(fc.array(write, { maxLength: 60, size: "max" }), (writes) => {
+      const expected = new Map<number, string>();
+      const [tables, ranges] = [[[], [], [], []] as Change[][], [] as RangeDeletion[]];
+      for (const [at, { key, end, isPut, table }] of writes.entries()) {
+        const [sequence, value] = [BigInt(at), isPut ? Buffer.from(`${at}`) : undefined];
+        if (end === null) tables[table].push({ key, sequence, value });
+        else ranges.push({ start: key, end, sequence });
+        for (let byte = key[0]; byte < (end?.[0] ?? key[0] + 1); byte++) expected.delete(byte);
+        if (end === null && isPut) expected.set(key[0], `${at}`);
+      }
+      const merged = merge(
+        tables.map((table) => table.sort((a, b) => a.key.compare(b.key)).values()),
+        ranges,
+      );
+      assert.deepEqual(
+        Array.from(merged, ([[byte], value]) => [byte, `${value}`]),
+        [...expected].sort(([a], [b]) => a - b),
+      );
+    }),
+    { seed: 1 },
+  );
 });

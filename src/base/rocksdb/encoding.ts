@@ -9,12 +9,20 @@ export interface Change {
   readonly value: Buffer | undefined;
 }
 
-export const ValueType = { DELETE: 0, PUT: 1, SINGLE_DELETE: 7 } as const;
+/** Deletes the keys from `start` up to, but excluding, `end` that were written before it. */
+export interface RangeDeletion {
+  readonly start: Buffer;
+  readonly end: Buffer;
+  readonly sequence: bigint;
+}
+
+export const ValueType = { DELETE: 0, PUT: 1, SINGLE_DELETE: 7, RANGE_DELETE: 15 } as const;
 export const DEFAULT_FAMILY = 0;
 
-/** False for a deletion. @throws Error for other types, such as merges and range deletions */
+/** False for a deletion. @throws Error for other types, such as merges */
 export function isPut(type: number): boolean {
-  if (Object.values<number>(ValueType).includes(type)) return type === ValueType.PUT;
+  if (type === ValueType.PUT) return true;
+  if (type === ValueType.DELETE || type === ValueType.SINGLE_DELETE) return false;
   throw new Error(`entries of type ${type} are not supported`);
 }
 
@@ -38,10 +46,15 @@ export class Cursor {
 
   varint(): number {
     for (let value = 0, weight = 1;; weight *= 0x80) {
-      const [byte] = this.take(1);
+      if (this.isAtEnd) throw new Error("an entry is cut short");
+      const byte = this.#bytes[this.#at++];
       value += (byte & 0x7f) * weight;
       if (byte < 0x80) return value;
     }
+  }
+
+  rest(): Buffer {
+    return this.take(this.#bytes.length - this.#at);
   }
 
   /** Bytes preceded by their count. */

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Replays a manifest to learn which files make up the default column family. */
+/** Replays a manifest to learn which files make up each column family. */
 import { Cursor, DEFAULT_FAMILY } from "./encoding.ts";
 import { recordsOf } from "./log.ts";
 
-export interface LiveFiles {
+export interface Family {
+  readonly id: number;
+  readonly name: string;
   readonly tables: Set<number>;
   /** Write-ahead logs with lower numbers are in the tables already. */
   firstLog: number;
@@ -30,37 +32,46 @@ const UNUSED_NUMBERS: readonly number[] = [
   Tag.PREVIOUS_LOG_NUMBER,
   Tag.MIN_LOG_NUMBER,
   Tag.MAX_FAMILY,
-  Tag.IN_ATOMIC_GROUP,
 ];
 /** Marks tags that older readers may skip. */
 const SAFE_TO_IGNORE = 1 << 13;
 const END_OF_FILE_FIELDS = 1;
 
-export function liveFilesOf(manifest: Buffer): LiveFiles {
-  const live = { tables: new Set<number>(), firstLog: 0 };
+export function familiesOf(manifest: Buffer): Family[] {
   const edits = Array.from(recordsOf(manifest), (record) => readEdit(new Cursor(record)));
   if (edits.length === 0) throw new Error("it has no whole record");
-  for (const { family, deleted, added, firstLog } of edits) {
-    if (family !== DEFAULT_FAMILY) continue;
+  // A group of edits that a crash cut short never took effect.
+  while ((edits.at(-1)?.followingCount ?? 0) > 0) edits.pop();
+  const families = new Map<number, Family>();
+  for (const { id, name, isDropped, deleted, added, firstLog } of edits) {
+    const family = families.get(id) ?? { id, name, tables: new Set(), firstLog: 0 };
     // A table that moves to another level is both deleted and added.
-    for (const table of deleted) live.tables.delete(table);
-    for (const table of added) live.tables.add(table);
-    live.firstLog = Math.max(live.firstLog, firstLog);
+    for (const table of deleted) family.tables.delete(table);
+    for (const table of added) family.tables.add(table);
+    family.firstLog = Math.max(family.firstLog, firstLog);
+    if (isDropped) families.delete(id);
+    else families.set(id, family);
   }
-  return live;
+  return [...families.values()];
 }
 
 function readEdit(cursor: Cursor) {
-  const edit = { family: DEFAULT_FAMILY, firstLog: 0, added: [] as number[], deleted: [] as number[] };
+  const edit = {
+    ...{ id: DEFAULT_FAMILY, name: "default", isDropped: false, followingCount: 0 },
+    ...{ firstLog: 0, added: [] as number[], deleted: [] as number[] },
+  };
   while (!cursor.isAtEnd) {
     const tag = cursor.varint();
-    if (tag === Tag.FAMILY) edit.family = cursor.varint();
+    if (tag === Tag.FAMILY) edit.id = cursor.varint();
+    else if (tag === Tag.FAMILY_ADD) edit.name = cursor.slice().toString();
+    else if (tag === Tag.FAMILY_DROP) edit.isDropped = true;
+    else if (tag === Tag.IN_ATOMIC_GROUP) edit.followingCount = cursor.varint();
     else if (tag === Tag.LOG_NUMBER) edit.firstLog = cursor.varint();
     else if (tag === Tag.DELETED_FILE) edit.deleted.push(readFileNumber(cursor));
     else if (tag === Tag.NEW_FILE) edit.added.push(readNewFile(cursor));
     else if (UNUSED_NUMBERS.includes(tag)) cursor.varint();
-    else if (tag === Tag.COMPARATOR || tag === Tag.FAMILY_ADD || tag & SAFE_TO_IGNORE) cursor.slice();
-    else if (tag !== Tag.FAMILY_DROP) throw new Error(`manifest tag ${tag} is not supported`);
+    else if (tag === Tag.COMPARATOR || tag & SAFE_TO_IGNORE) cursor.slice();
+    else throw new Error(`manifest tag ${tag} is not supported`);
   }
   return edit;
 }

@@ -558,7 +558,8 @@ class ReviveQueue {
     propertyMap.set(Property.ORIGIN_GROUP, checkPoint.group);
     const { storeHost } = this.#options;
     const draft = draftOfRecord(record, { topic, queueId: 0 }, propertyMap);
-    return { ...draft, bornHost: storeHost, storeHost, reconsumeTimes: record.reconsumeTimes + 1 };
+    const reconsumeTimes = record.reconsumeTimes + (checkPoint.isSuspended ? 0 : 1);
+    return { ...draft, bornHost: storeHost, storeHost, reconsumeTimes };
   }
 
   /** Omits the added properties if they don't fit. @throws StoreRefusedError, MessageIllegalError */

@@ -210,16 +210,7 @@ export class TimerIntake {
     const { precisionMs } = pending;
     const writeTimeMs = this.#options.writeTimeMs();
     const topic = message.realTopic!;
-    let slotTimeMs = dueMs - dueMs % precisionMs;
-    let magic: number = UnitMagic.DEFAULT;
-    const beyondMs = slotTimeMs - writeTimeMs - rollWindowMs;
-    if (beyondMs >= 0) {
-      magic |= UnitMagic.ROLL;
-      const slots = rollWindowMs / precisionMs;
-      // Leave enough time after the roll to enqueue the message again.
-      const isNear = beyondMs < Math.floor(slots / 3) * precisionMs;
-      slotTimeMs = writeTimeMs + (isNear ? Math.floor(slots / 2) : slots) * precisionMs;
-    }
+    let { slotTimeMs, magic } = placeInWheel(dueMs, writeTimeMs, rollWindowMs, precisionMs);
     if (message.deletes !== undefined) magic |= UnitMagic.DELETE;
     const { physicalOffset, messageBytes } = place;
     const topicHash = javaHashCode(topic);
@@ -254,6 +245,18 @@ export class TimerIntake {
       await pause();
     }
   }
+}
+
+/** The slot of a message: that of its due time, or an earlier one from which it is rolled. */
+export function placeInWheel(dueMs: number, writeTimeMs: number, rollWindowMs: number, precisionMs: number) {
+  const slotTimeMs = dueMs - dueMs % precisionMs;
+  const beyondMs = slotTimeMs - writeTimeMs - rollWindowMs;
+  if (beyondMs < 0) return { slotTimeMs, magic: UnitMagic.DEFAULT as number };
+  const slots = rollWindowMs / precisionMs;
+  // Leave enough time after the roll to enqueue the message again.
+  const isNear = beyondMs < Math.floor(slots / 3) * precisionMs;
+  const rollTimeMs = writeTimeMs + (isNear ? Math.floor(slots / 2) : slots) * precisionMs;
+  return { slotTimeMs: rollTimeMs, magic: UnitMagic.DEFAULT | UnitMagic.ROLL };
 }
 
 /** A message without a valid due time is due immediately. */

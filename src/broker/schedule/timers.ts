@@ -209,6 +209,15 @@ export function rollWindowSlots(wanted: number, slotCount = WHEEL_SLOTS): number
   return wanted >= 2 && wanted <= half ? wanted : half;
 }
 
+/** A message must roll before its log file expires. */
+export function timerRollWindowMs(
+  settings: ReturnType<TimersOptions["settings"]>,
+  slotCount?: number,
+): number {
+  const windowMs = rollWindowSlots(settings.timerRollWindowSlots, slotCount) * settings.timerPrecisionMs;
+  return Math.min(windowMs, Math.max(1, settings.fileReservedHours) * ROLL_MS_PER_RESERVED_HOUR);
+}
+
 class RunningWheel {
   readonly pending: PendingTimers;
   readonly metrics: TimerMetrics;
@@ -231,7 +240,7 @@ class RunningWheel {
     this.#options = options;
     const { store, files, clock, storeDirectory, slotCount = WHEEL_SLOTS, whenStored, append, unreadable } =
       options;
-    const { timerPrecisionMs: precisionMs, timerLogFileBytes, timerRollWindowSlots } = options.settings();
+    const { timerPrecisionMs: precisionMs, timerLogFileBytes } = options.settings();
     const file = new JsonFile(files, clock, join(storeDirectory, "config", "timermetrics"));
     const metrics = this.metrics = new TimerMetrics(file, clock);
     const pending = this.pending = PendingTimers.open({
@@ -250,12 +259,9 @@ class RunningWheel {
       whenStored,
       clock,
     });
-    const rollWindowMs = rollWindowSlots(timerRollWindowSlots, slotCount) * precisionMs;
     const common = {
       ...{ store, pending, copier, metrics, clock },
-      // A message must roll before its log file expires.
-      rollWindowMs: () =>
-        Math.min(rollWindowMs, Math.max(1, options.settings().fileReservedHours) * ROLL_MS_PER_RESERVED_HOUR),
+      rollWindowMs: () => timerRollWindowMs(options.settings(), slotCount),
       reader: new MessageReader(store, unreadable.watch()),
       watch: unreadable.watch(),
       writeTimeMs: () => this.#writeTimeMs,

@@ -21,6 +21,11 @@ const COMMANDS: readonly StoreCommand[] = [
     summary: "Check a store; optionally rebuild queues and index",
     load: async () => (await import("./verify.ts")).storeVerifyCommand,
   },
+  {
+    name: "import",
+    summary: "Convert the RocksDB databases of an Apache broker to files",
+    load: async () => (await import("./import/command.ts")).storeImportCommand(),
+  },
 ];
 
 interface StoreCommand {

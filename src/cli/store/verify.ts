@@ -49,7 +49,7 @@ DIR/${REPAIR_DIRECTORY} until the second check passes.
     }
     // Fail before creating any file if the directory holds no store.
     (await openStore(directory, commitlog)).reader.close();
-    refuseRoot(directory);
+    refuseRoot(directory, "verify … --repair");
     const lock = await takeLock(directory);
     try {
       const tell = given.json ? () => {} : print;
@@ -66,13 +66,13 @@ DIR/${REPAIR_DIRECTORY} until the second check passes.
 const BROKERS_FILES = ["abort", "rmq/clean_stop.json", "checkpoint"];
 
 /** A broker running as another user could not open files created by root. */
-function refuseRoot(directory: string): void {
+export function refuseRoot(directory: string, command: string): void {
   if (process.getuid?.() !== 0) return;
   const owner = BROKERS_FILES.map((name) => ownerOf(join(directory, name))).find((uid) => uid !== undefined);
   if (owner === undefined || owner === 0 || owner === ownerOfNew(directory)) return;
   throw new Error(
     `${directory} belongs to the broker of user ${owner}, which could not open files created by root. Run this as that user: ` +
-      `sudo -u '#${owner}' rmq store verify … --repair. Nothing was changed.`,
+      `sudo -u '#${owner}' rmq store ${command}. Nothing was changed.`,
   );
 }
 
@@ -90,7 +90,7 @@ function ownerOfNew(directory: string): number | undefined {
   }
 }
 
-async function takeLock(directory: string): Promise<FileLock> {
+export async function takeLock(directory: string): Promise<FileLock> {
   try {
     return await lockFile(join(directory, "lock"));
   } catch (error) {

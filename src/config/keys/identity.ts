@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, fixed, ignored, key } from "../key.ts";
 import { flag, long, name, nameList, oneOf, text } from "../kinds.ts";
-
-const NO_ROCKSDB = "rmq has no RocksDB, so topics and offsets kept there would be invisible";
+import { NO_ROCKSDB } from "./rocksdb.ts";
 
 export const identityArea = area("Identity", {
   brokerClusterName: key(name(), "DefaultCluster", { important: true }).as("clusterName")

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, fixed, ignored, key } from "../key.ts";
 import { count, flag, int, long, ms } from "../kinds.ts";
-
-const NO_ROCKSDB = "rmq has no RocksDB to keep POP state";
+import { NO_ROCKSDB } from "./rocksdb.ts";
 
 export const popArea = area("POP consumption", {
   popPollingSize: key(count(), 1024, { live: true }).as("maxHeldPopsPerQueue")

@@ -2,11 +2,14 @@
 import { area, fixed, ignored, ignoredKey } from "../key.ts";
 import { flag, long, text } from "../kinds.ts";
 
+export const NO_ROCKSDB =
+  "rmq has no RocksDB; convert the store with `rmq store import`, then remove this key";
+
 export const rocksdbArea = area("RocksDB", {
   rocksdbCQDoubleWriteEnable: fixed(
     flag(),
     false,
-    "rmq has no RocksDB, and the second copy asked for would be missing",
+    NO_ROCKSDB,
   ).doc("Write queues to files and to RocksDB."),
   ...ignored(`
     combineCQLoadingCQTypes:text=default;defaultRocksDB  combineCQPreferCQType:text=default

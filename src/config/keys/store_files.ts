@@ -2,8 +2,7 @@
 import { join, resolve } from "node:path";
 import { area, fixed, ignored, ignoredKey, key } from "../key.ts";
 import { bytes, count, flag, int, oneOf, path, text } from "../kinds.ts";
-
-const NO_ROCKSDB = "rmq has no RocksDB, so queues kept there would be invisible";
+import { NO_ROCKSDB } from "./rocksdb.ts";
 
 export const storePathArea = area("Directories", {
   storePathRootDir: key(path(), { words: "~/store", of: (machine) => join(machine.homeDirectory, "store") }, {
@@ -113,7 +112,7 @@ export const indexArea = area("Key index", {
   defaultQueryMaxNum: key(count(1), 32).as("queryMaxCount")
     .doc("Messages per query if the client gives no limit."),
   ...ignored(`*messageIndexSafe=false  indexFileWriteEnable=true  indexFileReadEnable=true`),
-  indexRocksDBEnable: fixed(flag(), false, "rmq has no RocksDB to keep the index")
+  indexRocksDBEnable: fixed(flag(), false, NO_ROCKSDB)
     .doc("Keep the index in RocksDB."),
   maxRocksDBIndexQueryDays: ignoredKey(int("days"), 7),
 });

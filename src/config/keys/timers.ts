@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, fixed, ignored, ignoredKey, key } from "../key.ts";
 import { bytes, count, decimal, delayLevels, flag, int, long, ms, seconds } from "../kinds.ts";
+import { NO_ROCKSDB } from "./rocksdb.ts";
 
 export const delayArea = area("Delay levels", {
   messageDelayLevel: key(delayLevels(), "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")
@@ -47,7 +48,7 @@ export const timerArea = area("Timed messages", {
   ...ignored(`timerMetricSmallThreshold=1000000  timerProgressLogIntervalMs:ms=10000`),
   appendTopicForTimerDeleteKey: key(flag(), false, { live: true }).as("recallKeyNamesTopic")
     .doc("Include the topic in the key that recalls a message."),
-  timerRocksDBEnable: fixed(flag(), false, "rmq has no RocksDB to keep timed messages")
+  timerRocksDBEnable: fixed(flag(), false, NO_ROCKSDB)
     .doc("Keep timed messages in RocksDB."),
   ...ignored(`timerRocksDBStopScan=false  timerRocksDBPrecisionMs:ms64=1000`),
   timerRocksDBRollMaxTps: ignoredKey(decimal("messages/s"), "8000.0"),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, clamp, fixed, ignored, key } from "../key.ts";
 import { bytes, count, flag, long, ms } from "../kinds.ts";
+import { NO_ROCKSDB } from "./rocksdb.ts";
 
 export const transactionArea = area("Transactions, replies, recall", {
   rejectTransactionMessage: key(flag(), false, { important: true, live: true }).as("rejectTransactions")
@@ -20,7 +21,7 @@ export const transactionArea = area("Transactions, replies, recall", {
       "How long finished transactions are batched into one record; 0 writes each immediately. A crash " +
         "loses the pending batch, and Apache 4.9 can't read batched records.",
     ),
-  transRocksDBEnable: fixed(flag(), false, "rmq has no RocksDB to keep open transactions")
+  transRocksDBEnable: fixed(flag(), false, NO_ROCKSDB)
     .doc("Keep open transactions in RocksDB."),
   ...ignored(`transWriteOriginTransHalfEnable=true`),
   storeReplyMessageEnable: key(flag(), true, { live: true }).as("storeReplies")

@@ -39,6 +39,8 @@ export interface CheckPoint extends PoppedBatch {
   acked: number;
   /** How many times revival failed and the checkpoint was stored again. */
   readonly rePutTimes: number;
+  /** The redelivery does not count as an attempt. */
+  readonly isSuspended?: boolean;
 }
 
 export interface AckBody extends PoppedBatch {
@@ -70,6 +72,7 @@ export function encodeCheckPoint(checkPoint: CheckPoint): Uint8Array {
     ro: 0,
     rp: rePutTimes > 0 ? String(rePutTimes) : undefined,
     so: startOffset,
+    sp: checkPoint.isSuspended || undefined,
     t: topic,
   });
 }
@@ -94,6 +97,7 @@ export function decodeCheckPoint(body: Uint8Array): CheckPoint {
     offsets,
     acked: asInteger(object.bm ?? object.bitMap, 0) | 0,
     rePutTimes: Math.max(0, asInteger(object.rp ?? object.rePutTimes, 0)),
+    ...object.sp === true && { isSuspended: true },
   };
 }
 

@@ -25,18 +25,21 @@ const REFUSED_FROM_APACHE: Content = [
   ["rocksdbstore/*.log", ROCKSDB_STORE],
 ];
 
-const REFUSED: Content = [
+const IN_ROCKSDB: Content = [
   ["consumequeue/CURRENT", "queues in RocksDB (storeType=defaultRocksDB)"],
-  [
-    "kvStore",
-    "POP state in RocksDB (popConsumerKVServiceInit; when Apache's exportPopRecord has brought it into the log, remove this directory)",
-  ],
+  ["kvStore", "POP state in RocksDB (popConsumerKVServiceInit)"],
   ["config/topics", "topics in RocksDB (configManagerVersion=v2 or storeType=defaultRocksDB)"],
   ["config/subscriptionGroups", "subscription groups in RocksDB"],
   ["config/consumerOffsets", "consumer offsets in RocksDB"],
   ["config/rdb", "metadata in RocksDB (configManagerVersion=v2)"],
-  ["dledger-*", "a log in DLedger's format (enableDLegerCommitLog)"],
 ];
+
+const REFUSED: Content = [["dledger-*", "a log in DLedger's format (enableDLegerCommitLog)"]];
+
+/** Has content only while `rmq store import` is unfinished. */
+export const IMPORT_DIRECTORY = "rmq-import";
+/** An import changes `rmq/`, but not which broker served the store last. This file lists its databases. */
+export const IMPORT_MARK = join(IMPORT_DIRECTORY, "databases");
 
 const LEFT_ALONE: Content = [
   ...REFUSED_FROM_APACHE.map(([path, what]) => [path, `left by Apache and ignored: ${what}`] as const),
@@ -53,14 +56,45 @@ const LEFT_ALONE: Content = [
 
 /** @throws StoreCorruptError for the first unsupported feature; changes nothing */
 export function rejectUnsupported(files: Files, directory: string): void {
-  const refused = wasLastServedByRmq(files, directory) ? REFUSED : [...REFUSED_FROM_APACHE, ...REFUSED];
-  for (const [path, what] of refused) {
+  const command = `rmq store import ${directory}`;
+  if (isThere(files, join(directory, IMPORT_DIRECTORY))) {
+    throw new StoreCorruptError(
+      join(directory, IMPORT_DIRECTORY),
+      `an import was interrupted; run ${command} again`,
+    );
+  }
+  for (const { found, what } of databasesOf(files, directory)) {
+    throw new StoreCorruptError(
+      found,
+      `the store holds ${what}. Convert it with ${command}; nothing was changed`,
+    );
+  }
+  for (const [path, what] of REFUSED) {
     const found = find(files, directory, path);
     if (found === undefined) continue;
     throw new StoreCorruptError(
       found,
       `the store holds ${what}, which this broker can't serve yet; nothing was changed`,
     );
+  }
+}
+
+/** The directories of the RocksDB databases that keep a broker from starting, relative to the store. */
+export function importablePaths(files: Files, directory: string): string[] {
+  const mark = join(directory, IMPORT_MARK);
+  const marked = files.stat(mark) === undefined ? [] : new TextDecoder().decode(files.read(mark)).split("\n");
+  const paths = Array.from(
+    databasesOf(files, directory),
+    ({ path }) => path.replace(/\/(CURRENT|\*.*)$/, ""),
+  );
+  return [...new Set([...marked, ...paths])];
+}
+
+function* databasesOf(files: Files, directory: string) {
+  const known = wasLastServedByRmq(files, directory) ? IN_ROCKSDB : [...REFUSED_FROM_APACHE, ...IN_ROCKSDB];
+  for (const [path, what] of known) {
+    const found = find(files, directory, path);
+    if (found !== undefined) yield { path, what, found };
   }
 }
 

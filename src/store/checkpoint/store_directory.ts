@@ -26,6 +26,8 @@ const logger = getLogger(["rmq", "store"]);
 export interface StoreDirectoryOptions extends LogPlaces {
   files: Files;
   storeDirectory: string;
+  /** Set by `rmq store import`, which holds the lock itself. */
+  isImporting?: boolean;
 }
 
 export class StoreDirectory {
@@ -55,8 +57,8 @@ export class StoreDirectory {
       makeDurableDirectory(files, storeDirectory);
       const lockPath = join(storeDirectory, "lock");
       const lastLockedMs = files.stat(lockPath)?.modifiedMs;
-      lock = files.isOnDisk ? await lockFile(lockPath) : undefined;
-      rejectUnsupported(files, storeDirectory);
+      lock = files.isOnDisk && !options.isImporting ? await lockFile(lockPath) : undefined;
+      if (!options.isImporting) rejectUnsupported(files, storeDirectory);
       warnOfUnusedData(files, storeDirectory);
       return new StoreDirectory(options, { lock, logLock }, lastLockedMs);
     } catch (error) {

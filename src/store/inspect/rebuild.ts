@@ -123,7 +123,7 @@ function partOf({ topic, queueId, isBatched }: NotedQueue): string {
   return join(queueRoot(isBatched), topic, String(queueId));
 }
 
-function removeTree(files: Files, path: string): void {
+export function removeTree(files: Files, path: string): void {
   if (files.stat(path)?.kind === "file") return files.remove(path);
   for (const name of files.list(path)) removeTree(files, join(path, name));
   files.removeDirectory(path);

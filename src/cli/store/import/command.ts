@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+import { join, sep } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import { brokerKeys, loadBrokerConfiguration } from "../../../config/broker_config.ts";
+import type { BrokerSettings } from "../../../config/broker_settings.ts";
+import { sourceOfPairs } from "../../../config/sources.ts";
+import { diskFiles } from "../../../store/files/disk_files.ts";
+import type { Files } from "../../../store/files/files.ts";
+import { describeOptions, parseCommandLine } from "../../command/args.ts";
+import type { Command, Surroundings } from "../../command/command.ts";
+import { confirm } from "../../command/confirm.ts";
+import { printHelp } from "../../command/help_text.ts";
+import { directoryOf, openStore, storeOptions } from "../open.ts";
+import { Progress } from "../progress.ts";
+import { refuseRoot, takeLock } from "../verify.ts";
+import { complete, prepare, readPlan } from "./apply.ts";
+import { describe, factsOf } from "./report.ts";
+import { type ImportContext, surveyStore } from "./survey.ts";
+
+const options = {
+  configFile: {
+    short: "c",
+    value: "FILE",
+    help: "The broker's configuration; it may still have the RocksDB keys",
+  },
+  "dry-run": { help: "Show what would be imported, and change nothing" },
+  yes: { short: "y", help: "Don't ask for confirmation" },
+  ...storeOptions,
+} as const;
+
+/** A broker rejects other values than the default. */
+const ROCKSDB_KEYS = [
+  "storeType",
+  "configManagerVersion",
+  "useSingleRocksDBForAllConfigs",
+  "rocksdbCQDoubleWriteEnable",
+  "timerRocksDBEnable",
+  "transRocksDBEnable",
+  "indexRocksDBEnable",
+  "popConsumerFSServiceInit",
+  "popConsumerKVServiceInit",
+  "popConsumerKVServiceEnable",
+] as const;
+
+const HELP =
+  `Converts the RocksDB databases of a stopped Apache broker to files: queues, topics, groups, consumer offsets,
+timed messages, open transactions, POP state and users. It shows what it found and asks before it writes.
+
+  rmq store import DIR [options]
+
+${describeOptions(options)}
+The databases are kept in DIR/rocksdb-imported. If the import is interrupted, run it again.
+`;
+
+export function storeImportCommand(files: Files = diskFiles): Omit<Command, "summary"> {
+  return {
+    help: HELP,
+    async run(args, surroundings) {
+      const { given, operands } = parseCommandLine(options, args, 1);
+      if (given.help) return printHelp(surroundings, HELP), 0;
+      const directory = directoryOf(operands);
+      const settings = settingsOf(directory, given.configFile, given.commitlog);
+      const store = await openStore(directory, logDirectoriesOf(settings).join(","));
+      if (store.holder !== undefined) {
+        throw new Error(
+          `${directory} is in use by ${store.holder.description}. Stop it first; nothing was changed.`,
+        );
+      }
+      if (!given["dry-run"]) refuseRoot(directory, "import …");
+      const lock = given["dry-run"] ? undefined : await takeLock(directory);
+      const progress = phases(surroundings);
+      try {
+        const context = { files, store, settings, onProgress: progress.report };
+        const print = (text: string) => (progress.end(), given.json ? undefined : surroundings.print(text));
+        const outcome = await importStore(context, given, { ...surroundings, print });
+        if (given.json) surroundings.print(`${JSON.stringify(outcome, null, 2)}\n`);
+        return 0;
+      } finally {
+        progress.end();
+        store.reader.close();
+        lock?.release();
+      }
+    },
+  };
+}
+
+async function importStore(
+  context: ImportContext,
+  given: { configFile?: string | undefined; "dry-run"?: boolean | undefined; yes?: boolean | undefined },
+  surroundings: Surroundings,
+) {
+  const { files, settings, store: { layout } } = context;
+  const { print } = surroundings;
+  let plan = readPlan(files, layout.directory);
+  const survey = plan === undefined ? await surveyStore(context) : undefined;
+  const found = survey === undefined ? null : factsOf(survey, settings, layout.abort === undefined);
+  if (found !== null) print(describe(found));
+  else {print(
+      plan ? "An import was interrupted; its last steps remain.\n" : "The store has no RocksDB to import.\n",
+    );}
+  const appends = plan ?? survey;
+  if (appends === undefined || given["dry-run"]) return { found, keptIn: null };
+  if (appends.halves.length + appends.pops.length > 0) requireMaster(settings, given.configFile);
+  if (plan === undefined) {
+    await confirm(surroundings, given.yes ?? false, `Import into ${layout.directory}`);
+    plan = await prepare(context, survey!);
+  }
+  await complete(context, plan);
+  const keptIn = join(layout.directory, plan.keptIn);
+  print(
+    `Imported. The databases are kept in ${keptIn}; remove it once the broker runs.\n` +
+      `Remove these keys from the configuration, if it has them: ${ROCKSDB_KEYS.join(", ")}.\n`,
+  );
+  return { found, keptIn };
+}
+
+/** A message appended to a slave's log would make it diverge from the master's. */
+function requireMaster({ brokerRole }: BrokerSettings, configFile: string | undefined): void {
+  const reason = "open transactions and POP state are appended to the log, which only a master may do";
+  if (configFile === undefined) {
+    throw new Error(`${reason}. Give the broker's configuration with --configFile.`);
+  }
+  if (brokerRole !== "SLAVE") return;
+  throw new Error(
+    `${reason}. Import the master's store, and start this slave with an empty store or a copy of that one.`,
+  );
+}
+
+function settingsOf(
+  directory: string,
+  file: string | undefined,
+  commitlog: string | undefined,
+): BrokerSettings {
+  const load = (...pairs: string[]) => {
+    const defaults = ROCKSDB_KEYS.map((name) => `${name}=${brokerKeys[name].fallback}`);
+    return loadBrokerConfiguration({ file, overriding: [sourceOfPairs("import", [...defaults, ...pairs])] })
+      .configuration.settings;
+  };
+  if (commitlog !== undefined) {
+    return load(`storePathRootDir=${directory}`, `storePathCommitLog=${commitlog}`);
+  }
+  const settings = load(`storePathRootDir=${directory}`);
+  // If DIR is a copy, the configuration still names the log of the original.
+  if (
+    logDirectoriesOf(settings).some((path) => !path.startsWith(directory + sep)) &&
+    load().storeDirectory !== directory
+  ) {
+    throw new Error(
+      `${file} is for another store than ${directory}. Name this store's log with --commitlog.`,
+    );
+  }
+  return settings;
+}
+
+function logDirectoriesOf({ commitLogDirectory, logSpread }: BrokerSettings): string[] {
+  return logSpread === undefined ? [commitLogDirectory] : [...logSpread.writable, ...logSpread.readOnly];
+}
+
+/** One progress line per pass over the log. */
+function phases(surroundings: Surroundings) {
+  let current: { what: string; progress: Progress } | undefined;
+  return {
+    async report(what: string, doneBytes: number, totalBytes: number): Promise<boolean> {
+      if (current?.what !== what) current = { what, progress: new Progress(what, surroundings) };
+      await setImmediate();
+      return current.progress.report(doneBytes, totalBytes);
+    },
+    end: () => current?.progress.end(),
+  };
+}
