@@ -34,6 +34,7 @@ export class Batch {
     readonly pieces: readonly Uint8Array[],
     readonly byteCount: number,
     readonly buffers: readonly Buffer[],
+    readonly onSent?: readonly (() => void)[],
   ) {}
 
   /** Returns the buffers to their pools. Call only after the kernel has accepted every piece. */
@@ -42,6 +43,7 @@ export class Batch {
       if (buffer.length === SMALL_BUFFER_BYTES) small.giveBack(buffer);
       else if (buffer.length === BUFFER_BYTES) large.giveBack(buffer);
     }
+    if (this.onSent !== undefined) { for (const listener of this.onSent) listener(); }
   }
 }
 
@@ -61,6 +63,7 @@ export class ByteWriter {
   #pieces: Uint8Array[] = [];
   #buffers: Buffer[] = [];
   #piecesByteCount = 0;
+  #onSent: (() => void)[] | undefined;
   /** The last batch would have fit in a small buffer. */
   #sendsLittle = true;
 
@@ -96,11 +99,17 @@ export class ByteWriter {
     this.#frameStart = this.at;
   }
 
+  /** Calls `listener` when the batch with everything written so far is recycled. */
+  whenSent(listener: () => void): void {
+    (this.#onSent ??= []).push(listener);
+  }
+
   /** Returns everything written and resets the writer. */
   take(): Batch {
     this.#seal();
     if (this.bytes.length > 0) this.#buffers.push(this.bytes);
-    const batch = new Batch(this.#pieces, this.#piecesByteCount, this.#buffers);
+    const batch = new Batch(this.#pieces, this.#piecesByteCount, this.#buffers, this.#onSent);
+    this.#onSent = undefined;
     this.#sendsLittle = batch.byteCount <= SMALL_BUFFER_BYTES;
     this.bytes = NO_BYTES;
     this.at = this.#frameStart = 0;

@@ -50,7 +50,9 @@ export function writeResponse(writer: ByteWriter, request: Command, response: Re
   const isBinary = request.serializeType === SerializeType.ROCKETMQ && request.language !== CPP;
   const bytes = writeFrame(writer, isBinary, code, FLAG_RESPONSE, request.opaque, remark, fields, body);
   if (bytes <= MAX_FRAME_BYTES) {
-    if (response.onBodyCopied !== undefined && piecesOf(body).every(isCopied)) response.onBodyCopied();
+    if (response.onBodyCopied === undefined) return;
+    if (piecesOf(body).every(isCopied)) response.onBodyCopied();
+    else writer.whenSent(response.onBodyCopied);
     return;
   }
   const error = `the response has ${bytes} bytes, more than a frame can hold`;

@@ -32,7 +32,7 @@ export interface Response {
   fields?: Fields | undefined;
   /** Pieces are sent in order without being joined, so they must not be modified afterwards. */
   body?: Uint8Array | readonly Uint8Array[] | undefined;
-  /** Called once the body is copied and its memory can be reused. Not called if it is sent without a copy. */
+  /** Called once the output or the kernel has a copy of the body. Not called if the connection closes first. */
   onBodyCopied?: (() => void) | undefined;
 }
 

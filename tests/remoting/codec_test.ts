@@ -359,6 +359,18 @@ describe("writeResponse()", () => {
     assert.equal(read(stream.subarray(first.length)).code, 5);
   });
 
+  test("releases a body that is sent without a copy when its batch is recycled", () => {
+    let count = 0;
+    const writer = new ByteWriter();
+    const response = { code: 0, body: new Uint8Array(100_000), onBodyCopied: () => count++ };
+    writeResponse(writer, read(makeFrame(0, "{}")), response);
+    const batch = writer.take();
+    writer.take().recycle();
+    assert.equal(count, 0);
+    batch.recycle();
+    assert.equal(count, 1);
+  });
+
   test("says when a body has been copied, and only then", () => {
     const request = read(makeFrame(0, "{}"));
     const copied = (...lengths: number[]): boolean => {

@@ -8,8 +8,8 @@ import { ChurnMap } from "../../base/churn_map.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 
 export const BLOCK_BYTES = 128 << 10;
-/** 4 MiB. */
-const MAX_BLOCKS = 32;
+/** 16 MiB: a large pull from one of eight interleaved queues spans 2 MiB, and consumers drift apart. */
+const MAX_BLOCKS = 128;
 /** Maximum concurrent reads, in addition to the cached blocks. */
 const MAX_LOADING = 16;
 

@@ -5,11 +5,12 @@
  */
 import { Buffer } from "node:buffer";
 
-/** Longer responses are sent without a copy, so their buffers cannot be reused soon. */
-export const MAX_POOLED_BYTES = 32 << 10;
+/** The default limit of a pull. [RMQ maxTransferBytesOnMessageInMemory] */
+const MAX_POOLED_BYTES = 256 << 10;
 const MIN_BYTES = 1 << 10;
 /** Free buffers kept per size. */
 const MAX_WAITING = 32;
+const MAX_WAITING_BYTES = 2 << 20;
 
 export class ReadBuffers {
   /** By size, a power of two. */
@@ -28,6 +29,6 @@ export class ReadBuffers {
     if (size > MAX_POOLED_BYTES) return;
     const waiting = this.#waiting.get(size);
     if (waiting === undefined) this.#waiting.set(size, [buffer]);
-    else if (waiting.length < MAX_WAITING) waiting.push(buffer);
+    else if (waiting.length < Math.min(MAX_WAITING, MAX_WAITING_BYTES / size)) waiting.push(buffer);
   }
 }

@@ -7,10 +7,16 @@ import type { AnyQueue } from "../queues/any_queue.ts";
 import type { GetResult, GetStatus } from "../types.ts";
 import type { DamageReport } from "./damage_report.ts";
 import { BLOCK_BYTES, type LogBlocks } from "./log_blocks.ts";
-import { MAX_POOLED_BYTES, type ReadBuffers } from "./read_buffers.ts";
+import type { ReadBuffers } from "./read_buffers.ts";
 
 /** Reading a block costs as much as this many single reads. */
 const MIN_PER_BLOCK = 4;
+/** Adjacent records of this size are read straight from the file, without the detour through a block. */
+const DIRECT_BYTES = 8 << 10;
+/** Like `DIRECT_BYTES`, for reads in the background, which cost more per call. */
+const DIRECT_ASYNC_BYTES = 64 << 10;
+/** Smaller responses are copied into each connection's output anyway. */
+const MAX_UNSHARED_BYTES = 32 << 10;
 const NO_BYTES = Buffer.alloc(0);
 
 /** A message that is going to be read. */
@@ -80,7 +86,7 @@ export class Reading {
       this.#beginRun(index, isInTail);
       let isThere: boolean;
       try {
-        const source = this.#isDense && !isInTail ? this.#parts.blocks : this.#log;
+        const source = this.#sourceOf(isInTail, DIRECT_BYTES);
         isThere = source.copy(this.#target, this.#filled, physicalOffset, this.#runBytes);
       } catch (error) {
         if (!this.#mayReadAlone(error)) return this.#stoppedAt(index, error);
@@ -105,7 +111,7 @@ export class Reading {
       this.#beginRun(index, isInTail);
       let isThere: boolean;
       try {
-        const source = this.#isDense && !isInTail ? this.#parts.blocks : this.#log;
+        const source = this.#sourceOf(isInTail, DIRECT_ASYNC_BYTES);
         const copied = isInTail
           ? this.#log.copy(this.#target, this.#filled, physicalOffset, this.#runBytes)
           : source.copyAsync(this.#target, this.#filled, physicalOffset, this.#runBytes);
@@ -126,6 +132,10 @@ export class Reading {
     return this.#result();
   }
 
+  #sourceOf(isInTail: boolean, directBytes: number): LogBlocks | CommitLog {
+    return this.#isDense && !isInTail && this.#runBytes < directBytes ? this.#parts.blocks : this.#log;
+  }
+
   #makeRoom(): void {
     this.#target = this.#parts.buffers.take(this.#picked.reduce((bytes, { size }) => bytes + size, 0));
   }
@@ -136,11 +146,12 @@ export class Reading {
     const { physicalOffset, size } = picked[from];
     let bytes = size;
     let count = 1;
-    const fileEnd = this.#log.nextFileOffset(physicalOffset);
+    let fileEnd: number | undefined;
     for (; !isAlone && from + count < picked.length; count++) {
       const next = picked[from + count];
-      const follows = next.physicalOffset === physicalOffset + bytes && next.physicalOffset < fileEnd;
-      if (!follows || this.#log.isInTail(next.physicalOffset)) break;
+      if (next.physicalOffset !== physicalOffset + bytes) break;
+      fileEnd ??= this.#log.nextFileOffset(physicalOffset);
+      if (next.physicalOffset >= fileEnd || this.#log.isInTail(next.physicalOffset)) break;
       bytes += next.size;
     }
     this.#runBytes = bytes;
@@ -183,10 +194,14 @@ export class Reading {
 
   #result(): GetResult {
     if (this.#count === 0) return nothing("MESSAGE_WAS_REMOVING", this.#nextBeginOffset, this.#queue);
-    return {
-      ...this.#found(this.#target.subarray(0, this.#filled)),
-      giveBack: () => this.#parts.buffers.giveBack(this.#target),
+    const { shared, buffers } = this.#parts;
+    const target = this.#target;
+    const records = target.subarray(0, this.#filled);
+    const result = this.#found(records);
+    result.giveBack = () => {
+      if (shared.withdraw(records)) buffers.giveBack(target);
     };
+    return result;
   }
 
   #found(records: Uint8Array): GetResult {
@@ -226,6 +241,7 @@ function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: Picked): 
 export class SharedRecords {
   #picked: readonly Picked[] = [];
   #records: WeakRef<Uint8Array> | undefined;
+  readonly #lent = new WeakSet<Uint8Array>();
 
   /** The records of exactly these messages; undefined if they have to be read. */
   find(picked: readonly Picked[]): Uint8Array | undefined {
@@ -234,12 +250,22 @@ export class SharedRecords {
     for (let index = 0; index < known.length; index++) {
       if (known[index].physicalOffset !== picked[index].physicalOffset) return undefined;
     }
-    return this.#records?.deref();
+    const records = this.#records?.deref();
+    if (records !== undefined) this.#lent.add(records);
+    return records;
   }
 
-  /** Caches a large result. `records` must hold all of `picked` and never change. */
+  /** Stops sharing `records`. @returns false if another reader has them, so their memory must not be reused */
+  withdraw(records: Uint8Array): boolean {
+    if (records.length <= MAX_UNSHARED_BYTES) return true;
+    if (this.#lent.has(records)) return false;
+    if (this.#records?.deref() === records) this.#records = undefined;
+    return true;
+  }
+
+  /** Caches a large result. `records` must hold all of `picked` and not change until `withdraw` allows it. */
   remember(picked: readonly Picked[], records: Uint8Array): void {
-    if (records.length <= MAX_POOLED_BYTES) return;
+    if (records.length <= MAX_UNSHARED_BYTES) return;
     this.#picked = picked;
     this.#records = new WeakRef(records);
   }

@@ -77,6 +77,22 @@ describe("reading a queue", () => {
     assert.deepEqual([letters(second), letters(await get(6))], ["uvwxyz", "vwxyz"]);
   });
 
+  test("the memory of a large result is reused only if no other reader shares it", async () => {
+    await append(..."uvwxyz".split("").map((letter) => letter.repeat(8000)));
+    const letters = (result: GetResult) => bodies(result).map((body) => body[0]).join("");
+    const alone = await get(5);
+    alone.giveBack!();
+    assert.equal((await get(6)).records[0].buffer, alone.records[0].buffer);
+    const first = await get(5);
+    const second = await get(5);
+    first.giveBack!();
+    assert.deepEqual([letters(await get(6)), letters(second)], ["vwxyz", "uvwxyz"]);
+    // A result that was given back is not offered to the next reader.
+    (await get(5)).giveBack!();
+    const again = await get(5);
+    assert.deepEqual([letters(await get(6)), letters(again)], ["vwxyz", "uvwxyz"]);
+  });
+
   test("a damaged message is passed over, and reported once with file and offset", async () => {
     await reopen();
     files.damage(LOG_FILE, placeOf(2) + 88, Uint8Array.of(1));

@@ -28,7 +28,7 @@ test("the pool is bounded and keeps no large buffers", () => {
   for (const buffer of given) buffers.giveBack(buffer);
   const again = new Set(Array.from({ length: 100 }, () => buffers.take(1000)));
   assert.equal(given.filter((buffer) => again.has(buffer)).length, 32);
-  const large = buffers.take(100_000);
+  const large = buffers.take(300_000);
   buffers.giveBack(large);
-  assert.notEqual(buffers.take(100_000), large);
+  assert.notEqual(buffers.take(300_000), large);
 });
