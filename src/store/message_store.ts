@@ -40,6 +40,7 @@ import { reopenQueues } from "./recovery/reopen_queues.ts";
 import type { StoreOptions } from "./store_options.ts";
 import {
   type Appended,
+  type AppendedBatch,
   type EncodedMessage,
   type EncodedParts,
   type GetLimits,
@@ -309,7 +310,7 @@ export class MessageStore {
   }
 
   /** See `Appender.appendEncodedBatch`. @throws StoreRefusedError, MessageIllegalError */
-  appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): Appended[] {
+  appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): AppendedBatch {
     this.#checkAppend();
     return this.#appender.appendEncodedBatch(message, parts);
   }

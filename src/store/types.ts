@@ -63,6 +63,14 @@ export interface Appended {
   storeTimestampMs: number;
 }
 
+/** The records of a batch, which have consecutive queue offsets. */
+export interface AppendedBatch {
+  physicalOffsets: number[];
+  /** That of the first message. */
+  queueOffset: number;
+  endOffset: number;
+}
+
 /** Named as in the remark of a pull response. */
 export type GetStatus =
   | "FOUND"

@@ -53,9 +53,10 @@ export function intakeOf(
 /** The store of the fast path, which times its puts itself. */
 export function fastIntakeOf(
   { store, requireMembers }: IntakeParts,
-): Pick<MessageStore, "appendEncoded" | "appendEncodedBatch"> {
+): Pick<MessageStore, "appendEncoded" | "appendEncodedBatch" | "appendInnerBatch"> {
   return requireMembers === undefined ? store : {
     appendEncoded: (message) => (requireMembers(), store.appendEncoded(message)),
     appendEncodedBatch: (message, parts) => (requireMembers(), store.appendEncodedBatch(message, parts)),
+    appendInnerBatch: (draft, count) => (requireMembers(), store.appendInnerBatch(draft, count)),
   };
 }

@@ -136,7 +136,11 @@ export class SendTarget {
   }
 }
 
-/** A topic's message type restricts only gRPC producers. Any other attribute may change how it is stored. */
+/**
+ * The message type restricts only gRPC producers, and the fast path knows both queue types. Any other attribute
+ * may change how a message is stored.
+ */
 function storesPlainly({ attributes }: TopicConfig): boolean {
-  return attributes.size === 0 || attributes.size === 1 && attributes.has("message.type");
+  return attributes.size === 0 ||
+    attributes.size === Number(attributes.has("message.type")) + Number(attributes.has("queue.type"));
 }

@@ -19,6 +19,10 @@ export interface DispatchEntry extends QueuedRecord {
   properties: ReadonlyMap<string, string>;
   /** Entries in light queues. */
   further?: readonly FurtherEntry[] | undefined;
+  /** If the entry stands for several records: describes the next one, or returns false after the last. */
+  advance?(): boolean;
+  /** If the entry stands for several records: whether one that is still to be dispatched starts here. */
+  hasRecordAt?(physicalOffset: number): boolean;
 }
 
 /** Called in log order when a message becomes readable. */
@@ -44,6 +48,8 @@ export class Dispatcher {
   /** From `#head` on, in log order. */
   #entries: DispatchEntry[] = [];
   #head = 0;
+  #visibleOffset = 0;
+  #isDispatching = false;
   #dispatchedOffset: number;
   #dispatchedTimestampMs: number;
   #lastRecordOffset: number;
@@ -111,20 +117,33 @@ export class Dispatcher {
 
   /** Whether a record that starts at this offset waits to be dispatched. */
   isPending(physicalOffset: number): boolean {
-    return this.#entries.findLastIndex((entry) => entry.physicalOffset === physicalOffset) >= this.#head;
+    const isAt = (entry: DispatchEntry) =>
+      entry.hasRecordAt?.(physicalOffset) ?? entry.physicalOffset === physicalOffset;
+    return this.#entries.findLastIndex(isAt) >= this.#head;
   }
 
-  /** Dispatches the records that end at or before `visibleOffset`. */
+  /** Dispatches the records that end at or before `visibleOffset`. A listener's call only raises the limit. */
   dispatchUpTo(visibleOffset: number): void {
+    this.#visibleOffset = visibleOffset;
+    if (this.#isDispatching) return;
+    this.#isDispatching = true;
+    try {
+      this.#dispatchVisible();
+    } finally {
+      this.#isDispatching = false;
+    }
+  }
+
+  #dispatchVisible(): void {
     const entries = this.#entries;
     while (this.#head < entries.length) {
       const entry = entries[this.#head];
       const endOffset = entry.physicalOffset + entry.bytes;
-      if (endOffset > visibleOffset) break;
-      this.#head++;
+      if (endOffset > this.#visibleOffset) break;
       this.#dispatchedOffset = endOffset;
       this.#lastRecordOffset = entry.physicalOffset;
       this.#dispatch(entry);
+      if (entry.advance?.() !== true) this.#head++;
     }
     let head = this.#head;
     if (head === entries.length) {

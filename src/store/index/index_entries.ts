@@ -6,7 +6,7 @@ import { Buffer } from "node:buffer";
 import { writeLong } from "../../protocol/message/record.ts";
 import { INDEX_ENTRY_BYTES } from "./index_format.ts";
 
-/** The buffer shrinks back to this size after a write. */
+/** The buffer shrinks back to this size after a small write. */
 const USUAL_ENTRIES = 131_072;
 const FIRST_ENTRIES = 4096;
 
@@ -64,9 +64,11 @@ export class WaitingEntries {
 
   dropBefore(index: number): void {
     const rest = this.slice(index, this.#end);
+    // Under a steady load the buffer would grow again at once.
+    const isBusy = index - this.#first >= USUAL_ENTRIES / 2;
     this.#bytes.set(rest);
     this.#first = index;
-    if (this.#bytes.length > USUAL_ENTRIES * INDEX_ENTRY_BYTES && this.count <= USUAL_ENTRIES) {
+    if (!isBusy && this.#bytes.length > USUAL_ENTRIES * INDEX_ENTRY_BYTES && this.count <= USUAL_ENTRIES) {
       this.#resize(USUAL_ENTRIES);
     }
   }

@@ -15,6 +15,7 @@ import { MAX_INNER_MESSAGES } from "../queues/batch_unit.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import {
   type Appended,
+  type AppendedBatch,
   type EncodedMessage,
   type EncodedParts,
   type KnownTopic,
@@ -24,6 +25,7 @@ import {
   QueueRefusedError,
   StoreRefusedError,
 } from "../types.ts";
+import { BatchRun } from "./batch_run.ts";
 import type { CommitLog } from "./commit_log.ts";
 import { plainEntry } from "./plain_entry.ts";
 
@@ -94,7 +96,8 @@ export class Appender {
     const lengths = this.#measure(message, message.knownTopic.text);
     const queue = this.#queueFor(message.knownTopic, message.queueId);
     const appended = this.#place(message, lengths, queue, this.#turnMs.value);
-    this.#dispatchPlain(message, queue, appended);
+    this.#options.dispatcher.add(plainEntry(this.#options, queue, appended, message));
+    this.#options.onAppended();
     return appended;
   }
 
@@ -102,24 +105,44 @@ export class Appender {
    * Appends all messages of a batch or none. `parts` supplies the fields that differ from `message`.
    * @throws StoreRefusedError, MessageIllegalError
    */
-  appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): Appended[] {
+  appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): AppendedBatch {
     const { knownTopic } = message;
     parts.describeLongest(message);
     this.#measure(message, knownTopic.text);
     const queue = this.#queueFor(knownTopic, message.queueId);
     const nowMs = this.#turnMs.value;
-    const all: Appended[] = [];
-    for (let index = 0; index < parts.count; index++) {
-      parts.describe(index, message);
-      const appended = this.#place(message, this.#measure(message, knownTopic.text), queue, nowMs);
-      this.#dispatchPlain(message, queue, appended);
-      all.push(appended);
-    }
-    return all;
+    const batch: AppendedBatch = { physicalOffsets: [], queueOffset: queue.nextOffset, endOffset: 0 };
+    while (batch.physicalOffsets.length < parts.count) this.#appendRun(message, parts, queue, nowMs, batch);
+    return batch;
   }
 
-  #dispatchPlain(message: EncodedMessage, queue: AnyQueue, appended: Appended): void {
-    this.#options.dispatcher.add(plainEntry(this.#options, queue, appended, message));
+  /** Appends the next message of a batch, and as many more as fit into the same chunk of the log. */
+  #appendRun(
+    message: EncodedMessage,
+    parts: EncodedParts,
+    queue: AnyQueue,
+    nowMs: number,
+    batch: AppendedBatch,
+  ): void {
+    const { physicalOffsets } = batch;
+    parts.describe(physicalOffsets.length, message);
+    const lengths = this.#measure(message, message.knownTopic.text);
+    const first = this.#place(message, lengths, queue, nowMs);
+    const run = new BatchRun(this.#options, queue, first, message);
+    physicalOffsets.push(first.physicalOffset);
+    let { endOffset } = first;
+    const siblings = lengths.crcBytes > 0 ? undefined : this.#log.siblingsOfLast(lengths);
+    while (siblings !== undefined && physicalOffsets.length < parts.count) {
+      parts.describe(physicalOffsets.length, message);
+      const bytes = this.#log.appendSibling(siblings, message, queue.nextOffset);
+      if (bytes === 0) break;
+      queue.nextOffset++;
+      run.add(bytes, message);
+      physicalOffsets.push(endOffset);
+      endOffset += bytes;
+    }
+    batch.endOffset = endOffset;
+    this.#options.dispatcher.add(run);
     this.#options.onAppended();
   }
 

@@ -17,6 +17,7 @@ import {
   type RecordPlace,
   writeRecord,
 } from "../../protocol/message/record.ts";
+import { type SiblingFields, SiblingRecords } from "../../protocol/message/sibling_records.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
 
 /** A range of the log in memory, within one file. */
@@ -127,6 +128,31 @@ export class CommitLog {
     chunk.endOffset += bytes;
     this.#appendedOffset = chunk.nextOffset = chunk.endOffset;
     return physicalOffset;
+  }
+
+  /** Call right after `append`, for a record without a whole-record checksum that has `lengths`. */
+  siblingsOfLast(lengths: RecordLengths): SiblingRecords {
+    const chunk = this.#chunks[this.#chunks.length - 1];
+    return new SiblingRecords(
+      chunk.buffer,
+      chunk.endOffset - chunk.startOffset - lengths.totalBytes,
+      lengths,
+    );
+  }
+
+  /**
+   * Appends a record of the same batch as the last one. No other call may come between them.
+   * @returns its size; 0 if the chunk or the file is full, and nothing was appended
+   */
+  appendSibling(siblings: SiblingRecords, fields: SiblingFields, queueOffset: number): number {
+    const chunk = this.#chunks[this.#chunks.length - 1];
+    const bytes = siblings.measure(fields);
+    const offset = this.#appendedOffset;
+    const at = offset - chunk.startOffset | 0;
+    if (at + bytes > chunk.buffer.length || offset + bytes + BLANK_BYTES > this.#segments.endOffset) return 0;
+    siblings.write(at, bytes, fields, queueOffset, offset);
+    this.#appendedOffset = chunk.nextOffset = chunk.endOffset = offset + bytes;
+    return bytes;
   }
 
   /** Starts an empty log at a file boundary, for a slave whose master has deleted earlier files. */
@@ -344,6 +370,7 @@ export class CommitLog {
 
   /** The chunk that holds `offset`, if it is in memory. Read it at once: buffers are reused. */
   memoryAt(offset: number): LogMemory | undefined {
+    if (this.#chunks.length === 0 || offset < this.#chunks[0].startOffset) return undefined;
     for (let index = this.#chunks.length - 1; index >= 0; index--) {
       const chunk = this.#chunks[index];
       if (offset >= chunk.startOffset) return offset < chunk.endOffset ? chunk : undefined;

@@ -7,7 +7,7 @@ import { ByteWriter } from "../../../remoting/byte_writer.ts";
 import { writeResponse } from "../../../remoting/codec.ts";
 import { type Command, SerializeType } from "../../../remoting/command.ts";
 import { FRAME_PREFIX_BYTES } from "../../../remoting/frame.ts";
-import type { Appended, StoredHost } from "../../../store/types.ts";
+import type { AppendedBatch, StoredHost } from "../../../store/types.ts";
 
 /** Placeholders for the variable values in the sample responses that templates are cut from. */
 const GAP = "\u203b";
@@ -17,6 +17,10 @@ const OFFSET_DIGITS = 16;
 /** Digits of the other numbers, at most: queue, queue offset, opaque. */
 const NUMBER_DIGITS = 10 + 20 + 10;
 const COMMA = 0x2c;
+/** The two ASCII hex digits of each byte. */
+const HEX_PAIRS = new Uint16Array(256).map((_, byte) =>
+  Buffer.from(byte.toString(16).toUpperCase().padStart(2, "0")).readUInt16BE()
+);
 
 /**
  * Pre-encoded responses to successful sends, with gaps for the few values that vary. The ordinary encoder
@@ -25,16 +29,21 @@ const COMMA = 0x2c;
 export class AnswerTemplate {
   readonly #host: StoredHost;
   readonly #idPrefix: Uint8Array;
+  /** An address and a port take a whole number of words. */
+  readonly #idPrefixWords: Int32Array;
   readonly #single: Template;
   readonly #batch: Template;
+  readonly #innerBatch: Template;
 
   /** @param commonFields the fields of every response; they must pass `canHave` */
   constructor(host: StoredHost, readonly commonFields: Readonly<Fields>) {
     this.#host = host;
-    this.#idPrefix = Buffer.from(hostPrefix(host));
+    const prefix = this.#idPrefix = Buffer.from(hostPrefix(host));
+    this.#idPrefixWords = new Int32Array(prefix.length / 4).map((_, word) => prefix.readInt32LE(word * 4));
     const fields = { ...commonFields, msgId: GAP, queueId: GAP, queueOffset: GAP };
     this.#single = new Template({ ...fields, transactionId: GAP }, 5);
     this.#batch = new Template(fields, 4);
+    this.#innerBatch = new Template({ ...fields, batchUniqId: GAP }, 5);
   }
 
   /** False if a value contains a placeholder. */
@@ -84,23 +93,50 @@ export class AnswerTemplate {
     finishFrame(writer);
   }
 
-  writeBatch(writer: ByteWriter, opaque: number, appended: readonly Appended[], queueId: number): void {
-    const [start, afterIds, afterQueueId, afterOffset, end] = this.#batch.pieces;
-    this.#batch.begin(writer, appended.length * (this.#idPrefix.length + OFFSET_DIGITS + 1));
+  /** @param uniqueKey given for a batch that is stored as one record; must be JSON-safe */
+  writeBatch(
+    writer: ByteWriter,
+    opaque: number,
+    { physicalOffsets, queueOffset }: AppendedBatch,
+    queueId: number,
+    uniqueKey?: string,
+  ): void {
+    const template = uniqueKey === undefined ? this.#batch : this.#innerBatch;
+    const [start, afterIds, afterQueueId, afterOffset, afterKey] = template.pieces;
+    template.begin(writer, physicalOffsets.length * (this.#idPrefix.length + OFFSET_DIGITS + 1));
     writer.raw(start);
-    for (let index = 0; index < appended.length; index++) {
-      if (index > 0) writer.bytes[writer.at++] = COMMA;
-      writer.short(this.#idPrefix, 0, this.#idPrefix.length);
-      writer.hex64(appended[index].physicalOffset);
-    }
+    this.#writeIds(writer, physicalOffsets);
     writer.raw(afterIds);
     writer.decimal(queueId);
     writer.raw(afterQueueId);
-    writer.decimal(appended[0].queueOffset);
+    writer.decimal(queueOffset);
     writer.raw(afterOffset);
+    if (uniqueKey !== undefined) {
+      writer.utf8(uniqueKey);
+      writer.raw(afterKey);
+    }
     writer.decimal(opaque);
-    writer.raw(end);
+    writer.raw(template.pieces[template.pieces.length - 1]);
     finishFrame(writer);
+  }
+
+  /** Writes message ids separated by commas, four digits at a time, into reserved space. */
+  #writeIds(writer: ByteWriter, physicalOffsets: readonly number[]): void {
+    const { bytes } = writer;
+    const prefix = this.#idPrefixWords;
+    let { at } = writer;
+    for (let index = 0; index < physicalOffsets.length; index++) {
+      if (index > 0) bytes[at++] = COMMA;
+      for (let word = 0; word < prefix.length; word++, at += 4) bytes.writeInt32LE(prefix[word], at);
+      const high = physicalOffsets[index] / 0x100000000 | 0;
+      const low = physicalOffsets[index] | 0;
+      bytes.writeInt32BE(hexDigits(high >>> 16), at);
+      bytes.writeInt32BE(hexDigits(high), at + 4);
+      bytes.writeInt32BE(hexDigits(low >>> 16), at + 8);
+      bytes.writeInt32BE(hexDigits(low), at + 12);
+      at += OFFSET_DIGITS;
+    }
+    writer.at = at;
   }
 }
 
@@ -122,6 +158,11 @@ class Template {
     writer.reserve(this.#bytes + valueBytes);
     writer.at += FRAME_PREFIX_BYTES;
   }
+}
+
+/** The four ASCII hex digits of the low 16 bits, as one word. */
+function hexDigits(value: number): number {
+  return HEX_PAIRS[value >>> 8 & 0xff] << 16 | HEX_PAIRS[value & 0xff];
 }
 
 function finishFrame(writer: ByteWriter): void {

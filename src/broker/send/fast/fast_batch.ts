@@ -5,19 +5,21 @@
  */
 import { BatchScan } from "../../../protocol/batch_scan.ts";
 import type { Fields } from "../../../protocol/header.ts";
+import { parseProperties } from "../../../protocol/message/properties.ts";
 import { PropertyScan } from "../../../protocol/message/property_scan.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import type { ByteWriter } from "../../../remoting/byte_writer.ts";
 import { type FastPath, type FastRequest, scanHeader } from "../../../remoting/fast_path.ts";
-import type { Appended } from "../../../store/types.ts";
+import type { AppendedBatch } from "../../../store/types.ts";
+import { keepsInnerBatches } from "../../topics/queue_kinds.ts";
 import type { AnswerTemplate } from "./answer_template.ts";
 import { SendField } from "./fast_header.ts";
-import { type FastPuts, PendingPut } from "./fast_put.ts";
+import { type FastPuts, PendingPut, STAMP_BYTES } from "./fast_put.ts";
 
 export class FastBatches implements FastPath {
   readonly requestCode = RequestCode.SEND_BATCH_MESSAGE;
   readonly #puts: FastPuts;
-  readonly #outer = new PropertyScan(0);
+  readonly #outer = new PropertyScan(STAMP_BYTES);
   readonly #parts = new BatchScan();
 
   constructor(puts: FastPuts) {
@@ -37,41 +39,77 @@ export class FastBatches implements FastPath {
     const parts = this.#parts;
     if (!parts.read(request.bytes, headerEnd, bodyEnd)) return false;
     puts.message.bornHost = request.peer.remote;
-    let appended: Appended[];
+    const config = puts.options.topics.get(puts.message.knownTopic.text)!;
+    const isOneRecord = outer.uniqueKeyEnd > 0 && keepsInnerBatches(config);
+    // The response repeats the key, which the template does not escape.
+    if (isOneRecord && outer.uniqueKeySource < 0) return false;
+    let appended: AppendedBatch;
     try {
-      appended = puts.options.store.appendEncodedBatch(puts.message, parts);
+      appended = isOneRecord
+        ? this.#appendAsOne(request)
+        : puts.options.store.appendEncodedBatch(puts.message, parts);
     } catch {
       return false;
     }
-    const { endOffset } = appended[appended.length - 1];
-    const [{ physicalOffset }] = appended;
-    puts.options.statistics.onStoredIn(puts.message.knownTopic, parts.count, endOffset - physicalOffset);
-    const put = new PendingBatch(puts, answer, request, header.opaque, appended);
-    puts.wait(put, outer.mayWait);
+    const byteCount = appended.endOffset - appended.physicalOffsets[0];
+    puts.options.statistics.onStoredIn(puts.message.knownTopic, parts.count, byteCount);
+    const key = isOneRecord
+      ? outer.bytes.toString("latin1", outer.uniqueKeyStart, outer.uniqueKeyEnd)
+      : undefined;
+    puts.wait(new PendingBatch(puts, answer, request, header.opaque, appended, key), outer.mayWait);
     return true;
+  }
+
+  /** @throws as `appendInnerBatch` */
+  #appendAsOne({ bytes, headerEnd, bodyEnd }: FastRequest): AppendedBatch {
+    const { message, options, stamp } = this.#puts;
+    const outer = this.#outer;
+    outer.append(stamp);
+    const properties = outer.bytes.toString("utf8", 0, outer.length);
+    const { physicalOffset, queueOffset, endOffset } = options.store.appendInnerBatch({
+      topic: message.knownTopic.text,
+      queueId: message.queueId,
+      flag: message.flag,
+      sysFlag: message.sysFlag,
+      bornTimestampMs: message.bornTimestampMs,
+      bornHost: message.bornHost,
+      storeHost: message.storeHost,
+      reconsumeTimes: 0,
+      preparedTransactionOffset: 0,
+      body: bytes.subarray(headerEnd, bodyEnd),
+      properties,
+      propertyMap: parseProperties(properties),
+    }, this.#parts.count);
+    return { physicalOffsets: [physicalOffset], queueOffset, endOffset };
   }
 }
 
 class PendingBatch extends PendingPut {
-  readonly #appended: readonly Appended[];
+  readonly #appended: AppendedBatch;
+  /** Set for a batch that is stored as one record. */
+  readonly #uniqueKey: string | undefined;
 
   constructor(
     puts: FastPuts,
     answer: AnswerTemplate,
     request: FastRequest,
     opaque: number,
-    appended: readonly Appended[],
+    appended: AppendedBatch,
+    uniqueKey: string | undefined,
   ) {
-    super(puts, answer, request, opaque, appended[appended.length - 1].endOffset);
+    super(puts, answer, request, opaque, appended.endOffset);
     this.#appended = appended;
+    this.#uniqueKey = uniqueKey;
   }
 
   protected override write(writer: ByteWriter): void {
-    this.answer.writeBatch(writer, this.opaque, this.#appended, this.queueId);
+    this.answer.writeBatch(writer, this.opaque, this.#appended, this.queueId, this.#uniqueKey);
   }
 
   protected override fields(): Fields {
-    const offsets = this.#appended.map(({ physicalOffset }) => physicalOffset);
-    return this.answer.fields(offsets, this.queueId, this.#appended[0].queueOffset);
+    const { physicalOffsets, queueOffset } = this.#appended;
+    const fields = this.answer.fields(physicalOffsets, this.queueId, queueOffset);
+    if (this.#uniqueKey !== undefined) fields.batchUniqId = this.#uniqueKey;
+    return fields;
   }
 }

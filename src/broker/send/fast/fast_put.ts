@@ -10,7 +10,13 @@ import { type Command, SerializeType } from "../../../remoting/command.ts";
 import { type FastPeer, type FastRequest, fieldsAt, type ReadBytes } from "../../../remoting/fast_path.ts";
 import type { RequestObserver } from "../../../remoting/request.ts";
 import type { SlowRequests } from "../../../remoting/slow_requests.ts";
-import type { Appended, EncodedMessage, EncodedParts } from "../../../store/types.ts";
+import type {
+  Appended,
+  AppendedBatch,
+  EncodedMessage,
+  EncodedParts,
+  MessageDraft,
+} from "../../../store/types.ts";
 import type { Outcome, Waiter } from "../../durability/durability.ts";
 import { sendAnswer } from "../../durability/put_outcome.ts";
 import type { MessageKind, Statistics } from "../../stats/statistics.ts";
@@ -25,7 +31,8 @@ export interface PlainPutOptions
   statistics: Pick<Statistics, "onStoredIn" | "onRefused">;
   store: {
     appendEncoded(message: EncodedMessage): Appended;
-    appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): Appended[];
+    appendEncodedBatch(message: EncodedMessage, parts: EncodedParts): AppendedBatch;
+    appendInnerBatch(draft: MessageDraft, messageCount: number): Appended;
   };
   durability: { add(waiter: Waiter<Outcome>, mayWait: boolean): void };
   putTimes: { record(ms: number): void };

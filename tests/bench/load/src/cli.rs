@@ -118,6 +118,9 @@ pub struct LoadArgs {
     /// Messages per request; more than 1 sends batches
     #[arg(long, value_name = "B", default_value = "1", value_parser = value_parser!(u32).range(1..=65536))]
     pub batch: u32,
+    /// Create topics that keep a batch as one record (BatchCQ), which this tool can't read back
+    #[arg(long)]
+    pub whole_batches: bool,
     /// Send one-way: as fast as the socket takes it, without answers
     #[arg(long)]
     pub oneway: bool,
@@ -182,7 +185,7 @@ pub struct SendCommand {
     #[command(flatten)]
     pub load: LoadArgs,
     /// Record every stored message in this file, for verify
-    #[arg(long, value_name = "FILE", conflicts_with = "oneway")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["oneway", "whole_batches"])]
     pub ledger: Option<PathBuf>,
     #[command(flatten)]
     pub output: Output,

@@ -54,9 +54,9 @@ impl Client {
     }
 
     /// Creates a topic, or changes its number of queues.
-    pub fn create_topic(&mut self, topic: &str, queues: u32) -> io::Result<()> {
+    pub fn create_topic(&mut self, topic: &str, queues: u32, batched: bool) -> io::Result<()> {
         let queues = queues.to_string();
-        let ext = [
+        let mut ext = vec![
             ("topic", topic),
             ("defaultTopic", DEFAULT_TOPIC),
             ("readQueueNums", &queues),
@@ -66,6 +66,9 @@ impl Client {
             ("topicSysFlag", "0"),
             ("order", "false"),
         ];
+        if batched {
+            ext.push(("attributes", "+queue.type=BatchCQ"));
+        }
         self.call(&format!("create topic {topic}"), wire::UPDATE_AND_CREATE_TOPIC, &ext)?;
         Ok(())
     }

@@ -565,7 +565,7 @@ impl<'a> Worker<'a> {
             slot.busy = false;
             free.push(slot_index as u16);
             let (topic, queue) = shape.place(slot.stream as usize);
-            let verdict = verdict(&frame, queue, batch);
+            let verdict = verdict(&frame, queue, if shape.whole_batches { 1 } else { batch });
             match &verdict {
                 Verdict::Stored { .. } => {
                     out.acked += batch;
@@ -712,7 +712,7 @@ enum Verdict {
     Nonsense(&'static str),
 }
 
-fn verdict(frame: &Frame, queue: u32, batch: u64) -> Verdict {
+fn verdict(frame: &Frame, queue: u32, records: u64) -> Verdict {
     let header = &frame.header;
     if !matches!(header.code, wire::SUCCESS | 10..=12) {
         return Verdict::Refused;
@@ -724,10 +724,10 @@ fn verdict(frame: &Frame, queue: u32, batch: u64) -> Verdict {
     if header.queue_id != Some(i64::from(queue)) {
         return Verdict::Nonsense("not the queue that was asked for");
     }
-    if header.msg_id.iter().filter(|&&byte| byte == b',').count() as u64 + 1 != batch
+    if header.msg_id.iter().filter(|&&byte| byte == b',').count() as u64 + 1 != records
         || header.msg_id.is_empty()
     {
-        return Verdict::Nonsense("not one message id per message");
+        return Verdict::Nonsense("not one message id per record");
     }
     match header.code {
         wire::SUCCESS => Verdict::Stored { offset },

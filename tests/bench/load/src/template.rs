@@ -155,6 +155,8 @@ pub struct Shape {
     pub size: usize,
     /// Messages per request; more than one uses SEND_BATCH_MESSAGE.
     pub batch: usize,
+    /// The broker keeps a batch as one record, which has one message id.
+    pub whole_batches: bool,
     pub oneway: bool,
     pub tags: Vec<String>,
     pub keys: bool,
@@ -329,6 +331,7 @@ mod tests {
             queues: 3,
             size: 100,
             batch,
+            whole_batches: false,
             oneway: false,
             tags: vec!["x".into(), "yy".into()],
             more: vec![("DELAY".into(), "1".into())],

@@ -180,6 +180,52 @@ describe("a batch takes the fast path", () => {
     assert.ok(await same(await pair(), batch({ body: "one" }, { body: "two" })));
   });
 
+  test("across chunks and files of the log, with every message in its queue and index", async () => {
+    for (const pairs of [[], ["mappedFileSizeCommitLog=65536"], ["enabledAppendPropCRC=true"]]) {
+      const [short, long] = Object.values(await pair(pairs));
+      const messages = Array.from({ length: 300 }, (_, index) => ({
+        body: "x".repeat(index * 37 % 9000),
+        flag: index,
+        properties: {
+          UNIQ_KEY: `u${index}`,
+          TAGS: `t${index % 3}`,
+          KEYS: index % 2 ? `k${index} both` : "k",
+        },
+      }));
+      const stored = [];
+      for (const broker of [short, long]) {
+        const connection = new MemoryConnection({ remote: "127.0.0.1:5555" });
+        const response = await broker.send(batch(...messages), connection);
+        assert.equal(connection.shortCount, broker === short ? 1 : 0);
+        const { store } = broker;
+        const found = (key: string) => store.queryByKey("T", key, 1000, 0, Infinity).records.length;
+        const entries = messages.map((_, index) => store.queueEntry("T", 0, index)!);
+        const records = entries.map(({ physicalOffset }) => store.readMessage(physicalOffset));
+        stored.push({ response, entries, records, found: ["u299", "k7", "k", "both"].map(found) });
+      }
+      assert.deepEqual(stored[0], stored[1]);
+      assert.deepEqual(stored[0].found.slice(0, 2), [1, 1]);
+    }
+  });
+
+  test("to a topic that keeps a batch as one record", async () => {
+    const both = await pair();
+    for (const { topics } of [both.short, both.long]) {
+      topics.update({
+        ...topics.get("T")!,
+        topicName: "B",
+        attributes: new Map([["+queue.type", "BatchCQ"]]),
+      });
+    }
+    const split = { ...batch({ body: "one", properties: key(0) }, { body: "two" }), topic: "B" };
+    const whole = { ...split, properties: { UNIQ_KEY: KEY, WAIT: "true", TAGS: "a", colour: 'r"ed' } };
+    for (const sending of [whole, split, stock({ topic: "B" }), whole]) assert.ok(await same(both, sending));
+    assert.equal(both.short.store.maxOffset("B", 0), 7);
+    assert.equal((await both.short.send(whole)).fields?.batchUniqId, KEY);
+    await both.long.send(whole);
+    assert.equal(await same(both, { ...whole, properties: { UNIQ_KEY: 'a"b' } }), false);
+  });
+
   test("but not if a message is not plain, which rejects the whole batch", async () => {
     const both = await pair();
     const sending = batch({ body: "one" }, { body: "two", properties: { DELAY: "1" } });

@@ -63,7 +63,7 @@ fn create_topics(broker: &Broker, args: &LoadArgs) -> io::Result<()> {
     let mut client = Client::connect(broker.addr)?;
     let topics = args.topics.names();
     for topic in &topics {
-        client.create_topic(topic, args.topics.queues)?;
+        client.create_topic(topic, args.topics.queues, args.whole_batches)?;
     }
     let Some(namesrv) = args.broker.namesrv else { return Ok(()) };
     let mut client = Client::connect(namesrv)?;
@@ -87,6 +87,7 @@ fn plan(args: &LoadArgs, broker: &Broker) -> Plan {
         queues: args.topics.queues,
         size: args.size,
         batch: args.batch as usize,
+        whole_batches: args.whole_batches,
         oneway: args.oneway,
         tags: args.tags.clone(),
         more: args.property.clone(),
