@@ -1,6 +1,7 @@
 # The conf/2m-2s-sync cluster in containers: two masters, two slaves and two name servers.
 #   deno task build && docker compose -f conf/docker/docker-compose.yml up
 # Remoting clients use namesrv-1:9876;namesrv-2:9876, and gRPC clients broker-a:8081;broker-b:8081.
+# MQTT clients use broker-a:1883.
 # For clients outside this network, publish each broker's ports and set brokerIP1 (docs/troubleshooting.md).
 name: rmq
 x-rmq: &rmq
@@ -27,12 +28,12 @@ services:
     volumes: ["namesrv-2:/home/nonroot"]
   broker-a:
     <<: *rmq
-    command: ["broker", "--enable-proxy", "-c", "/etc/rmq/2m-2s-sync/broker-a.properties", "-n", "namesrv-1:9876;namesrv-2:9876", "--set", "brokerIP1=broker-a", "--set", "brokerIP2=broker-a", "--set", "listenPort=10911", "--set", "storePathRootDir=/home/nonroot/store", "--set", "metricsExporterType=PROM", "--set", "metricsPromExporterHost=0.0.0.0"]
+    command: ["broker", "--enable-proxy", "-c", "/etc/rmq/2m-2s-sync/broker-a.properties", "-n", "namesrv-1:9876;namesrv-2:9876", "--set", "brokerIP1=broker-a", "--set", "brokerIP2=broker-a", "--set", "mqttPort=1883", "--set", "listenPort=10911", "--set", "storePathRootDir=/home/nonroot/store", "--set", "metricsExporterType=PROM", "--set", "metricsPromExporterHost=0.0.0.0"]
     volumes: ["broker-a:/home/nonroot"]
     depends_on: [namesrv-1, namesrv-2]
   broker-a-s:
     <<: *rmq
-    command: ["broker", "--enable-proxy", "-c", "/etc/rmq/2m-2s-sync/broker-a-s.properties", "-n", "namesrv-1:9876;namesrv-2:9876", "--set", "brokerIP1=broker-a-s", "--set", "brokerIP2=broker-a-s", "--set", "listenPort=10911", "--set", "storePathRootDir=/home/nonroot/store", "--set", "metricsExporterType=PROM", "--set", "metricsPromExporterHost=0.0.0.0"]
+    command: ["broker", "--enable-proxy", "-c", "/etc/rmq/2m-2s-sync/broker-a-s.properties", "-n", "namesrv-1:9876;namesrv-2:9876", "--set", "brokerIP1=broker-a-s", "--set", "brokerIP2=broker-a-s", "--set", "mqttPort=1883", "--set", "listenPort=10911", "--set", "storePathRootDir=/home/nonroot/store", "--set", "metricsExporterType=PROM", "--set", "metricsPromExporterHost=0.0.0.0"]
     volumes: ["broker-a-s:/home/nonroot"]
     depends_on: [broker-a]
   broker-b:

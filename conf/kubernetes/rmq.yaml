@@ -51,7 +51,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: rmq-broker-a }
-  ports: [{ name: remoting, port: 10911 }, { name: grpc, port: 8081 }, { name: ha, port: 10912 }, { name: metrics, port: 5557 }]
+  ports: [{ name: remoting, port: 10911 }, { name: grpc, port: 8081 }, { name: mqtt, port: 1883 }, { name: ha, port: 10912 }, { name: metrics, port: 5557 }]
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -122,9 +122,12 @@ spec:
             - brokerIP1=$(POD_IP)
             - --set
             - brokerIP2=$(POD_IP)
+            - --set
+            - mqttPort=1883
           ports:
             - { name: remoting, containerPort: 10911 }
             - { name: grpc, containerPort: 8081 }
+            - { name: mqtt, containerPort: 1883 }
             - { name: ha, containerPort: 10912 }
             - { name: metrics, containerPort: 5557 }
           readinessProbe: { httpGet: { path: /readyz, port: metrics }, periodSeconds: 5 }

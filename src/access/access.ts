@@ -12,6 +12,8 @@ export interface Need {
   readonly name: string;
   /** Alternatives: one is enough. */
   readonly actions: readonly Action[];
+  /** The whole MQTT topic or filter, for rules whose name has a slash. */
+  readonly mqtt?: { readonly topic: string; readonly clientId: string };
 }
 
 /** The sender of a request, as the request states it. */

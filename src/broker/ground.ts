@@ -28,6 +28,8 @@ export interface ProtocolReport {
     type: "gauge" | "counter";
     samples(): Iterable<{ labels: Readonly<Record<string, string | number>>; value: number }>;
   }[];
+  /** Answers an admin request that is meant for this server. */
+  administer?(code: number, fields: Record<string, string> | null): Promise<object>;
 }
 
 export interface Ground {

@@ -5,6 +5,7 @@ import type { Handler } from "../remoting/request.ts";
 import { adminBrokerHandlers } from "./admin/admin_broker.ts";
 import { OffsetFeed } from "./slave/offset_feed.ts";
 import { adminConfigHandlers } from "./admin/admin_config.ts";
+import { adminMqttHandlers } from "./admin/admin_mqtt.ts";
 import { addQueues, answeredWhenKept, forgetTopic, removeOffsets } from "./admin_effects.ts";
 import { adminClientsHandlers } from "./clients/admin_clients.ts";
 import { groupMembersHandlers } from "./clients/group_members.ts";
@@ -152,6 +153,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
     ...answeredWhenKept(parts, changing),
     ...adminClientsHandlers(common),
     ...adminTimerHandlers(parts),
+    ...adminMqttHandlers(parts),
     ...adminConfigHandlers({ ...parts, blackList: parts.configBlackList }),
   ];
 }

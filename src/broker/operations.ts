@@ -42,10 +42,14 @@ interface BrokerView extends
   /** The operations authorize nothing; their caller does. */
   readonly access: Access;
   readonly topics: Pick<BrokerParts["topics"], "get">;
+  /** For a server that follows the log and keeps its state there. */
+  readonly store: BrokerParts["store"];
+  readonly durability: Pick<BrokerParts["durability"], "when">;
   readonly groups: Pick<BrokerParts["groups"], "get" | "find">;
   /** Sends a request with this broker's own credentials. */
   readonly askBroker: RemotingClient["request"];
   isReady(): boolean;
+  isSystemTopic(topic: string): boolean;
   messageAt(physicalOffset: number): MessageRecord | undefined;
   /** @throws ResponseError SUBSCRIPTION_PARSE_FAILED if the broker can't filter by the expression */
   subscription(topic: string, expression: string, expressionType: string): SubscriptionData;
@@ -115,6 +119,7 @@ function viewOf(parts: BrokerParts): BrokerView {
   return {
     ...parts,
     askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
+    isSystemTopic: (topic) => parts.topics.isSystemTopic(topic),
     isReady: () => store.trouble === undefined,
     messageAt(physicalOffset) {
       const record = store.readMessage(physicalOffset);

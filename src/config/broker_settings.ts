@@ -7,6 +7,7 @@ import { flushArea } from "./keys/flushing.ts";
 import { formerArea } from "./keys/former.ts";
 import { grpcArea } from "./keys/grpc.ts";
 import { identityArea } from "./keys/identity.ts";
+import { mqttArea } from "./keys/mqtt.ts";
 import { networkArea, portAbove } from "./keys/network.ts";
 import { observationArea } from "./keys/observation.ts";
 import { otlpSettings } from "./keys/otlp.ts";
@@ -46,6 +47,7 @@ export const brokerAreas = [
   timerArea,
   popArea,
   grpcArea,
+  mqttArea,
   replicationArea,
   failoverArea,
   accessArea,

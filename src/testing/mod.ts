@@ -24,6 +24,8 @@ export interface TestBroker extends AsyncDisposable {
   readonly brokerAddress: string;
   /** The endpoint for 5.x gRPC clients. Undefined with `grpcServerPort: -1`. */
   readonly grpcAddress: string | undefined;
+  /** The `host:port` for MQTT clients. Undefined with `mqttPort: -1`. */
+  readonly mqttAddress: string | undefined;
   /** A temporary directory. */
   readonly storeDirectory: string;
   /** Stops both servers and deletes the store. May be called more than once. */
@@ -65,6 +67,7 @@ export async function startTestBroker(
       nameServers,
       brokerAddress: broker.address,
       grpcAddress: broker.grpcAddress,
+      mqttAddress: broker.protocols.get("mqtt")?.address,
       storeDirectory: store.directory,
       stop,
       [Symbol.asyncDispose]: stop,

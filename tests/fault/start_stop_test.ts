@@ -23,7 +23,16 @@ test("standalone stores and delivers a message, and keeps it across SIGTERM and 
   const ports = ["--namesrv-port", `${nameServerPort}`, "--set", `listenPort=${port}`];
   const start = () =>
     startRmq(
-      ["standalone", "--set=consolePort=0", "--store", store, "--set", "grpcServerPort=-1", ...ports],
+      [
+        "standalone",
+        "--set=consolePort=0",
+        "--set=mqttPort=-1",
+        "--store",
+        store,
+        "--set",
+        "grpcServerPort=-1",
+        ...ports,
+      ],
       { name: "rmq", port },
     );
   let rmq: Child | undefined;

@@ -6,6 +6,7 @@ import { systemClock } from "../../src/base/system_clock.ts";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
 import { grpcServers } from "../../src/cli/server/grpc.ts";
 import { liveConfig } from "../../src/cli/server/live_config.ts";
+import { mqttServers } from "../../src/cli/server/mqtt.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
@@ -58,7 +59,7 @@ export async function startTestCluster(...pairs: string[]): Promise<TestCluster>
     return await startBroker({
       settings: () => configuration.settings,
       config: liveConfig(configuration, () => systemClock.nowMs()),
-      servers: grpcServers(configuration.settings),
+      servers: [...grpcServers(configuration.settings), ...mqttServers(configuration.settings)],
       configBlackList: configuration.blackList,
     });
   };

@@ -219,6 +219,8 @@ function clusterNeeds(cluster: string): NeedsByName {
     GET_BROKER_CLUSTER_ACL_INFO: get,
     GET_TIMER_CHECK_POINT: get,
     GET_TIMER_METRICS: get,
+    LIST_MQTT_SESSIONS: get,
+    KICK_MQTT_SESSION: update,
     GET_PRODUCER_CONNECTION_LIST: get,
     GET_SYSTEM_TOPIC_LIST_FROM_BROKER: get,
     GET_COLD_DATA_FLOW_CTR_INFO: get,

@@ -10,6 +10,7 @@ import {
 import { parseIp } from "../../remoting/host_address.ts";
 import type { Need } from "../access.ts";
 import { isInternalTopic } from "../scheme.ts";
+import { coversMqttTopic, isMqttRule } from "./mqtt_rules.ts";
 
 const MAX_RESOURCE_LENGTH = 512;
 const MAX_SOURCES = 1000;
@@ -83,15 +84,21 @@ function parseNetwork(text: string): Network {
   return { ip, prefixBits: Number(bits ?? ip.length * 8) };
 }
 
-/** Custom before Default, a type before `*`, a name before a prefix, a longer prefix before a shorter one. */
+/**
+ * Custom before Default, a type before `*`, an MQTT topic before a whole topic, a name before a prefix, a longer
+ * prefix before a shorter one.
+ */
 function byPrecedence(a: ParsedRule, b: ParsedRule): number {
   const last = (test: (one: ParsedRule) => boolean) => Number(test(a)) - Number(test(b));
   return last(({ rule }) => rule.policyType === "Default") || last(({ type }) => type === undefined) ||
-    last(({ isPrefix }) => isPrefix) || (a.isPrefix ? b.name.length - a.name.length : 0) ||
+    last((one) => !isMqttRule(one)) || last(({ isPrefix }) => isPrefix) ||
+    (a.isPrefix ? b.name.length - a.name.length : 0) ||
     (a.rule.resource < b.rule.resource ? -1 : 1);
 }
 
-function coversResource({ type, name, isPrefix }: Resource, need: Need): boolean {
+function coversResource(resource: Resource, need: Need): boolean {
+  if (isMqttRule(resource)) return coversMqttTopic(resource, need);
+  const { type, name, isPrefix } = resource;
   return (type ?? need.type) === need.type && (isPrefix ? need.name.startsWith(name) : need.name === name);
 }
 

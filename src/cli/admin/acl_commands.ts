@@ -216,6 +216,9 @@ function needOf(resource: string, action: Action): Need {
     throw new UsageError(`${resource} is a pattern; check one name at a time.`);
   }
   if (action === "All") throw new UsageError("name the actions to check instead of All.");
+  if (type === "Topic" && name.includes("/")) {
+    return { ...onTopic(name.split("/")[0], action), mqtt: { topic: name, clientId: "%c" } };
+  }
   return type === "Topic" ? onTopic(name, action) : { type, name, actions: [action] };
 }
 

@@ -116,6 +116,7 @@ async function portChecks(settings: BrokerSettings): Promise<MachineFinding[]> {
     [vipListenPort, "broker, for older clients"],
     [haListenPort, "replication"],
     [grpcPort, "gRPC"],
+    [settings.mqttPort ?? 0, "MQTT"],
     [metrics && metrics.logIntervalMs === undefined && !metrics.otlp ? metrics.port : 0, "metrics"],
     [consolePort, "console"],
   ];

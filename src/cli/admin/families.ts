@@ -44,6 +44,11 @@ export const FAMILIES: readonly Family[] = [
     load: async () => (await import("./dlq_commands.ts")).dlqCommands,
   },
   {
+    name: "mqtt",
+    summary: "List MQTT sessions and disconnect clients",
+    load: async () => (await import("./mqtt_commands.ts")).mqttCommands,
+  },
+  {
     name: "user",
     summary: "Manage users",
     load: async () => (await import("./user_commands.ts")).userCommands,

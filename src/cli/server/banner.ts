@@ -3,7 +3,11 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 
 export interface BannerFacts {
   readonly nameServers: string;
-  readonly broker: { readonly address: string; readonly grpcAddress?: string | undefined };
+  readonly broker: {
+    readonly address: string;
+    readonly grpcAddress?: string | undefined;
+    readonly protocols?: ReadonlyMap<string, { readonly address: string }>;
+  };
   readonly consoleUrl?: string | undefined;
   readonly storeDirectory: string;
   readonly settings: Pick<BrokerSettings, "tls">;
@@ -18,6 +22,7 @@ export function banner({ nameServers, broker, consoleUrl, storeDirectory, settin
   const rows = Object.entries({
     "Name server": `${nameServers} (namesrvAddr of remoting clients)`,
     "gRPC": broker.grpcAddress && `${broker.grpcAddress} (endpoint of 5.x gRPC clients)`,
+    "MQTT": broker.protocols?.get("mqtt")?.address,
     "Console": consoleUrl,
     "Broker": broker.address,
     "Data": storeDirectory,

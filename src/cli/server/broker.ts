@@ -16,6 +16,7 @@ import { printHelp } from "../command/help_text.ts";
 import { type GrpcDefault, grpcServers } from "./grpc.ts";
 import { openOwnConsole, serve } from "./console.ts";
 import { liveConfig } from "./live_config.ts";
+import { mqttServers } from "./mqtt.ts";
 import { logAssumptions } from "../process/assumptions.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
 import { markBroker } from "../process/running.ts";
@@ -198,7 +199,11 @@ function withStorePath(error: unknown, storeDirectory: string): unknown {
 export async function runBroker(
   configuration: Configuration<BrokerSettings>,
   { print, stopRequested }: Pick<Surroundings, "print" | "stopRequested">,
-  { givesUpSlaveLog = false, grpc }: { givesUpSlaveLog?: boolean; grpc?: GrpcDefault } = {},
+  { givesUpSlaveLog = false, grpc, mqtt }: {
+    givesUpSlaveLog?: boolean;
+    grpc?: GrpcDefault;
+    mqtt?: "if-free";
+  } = {},
 ): Promise<RunningBroker | undefined> {
   const { storeDirectory, nameServerAddresses, nameServerLookupUrl } = configuration.settings;
   requireBrokerPlatform();
@@ -210,7 +215,7 @@ export async function runBroker(
     config: liveConfig(configuration),
     configBlackList: configuration.blackList,
     givesUpSlaveLog,
-    servers: grpcServers(configuration.settings, grpc),
+    servers: [...grpcServers(configuration.settings, grpc), ...mqttServers(configuration.settings, mqtt)],
     stopping: stopping.signal,
   }).catch((error) => {
     if (error === stopping.signal.reason) return undefined;

@@ -41,6 +41,7 @@ export const standaloneCommand: Command = {
 
 ${describeOptions(options)}
 Remoting clients connect to 127.0.0.1:9876, and gRPC clients to 127.0.0.1:8081 (grpcServerPort; -1: off).
+MQTT clients connect to 127.0.0.1:1883 (mqttPort; -1: off).
 For clients on other machines set brokerIP1 to the address of this one.
 listenPort sets the broker's port: --set listenPort=20911.
 The web console is at http://127.0.0.1:${DEFAULT_CONSOLE_PORT} (consolePort; 0: off).
@@ -89,6 +90,7 @@ export async function startStandalone(
   try {
     broker = await runBroker(brokerConfiguration(given, sets, nameServers), surroundings, {
       grpc: "if-free",
+      mqtt: "if-free",
     });
   } finally {
     if (broker === undefined) await nameServer.stop();

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Decides whether and where a broker serves MQTT. */
+import { getLogger } from "@logtape/logtape";
+import type { ServerOptions } from "../../broker/servers.ts";
+import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { DEFAULT_MQTT_PORT } from "../../config/keys/mqtt.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
+
+/** @param byDefault what to do if `mqttPort` is unset: serve no MQTT, or use the default port if it is free */
+export function mqttServers(
+  { mqttPort, listenPort }: BrokerSettings,
+  byDefault: "off" | "if-free" = "off",
+): NonNullable<ServerOptions["servers"]> {
+  if (mqttPort === undefined ? byDefault === "off" : mqttPort < 0) return [];
+  return [async (operations) => {
+    // A closed port sends clients and load balancers on to the master.
+    if (operations.settings().brokerRole === "SLAVE") return undefined;
+    const { listenMqtt, MqttListenError } = await import("../../mqtt/server.ts");
+    try {
+      // A broker that takes any free port does so for all its ports.
+      return await listenMqtt(operations, mqttPort ?? (listenPort === 0 ? 0 : DEFAULT_MQTT_PORT));
+    } catch (error) {
+      if (!(error instanceof MqttListenError) || mqttPort !== undefined) throw error;
+      logger.warn("{problem}; continuing without MQTT", { problem: error.message });
+      return undefined;
+    }
+  }];
+}

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+import { area, key } from "../key.ts";
+import { bytes, count, int, kind, long, nameList, seconds } from "../kinds.ts";
+
+export const DEFAULT_MQTT_PORT = 1883;
+
+const live = { live: true };
+const topic = kind("topic", "a topic name of letters, digits, _ and -", (text) => {
+  return /^(?!rmq_sys_)[\w-]{1,127}$/.test(text) ? text : undefined;
+});
+
+export const mqttArea = area("MQTT", {
+  mqttPort: key(int("port", -1, 65535), undefined).as("mqttPort")
+    .doc(
+      `Port for MQTT over TCP, TLS and WebSocket; -1: none. If unset, only \`standalone\` uses ${DEFAULT_MQTT_PORT}.`,
+    ),
+  mqttDefaultTopic: key(topic, "MQTT_DEFAULT").as("mqttDefaultTopic")
+    .doc("Topic for the MQTT topics whose first level can't be a topic name."),
+  mqttWebSocketOrigins: key(nameList(), "", live).as("mqttWebSocketOrigins")
+    .doc("Origins of web pages that may connect, besides loopback and the broker's own host; `*`: all."),
+  mqttMaxPacketSize: key(bytes(1024, 0x0fff_ffff), 4 << 20, live).as("mqttMaxPacketBytes")
+    .doc("Largest packet that a client may send. `maxMessageSize` limits the payload."),
+  mqttMaxConnections: key(count(1), 200_000, live).as("mqttMaxConnections").doc("Most connected clients."),
+  mqttMaxConnectsPerSecond: key(count(), 0, live).as("mqttMaxConnectsPerSecond", (limit) => limit || Infinity)
+    .doc("Most clients that are admitted per second; 0: no limit."),
+  mqttMaxSessions: key(count(), 1_000_000, live).as("mqttMaxSessions")
+    .doc("Most kept sessions, online or offline."),
+  mqttMaxSessionExpirySeconds: key(seconds(1), 30 * 86_400, live).as("mqttMaxSessionExpirySeconds")
+    .doc("Longest time that a session is kept without a connection. MQTT 3 sessions are kept this long."),
+  mqttMaxSubscriptions: key(count(1), 1000, live).as("mqttMaxSubscriptions").doc(
+    "Most subscriptions per session.",
+  ),
+  mqttReceiveMaximum: key(count(1, 65535), 1024, live).as("mqttReceiveMaximum")
+    .doc("Messages that a client may publish before it must wait for an acknowledgement."),
+  mqttMaxInflight: key(count(1, 32767), 256, live).as("mqttMaxInflight")
+    .doc("Most unacknowledged QoS 1 messages per subscriber. An MQTT 5 client may ask for fewer."),
+  mqttMaxRetainedMessages: key(count(), 1_000_000, live).as("mqttMaxRetainedMessages")
+    .doc("Most retained messages."),
+  mqttMaxRetainedBytes: key(long("bytes"), 256 << 20, live).as("mqttMaxRetainedBytes")
+    .doc("Memory for retained messages: their topics, properties and 4/3 of their payloads."),
+}, "Only in rmq. See [MQTT](mqtt.md).");

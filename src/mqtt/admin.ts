@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The requests behind `rmq mqtt`. */
+import { Slices } from "../base/slices.ts";
+import type {
+  KickRequest,
+  MqttSessionInfo,
+  MqttSessionList,
+  SessionsRequest,
+} from "../protocol/bodies/mqtt_sessions.ts";
+import { formatAddress } from "../remoting/connection.ts";
+import { VERSION_NAMES } from "./counts.ts";
+import type { Feed } from "./delivery/feed.ts";
+import type { Session } from "./sessions/session.ts";
+import type { State } from "./state.ts";
+import { MqttError } from "./wire/reasons.ts";
+
+/** Backlogs are counted by reading them, for this long per request. */
+const COUNT_MS = 1000;
+
+export async function listSessions(
+  state: State,
+  { prefix, only, limit }: SessionsRequest,
+): Promise<MqttSessionList> {
+  const slices = new Slices(state.clock);
+  const listed: Session[] = [];
+  let total = 0;
+  for (const session of state.sessions.table.values()) {
+    const isWanted = session.clientId.startsWith(prefix) && only !== (session.client ? "offline" : "online");
+    if (isWanted && total++ < limit) listed.push(session);
+  }
+  const endMs = state.clock.monotonicMs() + COUNT_MS;
+  const sessions: MqttSessionInfo[] = [];
+  for (const session of listed) {
+    const subscriptions = [];
+    for (const { text, options, feed } of [...session.subscriptions.values()]) {
+      subscriptions.push({
+        filter: text,
+        qos: options.qos,
+        backlog: await countBacklog(state, feed, slices, endMs),
+      });
+    }
+    const { clientId, username, client, offlineSinceMs, expirySeconds, will, inFlight } = session;
+    sessions.push({
+      clientId,
+      user: username ?? null,
+      address: client === undefined ? null : formatAddress(client.remote),
+      version: client === undefined ? null : VERSION_NAMES[client.version],
+      offlineSinceMs: offlineSinceMs ?? null,
+      expirySeconds,
+      willTopic: will?.topic ?? null,
+      unacknowledged: inFlight?.size ?? 0,
+      subscriptions,
+    });
+  }
+  return { total, sessions };
+}
+
+/** The messages that a feed has not sent yet; null if the time is over. */
+async function countBacklog(
+  { backlog, clock }: State,
+  feed: Feed,
+  slices: Slices,
+  endMs: number,
+): Promise<number | null> {
+  let { count, listedFrom } = feed.unread;
+  if (listedFrom === undefined) return count;
+  for (let at = backlog.seek(feed.filter, listedFrom); clock.monotonicMs() < endMs;) {
+    const read = await backlog.read(feed.filter, at);
+    const places = read?.places ?? backlog.recent(feed.filter);
+    for (let index = 0; index < places.length; index += 2) {
+      if (places[index] < listedFrom) continue;
+      listedFrom = places[index] + 1;
+      count++;
+    }
+    if (read === undefined) return count;
+    at = read.nextAt;
+    if (slices.isOver) await slices.pause();
+  }
+  return null;
+}
+
+/** @returns whether there was a connection to close or a session to discard */
+export async function kick(
+  { sessions, confirmations }: State,
+  { clientId, discard }: KickRequest,
+): Promise<boolean> {
+  const session = sessions.table.get(clientId);
+  if (session === undefined || (session.client === undefined && !discard)) return false;
+  session.client?.close(new MqttError("administrative_action", "an operator has kicked the client"));
+  if (!discard || !sessions.table.has(clientId)) return true;
+  const error = sessions.end(session);
+  if (error !== undefined) throw error;
+  await new Promise<void>((confirm, fail) => confirmations.add({ isWanted: true, confirm, fail }));
+  return true;
+}

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What the MQTT server needs from its broker, and the queues in which it keeps its own records. */
+import type { Operations } from "../broker/operations.ts";
+import { parseProperties } from "../protocol/message/properties.ts";
+
+export type Broker = Pick<
+  Operations,
+  | "settings"
+  | "clock"
+  | "storeHost"
+  | "store"
+  | "durability"
+  | "fastSend"
+  | "topics"
+  | "isSystemTopic"
+  | "access"
+>;
+
+/**
+ * Like light queues, these have no topic configuration and no route. The tilde is illegal in a topic name, so
+ * no client can write to them.
+ */
+export const STATE_TOPIC = "rmq_sys_mqtt~state";
+export const BACKLOG_TOPIC = "rmq_sys_mqtt~backlog";
+
+export interface OwnRecord {
+  readonly topic: string;
+  readonly queueId: number;
+  readonly body: Uint8Array;
+  readonly properties?: string;
+}
+
+/** @throws StoreRefusedError, MessageIllegalError */
+export function appendOwn(
+  { store, clock, storeHost }: Broker,
+  { topic, queueId, body, properties = "" }: OwnRecord,
+) {
+  return store.append({
+    topic,
+    queueId,
+    flag: 0,
+    sysFlag: 0,
+    bornTimestampMs: clock.nowMs(),
+    bornHost: storeHost,
+    storeHost,
+    reconsumeTimes: 0,
+    preparedTransactionOffset: 0,
+    body,
+    properties,
+    propertyMap: parseProperties(properties),
+    // Exempt from maxMessageSize.
+    wasStored: true,
+  });
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+/** CONNECT: admits a client and opens its session. */
+import { Buffer } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { MAX_TOPIC_ALIASES, Outbox } from "./delivery/outbox.ts";
+import { Inbox, type InboxConnection } from "./inbox.ts";
+import { draftOf } from "./messages/publisher.ts";
+import { isStorable, requireTopic } from "./messages/topics.ts";
+import { Rights } from "./rights.ts";
+import { willRowOf } from "./sessions/wills.ts";
+import type { State } from "./state.ts";
+import type { Reply, Subscriber } from "./subscribing.ts";
+import { connack, type Connect } from "./wire/control.ts";
+import { MqttError } from "./wire/reasons.ts";
+
+const MAX_NAME_BYTES = 1024;
+
+/** A connection with its session. */
+export interface Connected extends Subscriber {
+  readonly inbox: Inbox;
+  readonly outbox: Outbox;
+  /** As the client was told. */
+  readonly maxPacketBytes: number;
+}
+
+export interface Admission {
+  /** @param isTakeover whether it replaces a connection @throws MqttError if the server takes no client now */
+  admit(isTakeover: boolean): void;
+}
+
+/** @throws MqttError */
+export function connect(
+  state: State,
+  admission: Admission,
+  connection: InboxConnection,
+  given: Connect,
+): { connected: Connected; reply: Reply } {
+  const { version, output, remote } = connection;
+  const settings = state.settings();
+  const request = {
+    ...given,
+    clientId: clientIdOf(given, version),
+    sessionExpirySeconds: Math.min(given.sessionExpirySeconds, settings.mqttMaxSessionExpirySeconds),
+  };
+  const { clientId, will } = request;
+  const rights = new Rights(state, remote, request);
+  rights.requireUser();
+  admission.admit(state.sessions.table.get(clientId)?.client !== undefined);
+  if (will !== undefined) requireTopic(will.topic);
+  const willRow = will &&
+    willRowOf(draftOf(will, clientId, state.mapping, rights), will.properties?.willDelaySeconds);
+  const { session, isResumed, needsConfirmation } = state.sessions.open(request, willRow);
+  const { maxPacketBytes, maxTopicAlias } = request;
+  const receiveMaximum = Math.min(request.receiveMaximum, settings.mqttMaxInflight);
+  const options = { version, output, rights, connection, receiveMaximum, maxPacketBytes, maxTopicAlias };
+  const outbox = session.outbox = new Outbox(state, session, options);
+  session.client = connection;
+  for (const subscription of session.subscriptions.values()) {
+    outbox.add(subscription);
+    // Only now: a session that is no longer kept still gets what it has collected.
+    subscription.update();
+  }
+  const packet = connack(version, isResumed && version > 3, {
+    receiveMaximum: settings.mqttReceiveMaximum,
+    maximumPacketSize: settings.mqttMaxPacketBytes,
+    topicAliasMaximum: MAX_TOPIC_ALIASES,
+    ...clientId !== given.clientId && { assignedClientIdentifier: clientId },
+    ...session.expirySeconds !== given.sessionExpirySeconds &&
+      { sessionExpiryInterval: session.expirySeconds },
+  });
+  const inbox = new Inbox(state, connection, session, rights, settings.mqttReceiveMaximum);
+  const connected = {
+    state,
+    session,
+    rights,
+    connection,
+    inbox,
+    outbox,
+    maxPacketBytes: settings.mqttMaxPacketBytes,
+  };
+  return { connected, reply: { packet, needsConfirmation } };
+}
+
+function clientIdOf({ clientId, username = "", isCleanStart }: Connect, version: number): string {
+  if (Buffer.byteLength(username) > MAX_NAME_BYTES) {
+    throw new MqttError("bad_credentials", `the user name is longer than ${MAX_NAME_BYTES} bytes`);
+  }
+  if (clientId === "" && (isCleanStart || version === 5)) return `auto-${randomUUID()}`;
+  if (isStorable(clientId) && Buffer.byteLength(clientId) <= MAX_NAME_BYTES) return clientId;
+  throw new MqttError(
+    "client_id_invalid",
+    `the client id is empty, is longer than ${MAX_NAME_BYTES} bytes, or contains U+0001, U+0002 or U+FFFD`,
+  );
+}

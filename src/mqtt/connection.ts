@@ -1,0 +1,303 @@
+// SPDX-License-Identifier: Apache-2.0
+/** One client's socket: reads its packets in order, and ends its session's connection. */
+import type { Buffer } from "node:buffer";
+import type { Socket } from "node:net";
+import { getLogger } from "@logtape/logtape";
+import { messageOf } from "../base/message_of.ts";
+import { formatAddress, type HostAddress } from "../remoting/connection.ts";
+import { type Admission, connect, type Connected } from "./connecting.ts";
+import type { InboxConnection } from "./inbox.ts";
+import { NotAuthenticated } from "./rights.ts";
+import type { State } from "./state.ts";
+import { type Reply, subscribe, unsubscribe } from "./subscribing.ts";
+import { connackRefusal, disconnect, readConnect, readDisconnect, versionOf } from "./wire/control.ts";
+import { Framer, PacketType } from "./wire/framer.ts";
+import { Output } from "./wire/output.ts";
+import { readAck, readPublish } from "./wire/publish.ts";
+import { malformed, MqttError, protocolError } from "./wire/reasons.ts";
+import { startsWebSocket, WebSocketStream } from "./wire/websocket.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
+
+const CONNECT_TIMEOUT_MS = 10_000;
+/** A will, a password and the names. */
+const MAX_CONNECT_BYTES = 256 << 10;
+/** How long a peer gets to read the last packets. */
+const LINGER_MS = 2000;
+/** Reading stops while a client leaves this many bytes of answers unread. */
+const MAX_BACKLOG_BYTES = 1 << 20;
+const PINGRESP = 0xd0;
+
+export interface ConnectionHost extends Admission {
+  readonly state: State;
+  /** Accounts for the memory of incomplete packets. @throws MqttError if it is too much */
+  hold(moreBytes: number, totalBytes: number): void;
+  onClosed(connection: MqttConnection): void;
+}
+
+export class MqttConnection implements InboxConnection {
+  readonly remote: HostAddress;
+  readonly output: Output;
+  /** The protocol level; 3.1.1 until the CONNECT tells. */
+  version = 4;
+  isOpen = true;
+  readonly #host: ConnectionHost;
+  readonly #socket: Socket;
+  readonly #framer = new Framer();
+  #webSocket: WebSocketStream | null | undefined;
+  #connected: Connected | undefined;
+  #hasConnack = false;
+  /** A CONNACK, SUBACK or UNSUBACK waits for the log, and later packets wait with it. */
+  #isConfirming = false;
+  #isReading = false;
+  #isPaused = false;
+  /** The peer has gone, but its last packets may still be unread. */
+  #hasEnded = false;
+  #isStopping = false;
+  #heardMs: number;
+  #heldBytes = 0;
+
+  constructor(host: ConnectionHost, socket: Socket, remote: HostAddress) {
+    this.#host = host;
+    this.#socket = socket;
+    this.remote = remote;
+    this.output = new Output(socket, this);
+    this.#heardMs = host.state.clock.monotonicMs();
+    socket.on("data", (chunk: Buffer) => this.onData(chunk)).on("close", () => {
+      this.#hasEnded = true;
+      this.resume();
+    });
+  }
+
+  get name(): string {
+    const address = formatAddress(this.remote);
+    return this.#connected === undefined ? address : `${this.#connected.session.clientId} (${address})`;
+  }
+
+  /** Whether everything that it has published is answered. */
+  get isAnswered(): boolean {
+    return this.#connected?.inbox.isEmpty ?? true;
+  }
+
+  get #isStalled(): boolean {
+    return this.#isConfirming || this.#isStopping || (this.#connected?.inbox.isFull ?? false) ||
+      this.output.backlogBytes > MAX_BACKLOG_BYTES;
+  }
+
+  onData(chunk: Buffer): void {
+    if (!this.isOpen) return;
+    const { clock, settings } = this.#host.state;
+    if (this.#connected !== undefined) this.#heardMs = clock.monotonicMs();
+    if (this.#webSocket === undefined) {
+      this.output.isWebSocket = startsWebSocket(chunk);
+      this.#webSocket = this.output.isWebSocket
+        ? new WebSocketStream(this.output, settings().mqttWebSocketOrigins)
+        : null;
+    }
+    try {
+      this.#framer.push(this.#webSocket === null ? chunk : this.#webSocket.read(chunk));
+    } catch (error) {
+      return this.#fail(error);
+    }
+    this.#hasEnded ||= this.#webSocket?.hasEnded ?? false;
+    const wasStalled = this.#isStalled;
+    this.resume();
+    if (!wasStalled || !this.isOpen) return;
+    this.#isPaused = true;
+    this.#socket.pause();
+  }
+
+  onRoom(): void {
+    this.#connected?.outbox.wake();
+    this.resume();
+  }
+
+  resume(): void {
+    if (this.#isReading || !this.isOpen) return;
+    this.#isReading = true;
+    try {
+      const framer = this.#framer;
+      while (
+        this.isOpen && !this.#isStalled && framer.next(this.#connected?.maxPacketBytes ?? MAX_CONNECT_BYTES)
+      ) {
+        if (this.#connected === undefined) this.#onConnect();
+        else this.#onPacket(this.#connected);
+      }
+      if (this.isOpen) this.#hold(framer.heldBytes);
+    } catch (error) {
+      this.#fail(error);
+    }
+    this.#isReading = false;
+    if (this.#isStalled && !(this.#hasEnded && this.output.backlogBytes > MAX_BACKLOG_BYTES)) return;
+    if (this.#hasEnded) this.close();
+    else if (this.#isPaused) this.#resumeSocket();
+  }
+
+  #resumeSocket(): void {
+    this.#isPaused = false;
+    this.#heardMs = this.#host.state.clock.monotonicMs();
+    this.#socket.resume();
+  }
+
+  #hold(bytes: number): void {
+    const moreBytes = bytes - this.#heldBytes;
+    this.#heldBytes = bytes;
+    if (moreBytes !== 0) this.#host.hold(moreBytes, bytes);
+  }
+
+  #onConnect(): void {
+    const framer = this.#framer;
+    if (framer.bytes[framer.start] !== PacketType.CONNECT << 4) {
+      throw protocolError("the first packet is not a CONNECT");
+    }
+    this.version = versionOf(framer);
+    const { state } = this.#host;
+    const { connected, reply } = connect(state, this.#host, this, readConnect(framer, this.version));
+    this.#connected = connected;
+    this.#heardMs = state.clock.monotonicMs();
+    state.counts.connections[this.version]++;
+    this.#reply(connected, reply);
+  }
+
+  #onPacket(connected: Connected): void {
+    const framer = this.#framer;
+    const first = framer.bytes[framer.start];
+    switch (first >> 4) {
+      case PacketType.PUBLISH:
+        return connected.inbox.onPublish(readPublish(framer, this.version));
+      case PacketType.PUBACK:
+        return connected.outbox.onPuback(readAck(framer, this.version));
+      case PacketType.PUBREL:
+        return connected.inbox.onPubrel(readAck(framer, this.version));
+      case PacketType.SUBSCRIBE:
+        return this.#reply(connected, subscribe(connected, framer));
+      case PacketType.UNSUBSCRIBE:
+        return this.#reply(connected, unsubscribe(connected, framer));
+      case PacketType.PINGREQ: {
+        if ((first & 15) !== 0 || framer.end > framer.bodyStart) {
+          throw malformed("a PINGREQ has flags or a body");
+        }
+        const at = this.output.reserve(2);
+        return void this.output.buffer.writeUInt16BE(PINGRESP << 8, at);
+      }
+      case PacketType.DISCONNECT:
+        return this.#onDisconnect(connected);
+      default:
+        throw protocolError(`a packet of type ${first >> 4} is not expected`);
+    }
+  }
+
+  #onDisconnect({ state, session }: Connected): void {
+    const { keepsWill, sessionExpirySeconds } = readDisconnect(this.#framer, this.version);
+    if (sessionExpirySeconds !== undefined) {
+      if (sessionExpirySeconds > 0 && !session.isKept) {
+        throw protocolError("a session without expiry can't get one");
+      }
+      state.sessions.setExpiry(
+        session,
+        Math.min(sessionExpirySeconds, state.settings().mqttMaxSessionExpirySeconds),
+      );
+    }
+    if (!keepsWill) session.will = undefined;
+    this.close();
+  }
+
+  #reply({ outbox, state }: Connected, { packet, needsConfirmation }: Reply): void {
+    const confirm = () => {
+      if (!this.isOpen) return;
+      this.#isConfirming = false;
+      this.#hasConnack = true;
+      this.output.write(packet);
+      outbox.release();
+      this.resume();
+    };
+    if (!needsConfirmation) return confirm();
+    this.#isConfirming = true;
+    outbox.hold();
+    const isOpen = () => this.isOpen;
+    state.confirmations.add({
+      get isWanted() {
+        return isOpen();
+      },
+      confirm,
+      fail: (error) =>
+        this.close(new MqttError("server_busy", `the session can't be saved: ${messageOf(error)}`)),
+    });
+  }
+
+  /** Called every second. */
+  checkTime(nowMs: number): void {
+    const silentMs = nowMs - this.#heardMs;
+    const keepAliveSeconds = this.#connected?.session.keepAliveSeconds;
+    if (this.#hasEnded) {
+      if (silentMs > CONNECT_TIMEOUT_MS) this.close();
+    } else if (keepAliveSeconds === undefined) {
+      if (silentMs > CONNECT_TIMEOUT_MS) {
+        this.close(new MqttError("keep_alive_timeout", "it sent no CONNECT in time"));
+      }
+    } else if (keepAliveSeconds > 0 && silentMs > keepAliveSeconds * 1500) {
+      const cause = this.#isStalled
+        ? "it waits for the disk or a slave, or does not read"
+        : "it sent nothing";
+      this.close(
+        new MqttError("keep_alive_timeout", `its keep-alive of ${keepAliveSeconds} s has passed: ${cause}`),
+      );
+    }
+  }
+
+  /** Reads no more packets, and sends no more messages. Answers are still sent. */
+  stop(): void {
+    this.#isStopping = true;
+    this.#connected?.outbox.hold();
+  }
+
+  /** The user has lost the right to connect, and with it the right to publish the will. */
+  revoke({ message }: MqttError): void {
+    if (this.isOpen && this.#connected !== undefined) this.#connected.session.will = undefined;
+    this.close(new MqttError("not_authorized", message));
+  }
+
+  #fail(error: unknown): void {
+    if (error instanceof NotAuthenticated && this.#connected !== undefined) return this.revoke(error);
+    if (!(error instanceof MqttError)) logger.error("an MQTT connection failed: {error}", { error });
+    this.close(error instanceof MqttError ? error : new MqttError("unspecified", messageOf(error)));
+  }
+
+  /** @param error why the broker closes it; undefined if the client has */
+  close(error?: MqttError): void {
+    if (!this.isOpen) return;
+    this.isOpen = false;
+    const { counts, sessions, clock } = this.#host.state;
+    const isStopping = error?.reason === "shutting_down";
+    if (error !== undefined) {
+      if (!isStopping) counts.refuse(`closed the connection of ${this.name}`, error);
+      this.#sendReason(error);
+    }
+    this.output.flush();
+    this.#webSocket?.close();
+    this.#framer.clear();
+    this.#hold(0);
+    this.#host.onClosed(this);
+    if (!this.#socket.destroyed) {
+      // Unread bytes would turn the close into a reset, which can overtake the last packets.
+      this.#socket.resume().end();
+      const timer = clock.after(LINGER_MS, () => this.#socket.destroy());
+      this.#socket.once("close", () => timer.cancel());
+    }
+    if (this.#connected === undefined) return;
+    counts.connections[this.version]--;
+    // A client that never got its CONNACK has no will.
+    if (!this.#hasConnack) this.#connected.session.will = undefined;
+    sessions.detach(this.#connected.session, isStopping);
+  }
+
+  #sendReason({ reason }: MqttError): void {
+    if (this.#webSocket?.isOpen === false) return;
+    const packet = !this.#hasConnack
+      ? connackRefusal(this.version, reason)
+      : this.version === 5
+      ? disconnect(reason)
+      : undefined;
+    if (packet !== undefined) this.output.write(packet);
+  }
+}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Reads the next message of a subscriber from the log. */
+import { getLogger } from "@logtape/logtape";
+import { PropertyText } from "../../protocol/message/properties.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
+import type { Broker } from "../broker_view.ts";
+import { Message, topicOf } from "../messages/message.ts";
+import type { TopicMapping } from "../messages/topics.ts";
+import { RETRY_MS } from "./feed.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
+
+export interface LoaderContext extends Pick<Broker, "store" | "clock"> {
+  readonly mapping: TopicMapping;
+}
+
+export class Loader {
+  readonly #context: LoaderContext;
+  readonly #reader: { wake(): void };
+  /** The result of the last read that had to wait; "reading" until the reader is woken. */
+  #late: { offset: number; record: MessageRecord | undefined } | "reading" | undefined;
+
+  constructor(context: LoaderContext, reader: { wake(): void }) {
+    this.#context = context;
+    this.#reader = reader;
+  }
+
+  /** "gone" if the record has expired or is damaged. After "reading", the reader is woken to ask again. */
+  load(offset: number, bytes: number): Message | "gone" | "reading" {
+    const late = this.#late;
+    if (late === "reading") return late;
+    this.#late = undefined;
+    const record = late?.offset === offset ? late.record : this.#fetch(offset, bytes);
+    if (record instanceof Promise) {
+      void this.#await(offset, record);
+      return "reading";
+    }
+    if (record === undefined) return "gone";
+    const properties = new PropertyText(record.properties);
+    return new Message(record, topicOf(this.#context.mapping, record.topic, properties), properties);
+  }
+
+  #fetch(offset: number, bytes: number): ReturnType<Broker["store"]["fetchMessage"]> {
+    try {
+      return this.#context.store.fetchMessage(offset, bytes);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async #await(offset: number, reading: Promise<MessageRecord | undefined>): Promise<void> {
+    this.#late = "reading";
+    try {
+      this.#late = { offset, record: await reading };
+    } catch (error) {
+      logger.error("can't read the message at offset {offset} for MQTT, will retry: {error}", {
+        offset,
+        error,
+      });
+      await new Promise<void>((resolve) => this.#context.clock.after(RETRY_MS, resolve));
+      this.#late = undefined;
+    }
+    this.#reader.wake();
+  }
+}

@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Subscriptions, and the groups that share one. */
+import { setImmediate } from "node:timers";
+import { atEndOfTurn } from "../../base/turn.ts";
+import type { Counts } from "../counts.ts";
+import type { Message } from "../messages/message.ts";
+import { splitShare } from "../messages/topics.ts";
+import { Feed, type FeedContext, type FeedReader, READING } from "./feed.ts";
+import { Loader, type LoaderContext } from "./loader.ts";
+
+/** The messages that one subscriber or group may handle before others get their turn. */
+export const MESSAGES_PER_TURN = 1024;
+
+export interface DeliveryContext extends FeedContext, LoaderContext {
+  readonly counts: Counts;
+  /** By `$share/GROUP/FILTER`. */
+  readonly shares: Map<string, Share>;
+}
+
+export interface SubscriptionOptions {
+  /** 0 or 1. */
+  readonly qos: number;
+  /** 0 for none. */
+  readonly id: number;
+  readonly noLocal: boolean;
+  readonly retainAsPublished: boolean;
+}
+
+/** The sending side of a connection. */
+export interface Receiver {
+  readonly hasRoom: boolean;
+  mayReceive(message: Message): boolean;
+  /** Sends or skips a message, and settles it in its feed. Needs room and the right to receive it. */
+  send(subscription: Subscription, message: Message): void;
+  /** See `FeedReader.offer`. */
+  offer(subscription: Subscription, message: Message): boolean;
+  wake(): void;
+}
+
+export interface Subscriber {
+  readonly clientId: string;
+  readonly isKept: boolean;
+  readonly outbox: Receiver | undefined;
+}
+
+export class Subscription implements FeedReader {
+  readonly feed: Feed;
+  readonly share: Share | undefined;
+  #options: SubscriptionOptions;
+
+  /** @param text the filter as the client wrote it @param position where a new feed starts */
+  constructor(
+    context: DeliveryContext,
+    readonly subscriber: Subscriber,
+    readonly text: string,
+    options: SubscriptionOptions,
+    position: number,
+  ) {
+    this.#options = options;
+    if (splitShare(text).group !== undefined) {
+      this.share = context.shares.get(text) ?? new Share(context, text, position);
+    }
+    this.feed = this.share?.feed ?? new Feed(context, text, this, position);
+    this.share?.members.add(this);
+  }
+
+  get clientId(): string {
+    return this.subscriber.clientId;
+  }
+
+  get options(): SubscriptionOptions {
+    return this.#options;
+  }
+
+  get keptAs(): Subscription | undefined {
+    return this.subscriber.isKept && this.#options.qos > 0 ? this : undefined;
+  }
+
+  /** Also call it when the subscription is new, and when its session's expiry has changed. */
+  update(options = this.#options): void {
+    this.#options = options;
+    if (this.share === undefined) this.feed.isKept = this.keptAs !== undefined;
+    else this.share.update(this);
+  }
+
+  attach(): void {
+    this.share?.attach(this);
+    this.feed.attach();
+  }
+
+  detach(): void {
+    if (this.share === undefined) this.feed.detach();
+    else this.share.detach(this);
+  }
+
+  close(): void {
+    if (this.share === undefined) this.feed.close();
+    else this.share.leave(this);
+  }
+
+  offer(message: Message): boolean {
+    return this.subscriber.outbox!.offer(this, message);
+  }
+
+  wake(): void {
+    this.subscriber.outbox?.wake();
+  }
+}
+
+/** Hands each message of one feed to one of the connected members, in turns. */
+export class Share implements FeedReader {
+  readonly feed: Feed;
+  readonly members = new Set<Subscription>();
+  readonly #context: DeliveryContext;
+  readonly #text: string;
+  readonly #loader: Loader;
+  readonly #kept = new Set<Subscription>();
+  /** The member whose turn it is comes first. */
+  readonly #online = new Set<Subscription>();
+  /** The lengths, by offset, of the messages that members left unacknowledged. */
+  readonly #returned = new Map<number, number>();
+  #isAwake = false;
+
+  constructor(context: DeliveryContext, text: string, position: number) {
+    this.#context = context;
+    this.#text = text;
+    this.#loader = new Loader(context, this);
+    this.feed = new Feed(context, splitShare(text).filter, this, position);
+    context.shares.set(text, this);
+  }
+
+  get keptAs(): Subscription | undefined {
+    return this.#kept.values().next().value;
+  }
+
+  update(member: Subscription): void {
+    if (member.keptAs !== undefined && this.members.has(member)) this.#kept.add(member);
+    else this.#kept.delete(member);
+    this.feed.isKept = this.#kept.size > 0;
+  }
+
+  attach(member: Subscription): void {
+    this.#online.add(member);
+  }
+
+  detach(member: Subscription): void {
+    if (this.#online.delete(member) && this.#online.size === 0) this.feed.detach();
+  }
+
+  leave(member: Subscription): void {
+    this.detach(member);
+    this.members.delete(member);
+    this.update(member);
+    if (this.members.size > 0) return;
+    this.feed.close();
+    this.#context.shares.delete(this.#text);
+  }
+
+  /** Takes back a message for another member. */
+  giveBack(offset: number, bytes: number): void {
+    this.#returned.set(offset, bytes);
+    this.wake();
+  }
+
+  offer(message: Message): boolean {
+    return this.#returned.size === 0 && this.#handOut(message);
+  }
+
+  wake(): void {
+    if (this.#isAwake) return;
+    this.#isAwake = true;
+    atEndOfTurn("send", () => {
+      this.#isAwake = false;
+      this.pump();
+    });
+  }
+
+  /** Hands out waiting messages while a member has room. */
+  pump(): void {
+    const { feed } = this;
+    for (let count = 0; hasRoom(this.#online); count++) {
+      if (count === MESSAGES_PER_TURN) return void setImmediate(() => this.wake());
+      const [returned] = this.#returned;
+      const offset = returned?.[0] ?? feed.peek();
+      if (offset === READING || !Number.isFinite(offset)) return;
+      const message = this.#loader.load(offset, returned?.[1] ?? feed.peekedBytes);
+      if (message === "reading") return;
+      if (message === "gone") {
+        this.#context.counts.skipped.unreadable++;
+        feed.settle(offset);
+      } else if (!this.#handOut(message)) return;
+      if (!this.#returned.delete(offset)) feed.take();
+    }
+  }
+
+  #handOut(message: Message): boolean {
+    let deniedCount = 0;
+    for (const member of this.#online) {
+      const outbox = member.subscriber.outbox!;
+      if (!outbox.hasRoom) continue;
+      if (outbox.mayReceive(message)) {
+        this.#online.delete(member);
+        this.#online.add(member);
+        outbox.send(member, message);
+        return true;
+      }
+      if (outbox.hasRoom) deniedCount++;
+    }
+    // An offline member may have the right, so the message is skipped only if no member has it.
+    if (deniedCount < this.members.size) return false;
+    this.#context.counts.skipped.not_authorized++;
+    this.feed.settle(message.stored.physicalOffset);
+    return true;
+  }
+}
+
+function hasRoom(members: Iterable<Subscription>): boolean {
+  for (const { subscriber } of members) if (subscriber.outbox!.hasRoom) return true;
+  return false;
+}

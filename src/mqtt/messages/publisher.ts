@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Stores MQTT messages through the broker's send operation. */
+import { Buffer } from "node:buffer";
+import { messageOf } from "../../base/message_of.ts";
+import type { Call } from "../../broker/call.ts";
+import type { SendResult } from "../../broker/operations.ts";
+import { DEFAULT_TOPIC } from "../../protocol/bodies/topic_config.ts";
+import { javaHashCode } from "../../protocol/message/java_string.ts";
+import { createUniqueKey } from "../../protocol/message/message_id.ts";
+import { Property, propertyItem } from "../../protocol/message/properties.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+import type { Broker } from "../broker_view.ts";
+import type { Rights } from "../rights.ts";
+import type { Publish } from "../wire/publish.ts";
+import { MqttError, type ReasonName } from "../wire/reasons.ts";
+import type { RetainedRow } from "./retained.ts";
+import { storedProperties } from "./stored_properties.ts";
+import type { TopicMapping } from "./topics.ts";
+
+/** As many as RocketMQ's clients ask for. */
+const NEW_TOPIC_QUEUE_COUNT = 4;
+const EMPTY_BODY = Buffer.alloc(1);
+
+/** A message that has passed the checks of its connection. */
+export interface Draft {
+  readonly topic: string;
+  readonly storedTopic: string;
+  properties: string;
+  readonly payload: Buffer;
+  readonly retain: boolean;
+}
+
+/** @param publish its topic must be valid @throws MqttError */
+export function draftOf(publish: Publish, clientId: string, mapping: TopicMapping, rights: Rights): Draft {
+  const { topic, payload, retain } = publish;
+  const storedTopic = mapping.storedTopicOf(topic);
+  const refusal = rights.refusalOf("Pub", topic, storedTopic);
+  if (refusal !== undefined) throw refusal;
+  const properties = storedProperties(publish, mapping.tagOf(topic, storedTopic), clientId);
+  return { topic, storedTopic, properties, payload, retain };
+}
+
+export function retainedRowOf({ topic, properties, payload }: Draft, nowMs: number): RetainedRow {
+  return [topic, properties, payload.toString("base64"), nowMs];
+}
+
+/** The messages of one MQTT topic go to one queue, which keeps their order for RocketMQ consumers. */
+export function store(
+  broker: Pick<Broker, "topics" | "fastSend" | "clock" | "storeHost">,
+  draft: Draft,
+  call: Call<SendResult>,
+): void {
+  const { topic, storedTopic, properties, payload } = draft;
+  const queueCount = broker.topics.get(storedTopic)?.writeQueueNums ??
+    Math.min(NEW_TOPIC_QUEUE_COUNT, broker.topics.get(DEFAULT_TOPIC)?.writeQueueNums ?? 0);
+  const nowMs = broker.clock.nowMs();
+  const request = {
+    producerGroup: "MQTT",
+    topic: storedTopic,
+    defaultTopic: DEFAULT_TOPIC,
+    defaultTopicQueueNums: NEW_TOPIC_QUEUE_COUNT,
+    queueId: queueCount > 0 ? (javaHashCode(topic) >>> 0) % queueCount : -1,
+    sysFlag: 0,
+    bornTimestamp: nowMs,
+    flag: 0,
+    properties: properties + propertyItem(Property.UNIQ_KEY, createUniqueKey(broker.storeHost.ip, nowMs)),
+    reconsumeTimes: 0,
+    unitMode: false,
+    maxReconsumeTimes: undefined,
+    batch: false,
+  };
+  broker.fastSend(request, payload.length === 0 ? EMPTY_BODY : payload, 0, call);
+}
+
+const REASONS: ReadonlyMap<number, ReasonName> = new Map([
+  [ResponseCode.TOPIC_NOT_EXIST, "topic_name_invalid"],
+  [ResponseCode.NO_PERMISSION, "not_authorized"],
+  [ResponseCode.MESSAGE_ILLEGAL, "quota_exceeded"],
+]);
+
+/** Why a message was not stored. The reason is "unspecified" if a later attempt may succeed. */
+export function asMqttError(error: unknown): MqttError {
+  if (error instanceof MqttError) return error;
+  return new MqttError(
+    (error instanceof ResponseError && REASONS.get(error.code)) || "unspecified",
+    messageOf(error),
+  );
+}

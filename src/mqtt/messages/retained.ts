@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The last retained message of each topic, in memory. The journal makes them durable. */
+import { Buffer } from "node:buffer";
+import { PropertyText } from "../../protocol/message/properties.ts";
+import type { Broker } from "../broker_view.ts";
+import type { Counts } from "../counts.ts";
+import { MqttError } from "../wire/reasons.ts";
+import { expiryOf, Message } from "./message.ts";
+import { TopicTree } from "./topic_tree.ts";
+import type { TopicMapping } from "./topics.ts";
+
+/** An empty payload removes the topic's message. */
+export type RetainedRow = readonly [
+  topic: string,
+  properties: string,
+  payloadBase64: string,
+  storedMs: number,
+];
+
+export interface RetainedContext extends Pick<Broker, "settings" | "clock"> {
+  readonly mapping: TopicMapping;
+  readonly counts: Counts;
+}
+
+export class Retained {
+  readonly #context: RetainedContext;
+  readonly #tree = new TopicTree<RetainedRow>();
+
+  constructor(context: RetainedContext) {
+    this.#context = context;
+  }
+
+  /** The refusal, if the message would exceed a limit. */
+  refusalOf(row: RetainedRow): MqttError | undefined {
+    const { mqttMaxRetainedMessages: maxCount, mqttMaxRetainedBytes: maxBytes } = this.#context.settings();
+    const old = this.#tree.get(row[0]);
+    const moreBytes = bytesOf(row) - bytesOf(old);
+    if (moreBytes <= 0) return undefined;
+    if (old === undefined && this.#tree.size >= maxCount) {
+      return new MqttError(
+        "quota_exceeded",
+        `${maxCount} messages are retained already (mqttMaxRetainedMessages)`,
+      );
+    }
+    if (this.#context.counts.retainedBytes + moreBytes <= maxBytes) return undefined;
+    return new MqttError(
+      "quota_exceeded",
+      `retained messages may use ${maxBytes} bytes (mqttMaxRetainedBytes)`,
+    );
+  }
+
+  put(row: RetainedRow): void {
+    const [topic, , payload] = row;
+    const { counts } = this.#context;
+    counts.retainedBytes += bytesOf(row) - bytesOf(this.#tree.get(topic));
+    if (payload === "") this.#tree.delete(topic);
+    else this.#tree.set(topic, row);
+    counts.retainedMessages = this.#tree.size;
+  }
+
+  /** Each message is looked up when its turn comes. */
+  *messagesOf(filter: string): Generator<Message> {
+    for (const row of this.#tree.topicsOf(filter)) {
+      if (this.removeIfExpired(row)) continue;
+      const [topic, properties, payload, storeTimestampMs] = row;
+      const body = Buffer.from(payload, "base64");
+      const place = { topic: this.#context.mapping.storedTopicOf(topic), physicalOffset: -1, totalBytes: 0 };
+      yield new Message({ ...place, properties, body, sysFlag: 0, storeTimestampMs }, topic);
+    }
+  }
+
+  rows(): Generator<RetainedRow> {
+    return this.#tree.values();
+  }
+
+  /** @param row must be the topic's current one */
+  removeIfExpired([topic, properties, , storedMs]: RetainedRow): boolean {
+    const isExpired = expiryOf(new PropertyText(properties), storedMs) < this.#context.clock.nowMs();
+    if (isExpired) this.put([topic, "", "", 0]);
+    return isExpired;
+  }
+}
+
+function bytesOf(row: RetainedRow | undefined): number {
+  return row === undefined || row[2] === "" ? 0 : row[0].length + row[1].length + row[2].length;
+}

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A map from topics or filters to values, with MQTT's wildcard matching in both directions. */
+
+class Node<T> {
+  value: T | undefined = undefined;
+  children: Map<string, Node<T>> | undefined = undefined;
+}
+
+export class TopicTree<T> {
+  readonly #root = new Node<T>();
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get(name: string): T | undefined {
+    let node: Node<T> | undefined = this.#root;
+    for (const level of name.split("/")) node = node?.children?.get(level);
+    return node?.value;
+  }
+
+  set(name: string, value: T): void {
+    let node = this.#root;
+    for (const level of name.split("/")) {
+      const children = node.children ??= new Map();
+      node = children.get(level) ?? children.set(level, new Node()).get(level)!;
+    }
+    if (node.value === undefined) this.#size++;
+    node.value = value;
+  }
+
+  delete(name: string): void {
+    this.#delete(this.#root, name.split("/"), 0);
+  }
+
+  #delete(node: Node<T>, levels: readonly string[], depth: number): void {
+    if (depth === levels.length) {
+      if (node.value !== undefined) this.#size--;
+      node.value = undefined;
+      return;
+    }
+    const child = node.children?.get(levels[depth]);
+    if (child === undefined) return;
+    this.#delete(child, levels, depth + 1);
+    if (child.value === undefined && child.children === undefined) node.children!.delete(levels[depth]);
+    if (node.children!.size === 0) node.children = undefined;
+  }
+
+  /** In a tree of filters: false if no topic with this first level has a match. */
+  mayMatch(firstLevel: string): boolean {
+    const first = this.#root.children;
+    return first !== undefined && (first.has(firstLevel) || first.has("+") || first.has("#"));
+  }
+
+  /** In a tree of filters: the values of the filters that match a topic. */
+  filtersOf(topic: string): T[] {
+    const found: T[] = [];
+    collect(this.#root, topic, 0, topic[0] !== "$", found);
+    return found;
+  }
+
+  /** In a tree of topics: the values of the topics that match a filter. The tree may change meanwhile. */
+  topicsOf(filter: string): Generator<T> {
+    return matching(this.#root, filter.split("/"), 0);
+  }
+
+  /** The tree may change meanwhile. */
+  values(): Generator<T> {
+    return all(this.#root);
+  }
+}
+
+/** @param from the start of the next level; beyond the topic's length after its last level */
+function collect<T>(node: Node<T>, topic: string, from: number, allowsWildcards: boolean, found: T[]): void {
+  const { value, children } = node;
+  if (from > topic.length && value !== undefined) found.push(value);
+  if (children === undefined) return;
+  const rest = allowsWildcards ? children.get("#")?.value : undefined;
+  if (rest !== undefined) found.push(rest);
+  if (from > topic.length) return;
+  const slash = topic.indexOf("/", from);
+  const end = slash < 0 ? topic.length : slash;
+  const exact = children.get(topic.slice(from, end));
+  if (exact !== undefined) collect(exact, topic, end + 1, true, found);
+  const any = allowsWildcards ? children.get("+") : undefined;
+  if (any !== undefined) collect(any, topic, end + 1, true, found);
+}
+
+function* matching<T>(node: Node<T>, levels: readonly string[], depth: number): Generator<T> {
+  const level = levels[depth];
+  if ((level === undefined || level === "#") && node.value !== undefined) yield node.value;
+  if (level === "+" || level === "#") {
+    for (const [name, child] of node.children ?? []) {
+      // A leading wildcard does not match topics that start with $.
+      if (depth === 0 && name[0] === "$") continue;
+      yield* level === "#" ? all(child) : matching(child, levels, depth + 1);
+    }
+  } else if (node.children?.has(level)) yield* matching(node.children.get(level)!, levels, depth + 1);
+}
+
+function* all<T>(node: Node<T>): Generator<T> {
+  if (node.value !== undefined) yield node.value;
+  for (const child of node.children?.values() ?? []) yield* all(child);
+}

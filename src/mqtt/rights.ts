@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Applies the broker's access control to one connection. Every check uses the current users and rules. */
+import { Buffer } from "node:buffer";
+import { createHash, timingSafeEqual } from "node:crypto";
+import { type Access, AccessDenied, type Caller, type Need, onGroup } from "../access/access.ts";
+import type { HostAddress } from "../remoting/connection.ts";
+import { splitShare, startsWithWildcard, type TopicMapping } from "./messages/topics.ts";
+import type { Connect } from "./wire/control.ts";
+import { MqttError } from "./wire/reasons.ts";
+
+/** The user is unknown or disabled, or the password is wrong. It ends the connection. */
+export class NotAuthenticated extends MqttError {}
+
+const digestOf = (secret: string | Buffer) => createHash("sha256").update(secret).digest();
+const NO_NEEDS = () => [];
+
+export class Rights implements Caller {
+  readonly username: string | undefined;
+  readonly source: HostAddress;
+  readonly #access: Access;
+  readonly #mapping: TopicMapping;
+  readonly #clientId: string;
+  readonly #password: Buffer;
+  #provenSecret: string | undefined;
+
+  constructor(
+    { access, mapping }: { access: Access; mapping: TopicMapping },
+    source: HostAddress,
+    { clientId, username, password }: Pick<Connect, "clientId" | "username" | "password">,
+  ) {
+    this.#access = access;
+    this.#mapping = mapping;
+    this.source = source;
+    this.username = username;
+    this.#clientId = clientId;
+    // A view would keep the whole received chunk in memory.
+    this.#password = password === undefined ? Buffer.alloc(0) : Buffer.from(new Uint8Array(password).buffer);
+  }
+
+  get request(): string {
+    return "mqtt";
+  }
+
+  isSignedWith(secret: string): boolean {
+    if (secret === this.#provenSecret) return true;
+    const isRight = timingSafeEqual(digestOf(secret), digestOf(this.#password));
+    if (isRight) this.#provenSecret = secret;
+    return isRight;
+  }
+
+  /** @throws NotAuthenticated */
+  requireUser(): void {
+    const refusal = this.#check(NO_NEEDS);
+    if (refusal !== undefined) throw new NotAuthenticated("bad_credentials", refusal.message);
+  }
+
+  /** The refusal, if the client may not publish to or receive from a topic. */
+  refusalOf(action: "Pub" | "Sub", topic: string, storedTopic: string): MqttError | undefined {
+    return this.#access.isEnabled ? this.#check(() => [this.#need(action, storedTopic, topic)]) : undefined;
+  }
+
+  /** Rules may deny a part of what the filter matches, so each message is checked too. */
+  refusalOfFilter(text: string): MqttError | undefined {
+    const { group, filter } = splitShare(text);
+    const storedTopic = startsWithWildcard(filter) ? "*" : this.#mapping.storedTopicOf(filter);
+    return this.#check(
+      () => [this.#need("Sub", storedTopic, filter), ...group === undefined ? [] : [onGroup(group, "Sub")]],
+    );
+  }
+
+  #need(action: "Pub" | "Sub", name: string, topic: string): Need {
+    return { type: "Topic", name, actions: [action], mqtt: { topic, clientId: this.#clientId } };
+  }
+
+  #check(needs: () => readonly Need[]): MqttError | undefined {
+    try {
+      return void this.#access.check(this, needs);
+    } catch (error) {
+      if (!(error instanceof AccessDenied)) throw error;
+      return new (error.stage === "authentication" ? NotAuthenticated : MqttError)(
+        "not_authorized",
+        error.message,
+      );
+    }
+  }
+}

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The state of one client id. */
+import type { Deliveries, Delivery, Outbox } from "../delivery/outbox.ts";
+import type { Subscriber, Subscription } from "../delivery/subscription.ts";
+import type { Message } from "../messages/message.ts";
+import type { HostAddress } from "../../remoting/connection.ts";
+import type { MqttError } from "../wire/reasons.ts";
+import type { SessionRow, SubscriptionRow, WillRow } from "./changes.ts";
+
+/** The connection of a session. */
+export interface Client {
+  readonly remote: HostAddress;
+  readonly version: number;
+  /** Detaches it from its session before it returns. */
+  close(error: MqttError): void;
+}
+
+export class Session implements Subscriber, Deliveries {
+  username: string | undefined = undefined;
+  expirySeconds = 0;
+  keepAliveSeconds = 0;
+  /** Undefined while it is connected. */
+  offlineSinceMs: number | undefined = undefined;
+  will: WillRow | undefined = undefined;
+  willDueMs = Infinity;
+  /** The broker, not the client, has ended its last connection. */
+  wasInterrupted = false;
+  /** Whether the journal has a row of it. */
+  isStored = false;
+  /** By the filter as the client wrote it. */
+  readonly subscriptions = new Map<string, Subscription>();
+  /** The packet ids of QoS 2 messages that are stored but not released. */
+  received: Set<number> | undefined = undefined;
+  inFlight: Map<number, Delivery> | undefined = undefined;
+  retained: Map<Subscription, Iterator<Message>> | undefined = undefined;
+  client: Client | undefined = undefined;
+  outbox: Outbox | undefined = undefined;
+
+  constructor(readonly clientId: string) {}
+
+  get isKept(): boolean {
+    return this.expirySeconds > 0;
+  }
+
+  get expiresAtMs(): number {
+    return (this.offlineSinceMs ?? Infinity) + this.expirySeconds * 1000;
+  }
+
+  /** A session that is not kept is stored for its will only. */
+  toRow(): SessionRow {
+    const { clientId, username, expirySeconds, keepAliveSeconds, will, isKept, received } = this;
+    return {
+      clientId,
+      username,
+      expirySeconds,
+      keepAliveSeconds,
+      // The client gets its time to return again after another restart.
+      offlineSinceMs: this.wasInterrupted && will !== undefined ? undefined : this.offlineSinceMs,
+      will,
+      subscriptions: isKept ? Array.from(this.subscriptions.values(), subscriptionRow) : [],
+      received: isKept && received !== undefined ? [...received] : undefined,
+    };
+  }
+}
+
+export function subscriptionRow({ text, feed, options }: Subscription): SubscriptionRow {
+  return [text, feed.position, options.qos, options.id, options.noLocal, options.retainAsPublished];
+}

@@ -1,0 +1,281 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The table of sessions: their start, end and subscriptions, each written to the journal. */
+import { getLogger } from "@logtape/logtape";
+import { printable } from "../../base/printable.ts";
+import type { Broker } from "../broker_view.ts";
+import { type DeliveryContext, Subscription, type SubscriptionOptions } from "../delivery/subscription.ts";
+import type { Connect } from "../wire/control.ts";
+import { MqttError } from "../wire/reasons.ts";
+import type { Change, SessionRow, WillRow } from "./changes.ts";
+import type { Journal } from "./journal.ts";
+import { Session, subscriptionRow } from "./session.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
+
+/** Every session is looked at within this many calls of `sweep`. */
+const SWEEP_ROUNDS = 30;
+/** Sessions with a deadline within this time are watched closely. Longer than a sweep takes. */
+const SOON_MS = 60_000;
+/** After a restart, clients get at least this long to return before their wills are published. */
+const MIN_RETURN_MS = 30_000;
+const WILL_RETRY_MS = 5000;
+/** Per call, so that a fleet that leaves at once does not block the broker. */
+const MAX_SETTLED = 2000;
+const MAX_SAVED_POSITIONS = 20_000;
+
+export interface SessionsContext extends DeliveryContext, Pick<Broker, "settings" | "access"> {
+  readonly journal: Pick<Journal, "write" | "writeAll">;
+  /** @returns false if it should be tried again */
+  publishWill(session: Session, will: WillRow): boolean;
+}
+
+export interface Opened {
+  readonly session: Session;
+  readonly isResumed: boolean;
+  /** Whether the CONNACK promises something that is not durable yet. */
+  readonly needsConfirmation: boolean;
+}
+
+export class Sessions {
+  readonly table = new Map<string, Session>();
+  readonly #context: SessionsContext;
+  readonly #soon = new Set<Session>();
+  #sweeping: Iterator<Session> | undefined;
+
+  constructor(context: SessionsContext) {
+    this.#context = context;
+  }
+
+  /** Resumes or creates a session, and takes it from another connection. @throws MqttError */
+  open(connect: Connect, will: WillRow | undefined): Opened {
+    const { clientId, username, sessionExpirySeconds } = connect;
+    this.#requireAdmission(connect);
+    const replaced = this.table.get(clientId);
+    const wasStored = replaced?.isStored ?? false;
+    replaced?.client?.close(new MqttError("session_taken_over", "another connection uses the client id"));
+    const old = this.#resumable(clientId, connect.isCleanStart);
+    const session = old ?? new Session(clientId);
+    const isUnchanged = old?.expirySeconds === sessionExpirySeconds && old.username === username;
+    this.table.set(clientId, session);
+    this.#soon.delete(session);
+    session.username = username;
+    session.keepAliveSeconds = connect.keepAliveSeconds;
+    session.offlineSinceMs = undefined;
+    session.wasInterrupted = false;
+    session.will = will;
+    this.setExpiry(session, sessionExpirySeconds);
+    const error = this.#save(session);
+    // A session that continues as it was can drain its backlog while the disk is full or a slave is missing.
+    const needsConfirmation = (wasStored || session.isStored) && (!isUnchanged || will !== undefined);
+    if (error !== undefined && needsConfirmation) {
+      session.will = undefined;
+      if (old === undefined) this.end(session);
+      else this.detach(session);
+      throw new MqttError("server_unavailable", `the session can't be saved: ${error.message}`);
+    }
+    if (old !== undefined) this.#warnOfExpiredLog(old);
+    return { session, isResumed: old !== undefined, needsConfirmation };
+  }
+
+  #requireAdmission({ clientId, username, sessionExpirySeconds }: Connect): void {
+    const { access, clock, counts, settings } = this.#context;
+    const old = this.table.get(clientId);
+    const isOwned = access.isEnabled && old?.username !== undefined && old.expiresAtMs > clock.nowMs();
+    if (isOwned && old.username !== username) {
+      throw new MqttError("not_authorized", "the client id has a session of another user");
+    }
+    const { mqttMaxSessions } = settings();
+    if (sessionExpirySeconds > 0 && !old?.isKept && counts.keptSessions >= mqttMaxSessions) {
+      throw new MqttError("quota_exceeded", `${mqttMaxSessions} sessions are kept already (mqttMaxSessions)`);
+    }
+  }
+
+  /** The offline session that a new connection continues. Ends one that it does not. */
+  #resumable(clientId: string, isCleanStart: boolean): Session | undefined {
+    const old = this.table.get(clientId);
+    if (old === undefined) return undefined;
+    if (old.wasInterrupted && old.willDueMs > this.#context.clock.nowMs()) old.will = undefined;
+    this.#settle(old);
+    if (!this.table.has(clientId)) return undefined;
+    if (!isCleanStart && old.expiresAtMs > this.#context.clock.nowMs()) return old;
+    return void this.end(old);
+  }
+
+  #warnOfExpiredLog({ clientId, subscriptions }: Session): void {
+    const { minPhysicalOffset } = this.#context.store;
+    if (![...subscriptions.values()].some(({ feed }) => feed.isKept && feed.position < minPhysicalOffset)) {
+      return;
+    }
+    logger.warn(
+      "MQTT client {clientId} was away for longer than the log is kept, and may have missed messages",
+      {
+        clientId: printable(clientId),
+      },
+    );
+  }
+
+  setExpiry(session: Session, seconds: number): void {
+    this.#context.counts.keptSessions += Number(seconds > 0) - Number(session.isKept);
+    session.expirySeconds = seconds;
+  }
+
+  /** Its connection has ended. @param isStopping keeps the session as a crash would, so that no will is published */
+  detach(session: Session, isStopping = false): void {
+    session.outbox?.close();
+    for (const subscription of session.subscriptions.values()) subscription.detach();
+    session.client = session.outbox = undefined;
+    if (isStopping) return;
+    this.#goOffline(session, this.#context.clock.nowMs());
+    if (!this.#settle(session)) this.#save(session);
+  }
+
+  #goOffline(session: Session, sinceMs: number): void {
+    const { will, expirySeconds, keepAliveSeconds, wasInterrupted } = session;
+    const delayMs = Math.min(will?.delaySeconds ?? 0, expirySeconds) * 1000;
+    session.offlineSinceMs = sinceMs;
+    session.willDueMs = sinceMs +
+      (wasInterrupted ? Math.max(delayMs, keepAliveSeconds * 1500, MIN_RETURN_MS) : delayMs);
+  }
+
+  /** Publishes a will that is due, and ends an expired session. @returns whether the session was saved or ended */
+  #settle(session: Session): boolean {
+    const nowMs = this.#context.clock.nowMs();
+    const { will } = session;
+    if (will !== undefined && session.willDueMs <= nowMs) {
+      if (this.#context.publishWill(session, will)) session.will = undefined;
+      else session.willDueMs = nowMs + WILL_RETRY_MS;
+    }
+    if (session.will === undefined && session.expiresAtMs <= nowMs) return this.end(session), true;
+    this.#watchIfSoon(session, nowMs);
+    if (session.will !== will) this.#save(session);
+    return session.will !== will;
+  }
+
+  #watchIfSoon(session: Session, nowMs: number): void {
+    if (dueMsOf(session) < nowMs + SOON_MS) this.#soon.add(session);
+    else this.#soon.delete(session);
+  }
+
+  /** Discards an offline session, and publishes its will. @returns the error if the journal rejects that */
+  end(session: Session): Error | undefined {
+    const { counts, journal, publishWill } = this.#context;
+    if (session.will !== undefined) publishWill(session, session.will);
+    for (const subscription of session.subscriptions.values()) subscription.close();
+    counts.subscriptions -= session.subscriptions.size;
+    counts.unacknowledged -= session.inFlight?.size ?? 0;
+    counts.keptSessions -= Number(session.isKept);
+    this.table.delete(session.clientId);
+    this.#soon.delete(session);
+    return session.isStored ? journal.write(["end", session.clientId]) : undefined;
+  }
+
+  #save(session: Session): Error | undefined {
+    const { isStored: wasStored, clientId } = session;
+    session.isStored = session.isKept || session.will !== undefined;
+    if (session.isStored) return this.#context.journal.write(["session", session.toRow()]);
+    return wasStored ? this.#context.journal.write(["end", clientId]) : undefined;
+  }
+
+  /** Adds or changes a subscription of a connected session. The caller writes the change. */
+  subscribe(
+    session: Session,
+    text: string,
+    options: SubscriptionOptions,
+  ): { subscription: Subscription; change: Change } {
+    const subscription = session.subscriptions.get(text) ??
+      this.#addSubscription(session, text, options, this.#context.store.maxPhysicalOffset);
+    session.outbox!.add(subscription);
+    subscription.update(options);
+    return { subscription, change: ["subscribe", session.clientId, subscriptionRow(subscription)] };
+  }
+
+  #addSubscription(
+    session: Session,
+    text: string,
+    options: SubscriptionOptions,
+    position: number,
+  ): Subscription {
+    const subscription = new Subscription(this.#context, session, text, options, position);
+    session.subscriptions.set(text, subscription);
+    this.#context.counts.subscriptions++;
+    return subscription;
+  }
+
+  /** The change that the caller writes; undefined if there is no such subscription. */
+  unsubscribe(session: Session, text: string): Change | undefined {
+    const subscription = session.subscriptions.get(text);
+    if (subscription === undefined) return undefined;
+    session.subscriptions.delete(text);
+    session.outbox!.remove(subscription);
+    subscription.close();
+    this.#context.counts.subscriptions--;
+    return ["unsubscribe", session.clientId, text];
+  }
+
+  /** Adds a session from the journal. @param sharedPositions see `Replay` */
+  restore(row: SessionRow, sharedPositions: ReadonlyMap<string, number>): void {
+    const session = new Session(row.clientId);
+    const nowMs = this.#context.clock.nowMs();
+    session.username = row.username;
+    session.keepAliveSeconds = row.keepAliveSeconds;
+    session.will = row.will;
+    session.received = row.received?.length ? new Set(row.received) : undefined;
+    session.isStored = true;
+    session.wasInterrupted = row.offlineSinceMs === undefined;
+    for (const [text, position, qos, id, noLocal, retainAsPublished] of row.subscriptions) {
+      this.#addSubscription(
+        session,
+        text,
+        { qos, id, noLocal, retainAsPublished },
+        sharedPositions.get(text) ?? position,
+      );
+    }
+    this.setExpiry(session, row.expirySeconds);
+    for (const subscription of session.subscriptions.values()) subscription.update();
+    this.#goOffline(session, row.offlineSinceMs ?? nowMs);
+    this.table.set(row.clientId, session);
+    this.#watchIfSoon(session, nowMs);
+  }
+
+  /** Called several times a second. */
+  settleDue(): void {
+    const nowMs = this.#context.clock.nowMs();
+    let count = 0;
+    for (const session of this.#soon) {
+      if (dueMsOf(session) > nowMs) continue;
+      this.#settle(session);
+      if (++count === MAX_SETTLED) return;
+    }
+  }
+
+  /** Called every second. One timer per session would cost more memory than the session. */
+  sweep(): void {
+    const nowMs = this.#context.clock.nowMs();
+    const sessions = this.#sweeping ??= this.table.values();
+    for (let count = this.table.size / SWEEP_ROUNDS + 100; count > 0; count--) {
+      const { done, value } = sessions.next();
+      if (done) return this.#sweeping = undefined;
+      this.#watchIfSoon(value, nowMs);
+    }
+  }
+
+  /** Saves the positions that have moved. A position that lags makes messages arrive twice after a crash. */
+  savePositions(maxCount = MAX_SAVED_POSITIONS): void {
+    const { moved, journal } = this.#context;
+    const changes: Change[] = [];
+    for (const feed of moved) {
+      if (changes.length === maxCount) break;
+      moved.delete(feed);
+      const owner = feed.isKept ? feed.reader.keptAs : undefined;
+      if (owner !== undefined) changes.push(["position", owner.clientId, owner.text, feed.position]);
+    }
+    journal.writeAll(changes);
+  }
+}
+
+/** The time of its next will or expiry; Infinity while it is connected. */
+function dueMsOf(session: Session): number {
+  return session.will !== undefined && session.offlineSinceMs !== undefined
+    ? session.willDueMs
+    : session.expiresAtMs;
+}

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Everything of the MQTT server but its connections: restores it from the log, maintains it and saves it. */
+import { getLogger } from "@logtape/logtape";
+import { eachSliced } from "../base/each_sliced.ts";
+import { PropertyText } from "../protocol/message/properties.ts";
+import type { Broker } from "./broker_view.ts";
+import { Confirmations } from "./confirmations.ts";
+import type { Counts } from "./counts.ts";
+import { Backlog } from "./delivery/backlog.ts";
+import type { Feed } from "./delivery/feed.ts";
+import { Filters } from "./delivery/filters.ts";
+import { Router } from "./delivery/router.ts";
+import type { Share } from "./delivery/subscription.ts";
+import { Retained, type RetainedRow } from "./messages/retained.ts";
+import { MqttProperty } from "./messages/stored_properties.ts";
+import { TopicMapping } from "./messages/topics.ts";
+import type { Change, Replay, WillRow } from "./sessions/changes.ts";
+import { Journal, readJournal, type Recovered } from "./sessions/journal.ts";
+import type { Session } from "./sessions/session.ts";
+import { Sessions } from "./sessions/sessions.ts";
+import { publishWill } from "./sessions/wills.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
+
+const SWEPT_RETAINED_PER_SECOND = 2000;
+
+export class State implements Broker {
+  readonly settings: Broker["settings"];
+  readonly clock: Broker["clock"];
+  readonly storeHost: Broker["storeHost"];
+  readonly store: Broker["store"];
+  readonly durability: Broker["durability"];
+  readonly fastSend: Broker["fastSend"];
+  readonly topics: Broker["topics"];
+  readonly isSystemTopic: Broker["isSystemTopic"];
+  readonly access: Broker["access"];
+  readonly counts: Counts;
+  readonly mapping: TopicMapping;
+  readonly filters = new Filters();
+  readonly shares = new Map<string, Share>();
+  readonly moved = new Set<Feed>();
+  readonly backlog: Backlog;
+  readonly router: Router;
+  readonly retained: Retained;
+  readonly journal: Journal;
+  readonly sessions: Sessions;
+  readonly confirmations: Confirmations;
+  #sweeping: Iterator<RetainedRow> | undefined;
+
+  /** @throws I/O errors, before anything is started */
+  static async restore(broker: Broker, counts: Counts): Promise<State> {
+    const recovered = await readJournal(broker);
+    verifyReceived(broker, recovered.replay);
+    const state = new State(broker, counts, recovered);
+    const { sessions, retained, sharedPositions } = recovered.replay;
+    let firstPosition = broker.store.dispatchedOffset;
+    await eachSliced(broker.clock, retained.values(), (row) => state.retained.put(row));
+    await eachSliced(broker.clock, sessions.values(), (row) => {
+      state.sessions.restore(row, sharedPositions);
+      for (const [, position, qos] of row.subscriptions) {
+        if (qos > 0) firstPosition = Math.min(firstPosition, position);
+      }
+    });
+    state.router.start(Math.max(recovered.routedOffset ?? 0, firstPosition));
+    if (sessions.size + retained.size > 0) {
+      logger.info("restored {sessions} MQTT sessions and {retained} retained messages", {
+        sessions: sessions.size,
+        retained: retained.size,
+      });
+    }
+    return state;
+  }
+
+  private constructor(broker: Broker, counts: Counts, recovered: Recovered) {
+    ({ settings: this.settings, clock: this.clock, storeHost: this.storeHost, store: this.store } = broker);
+    ({ durability: this.durability, fastSend: this.fastSend, topics: this.topics, access: this.access } =
+      broker);
+    this.isSystemTopic = broker.isSystemTopic;
+    this.counts = counts;
+    this.mapping = new TopicMapping(
+      broker.settings().mqttDefaultTopic,
+      broker.isSystemTopic,
+    );
+    this.backlog = new Backlog(broker);
+    this.router = new Router(broker, this.filters, this.backlog, this.mapping);
+    this.retained = new Retained(this);
+    this.confirmations = new Confirmations(broker);
+    this.journal = new Journal(broker, {
+      changes: () => this.#changes(),
+      routedOffset: () => this.backlog.unwrittenCount === 0 ? this.router.offset : undefined,
+    }, recovered);
+    this.sessions = new Sessions(this);
+    broker.store.onLoss((fromOffset) => {
+      for (const { subscriptions } of this.sessions.table.values()) {
+        for (const { feed } of subscriptions.values()) feed.rewind(fromOffset);
+      }
+    });
+  }
+
+  readonly publishWill = (session: Session, will: WillRow): boolean =>
+    publishWill(this, session.clientId, will);
+
+  /** Called several times a second. */
+  onTick(): void {
+    this.sessions.settleDue();
+    this.confirmations.retry();
+  }
+
+  onSecond(): void {
+    this.router.advance();
+    this.sessions.sweep();
+    this.#sweepRetained();
+    if (this.store.refusal === undefined) this.sessions.savePositions();
+    this.journal.maintain();
+  }
+
+  /** The connections must be closed. */
+  async close(): Promise<void> {
+    this.router.advance();
+    this.router.stop();
+    this.sessions.savePositions(Infinity);
+    await this.journal.close();
+  }
+
+  #sweepRetained(): void {
+    const rows = this.#sweeping ??= this.retained.rows();
+    for (let count = 0; count < SWEPT_RETAINED_PER_SECOND; count++) {
+      const { done, value } = rows.next();
+      if (done) return this.#sweeping = undefined;
+      this.retained.removeIfExpired(value);
+    }
+  }
+
+  *#changes(): Generator<Change> {
+    for (const session of this.sessions.table.values()) {
+      if (session.isStored) yield ["session", session.toRow()];
+    }
+    for (const row of this.retained.rows()) yield ["retain", row];
+  }
+}
+
+/** Keeps the packet id of a QoS 2 message only if the message itself reached the log. */
+function verifyReceived({ store }: Broker, { sessions, unverified }: Replay): void {
+  for (const [clientId, offsets] of unverified) {
+    for (const [packetId, offset] of offsets) {
+      const nextFile = offset - offset % store.logFileBytes + store.logFileBytes;
+      const properties = new PropertyText(
+        (store.readMessage(offset) ?? store.readMessage(nextFile))?.properties,
+      );
+      const isStored = properties.get(MqttProperty.CLIENT_ID) === clientId &&
+        properties.get(MqttProperty.PACKET_ID) === String(packetId);
+      if (isStored) (sessions.get(clientId)!.received ??= []).push(packetId);
+    }
+  }
+}

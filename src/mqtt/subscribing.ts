@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+/** SUBSCRIBE and UNSUBSCRIBE. */
+import type { Buffer } from "node:buffer";
+import { requireFilter, splitShare, startsWithWildcard } from "./messages/topics.ts";
+import { NotAuthenticated, type Rights } from "./rights.ts";
+import type { Change } from "./sessions/changes.ts";
+import type { Session } from "./sessions/session.ts";
+import type { State } from "./state.ts";
+import { readSubscribe, readUnsubscribe, suback, unsuback, type WantedSubscription } from "./wire/control.ts";
+import type { Frame } from "./wire/framer.ts";
+import { MqttError, protocolError, Reason } from "./wire/reasons.ts";
+
+export interface Subscriber {
+  readonly state: State;
+  readonly session: Session;
+  readonly rights: Rights;
+  readonly connection: { readonly version: number; readonly name: string };
+}
+
+export interface Reply {
+  readonly packet: Buffer;
+  /** Whether it must wait until the log is durable. */
+  readonly needsConfirmation: boolean;
+}
+
+/** @throws MqttError if the connection must end */
+export function subscribe(subscriber: Subscriber, frame: Frame): Reply {
+  const { state, session, connection: { version } } = subscriber;
+  const { packetId, wanted } = readSubscribe(frame, version);
+  if (wanted.some(({ filter, noLocal }) => noLocal && splitShare(filter).group !== undefined)) {
+    throw protocolError("a shared subscription can't have the option No Local");
+  }
+  subscriber.rights.requireUser();
+  const changes: Change[] = [];
+  const codes = wanted.map((one) => {
+    try {
+      requireAllowed(subscriber, one.filter);
+    } catch (error) {
+      if (!(error instanceof MqttError) || error instanceof NotAuthenticated) throw error;
+      state.counts.refuse(`the filter ${one.filter} of ${subscriber.connection.name} is rejected`, error);
+      return Reason[error.reason];
+    }
+    changes.push(add(state, session, one));
+    return Math.min(one.qos, 1);
+  });
+  return { packet: suback(version, packetId, codes), needsConfirmation: save(subscriber, changes) };
+}
+
+function requireAllowed({ state, session, rights }: Subscriber, text: string): void {
+  requireFilter(text);
+  const refusal = rights.refusalOfFilter(text);
+  if (refusal !== undefined) throw refusal;
+  const { mqttMaxSubscriptions } = state.settings();
+  if (session.subscriptions.size >= mqttMaxSubscriptions && !session.subscriptions.has(text)) {
+    throw new MqttError(
+      "quota_exceeded",
+      `a session may have ${mqttMaxSubscriptions} subscriptions (mqttMaxSubscriptions)`,
+    );
+  }
+  const { filter } = splitShare(text);
+  if (!startsWithWildcard(filter) && state.store.holdsBatches(state.mapping.storedTopicOf(filter))) {
+    throw new MqttError("not_supported", "topics with queue.type=BatchCQ can't be received over MQTT");
+  }
+}
+
+function add({ sessions, retained }: State, session: Session, wanted: WantedSubscription): Change {
+  const { filter, id, noLocal, retainAsPublished, retainHandling } = wanted;
+  const getsRetained = retainHandling === 0 || (retainHandling === 1 && !session.subscriptions.has(filter));
+  const options = { qos: Math.min(wanted.qos, 1), id, noLocal, retainAsPublished };
+  const { subscription, change } = sessions.subscribe(session, filter, options);
+  if (getsRetained && subscription.share === undefined) {
+    (session.retained ??= new Map()).set(subscription, retained.messagesOf(filter));
+  }
+  return change;
+}
+
+/** @throws MqttError if the connection must end */
+export function unsubscribe(subscriber: Subscriber, frame: Frame): Reply {
+  const { state, session, connection: { version } } = subscriber;
+  const { packetId, filters } = readUnsubscribe(frame, version);
+  const changes = filters.map((filter) => state.sessions.unsubscribe(session, filter));
+  const codes = changes.map((change) => change === undefined ? Reason.no_subscription : Reason.success);
+  const needsConfirmation = save(subscriber, changes.filter((change) => change !== undefined));
+  return { packet: unsuback(version, packetId, codes), needsConfirmation };
+}
+
+function save({ state, session }: Subscriber, changes: Change[]): boolean {
+  if (!session.isKept || changes.length === 0) return false;
+  const error = state.journal.writeAll(changes);
+  if (error !== undefined) throw new MqttError("server_busy", `the session can't be saved: ${error.message}`);
+  return true;
+}

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Splits a byte stream into MQTT packets. */
+import { Buffer } from "node:buffer";
+import { malformed, MqttError } from "./reasons.ts";
+
+export const PacketType = {
+  CONNECT: 1,
+  PUBLISH: 3,
+  PUBACK: 4,
+  PUBREC: 5,
+  PUBREL: 6,
+  PUBCOMP: 7,
+  SUBSCRIBE: 8,
+  UNSUBSCRIBE: 10,
+  PINGREQ: 12,
+  DISCONNECT: 14,
+} as const;
+
+/** A packet within `bytes`; valid until its framer is used again. */
+export interface Frame {
+  readonly bytes: Buffer;
+  /** The fixed header. */
+  readonly start: number;
+  readonly bodyStart: number;
+  readonly end: number;
+}
+
+export const NO_BYTES: Buffer = Buffer.alloc(0);
+
+export class Framer implements Frame {
+  bytes = NO_BYTES;
+  start = 0;
+  bodyStart = 0;
+  end = 0;
+  /** The unread bytes are [end, filled). */
+  #filled = 0;
+
+  /** The memory that unread bytes occupy. */
+  get heldBytes(): number {
+    return this.bytes.length;
+  }
+
+  push(chunk: Buffer): void {
+    const unread = this.#filled - this.end;
+    if (unread === 0) {
+      this.bytes = chunk;
+      this.end = this.#filled = 0;
+    } else {
+      if (this.#filled + chunk.length > this.bytes.length) {
+        // Memory grows with the bytes that have arrived, not with the length that the packet claims.
+        const larger = Buffer.allocUnsafe(unread + Math.max(unread, chunk.length));
+        this.bytes.copy(larger, 0, this.end, this.#filled);
+        this.bytes = larger;
+        this.end = 0;
+        this.#filled = unread;
+      }
+      chunk.copy(this.bytes, this.#filled);
+    }
+    this.#filled += chunk.length;
+  }
+
+  /** Moves to the next packet; false if it is incomplete. @throws MqttError */
+  next(maxPacketBytes: number): boolean {
+    const { bytes, end: start } = this;
+    if (start === this.#filled) return this.clear(), false;
+    let length = 0;
+    let at = start + 1;
+    for (let shift = 0;; shift += 7) {
+      if (shift > 21) throw malformed("the length of a packet has more than four bytes");
+      if (at >= this.#filled) return false;
+      const byte = bytes[at++];
+      length |= (byte & 0x7f) << shift;
+      if (byte < 0x80) break;
+    }
+    const totalBytes = at + length - start;
+    if (totalBytes > maxPacketBytes) {
+      throw new MqttError(
+        "packet_too_large",
+        `a packet has ${totalBytes} bytes; the limit is ${maxPacketBytes}`,
+      );
+    }
+    if (at + length > this.#filled) return false;
+    this.start = start;
+    this.bodyStart = at;
+    this.end = at + length;
+    return true;
+  }
+
+  clear(): void {
+    this.bytes = NO_BYTES;
+    this.end = this.#filled = 0;
+  }
+}

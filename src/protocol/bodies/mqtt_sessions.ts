@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+/** LIST_MQTT_SESSIONS and KICK_MQTT_SESSION, which only rmq has. The responses are JSON. */
+import { bool, header, type HeaderOf, int, optional, text, withDefault } from "../header.ts";
+
+export const sessionsRequest = header({
+  /** Of the client ids. */
+  prefix: withDefault(text, ""),
+  /** "online" or "offline". */
+  only: optional(text),
+  limit: withDefault(int, 100),
+});
+
+export const kickRequest = header({
+  clientId: text,
+  /** Also end the session, with its subscriptions and its backlog. */
+  discard: withDefault(bool, false),
+});
+
+export type SessionsRequest = HeaderOf<typeof sessionsRequest>;
+export type KickRequest = HeaderOf<typeof kickRequest>;
+
+export interface MqttSessionInfo {
+  readonly clientId: string;
+  readonly user: string | null;
+  /** Null while it is offline, like `version`. */
+  readonly address: string | null;
+  readonly version: string | null;
+  readonly offlineSinceMs: number | null;
+  /** 0 if the session ends with its connection. */
+  readonly expirySeconds: number;
+  readonly willTopic: string | null;
+  readonly unacknowledged: number;
+  /** `backlog` is null if counting it would have taken too long. */
+  readonly subscriptions: readonly { filter: string; qos: number; backlog: number | null }[];
+}
+
+export interface MqttSessionList {
+  /** The matching sessions, including those beyond the limit. */
+  readonly total: number;
+  readonly sessions: readonly MqttSessionInfo[];
+}

@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What is acknowledged survives kills, power cuts, a failing disk and the expiry of log files. */
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import process from "node:process";
+import { bodyOf } from "../harness/requests.ts";
+import { SeededRandom } from "../harness/seeded_random.ts";
+import { turns, until } from "../harness/until.ts";
+import { KEPT, numbered } from "./client.ts";
+import { mqttTest, type World } from "./world.ts";
+
+const SYNC = ["flushDiskType=SYNC_FLUSH"];
+
+async function subscribeAndLeave(world: World, clientId: string, filter: string): Promise<void> {
+  const client = await world.connect(clientId, KEPT);
+  await client.subscribe(filter);
+  await client.disconnect();
+}
+
+mqttTest(
+  "with SYNC_FLUSH, PUBACK, CONNACK and SUBACK wait for the disk, beyond its timeout",
+  SYNC,
+  async (world) => {
+    const [publisher, subscriber] = [await world.connect("p"), await world.connect("s", KEPT)];
+    await publisher.publish("t", "first");
+    const hold = world.files.holdSyncs();
+    const newcomer = world.open();
+    publisher.sendPublish("t", "held");
+    subscriber.send({ cmd: "subscribe", messageId: 1, subscriptions: [{ topic: "x", qos: 1 }] });
+    newcomer.sendConnect("n", KEPT);
+    await until(() => world.metric("connections") === 3 && world.metric("subscriptions") === 1);
+    await publisher.ping();
+    await world.pass(12_000, 1000);
+    await publisher.ping();
+    assert.deepEqual([subscriber.packets, newcomer.packets], [[], []]);
+    hold.release();
+    await world.pass(500);
+    assert.equal((await publisher.next("puback")).reasonCode, 0);
+    await Promise.all([subscriber.next("suback"), newcomer.next("connack")]);
+    assert.deepEqual((await world.stored("t")).map(bodyOf), ["first", "held"]);
+  },
+);
+
+mqttTest("a SYNC_MASTER without a slave acknowledges nothing, and stores a message once", [
+  "brokerRole=SYNC_MASTER",
+], async (world) => {
+  const publisher = await world.connect("p", {}, 4);
+  publisher.sendPublish("t", "x");
+  await publisher.ping();
+  await world.pass(10_000, 1000);
+  await publisher.ping();
+  assert.equal((await world.stored("t")).length, 1);
+});
+
+for (const how of ["stop", "kill", 1] as const) {
+  mqttTest(
+    `sessions, positions and retained messages survive: ${how === 1 ? "power cut" : how}`,
+    SYNC,
+    async (world) => {
+      const device = await world.connect("device", KEPT);
+      await device.subscribe("cmd/#", { nl: true }, 9);
+      await device.subscribe("dropped");
+      await device.unsubscribe("dropped");
+      const publisher = await world.connect("p");
+      await publisher.publish("cmd/a", "acknowledged");
+      await device.received(1);
+      await device.ping();
+      await world.pass(1000);
+      device.acknowledges = false;
+      await publisher.publish("cmd/a", "unacknowledged");
+      for (const payload of ["x", ""]) await publisher.publish("state/cleared", payload, { retain: true });
+      await publisher.publish("state/kept", "retained", { retain: true });
+      await world.restart(how);
+      await world.send({ topic: "dropped" });
+      await world.send({ topic: "cmd", body: "before it loads" });
+      const back = await world.connect("device", KEPT);
+      assert.deepEqual(await back.received(2), ["unacknowledged", "before it loads"]);
+      assert.equal(back.messages[0].properties?.subscriptionIdentifier, 9);
+      await back.subscribe("state/#");
+      await back.ping();
+      assert.deepEqual(back.payloads.slice(2), ["retained"]);
+    },
+  );
+}
+
+mqttTest("messages that arrive while MQTT is off reach the kept sessions later", [], async (world) => {
+  await subscribeAndLeave(world, "device", "cmd");
+  world.pairs = ["mqttPort=-1"];
+  await world.restart("stop");
+  const bodies = numbered(30).map((index) => index.padEnd(100_000));
+  for (const body of bodies) await world.send({ topic: "cmd", body });
+  world.pairs = [];
+  await world.restart("stop");
+  assert.deepEqual(await (await world.connect("device", KEPT)).received(30), bodies);
+});
+
+mqttTest("a damaged record costs a session only that message", [], async (world) => {
+  await subscribeAndLeave(world, "device", "cmd");
+  world.pairs = ["mqttPort=-1"];
+  await world.restart("stop");
+  for (const body of ["a", "damaged", "b"]) await world.send({ topic: "cmd", body });
+  const [, { physicalOffset }] = await world.stored("cmd");
+  world.pairs = [];
+  await world.restart("stop");
+  world.files.damage("/store/commitlog/00000000000000000000", physicalOffset, Buffer.alloc(40, 0xff));
+  assert.deepEqual(await (await world.connect("device", KEPT)).received(2), ["a", "b"]);
+});
+
+mqttTest(
+  "sessions and retained messages outlive the log files that first held them",
+  ["fileReservedTime=1"],
+  async (world) => {
+    await subscribeAndLeave(world, "device", "cmd");
+    const publisher = await world.connect("p");
+    await publisher.publish("state", "retained", { retain: true });
+    await publisher.publish("cmd", "expires");
+    for (let count = 0; count < 25; count++) await world.send({ topic: "filler", body: "x".repeat(100_000) });
+    await publisher.publish("cmd", "stays");
+    await world.pass(2000);
+    const { store } = world.operations;
+    for (const name of world.files.list("/store/commitlog")) {
+      world.files.setModified(
+        `/store/commitlog/${name}`,
+        1,
+      );
+    }
+    store.deleteExpiredFiles();
+    while (store.minPhysicalOffset < 2 << 20) await world.pass(5000, 5000);
+    await world.restart("kill");
+    const device = await world.connect("device", KEPT);
+    await device.received(1);
+    await device.subscribe("state");
+    assert.deepEqual(await device.received(2), ["stays", "retained"]);
+  },
+);
+
+mqttTest(
+  "what a failing disk rejects is not acknowledged, and is saved once the disk works",
+  [],
+  async (world) => {
+    await subscribeAndLeave(world, "device", "cmd");
+    await subscribeAndLeave(world, "leaves", "cmd");
+    const publisher = await world.connect("p");
+    await publisher.publish("cmd", "first");
+    await world.pass(1000);
+    // The message is written, and its backlog record is not.
+    const fault = world.files.fail({
+      operation: "write",
+      code: "ENOSPC",
+      path: /commitlog/,
+      skip: 1,
+      times: Infinity,
+    });
+    assert.equal(await publisher.publish("cmd", "second"), 0);
+    assert.equal(await publisher.publish("cmd", "rejected"), 0x80);
+    assert.notEqual((await world.open().connect("new", KEPT)).code, 0);
+    assert.notEqual((await world.open().connect("leaves")).code, undefined);
+    fault.remove();
+    while (await publisher.publish("cmd", "third") !== 0) await world.pass(1000);
+    await world.pass(2000);
+    await world.restart("kill");
+    assert.deepEqual(await (await world.connect("device", KEPT)).received(3), ["first", "second", "third"]);
+    assert.equal((await world.connect("leaves", KEPT)).connack.sessionPresent, false);
+  },
+);
+
+for (const seed of numbered(process.env.RMQ_LONG ? 60 : 3).map(Number)) {
+  const pairs = [...SYNC, "mappedFileSizeCommitLog=65536"];
+  mqttTest(
+    `power cuts under load lose nothing, and store QoS 2 exactly once (seed ${seed})`,
+    pairs,
+    async (world) => {
+      const random = new SeededRandom(seed);
+      await subscribeAndLeave(world, "offline", "t/#");
+      await subscribeAndLeave(world, "online", "t/+");
+      await subscribeAndLeave(world, "member", "$share/g/t/x");
+      const got = { online: [] as string[], member: [] as string[] };
+      /** By packet id, as a client keeps them. */
+      const open = new Map<number, { payload: string; isReceived: boolean }>();
+      const sent: string[] = [];
+      for (let life = 0, lives = 6; life <= lives; life++) {
+        const [publisher, online, member] = await Promise.all(
+          ["p", "online", "member"].map((id) => world.connect(id, KEPT)),
+        );
+        const advance = (messageId: number) => {
+          const { payload, isReceived } = open.get(messageId)!;
+          if (isReceived) publisher.send({ cmd: "pubrel", messageId });
+          else publisher.sendPublish("t/x", payload.padEnd(200), { qos: 2, messageId });
+        };
+        [...open.keys()].forEach(advance);
+        const isLast = life === lives;
+        if (!isLast) world.files.dieAt(world.files.changeCount + random.between(1, 120));
+        while (isLast ? open.size > 0 : !world.files.isDead) {
+          for (const { cmd, messageId, ...rest } of publisher.packets.splice(0)) {
+            if (cmd === "pubcomp") open.delete(messageId!);
+            if (cmd !== "pubrec" || ("reasonCode" in rest && rest.reasonCode)) continue;
+            open.get(messageId!)!.isReceived = true;
+            advance(messageId!);
+          }
+          // Few ids, so that they are reused.
+          const messageId = random.between(1, 12);
+          if (!isLast && !open.has(messageId)) {
+            open.set(messageId, { payload: String(sent.length), isReceived: false });
+            sent.push(String(sent.length));
+            advance(messageId);
+          }
+          world.clock.advance(20);
+          await turns(1);
+        }
+        const all = (
+          name: keyof typeof got,
+          { payloads } = { online, member }[name],
+        ) => [...got[name], ...payloads.map((text) => text.trim())];
+        if (isLast) {
+          await until(() =>
+            new Set(all("online")).size >= sent.length && new Set(all("member")).size >= sent.length
+          );
+        }
+        [got.online, got.member] = [all("online"), all("member")];
+        if (!isLast) await world.restart(random.between(0, 1 << 30));
+      }
+      const stored = (await world.stored("t")).map((record) => bodyOf(record).trim());
+      assert.deepEqual(stored.toSorted(), sent.toSorted());
+      const offline = await (await world.connect("offline", KEPT)).received(sent.length);
+      for (const payloads of [offline.map((text) => text.trim()), new Set(got.online), new Set(got.member)]) {
+        assert.deepEqual([...payloads], stored);
+      }
+    },
+  );
+}
