@@ -80,6 +80,7 @@ const ORDER: Record<string, readonly string[]> = {
   ],
   broker: [
     "broker.ts",
+    "member",
     "handler_table.ts servers.ts access.ts failover",
     "operations.ts admin_effects.ts",
     "parts.ts",

@@ -20,6 +20,7 @@ import { openGroups } from "./groups/open.ts";
 import { openReplicaNotes, openReplicaSet, reconcileTables } from "./ha/open.ts";
 import { listenForSlaves } from "./ha/replica_set.ts";
 import { brokerDispatch } from "./handler_table.ts";
+import type { MemberBrokerOptions } from "./member/start.ts";
 import { startMetrics } from "./metrics/metrics.ts";
 import { openOffsets } from "./offsets/open.ts";
 import { openOperations } from "./operations.ts";
@@ -35,7 +36,7 @@ import { openTransactions } from "./transactions/open.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-export interface BrokerOptions extends ServerOptions {
+export interface BrokerOptions extends ServerOptions, Pick<MemberBrokerOptions, "join"> {
   /** The current settings; called again for keys that may change at run time. */
   settings: () => BrokerSettings;
   config: LiveConfig;
@@ -73,6 +74,10 @@ export interface RunningBroker {
 /** Opens and recovers the store, listens and registers. @throws an error with a message for the operator */
 export async function startBroker(options: BrokerOptions): Promise<RunningBroker> {
   const { settings, files = diskFiles, clock = systemClock } = options;
+  if (settings().controllerMode && options.join === undefined) {
+    const { startMember } = await import("./member/start.ts");
+    return await startMember<BrokerOptions, RunningBroker>({ ...options, files, clock }, startBroker);
+  }
   const steps: (() => unknown)[] = [];
   let stopping: Promise<void> | undefined;
   const stop = () => stopping ??= runBackwards(steps);
@@ -103,31 +108,31 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   onStop(() => ground.client.close());
   await reconcileTables(ground, tables, { network, givesUpSlaveLog, stopping, takeUsers: access.takeUsers });
   const clients = openClients(ground, store);
+  const membership = options.join?.(ground, store, network);
   markRecovered();
 
   const stats = openStats(ground, topics);
-  const serving = await listenForSlaves(settings(), store, clock, network);
+  const serving = await listenForSlaves(settings(), store, clock, network, membership?.stream);
   onStop(() => serving.close());
-  const acks = openDurability(ground, store, serving);
-  const nameServers = openRegistration(ground, topics, serving.port);
+  const acks = openDurability(ground, store, serving, membership?.replication);
+  const nameServers = openRegistration(ground, topics, serving.port, membership?.masterEpoch);
   const unreadable = new UnreadablePlaces({ ...settings(), files, clock, store });
   const core = { ...ground, ...access, ...tables, ...clients, ...stats, ...acks, ...nameServers, unreadable };
 
-  const targets = appendTargets(ground, store, acks.durability, nameServers.route);
+  const serviceStore = membership?.serviceStore ?? store;
+  const targets = appendTargets(ground, serviceStore, acks.durability, nameServers.route);
   const parts = { ...core, ...openSchedule(ground, core, targets), brokerName: settings().brokerName };
-  const transactions = openTransactions(parts);
+  const transactions = openTransactions({ ...parts, store: serviceStore });
   onStop(() => transactions.stop());
   const pop = openPop(ground, parts, targets.pop);
-  const replicaSet = openReplicaSet(
-    ground,
-    { ...parts, serving, network, modes: pop.modes },
-    () => role.acting,
-  );
+  const replicaParts = { ...parts, serving, network, modes: pop.modes };
+  const replicaSet = membership?.openRole(replicaParts) ??
+    openReplicaSet(ground, replicaParts, () => role.acting);
   const role: Role = openRole({ ...parts, pop, replicaSet }, targets);
   const pull = openPull(ground, tables, replicaSet);
   const clusterQueues = new ClusterQueues(clock, nameServers.route);
   const admin = { config, configBlackList, space: (path: string) => files.space(path) };
-  return { ...parts, ...role, ...pull, ...admin, transactions, pop, replicaSet, clusterQueues };
+  return { ...parts, ...role, ...pull, ...admin, transactions, pop, replicaSet, clusterQueues, membership };
 }
 
 /** Listens, registers and starts the background services. */
@@ -136,9 +141,11 @@ async function serve(parts: Awaited<ReturnType<typeof openParts>>, options: Brok
   const operations = openOperations(parts);
   const dispatch = brokerDispatch(parts, operations);
   parts.protect(dispatch);
+  parts.membership?.serve(dispatch);
   const metrics = await startMetrics({
     ...parts,
     dispatch,
+    accessMetrics: [...parts.accessMetrics, ...parts.membership?.metrics ?? []],
     runtimeInfo: () => runtimeInfoOf(parts),
     otherMasterCount: () => replicaSet.otherMasterCount,
     isCopy: () => replicaSet.isCopy,

@@ -9,6 +9,7 @@ import { otlpContradiction } from "./keys/otlp.ts";
 import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import type { Role } from "./resolve.ts";
 import { logPathContradiction } from "./keys/store_files.ts";
+import { setContradiction, setRisks } from "./set_checks.ts";
 import { haProtectionArea, tlsArea } from "./keys/tls.ts";
 import { haContradiction, haRisks, tlsContradiction, tlsRisks } from "./tls_checks.ts";
 import {
@@ -38,9 +39,10 @@ export const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
     ...Object.keys(keysOf([tlsArea, haProtectionArea])),
   ],
   contradiction: (values) =>
-    roleContradiction(values) ?? tlsContradiction(values) ?? haContradiction(values) ??
+    setContradiction(values) ?? roleContradiction(values) ?? tlsContradiction(values) ??
+      haContradiction(values) ??
       accessContradiction(values) ?? otlpContradiction(values) ?? logPathContradiction(values),
-  risks: (values) => [...tlsRisks(values), ...haRisks(values), ...accessRisks(values)],
+  risks: (values) => [...setRisks(values), ...tlsRisks(values), ...haRisks(values), ...accessRisks(values)],
   toSettings: brokerSettings,
 };
 

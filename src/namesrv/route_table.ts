@@ -153,7 +153,10 @@ export class RouteTable {
       return {};
     }
     if (holder !== address) {
-      if (holder === undefined) {
+      // An elected master states its epoch.
+      const isSuccessor = holder !== undefined &&
+        (body.dataVersion?.stateVersion ?? 0) > (this.dataVersionOf(brokerName, holder)?.stateVersion ?? 0);
+      if (holder === undefined || isSuccessor) {
         logger.info("{brokerName}/{brokerId} is at {address}", { brokerName, brokerId, address });
       } else {
         logger.warn(

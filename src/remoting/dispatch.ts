@@ -64,6 +64,14 @@ export class Dispatch {
     for (const [code, handler] of handlers) this.#handlers.set(code, handler);
   }
 
+  /** Replaces the handlers of these codes, where there are any, with what `wrapper` makes of them. */
+  wrap(codes: readonly number[], wrapper: (handler: Handler) => Handler): void {
+    for (const code of codes) {
+      const handler = this.#handlers.get(code);
+      if (handler !== undefined) this.#handlers.set(code, wrapper(handler));
+    }
+  }
+
   /** Puts `guard` in front of all codes, including unknown ones. Copies made afterwards have it too. */
   guard(guard: Guard): void {
     this.#guard = guard;

@@ -10,6 +10,7 @@
 import { getLogger } from "@logtape/logtape";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers";
+import { runBetweenSlices } from "../base/between_slices.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { ReceivedBytes } from "../base/received_bytes.ts";
 import { atEndOfTurn } from "../base/turn.ts";
@@ -290,6 +291,7 @@ export class SocketConnection implements FastPeer {
 
   /** Serves bytes from the socket, including those that were read before this connection took it over. */
   receive(chunk: Uint8Array): void {
+    runBetweenSlices();
     if (this.#closed) return;
     this.#isActive = true;
     this.#receivedChunks++;
@@ -418,6 +420,7 @@ export class SocketConnection implements FastPeer {
   }
 
   readonly #resume = (): void => {
+    runBetweenSlices();
     this.#isResumePending = false;
     if (this.#closed || !this.#isPaused || !this.#hasRoom()) return;
     this.#serveWaiting();

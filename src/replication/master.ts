@@ -114,6 +114,7 @@ export class ReplicationMaster {
       return pipe.close();
     }
     const connection = new SlaveConnection(this.#options, this.#initialEnd, pipe, () => this.#notify());
+    if (!connection.isAccepted) return pipe.close();
     this.#connections.add(connection);
     pipe.listen({
       onData: (bytes) => connection.onData(bytes),

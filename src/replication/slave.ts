@@ -12,9 +12,10 @@ import type { Clock, Timer } from "../base/clock.ts";
 import { compareWithMaster } from "./comparison.ts";
 import type { BytePipe, Network } from "./pipe.ts";
 import { RateLimit } from "./rate_limit.ts";
+import type { Opening, SlaveStream } from "./slave_stream.ts";
 import { tcpNetwork } from "./tcp.ts";
 import type { FollowerState, MasterProbe, ReplicaLog, SlavePhase } from "./types.ts";
-import { FrameReader, REPORT_BYTES, writeOffset } from "./wire.ts";
+import { encodeReport, FrameReader } from "./wire.ts";
 
 const logger = getLogger(["rmq", "replication"]);
 
@@ -58,6 +59,8 @@ export interface ReplicationSlaveOptions {
    */
   hasOtherLog?: boolean | undefined;
   network?: Network | undefined;
+  /** By default the classic stream. */
+  stream?: SlaveStream | undefined;
 }
 
 export interface MasterToFollow {
@@ -184,15 +187,20 @@ export class ReplicationSlave {
 
   /** Compares the logs, connects and sends the first report. */
   async #connect(attempt: number): Promise<void> {
-    const { store, startAtLastFile } = this.#options;
+    const { store, startAtLastFile, stream } = this.#options;
     const { haAddress, probe } = this.#master!;
+    const connect = (address: string) => this.#network.connect(address, CONNECT_TIMEOUT_MS);
     const isOver = () => attempt !== this.#attempt;
     // The master resumes at the first report, so that must cover the whole local log.
     await store.flush();
     if (isOver()) return;
     const wasRefused = this.#phase === "REFUSING";
-    const compared = await compareWithMaster({ store, probe, startAtLastFile, wasRefused });
-    if (isOver()) return;
+    const check = () => {
+      if (isOver()) throw new Error("cancelled");
+    };
+    const compared: Opening = await (stream?.open({ probe, connect, check }) ??
+      compareWithMaster({ store, probe, startAtLastFile, wasRefused }));
+    if (isOver()) return compared.pipe?.close();
     if (!compared.fits) return this.#refuse(compared.problem);
     this.#differences = 0;
     if (wasRefused) {
@@ -200,15 +208,21 @@ export class ReplicationSlave {
       this.#enter("SEEKING");
     }
     // Don't connect while the store is unwritable: each attempt would make sends on the master wait in vain.
-    if (store.refusal !== undefined) return this.#onLost(store.refusal.message, true);
-    const pipe = await this.#network.connect(haAddress, CONNECT_TIMEOUT_MS);
+    if (store.refusal !== undefined) {
+      compared.pipe?.close();
+      return this.#onLost(store.refusal.message, true);
+    }
+    const pipe = compared.pipe ?? await connect(haAddress);
     if (isOver()) return pipe.close();
     this.#unreachableSinceMs = undefined;
     this.#pipe = pipe;
     const frames = new FrameReader({
-      onHead: (offset, bodyBytes) => this.#onFrame(offset, bodyBytes),
+      onHead: (offset, bodyBytes, head) => {
+        this.#onFrame(offset, bodyBytes);
+        stream?.onHead(head, offset + bodyBytes);
+      },
       onBody: (offset, bytes) => store.appendReplicated(offset, bytes),
-    });
+    }, stream?.head);
     pipe.listen({
       onData: (bytes) => {
         if (pipe === this.#pipe) this.#onData(frames, bytes);
@@ -223,13 +237,13 @@ export class ReplicationSlave {
     this.#begin(start, masterEnd);
   }
 
-  /** Sends the first report. Apache reads 0 as "start at the last file", so ask for byte 1 instead. */
+  /** Sends the first report. A classic Apache master reads 0 as "start at the last file", so ask for byte 1. */
   #begin(startOffset: number, masterEnd: number): void {
-    const { store, startAtLastFile } = this.#options;
+    const { store, startAtLastFile, stream } = this.#options;
     this.#startOffset = startOffset;
     this.#connectedEnd = store.writtenOffset;
     this.#isBulk = true;
-    if (startOffset === 0 && masterEnd > 0 && store.maxPhysicalOffset === 0 && !startAtLastFile) {
+    if (startOffset === 0 && masterEnd > 0 && store.maxPhysicalOffset === 0 && !startAtLastFile && !stream) {
       store.appendReplicated(0, FIRST_BYTE);
       this.#send(FIRST_BYTE.length);
     } else {
@@ -264,6 +278,7 @@ export class ReplicationSlave {
       } finally {
         store.writeReplicated();
       }
+      this.#options.stream?.onWritten();
     } catch (error) {
       this.#onLost((error as Error).message, true);
       return;
@@ -302,9 +317,8 @@ export class ReplicationSlave {
   }
 
   #send(offset: number): void {
-    const { clock } = this.#options;
-    const report = Buffer.allocUnsafe(REPORT_BYTES);
-    writeOffset(report, offset, 0);
+    const { clock, stream } = this.#options;
+    const report = stream?.encodeReport(offset) ?? encodeReport(offset);
     this.#reported = offset;
     this.#lastReportMs = clock.monotonicMs();
     this.#lastReportWallMs = clock.nowMs();

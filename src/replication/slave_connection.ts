@@ -9,10 +9,11 @@
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../base/clock.ts";
+import { CLASSIC_STREAM, type MasterStream, type SlaveInput, type Transfer } from "./master_stream.ts";
 import type { BytePipe } from "./pipe.ts";
 import { RateLimit } from "./rate_limit.ts";
 import type { SlaveState, SourceLog } from "./types.ts";
-import { FRAME_HEAD_BYTES, MAX_BODY_BYTES, ReportReader, writeFrameHead } from "./wire.ts";
+import { MAX_BODY_BYTES } from "./wire.ts";
 
 const logger = getLogger(["rmq", "replication"]);
 
@@ -42,14 +43,18 @@ export interface TransferOptions {
   startAtLastFile: boolean;
   /** No sender waits longer than this for slaves. */
   longestWaitMs: number;
+  /** By default the classic stream. */
+  stream?: MasterStream | undefined;
 }
 
-export class SlaveConnection {
+export class SlaveConnection implements Transfer {
   readonly #options: TransferOptions;
   readonly #pipe: BytePipe;
   readonly #initialEnd: number;
   readonly #onAcked: () => void;
-  readonly #reports = new ReportReader();
+  readonly #stream: MasterStream;
+  /** Undefined if the stream serves no slaves. */
+  readonly #input: SlaveInput | undefined;
   readonly #rate: RateLimit;
   readonly #bodyBytes: number;
   readonly #buffers: Buffer[] = [];
@@ -77,6 +82,12 @@ export class SlaveConnection {
     this.#rate = new RateLimit(options.clock, options.maxBytesPerSecond);
     this.#bodyBytes = Math.min(Math.max(options.batchBytes, MIN_BODY_BYTES), MAX_BODY_BYTES);
     this.#lastReadMs = this.#lastSentMs = options.clock.monotonicMs();
+    this.#stream = options.stream ?? CLASSIC_STREAM;
+    this.#input = this.#stream.accept(this, pipe);
+  }
+
+  get isAccepted(): boolean {
+    return this.#input !== undefined;
   }
 
   get address(): string {
@@ -115,8 +126,11 @@ export class SlaveConnection {
   onData(bytes: Buffer): void {
     if (this.#isClosed) return;
     this.#lastReadMs = this.#options.clock.monotonicMs();
-    const report = this.#reports.read(bytes);
-    if (report === undefined) return;
+    this.#input?.onData(bytes);
+  }
+
+  onReport(report: number): void {
+    if (this.#isClosed) return;
     if (this.#nextOffset === undefined) this.#begin(report);
     else this.#acknowledge(report);
   }
@@ -125,6 +139,7 @@ export class SlaveConnection {
     this.#isClosed = true;
     this.#waitsForRate?.cancel();
     this.#probation?.cancel();
+    this.#input?.onClose();
   }
 
   /** Sends the bytes that the slave lacks. Call when the log grows. */
@@ -136,7 +151,7 @@ export class SlaveConnection {
       const bodies = Math.ceil(bytes / this.#bodyBytes);
       let read: number | Promise<number>;
       try {
-        read = this.#options.store.readLog(buffer, bodies * FRAME_HEAD_BYTES, this.#nextOffset!, bytes);
+        read = this.#options.store.readLog(buffer, bodies * this.#stream.headBytes, this.#nextOffset!, bytes);
       } catch (error) {
         return this.#onReadFailed(error);
       }
@@ -158,12 +173,14 @@ export class SlaveConnection {
     if (nowMs - this.#lastReadMs > housekeepingIntervalMs) {
       return this.#close(`silent for ${Math.round(nowMs - this.#lastReadMs)} ms`, "warn");
     }
-    if (this.#nextOffset === undefined || nowMs - this.#lastSentMs < this.#options.heartbeatIntervalMs) {
-      return;
-    }
+    if (nowMs - this.#lastSentMs < this.#options.heartbeatIntervalMs) return;
     // Data in flight serves as a heartbeat.
     if (this.#bufferCount > this.#buffers.length) return;
-    this.#sendHeartbeat();
+    this.sendHeartbeat();
+  }
+
+  reject(reason: string): void {
+    this.#close(reason, "warn");
   }
 
   close(): void {
@@ -187,7 +204,9 @@ export class SlaveConnection {
       );
     }
     // A slave that resumes within a file has the earlier bytes; one at a file boundary may be empty.
-    if (start > this.#initialEnd && report % store.logFileBytes === 0) this.#startProbation();
+    const mayLackEarlier = start > this.#initialEnd && report % store.logFileBytes === 0;
+    // Members of a set copy the whole log.
+    if (mayLackEarlier && this.#stream === CLASSIC_STREAM) this.#startProbation();
     this.#nextOffset = start;
     this.#ackedOffset = report;
     logger.info("slave {address} follows from offset {start}, {gap} bytes behind", {
@@ -198,7 +217,7 @@ export class SlaveConnection {
     this.#onAcked();
     this.push();
     // Let a slave that is already caught up know at once that it was accepted.
-    if (this.#bufferCount === 0) this.#sendHeartbeat();
+    if (this.#bufferCount === 0) this.sendHeartbeat();
   }
 
   /**
@@ -232,10 +251,10 @@ export class SlaveConnection {
     return false;
   }
 
-  #sendHeartbeat(): void {
-    if (this.#isClosed) return;
-    const heartbeat = Buffer.alloc(FRAME_HEAD_BYTES);
-    writeFrameHead(heartbeat, this.#nextOffset!, 0, 0);
+  sendHeartbeat(): void {
+    if (this.#isClosed || this.#nextOffset === undefined) return;
+    const heartbeat = Buffer.alloc(this.#stream.headBytes);
+    this.#stream.writeHead(heartbeat, this.#nextOffset, 0, 0);
     this.#lastSentMs = this.#options.clock.monotonicMs();
     this.#pipe.write(heartbeat, () => {});
   }
@@ -260,7 +279,7 @@ export class SlaveConnection {
     if (this.#bufferCount === BUFFERS) return undefined;
     this.#bufferCount++;
     return Buffer.allocUnsafeSlow(
-      BLOCK_BYTES + (Math.ceil(BLOCK_BYTES / this.#bodyBytes) + 1) * FRAME_HEAD_BYTES,
+      BLOCK_BYTES + (Math.ceil(BLOCK_BYTES / this.#bodyBytes) + 1) * this.#stream.headBytes,
     );
   }
 
@@ -270,7 +289,8 @@ export class SlaveConnection {
     const { logFileBytes } = this.#options.store;
     const fileRest = logFileBytes - offset % logFileBytes;
     const block = Math.max(this.#bodyBytes, BLOCK_BYTES - BLOCK_BYTES % this.#bodyBytes);
-    return Math.min(this.#limit() - offset, fileRest, Math.min(block, BLOCK_BYTES), this.#rate.allowance);
+    const endOffset = Math.min(this.#limit(), this.#stream.frameLimit(offset));
+    return Math.min(endOffset - offset, fileRest, Math.min(block, BLOCK_BYTES), this.#rate.allowance);
   }
 
   #onRead(buffer: Buffer, bodies: number, count: number): void {
@@ -294,14 +314,15 @@ export class SlaveConnection {
       return false;
     }
     const bodyBytes = this.#bodyBytes;
-    let from = bodies * FRAME_HEAD_BYTES;
+    const { headBytes } = this.#stream;
+    let from = bodies * headBytes;
     const end = from + count;
-    let at = from - Math.ceil(count / bodyBytes) * FRAME_HEAD_BYTES;
+    let at = from - Math.ceil(count / bodyBytes) * headBytes;
     const start = at;
     for (let sent = 0; from < end; sent += bodyBytes) {
       const bytes = Math.min(bodyBytes, end - from);
-      writeFrameHead(buffer, offset + sent, bytes, at);
-      at += FRAME_HEAD_BYTES;
+      this.#stream.writeHead(buffer, offset + sent, bytes, at);
+      at += headBytes;
       if (at !== from) buffer.copyWithin(at, from, from + bytes);
       at += bytes;
       from += bytes;

@@ -60,9 +60,28 @@ export class ReportReader {
   }
 }
 
+export function encodeReport(offset: number): Buffer {
+  const report = Buffer.allocUnsafe(REPORT_BYTES);
+  writeOffset(report, offset, 0);
+  return report;
+}
+
+/** Where the head of a frame has its fields. */
+export interface HeadLayout {
+  readonly bytes: number;
+  offsetOf(head: Buffer): number;
+  bodyBytesOf(head: Buffer): number;
+}
+
+const CLASSIC_HEAD: HeadLayout = {
+  bytes: FRAME_HEAD_BYTES,
+  offsetOf: (head) => readOffset(head, 0),
+  bodyBytesOf: (head) => head.readInt32BE(8),
+};
+
 export interface FrameListener {
-  /** Called at the start of a frame. Throw to reject it. */
-  onHead(physicalOffset: number, bodyBytes: number): void;
+  /** Called at the start of a frame. Throw to reject it. `head` is valid only during the call. */
+  onHead(physicalOffset: number, bodyBytes: number, head: Buffer): void;
   /** Called with each piece of the body. */
   onBody(physicalOffset: number, bytes: Buffer): void;
 }
@@ -70,14 +89,17 @@ export interface FrameListener {
 /** Splits the master's stream into frames. Bodies are passed on in pieces, without buffering. */
 export class FrameReader {
   readonly #listener: FrameListener;
-  #head = Buffer.alloc(FRAME_HEAD_BYTES);
+  readonly #layout: HeadLayout;
+  readonly #head: Buffer;
   #headBytes = 0;
   /** The log offset of the next body byte. */
   #bodyOffset = 0;
   #bodyRest = 0;
 
-  constructor(listener: FrameListener) {
+  constructor(listener: FrameListener, layout = CLASSIC_HEAD) {
     this.#listener = listener;
+    this.#layout = layout;
+    this.#head = Buffer.alloc(layout.bytes);
   }
 
   /** @throws the listener's error, after which the reader is unusable */
@@ -97,15 +119,15 @@ export class FrameReader {
   }
 
   #takeHead(bytes: Buffer, at: number): number {
-    const count = Math.min(FRAME_HEAD_BYTES - this.#headBytes, bytes.length - at);
+    const count = Math.min(this.#head.length - this.#headBytes, bytes.length - at);
     bytes.copy(this.#head, this.#headBytes, at, at + count);
     this.#headBytes += count;
-    if (this.#headBytes === FRAME_HEAD_BYTES) {
+    if (this.#headBytes === this.#head.length) {
       this.#headBytes = 0;
-      this.#bodyOffset = readOffset(this.#head, 0);
-      const bodyBytes = this.#head.readInt32BE(8);
+      this.#bodyOffset = this.#layout.offsetOf(this.#head);
+      const bodyBytes = this.#layout.bodyBytesOf(this.#head);
       this.#bodyRest = Math.max(0, bodyBytes);
-      this.#listener.onHead(this.#bodyOffset, bodyBytes);
+      this.#listener.onHead(this.#bodyOffset, bodyBytes, this.#head);
     }
     return count;
   }

@@ -8,7 +8,7 @@
  */
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { MessageRecord } from "../protocol/message/record.ts";
+import type { MessageRecord, RecordFrame } from "../protocol/message/record.ts";
 import { BackgroundRounds } from "./background_rounds.ts";
 import { forgetSavedQueues, recordCleanStop } from "./checkpoint/clean_stop.ts";
 import { DerivedFlusher } from "./checkpoint/derived_flusher.ts";
@@ -27,6 +27,7 @@ import { LogCopy } from "./log/log_copy.ts";
 import { LogFailures, type LossListener } from "./log/log_failures.ts";
 import { LogFlusher } from "./log/log_flusher.ts";
 import { LogTurn } from "./log/log_turn.ts";
+import { recordBefore } from "./log/record_before.ts";
 import { HEAD_BYTES } from "./log/record_head.ts";
 import { Refusal, type RefusalNow } from "./log/refusal.ts";
 import { ReplicaAppender } from "./log/replica_appender.ts";
@@ -36,6 +37,7 @@ import type { QueueEntry, TimeBoundary } from "./queues/queue_entry.ts";
 import type { QueueTable, QueueTableOptions } from "./queues/queue_table.ts";
 import { type KeyQueryResult, MessageLookup } from "./read/message_lookup.ts";
 import { QueueReader } from "./read/queue_reader.ts";
+import { cutLog, type LogCut } from "./recovery/log_cut.ts";
 import { reopenQueues } from "./recovery/reopen_queues.ts";
 import type { StoreOptions } from "./store_options.ts";
 import {
@@ -83,6 +85,7 @@ export class MessageStore {
   readonly #failures: LogFailures;
   readonly #refusal = new Refusal();
   #closed: Promise<void> | undefined;
+  #cut: LogCut | undefined;
   readonly #rounds: BackgroundRounds;
 
   /** Locks the directory and runs recovery. @throws StoreCorruptError, or an error meant for the operator */
@@ -233,6 +236,16 @@ export class MessageStore {
     return this.#log.flushedOffset;
   }
 
+  /** In a controlled set, no failover removes the log before this offset. Infinity otherwise. */
+  get confirmedOffset(): number {
+    return this.#turn.confirmedOffset;
+  }
+
+  /** See `LogTurn.confirm`. */
+  confirm(offset: number): void {
+    this.#turn.confirm(offset);
+  }
+
   /** Messages before this offset are in their queues. */
   get dispatchedOffset(): number {
     return this.#dispatcher.dispatchedOffset;
@@ -342,6 +355,21 @@ export class MessageStore {
   /** Rejects all appends with `message`, because another broker has taken over. */
   fence(message: string): void {
     this.#refusal.refuse("REPLACED", message, false);
+  }
+
+  /** Lifts `fence`. */
+  unfence(): void {
+    this.#refusal.accept("REPLACED");
+  }
+
+  /** Makes `close` remove the end of the log; see `cutLog`. */
+  cutOnClose(cut: LogCut): void {
+    this.#cut = cut;
+  }
+
+  /** The last written record that ends at or before `offset`. @throws I/O errors */
+  recordBefore(offset: number): RecordFrame | undefined {
+    return recordBefore(this.#opened.segments, offset);
   }
 
   /** Length of each file of the log. */
@@ -620,6 +648,17 @@ export class MessageStore {
       await this.#flusher.stop();
       await this.compacted.finish();
       await this.#derived.flush(true);
+      if (this.#cut !== undefined) {
+        const { directory, dispatchedOffset, writtenOffset: endOffset } = this;
+        const closing = {
+          ...this.#opened,
+          files: this.#options.files,
+          directory,
+          dispatchedOffset,
+          endOffset,
+        };
+        return await cutLog(closing, this.#cut);
+      }
       if (this.#refusal.isFinal || !isClean) return;
       if (this.#queues.hasLeftovers) throw new Error("files of deleted topics could not be removed");
       recordCleanStop({

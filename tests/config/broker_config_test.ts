@@ -220,7 +220,7 @@ test("keys that are unsafe to ignore are rejected with a reason", () => {
     const { problems } = refusal(pair);
     assert.equal(problems.length, 1, pair);
     assert.ok(problems[0].message.startsWith(`${pair} `), problems[0].message);
-    assert.match(problems[0].message, /is rejected: \S.{15,}\.$|must be/, pair);
+    assert.match(problems[0].message, /is rejected: \S.{15,}\.$|must be/s, pair);
   }
   assert.equal(
     refusal(...REFUSED.filter((pair) => !/brokerRole|brokerId/.test(pair))).problems.length,

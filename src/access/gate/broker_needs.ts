@@ -232,6 +232,7 @@ function clusterNeeds(cluster: string): NeedsByName {
     SET_MESSAGE_REQUEST_MODE: update,
     POP_ROLLBACK: update,
     NOTIFY_MIN_BROKER_ID_CHANGE: update,
+    NOTIFY_BROKER_ROLE_CHANGED: update,
     // A slave signs as a super user towards the master that is announced.
     EXCHANGE_BROKER_HA_INFO: ({ masterHaAddress }) => masterHaAddress === undefined ? update() : [SUPER_USER],
     RESET_MASTER_FLUSH_OFFSET: update,

@@ -54,6 +54,7 @@ export function adminBrokerHandlers(options: AdminBrokerOptions): [number, Retur
     [RequestCode.QUERY_CONSUME_QUEUE, (request) => queryConsumeQueue(options, request)],
     [RequestCode.GET_BROKER_HA_STATUS, () => success(options.haStatus())],
     [RequestCode.GET_BROKER_EPOCH_CACHE, () => NO_CONTROLLER],
+    [RequestCode.NOTIFY_BROKER_ROLE_CHANGED, () => NO_CONTROLLER],
     [RequestCode.RESET_MASTER_FLUSH_OFFSET, () => SUCCESS],
     [RequestCode.GET_ALL_CONSUMER_OFFSET, (request) => allConsumerOffsets(options, request)],
     [RequestCode.GET_ALL_DELAY_OFFSET, () => success(encodeJson(options.delayOffsets()))],

@@ -59,6 +59,10 @@ export class Durability {
     const { replication } = options;
     if (replication !== undefined) {
       this.#replicas = new ReplicaWait(replication.policy, replication.replicas, options.clock);
+      replication.replicas.onDeposed?.((error) => {
+        this.#replicas!.failBeyond(-1, error);
+        this.#forSlaves.failBeyond(-1, error);
+      });
     }
     options.store.onWatermark(() => this.#onWatermark());
     options.store.onLoss((fromOffset, error) => this.#onLoss(fromOffset, error));

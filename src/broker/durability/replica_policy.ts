@@ -8,6 +8,7 @@
  */
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import type { StoreRefusedError } from "../../store/types.ts";
 
 export interface ReplicaSettings {
   readonly brokerRole: "ASYNC_MASTER" | "SYNC_MASTER" | "SLAVE";
@@ -30,6 +31,8 @@ export interface Replicas {
   inSyncCount(): number;
   /** Calls `listener` when a slave acknowledges more of the log, connects or disconnects. */
   onAcked(listener: () => void): void;
+  /** Calls `listener` when another broker takes over, which may lack the messages that still wait. */
+  onDeposed?(listener: (error: StoreRefusedError) => void): void;
 }
 
 export interface ReplicaPolicy {

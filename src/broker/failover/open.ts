@@ -6,7 +6,7 @@ import type { AppendTarget } from "../durability/open.ts";
 import type { Ground } from "../ground.ts";
 import { memberIds } from "../ha/cluster_members.ts";
 import type { HaInfoOptions } from "../ha/ha_info.ts";
-import type { ReplicaSet } from "../ha/replica_set.ts";
+import type { ReplicaRole } from "../ha/replica_set.ts";
 import type { PopConsumption } from "../pop/consumption.ts";
 import { reviveTopicOf } from "../schedule/revive_topic.ts";
 import type { NameServers } from "../registration/open.ts";
@@ -54,6 +54,7 @@ export function appendTargets(
     const log = new EscapeLog({ clock, send: (draft) => sender.send(draft) });
     return {
       log,
+      isRemote: true,
       store: actingStore(store, log),
       durability: { when: (endOffset, _, settle) => log.when(endOffset, settle) },
       whenStored: (endOffset, settle) => log.when(endOffset, settle),
@@ -68,7 +69,7 @@ function localTarget(store: MessageStore, durability: Durability): AppendTarget 
 
 type ActingParts = Ground & TransactionParts & Schedule & NameServers & {
   pop: PopConsumption;
-  replicaSet: ReplicaSet;
+  replicaSet: ReplicaRole;
 };
 
 /** What depends on the broker's current role: master, slave or acting master. */

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens what makes a broker a member of its replica set. */
+import { join } from "node:path";
+import { getLogger } from "@logtape/logtape";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Ground } from "../ground.ts";
 import { highestOffsetOf } from "../pop/revive_log.ts";
@@ -7,6 +9,8 @@ import type { NameServers } from "../registration/open.ts";
 import type { Schedule } from "../schedule/open.ts";
 import { beginAsMaster, openReplicaFiles } from "./replica_files.ts";
 import { type CatchUpOptions, catchUpWithSlaves, ReplicaSet, type ReplicaSetOptions } from "./replica_set.ts";
+
+const logger = getLogger(["rmq", "broker"]);
 
 type ReplicaNotes = ReturnType<typeof openReplicaFiles>;
 type Tables = ReplicaNotes & Pick<CatchUpOptions, "store" | "topics" | "groups" | "offsets">;
@@ -27,10 +31,17 @@ export async function reconcileTables(
   tables: Tables,
   options: Pick<CatchUpOptions, "network" | "givesUpSlaveLog" | "stopping" | "takeUsers">,
 ): Promise<void> {
+  const settings = ground.settings();
+  const epochFile = join(settings.storeDirectory, "epochFileCheckpoint");
+  if (!settings.controllerMode && ground.files.stat(epochFile) !== undefined) {
+    logger.warn("{epochFile}: this store was in a controlled set, but enableControllerMode is off", {
+      epochFile,
+    });
+  }
   await clampOffsets(tables);
   if (ground.isSlave) return;
-  const settings = ground.settings();
-  await catchUpWithSlaves({ ...ground, ...tables, ...options, settings });
+  // In a controlled set, the election ensures that no slave has more.
+  if (!settings.controllerMode) await catchUpWithSlaves({ ...ground, ...tables, ...options, settings });
   await tables.deletedTopics.clampToLog();
   // A crash may have brought back queues of deleted topics, and consumer offsets in them.
   await clampOffsets(tables);

@@ -11,7 +11,12 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { Perm } from "../../protocol/bodies/topic_config.ts";
 import type { RemotingClient } from "../../remoting/client.ts";
 import { formatAddress } from "../../remoting/connection.ts";
-import { type Network, ReplicationMaster, ReplicationSlave } from "../../replication/mod.ts";
+import {
+  type MasterStream,
+  type Network,
+  ReplicationMaster,
+  ReplicationSlave,
+} from "../../replication/mod.ts";
 import type { Files } from "../../store/files/files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { memberAddresses } from "./cluster_members.ts";
@@ -81,6 +86,9 @@ export interface ReplicaSetOptions extends ReplicaParts {
 /** How often a master refreshes its slaves' addresses. */
 const REMEMBER_MS = 15_000;
 
+/** What the other parts ask about replication, also in a controlled set. */
+export type ReplicaRole = Omit<ReplicaSet, "answered" | "lostNameServer">;
+
 export class ReplicaSet {
   readonly #options: ReplicaSetOptions;
   readonly #slave: Slave | undefined;
@@ -122,16 +130,12 @@ export class ReplicaSet {
       haMasterAddress: settings.haMasterAddress,
       log,
       steps: [...options.accessCopySteps, ...copySteps({ ...options, log: store })],
-      makeTopic: (topic) => this.#makeTopic(topic),
+      makeTopic: (topic) => makeProvisionalTopic(options, topic),
     });
     store.onArrival((topic) => {
       if (!topics.has(topic)) slave.onUnknownTopic(topic);
     });
-    store.onQueueRestart(({ topic, queueId, lastPhysicalEnd }) => {
-      // If the master has reported the deletion, its consumer offsets arrived with it.
-      const isReported = (options.deletedTopics.ends.get(topic) ?? -1) >= lastPhysicalEnd;
-      if (!isReported) options.offsets.rewindQueue(topic, queueId);
-    });
+    rewindRestartedQueues(options);
   }
 
   /** Whether consumers of this slave should be served by its master. */
@@ -231,18 +235,6 @@ export class ReplicaSet {
     }
   }
 
-  /** Creates a provisional topic; the master's configuration replaces it when the master returns. */
-  #makeTopic(topic: string): void {
-    const { store, topics } = this.#options;
-    const queueCount = Math.max(0, ...store.queueIdsOf(topic)) + 1;
-    try {
-      const attributes = store.holdsBatches(topic) ? BATCHED_ATTRIBUTES : undefined;
-      topics.createForSendBack(topic, { queueCount, perm: Perm.READ | Perm.WRITE, soon: true, attributes });
-    } catch (error) {
-      logger.error("can't create topic {topic} for replicated messages: {error}", { topic, error });
-    }
-  }
-
   /** Asks the name servers, because replication connections don't reveal the slaves' request addresses. */
   async #rememberSlaves(known: KnownSlaves): Promise<void> {
     const { serving, client, settings, nameServers } = this.#options;
@@ -261,6 +253,31 @@ export class ReplicaSet {
       logger.warn("can't save the slaves' addresses: {error}", { error });
     }
   }
+}
+
+/** Creates a topic with the queues found in the log. A master's configuration replaces it. */
+export function makeProvisionalTopic(
+  { store, topics }: Pick<ReplicaParts, "store" | "topics">,
+  topic: string,
+): void {
+  const queueCount = Math.max(0, ...store.queueIdsOf(topic)) + 1;
+  try {
+    const attributes = store.holdsBatches(topic) ? BATCHED_ATTRIBUTES : undefined;
+    topics.createForSendBack(topic, { queueCount, perm: Perm.READ | Perm.WRITE, soon: true, attributes });
+  } catch (error) {
+    logger.error("can't create topic {topic} for replicated messages: {error}", { topic, error });
+  }
+}
+
+/** On a slave, rewinds the groups in a queue whose topic the master has recreated. */
+export function rewindRestartedQueues(
+  { store, deletedTopics, offsets }: Pick<ReplicaParts, "store" | "deletedTopics" | "offsets">,
+): void {
+  store.onQueueRestart(({ topic, queueId, lastPhysicalEnd }) => {
+    // If the master has reported the deletion, its consumer offsets arrived with it.
+    const isReported = (deletedTopics.ends.get(topic) ?? -1) >= lastPhysicalEnd;
+    if (!isReported) offsets.rewindQueue(topic, queueId);
+  });
 }
 
 export interface CatchUpOptions extends ReplicaParts, Pick<MasterReturnOptions, "takeUsers"> {
@@ -363,13 +380,14 @@ export async function listenForSlaves(
   store: MessageStore,
   clock: Clock,
   network?: Network,
+  stream?: MasterStream,
 ): Promise<ReplicationMaster> {
   const { bindAddress: host, haListenPort: port } = settings;
   // If sends don't wait for slaves, hold back the bytes that the master could lose in a power failure.
-  const waitsForSlaves = replicaPolicy(settings) !== undefined;
+  const waitsForSlaves = stream !== undefined || replicaPolicy(settings) !== undefined;
   try {
     return await ReplicationMaster.listen({
-      ...{ store, clock, host, port, network },
+      ...{ store, clock, host, port, network, stream },
       sends: settings.flushMode === "SYNC" && !waitsForSlaves ? "FLUSHED" : "WRITTEN",
       batchBytes: settings.haBatchBytes,
       maxBytesPerSecond: settings.haMaxBytesPerSecond,

@@ -18,7 +18,7 @@ export function openPop(
     ...parts,
     ...target,
     arrivals: parts.store,
-    storesRemotely: target.store !== parts.store,
+    storesRemotely: target.isRemote ?? false,
     remote: remoteMessages({ client: ground.client, route: parts.route }),
   });
   ground.onStop(() => pop.stop());

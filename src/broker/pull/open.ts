@@ -8,13 +8,14 @@ import { ReadRules } from "./read_rules.ts";
 export function openPull(
   ground: Ground,
   { store, offsets }: { store: MessageStore; offsets: ConsumerOffsets },
-  replicaSet: { readonly masterServes: boolean },
+  replicaSet: { readonly masterServes: boolean; readonly showsUnconfirmed?: boolean },
 ): { hold: PullHold; rules: ReadRules } {
   const hold = new PullHold(store, ground.clock);
   ground.onStop(() => hold.stop());
   const rules = new ReadRules({
     ...ground,
     masterServes: () => replicaSet.masterServes,
+    showsUnconfirmed: () => replicaSet.showsUnconfirmed ?? false,
     isResetAtMaster: (...queue) => offsets.isResetAtMaster(...queue),
     isHot: (topic, queueId, queueOffset) => store.isHot(topic, queueId, queueOffset),
   });

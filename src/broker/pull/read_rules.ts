@@ -20,6 +20,8 @@ export interface ReadRulesOptions {
   isSlave: boolean;
   /** Whether this slave's master serves consumers, as far as the slave knows. */
   masterServes: () => boolean;
+  /** Whether the queues of this slave of a controlled set hold messages that a failover may have removed. */
+  showsUnconfirmed?: () => boolean;
   /** Whether this slave's master has an offset reset that the group has not received yet. */
   isResetAtMaster: (group: string, topic: string, queueId: number) => boolean;
   /** Whether a message is recent enough to be assumed in memory. */
@@ -40,7 +42,11 @@ export class ReadRules {
    * @throws ResponseError SYSTEM_BUSY, which clients retry after a second
    */
   requireReadable(): void {
-    const { isSlave, masterServes, settings } = this.#options;
+    const { isSlave, masterServes, showsUnconfirmed, settings } = this.#options;
+    if (isSlave && showsUnconfirmed?.()) {
+      const remark = "[REJECTREQUEST]this slave serves no reads until a master has confirmed its log";
+      throw new ResponseError(ResponseCode.SYSTEM_BUSY, remark);
+    }
     if (!isSlave || settings().slaveReads || !masterServes()) return;
     throw new ResponseError(
       ResponseCode.SYSTEM_BUSY,

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { EventEmitter } from "node:events";
 import { atMost } from "../../base/at_most.ts";
+import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { RegisterBrokerResponse } from "../../protocol/headers/register_broker.ts";
 import { formatAddress } from "../../remoting/connection.ts";
@@ -20,8 +21,16 @@ interface ChangingTopics extends RegisteredTopics {
 /** The name servers, as the other folders use them. */
 export type NameServers = ReturnType<typeof openRegistration>;
 
-/** Prepares the registration. Nothing is sent before `register`. */
-export function openRegistration(ground: Ground, topics: ChangingTopics, haPort: number) {
+/**
+ * Prepares the registration. Nothing is sent before `register`.
+ * @param masterEpoch set on the master of a controlled set
+ */
+export function openRegistration(
+  ground: Ground,
+  topics: ChangingTopics,
+  haPort: number,
+  masterEpoch?: number,
+) {
   const { settings, clock, client, onStop } = ground;
   const { nameServerLookupUrl: url, haAdvertisedHost } = settings();
   const haAddress = formatAddress({ host: haAdvertisedHost, port: haPort });
@@ -29,7 +38,7 @@ export function openRegistration(ground: Ground, topics: ChangingTopics, haPort:
   const registration = new Registration({
     ...settings(),
     clock,
-    topics,
+    topics: masterEpoch === undefined ? topics : inEpoch(topics, masterEpoch),
     brokerAddress: ground.address,
     haAddress: () => haAddress,
     nameServers: settings().nameServerAddresses,
@@ -69,6 +78,20 @@ export function openRegistration(ground: Ground, topics: ChangingTopics, haPort:
       });
       onStop(() => lookup.stop());
       await lookup.start();
+    },
+  };
+}
+
+/** Of two masters, name servers keep the one with the higher state version. */
+function inEpoch(topics: RegisteredTopics, epoch: number): RegisteredTopics {
+  let source: DataVersion | undefined;
+  let version: DataVersion;
+  return {
+    table: topics.table,
+    get dataVersion() {
+      if (source === topics.dataVersion) return version;
+      source = topics.dataVersion;
+      return version = new DataVersion(epoch, source.timestampMs, source.counter);
     },
   };
 }

@@ -81,6 +81,12 @@ export class MetadataCopy {
     return this.#round ??= this.#copyAll().finally(() => this.#round = undefined);
   }
 
+  /** Like `copy`, with a round that begins after this call. */
+  async copyAnew(): Promise<ReadonlySet<string>> {
+    await this.#round;
+    return await this.copy();
+  }
+
   async #copyAll(): Promise<ReadonlySet<string>> {
     const { steps } = this.#options;
     const copied = new Set<string>();
@@ -144,12 +150,16 @@ export interface CopiedTables {
   modes: Pick<RequestModes, "adopt">;
   log: HeldLog;
   store: NumberedStore & CompactingStore;
+  /** An elected master has not lost its tables; what only this slave has was never confirmed. */
+  trustsMaster?: boolean;
 }
 
 export const TOPICS_STEP = "topics";
+export const OFFSETS_STEP = "consumer offsets";
 
 export function copySteps(tables: CopiedTables): CopyStep[] {
-  const { clock, topics, groups, offsets, resets, deletedTopics, delay, timers, modes, log } = tables;
+  const { clock, topics, groups, offsets, deletedTopics, delay, timers, modes, log } = tables;
+  const { trustsMaster = false } = tables;
   const delays = new DeferredTable<JsonObject>(log, clock);
   const positions = new DeferredTable<OffsetSnapshot>(log, clock);
   const reader = new OffsetReader(clock);
@@ -162,7 +172,9 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
         if (!table.dataVersion.equals(topics.dataVersion)) {
           table = await master.topics();
           const own = [...topics.table.keys()].filter((topic) => !topics.isSystemTopic(topic));
-          requireDeletions("topics", own, topics.dataVersion, table.topics, table.dataVersion);
+          if (!trustsMaster) {
+            requireDeletions("topics", own, topics.dataVersion, table.topics, table.dataVersion);
+          }
           for (const topic of topics.adopt(table.topics, table.dataVersion)) offsets.removeTopic(topic);
         }
         deletedTopics.adopt(table.deleted);
@@ -175,13 +187,15 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
         if ((await master.someGroups()).dataVersion.equals(groups.dataVersion)) return;
         const table = await master.groups();
         const own = [...groups.table.groups.keys()].filter((group) => !Groups.isBuiltIn(group));
-        requireDeletions("groups", own, groups.dataVersion, table.groups, table.dataVersion);
+        if (!trustsMaster) {
+          requireDeletions("groups", own, groups.dataVersion, table.groups, table.dataVersion);
+        }
         groups.adopt(table);
       },
     },
     {
-      what: "consumer offsets",
-      copy: async (master) => copyOffsets(await reader.read(master), master, offsets, resets, positions),
+      what: OFFSETS_STEP,
+      copy: async (master) => copyOffsets(await reader.read(master), master, tables, positions),
       forget() {
         positions.forget();
         reader.forget();
@@ -254,14 +268,13 @@ type OffsetSnapshot = Pick<PeerOffsets, "table" | "version">;
 async function copyOffsets(
   { table, version, pendingResets }: PeerOffsets,
   master: MasterApi,
-  offsets: ConsumerOffsets,
-  resets: CopiedTables["resets"],
+  { offsets, resets, trustsMaster }: CopiedTables,
   positions: DeferredTable<OffsetSnapshot>,
 ): Promise<void> {
   offsets.adoptResets(pendingResets);
   // A deletion increments the version, whereas a lost table restarts at 0.
   const isLost = table.length === 0 && version.counter <= offsets.dataVersion.counter;
-  if (isLost && offsets.hasCopiedOffsets) throw new EmptyMasterError("consumer offsets");
+  if (isLost && !trustsMaster && offsets.hasCopiedOffsets) throw new EmptyMasterError("consumer offsets");
   const newest = { table, version };
   const held = await positions.acceptWhenCaughtUp(newest, (await master.log()).maxOffset);
   const taken = await handOver(master, offsets, table, version);

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import { setImmediate } from "node:timers/promises";
 import { UsageError } from "../../base/usage_error.ts";
-import { type Bound, select, type Selection } from "../../store/inspect/select.ts";
+import { selectFromCut } from "../../store/inspect/cut_file.ts";
+import { diskReader } from "../../store/inspect/reader.ts";
+import { type Bound, type Found, select, type SelectionListener } from "../../store/inspect/select.ts";
 import { describeOptions, parseCommandLine } from "../command/args.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
@@ -36,6 +38,7 @@ export const storeDumpCommand: Omit<Command, "summary"> = {
 prints (or searches), and may be used beside a running broker.
 
   rmq store dump DIR [options]
+  rmq store dump DIR/rmq/cut/FILE [options]     messages that a failover removed from the log
 
 ${describeOptions(options)}
 Fields with spaces or control characters are quoted as in JSON. With --json each line is a JSON object. Read
@@ -57,13 +60,21 @@ errors go to standard error and set the exit status to 1.
     const fromMs = from !== undefined && "timeMs" in from ? from.timeMs : undefined;
     const to = given.to === undefined ? undefined : parseBound("--to", given.to, isOneQueue, nowMs, fromMs);
     const bounds = { from, to };
-    const store = await openStore(directoryOf(operands), given.commitlog);
+    const path = directoryOf(operands);
+    const format = (found: Found) => (given.json ? messageJson : messageLine)(found, given.body);
+    const reader = diskReader();
+    if (reader.stat(path)?.kind === "file") {
+      if (given.group !== undefined) throw new UsageError("--group needs the directory of a store.");
+      const read = (listener: SelectionListener) =>
+        selectFromCut(reader, path, { ...selection, ...bounds }, listener);
+      return await dump(read, limit, format, surroundings).finally(() => reader.close());
+    }
+    const store = await openStore(path, given.commitlog);
     try {
       const backlog = given.group === undefined ? undefined : backlogOf(store, given.group, given.topic);
-      const format = given.json ? messageJson : messageLine;
-      return await dump(store, { ...selection, ...bounds, backlog }, limit, (found) => {
-        return format(found, given.body);
-      }, surroundings);
+      const read = (listener: SelectionListener) =>
+        select(store.reader, store.layout, { ...selection, ...bounds, backlog }, listener);
+      return await dump(read, limit, format, surroundings);
     } finally {
       store.reader.close();
     }
@@ -71,10 +82,9 @@ errors go to standard error and set the exit status to 1.
 };
 
 async function dump(
-  { reader, layout }: OpenedStore,
-  selection: Selection,
+  read: (listener: SelectionListener) => Promise<void>,
   limit: number,
-  format: (found: Parameters<typeof messageLine>[0]) => string,
+  format: (found: Found) => string,
   { print, printOut, complain, stopRequested }: Surroundings,
 ): Promise<number> {
   let text = "";
@@ -89,7 +99,7 @@ async function dump(
     else if (!await printOut(piece)) isStopped = true;
   };
   if (isStopped) return 0;
-  await select(reader, layout, selection, {
+  await read({
     found(found) {
       text += `${format(found)}\n`;
       left--;

@@ -9,7 +9,7 @@ export const identityArea = area("Identity", {
   brokerName: key(name(), { words: "the host name", of: (machine) => machine.hostName }, { important: true })
     .as("brokerName")
     .doc("Name of the broker; a master and its slaves share it, and clients address queues by it."),
-  brokerId: key(long("id"), 0, { important: true }).as("brokerId")
+  brokerId: key(long("id", -1), 0, { important: true }).as("brokerId")
     .doc("0 is the master of a brokerName; slaves have higher numbers."),
   brokerRole: key(oneOf("ASYNC_MASTER", "SYNC_MASTER", "SLAVE"), "ASYNC_MASTER", { important: true })
     .as("brokerRole")
@@ -43,8 +43,14 @@ export const identityArea = area("Identity", {
 
 /** Checks that `brokerRole` and `brokerId` agree. */
 export function roleContradiction(
-  { brokerRole, brokerId }: { brokerRole: string; brokerId: number },
+  { brokerRole, brokerId, enableControllerMode }: {
+    brokerRole: string;
+    brokerId: number;
+    enableControllerMode: boolean;
+  },
 ): { key: "brokerRole" | "brokerId"; reason: string } | undefined {
+  if (enableControllerMode) return undefined;
+  if (brokerId < 0) return { key: "brokerId", reason: "only with enableControllerMode=true is no id needed" };
   if (brokerRole === "SLAVE" && brokerId === 0) {
     return { key: "brokerRole", reason: "a slave needs a brokerId above 0, 1 for the first one" };
   }

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-import { area, fixed, ignored, ignoredKey, key } from "../key.ts";
-import { bytes, count, flag, int, isHostAndPort, long, ms, text } from "../kinds.ts";
-
-const NO_CONTROLLER = "failover by a controller is not supported";
-const NO_DLEDGER = "DLedger keeps another kind of log, which rmq neither reads nor writes";
+import { area, fixed, ignored, key } from "../key.ts";
+import { bytes, count, flag, int, isHostAndPort, long, ms, nameServers, text } from "../kinds.ts";
 
 /** Apache treats an empty value as unset. */
 const isAddress = (value: string | undefined) => !value || isHostAndPort(value);
+
+const isOn = (text: string | undefined) => text?.trim().toLowerCase() === "true";
 
 export const replicationArea = area("Replication", {
   haMasterAddress: key(text("address"), undefined, {
@@ -28,7 +27,8 @@ export const replicationArea = area("Replication", {
     .doc("Limit the replication rate to maxHaTransferByteInSecond."),
   maxHaTransferByteInSecond: key(long("bytes", 1), 104857600)
     .doc("With haFlowControlEnable, maximum bytes per second to each slave."),
-  ...ignored(`haMaxTimeSlaveNotCatchup:ms64=15000`),
+  haMaxTimeSlaveNotCatchup: key(long("ms"), 15000).as("haMaxBehindMs")
+    .doc("In controller mode, a slave that stays behind for this long leaves the in-sync set."),
   slaveTimeout: key(ms(), 3000).as("slaveTimeoutMs")
     .doc("How long a send to a SYNC_MASTER waits for slaves."),
   ...ignored(`*totalReplicas=1`),
@@ -38,10 +38,17 @@ export const replicationArea = area("Replication", {
         "one slave must have it, and with no slave the response is an immediate SLAVE_NOT_AVAILABLE.",
     ),
   minInSyncReplicas: key(count(1), 1, { important: true }).as("minInSyncReplicas")
-    .doc("With enableSlaveActingMaster, reject sends while fewer replicas are in sync."),
-  allAckInSyncStateSet: fixed(flag(), false, "it needs a controller, which rmq lacks; use inSyncReplicas", {
-    important: true,
-  }).doc("Wait for all in-sync replicas."),
+    .doc(
+      "In controller mode or with enableSlaveActingMaster, reject sends while fewer replicas are in sync.",
+    ),
+  allAckInSyncStateSet: key(flag(), {
+    words: "enableControllerMode",
+    of: (_, textOf) => String(isOn(textOf("enableControllerMode"))),
+  }, { important: true }).as("waitsForWholeSet")
+    .doc(
+      "In controller mode, a send waits for every member of the in-sync set. If false, it waits for " +
+        "inSyncReplicas of them, and a failover can lose acknowledged messages.",
+    ),
   enableAutoInSyncReplicas: key(flag(), false, { important: true }).as("autoInSyncReplicas")
     .doc("With enableSlaveActingMaster, lower the quorum to the in-sync count, down to minInSyncReplicas."),
   ...ignored(`
@@ -50,7 +57,8 @@ export const replicationArea = area("Replication", {
   `),
   syncFromLastFile: key(flag(), false).as("syncFromLastFile")
     .doc("An empty slave starts at the master's newest log file, as in Apache, instead of the oldest."),
-  ...ignored(`asyncLearner=false`),
+  asyncLearner: key(flag(), false).as("isLearner")
+    .doc("In controller mode, copy the log but never join the in-sync set or become master."),
   duplicationEnable: fixed(flag(), false, "rmq does not copy the log of another cluster")
     .doc("Copy the log of another cluster."),
 }, "See [replication](replication.md) and [running a cluster](cluster.md).");
@@ -68,17 +76,36 @@ export const failoverArea = area("Failover", {
   ...ignored(`skipPreOnline=false`),
   syncBrokerMemberGroupPeriod: key(ms(1), 1000).as("memberLookMs")
     .doc("With enableRemoteEscape, how often a slave checks which members of its replica set are online."),
-  enableControllerMode: fixed(flag(), false, NO_CONTROLLER).doc("A controller decides who is master."),
-  ...ignored(`
-    controllerAddr:text=  fetchControllerAddrByDnsLookup=false  syncBrokerMetadataPeriod:ms64=5000
-    checkSyncStateSetPeriod:ms64=5000  syncControllerMetadataPeriod:ms64=10000
-    controllerHeartBeatTimeoutMills:ms64=10000
-  `),
-  brokerElectionPriority: ignoredKey(int("rank"), 2147483647),
-  ...ignored(`*storePathEpochFile:path  *storePathBrokerIdentity:path`),
-  enableDLegerCommitLog: fixed(flag(), false, NO_DLEDGER).doc("Keep the log with DLedger (Raft)."),
+  enableControllerMode: key(flag(), false).as("controllerMode")
+    .doc("Automatic failover: a controller decides who is master, whatever brokerRole and brokerId say."),
+  controllerAddr: key(nameServers(), "").as("controllerAddresses")
+    .doc("All controllers as host:port, separated by ;."),
+  ...ignored(`fetchControllerAddrByDnsLookup=false`),
+  syncBrokerMetadataPeriod: key(long("ms"), 5000).as("memberPollMs")
+    .doc("How often a member asks the controller who is master; every 250 ms while that is in doubt."),
+  ...ignored(`checkSyncStateSetPeriod:ms64=5000  syncControllerMetadataPeriod:ms64=10000`),
+  controllerHeartBeatTimeoutMills: key(long("ms"), {
+    words: "3000 in controller mode",
+    of: (_, textOf) => isOn(textOf("enableControllerMode")) ? "3000" : "10000",
+  }).as("memberTimeoutMs")
+    .doc("A controller replaces this broker after this long without a heartbeat."),
+  brokerElectionPriority: key(int("rank"), 2147483647).as("electionPriority")
+    .doc("Of members with equal logs, the one with the lowest value is elected."),
+  storePathEpochFile: key(text("path"), undefined, { important: true }).as(
+    "epochFilePath",
+    (path) => path || undefined,
+  )
+    .doc("The file with the epochs of the log; by default epochFileCheckpoint in the store."),
+  storePathBrokerIdentity: key(text("path"), undefined, { important: true }).as(
+    "identityPath",
+    (path) => path || undefined,
+  )
+    .doc("The file with the id that the controller gave; by default brokerIdentity in the store."),
+  enableDLegerCommitLog: { ...key(flag(), false), support: "fixed" as const }.doc(
+    "Keep the log with DLedger (Raft).",
+  ),
   ...ignored(`
     *storePathDLedgerCommitLog:path  dLegerGroup:text  dLegerPeers:text  dLegerSelfId:text
     preferredLeaderId:text  enableBatchPush=false
   `),
-}, "See [acting master](acting-master.md). rmq has no controller or DLedger.");
+}, "See [automatic failover](failover.md) and [acting master](acting-master.md).");

@@ -48,10 +48,6 @@ const LEFT_ALONE: Content = [
     "config/lmqConsumerOffset.json",
     "consumer offsets are read from this file if enableLmq is set, and otherwise from consumerOffset.json",
   ],
-  [
-    "epochFileCheckpoint",
-    "the broker ran in controller mode; rmq does not ask the controller for the master",
-  ],
 ];
 
 /** @throws StoreCorruptError for the first unsupported feature; changes nothing */

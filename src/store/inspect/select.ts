@@ -226,7 +226,7 @@ function firstWanted(
   return bisect(first, view.end(), isBefore);
 }
 
-function isWantedFrame(frame: RecordFrame, bytes: Buffer, selection: Selection): boolean {
+export function isWantedFrame(frame: RecordFrame, bytes: Buffer, selection: Selection): boolean {
   const { topic, queueId, backlog } = selection;
   if (!isInBounds(frame, bytes, selection)) return false;
   if (queueId !== undefined && frame.queueId !== queueId) return false;
@@ -267,7 +267,7 @@ function limitOf(bound: Bound): number {
   return "queueOffset" in bound ? bound.queueOffset : bound.physicalOffset;
 }
 
-function isWantedKey(properties: ReadonlyMap<string, string>, { key }: Selection): boolean {
+export function isWantedKey(properties: ReadonlyMap<string, string>, { key }: Selection): boolean {
   if (key === undefined || properties.get(Property.UNIQ_KEY) === key) return true;
   return properties.get(Property.KEYS)?.split(" ").includes(key) ?? false;
 }

@@ -2,7 +2,8 @@
 /**
  * At the end of an event loop turn, writes everything appended in one call and notifies listeners. Records
  * are then dispatched up to the written watermark or, with SYNC flush, up to the flushed one, so that no
- * consumer passes a message that a power failure could still remove.
+ * consumer passes a message that a power failure could still remove. In a controlled set, dispatch also stops
+ * at the confirmed watermark, because a failover could remove what lies beyond.
  */
 import { getLogger } from "@logtape/logtape";
 import { atEndOfTurn } from "../../base/turn.ts";
@@ -30,6 +31,7 @@ export class LogTurn {
   readonly #log: CommitLog;
   readonly #isSync: boolean;
   #isScheduled = false;
+  #confirmedOffset = Infinity;
   readonly #writtenListeners: (() => void)[] = [];
   readonly #watermarkListeners: (() => void)[] = [];
 
@@ -39,12 +41,23 @@ export class LogTurn {
     this.#isSync = options.flushMode === "SYNC";
   }
 
+  get confirmedOffset(): number {
+    return this.#confirmedOffset;
+  }
+
+  /** The first call starts to hold dispatch back; later calls can only raise the watermark. */
+  confirm(offset: number): void {
+    if (offset <= this.#confirmedOffset && this.#confirmedOffset !== Infinity) return;
+    this.#confirmedOffset = offset;
+    this.#advance();
+  }
+
   /** Calls `listener` after each write, before dispatch. */
   onWritten(listener: () => void): void {
     this.#writtenListeners.push(listener);
   }
 
-  /** Calls `listener` after the written or flushed watermark advances, following dispatch. */
+  /** Calls `listener` after a watermark advances, following dispatch. */
   onWatermark(listener: () => void): void {
     this.#watermarkListeners.push(listener);
   }
@@ -91,7 +104,8 @@ export class LogTurn {
   }
 
   #advance(): void {
-    this.#options.dispatcher.dispatchUpTo(this.#isSync ? this.#log.flushedOffset : this.#log.writtenOffset);
+    const safeOffset = this.#isSync ? this.#log.flushedOffset : this.#log.writtenOffset;
+    this.#options.dispatcher.dispatchUpTo(Math.min(safeOffset, this.#confirmedOffset));
     this.#notifyWatermarks();
   }
 

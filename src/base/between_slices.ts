@@ -1,0 +1,15 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Work that can't wait for the end of a long turn of the event loop, when timers run. */
+import type { Timer } from "./clock.ts";
+
+let tasks: readonly (() => void)[] = [];
+
+/** Calls `task` before each time slice of a connection. It must be cheap and must not throw. */
+export function betweenSlices(task: () => void): Timer {
+  tasks = [...tasks, task];
+  return { cancel: () => void (tasks = tasks.filter((other) => other !== task)) };
+}
+
+export function runBetweenSlices(): void {
+  for (let index = 0; index < tasks.length; index++) tasks[index]();
+}
