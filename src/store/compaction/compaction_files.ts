@@ -10,6 +10,7 @@ import { getLogger } from "@logtape/logtape";
 import type { DeletedFiles } from "../files/deleted_files.ts";
 import type { Files } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { isStorableName } from "../queues/queue_files.ts";
 import { StoreCorruptError } from "../types.ts";
 import { type Pair, segmentPaths } from "./segment.ts";
 
@@ -52,7 +53,9 @@ export class CompactionFiles {
     return { log: under("compactionLog"), queue: under("compactionCq") };
   }
 
+  /** @param topic may be any text that a request names */
   queueIdsOf(topic: string): number[] {
+    if (!isStorableName(topic)) return [];
     const names = ["compactionLog", "compactionCq"].flatMap((name) =>
       this.#files.list(join(this.#root, name, topic))
     );
@@ -149,7 +152,7 @@ export class CompactionFiles {
 
   #readNote(): Swap {
     const swap = this.#readJson(this.#note) as Partial<Swap> | undefined;
-    const isValid = typeof swap?.topic === "string" && /^[^/\\.]+$/.test(swap.topic) &&
+    const isValid = typeof swap?.topic === "string" && isStorableName(swap.topic) &&
       Array.isArray(swap.removed) &&
       [swap.queueId, swap.replaced ?? 0, ...swap.removed].every(Number.isSafeInteger);
     if (isValid) return swap as Swap;

@@ -164,6 +164,12 @@ test("a deleted topic starts empty, also if it is deleted during a read or a com
   }
 });
 
+test("deleting a topic whose name is a path removes nothing", async () => {
+  const opened = await (await compacted()).reopenExpired();
+  for (const name of [`../compactionLog/${TOPIC}`, `../../consumequeue/${TOPIC}`]) opened.store.deleteTopic(name);
+  assert.deepEqual(await (await opened.reopenExpired()).bodies(), COMPACTED);
+});
+
 test("a read during the replacement of its segment returns whole messages", async () => {
   const opened = await compacted();
   await opened.send("y".repeat(20));
