@@ -62,7 +62,7 @@ export function removeOffsets({ offsets, pop, topics, store }: BrokerParts, grou
 
 /** Delays the response to some requests until their change is published or durable. */
 export function answeredWhenKept(
-  { published, offsets, resets, deletedTopics }: BrokerParts,
+  { published, offsets, resets, deletedTopics, store }: BrokerParts,
   handlers: [number, ReturningHandler][],
 ): typeof handlers {
   const saveOffsets = async () => {
@@ -74,8 +74,12 @@ export function answeredWhenKept(
     // A client that creates a topic finds its route as soon as it has the response.
     [RequestCode.UPDATE_AND_CREATE_TOPIC, published],
     [RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, published],
+    // The tool reads the end of a queue that has moved away as soon as it has the response.
+    [RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC, () => store.flush().then(published)],
     // Old offsets restored by a crash would skip messages of a recreated topic or group, or undo a rewind.
     [RequestCode.DELETE_TOPIC_IN_BROKER, saveOffsets],
+    [RequestCode.DELETE_TOPIC_IN_BROKER_LIST, saveOffsets],
+    [RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST, saveOffsets],
     [RequestCode.CLEAN_UNUSED_TOPIC, saveOffsets],
     [RequestCode.DELETE_SUBSCRIPTIONGROUP, saveOffsets],
     [RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, saveOffsets],

@@ -32,6 +32,7 @@ import { openSchedule } from "./schedule/open.ts";
 import { openServers, type ServerOptions } from "./servers.ts";
 import { openStats } from "./stats/open.ts";
 import { openStoreAndTopics } from "./topics/open.ts";
+import { openStaticTopics } from "./topics/static/open.ts";
 import { openTransactions } from "./transactions/open.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -129,7 +130,8 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   const replicaSet = membership?.openRole(replicaParts) ??
     openReplicaSet(ground, replicaParts, () => role.acting);
   const role: Role = openRole({ ...parts, pop, replicaSet }, targets);
-  const pull = openPull(ground, tables, replicaSet);
+  const reads = openPull(ground, tables, replicaSet);
+  const pull = { ...reads, staticTopics: openStaticTopics(ground, parts, reads.hold) };
   const clusterQueues = new ClusterQueues(clock, nameServers.route);
   const admin = { config, configBlackList, space: (path: string) => files.space(path) };
   return { ...parts, ...role, ...pull, ...admin, transactions, pop, replicaSet, clusterQueues, membership };

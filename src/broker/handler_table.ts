@@ -6,6 +6,7 @@ import { adminBrokerHandlers } from "./admin/admin_broker.ts";
 import { OffsetFeed } from "./slave/offset_feed.ts";
 import { adminConfigHandlers } from "./admin/admin_config.ts";
 import { adminMqttHandlers } from "./admin/admin_mqtt.ts";
+import { adminRocksdbHandlers } from "./admin/admin_rocksdb.ts";
 import { addQueues, answeredWhenKept, forgetTopic, removeOffsets } from "./admin_effects.ts";
 import { adminClientsHandlers } from "./clients/admin_clients.ts";
 import { groupMembersHandlers } from "./clients/group_members.ts";
@@ -17,11 +18,13 @@ import { haInfoHandlers } from "./ha/ha_info.ts";
 import { minBrokerIdHandlers } from "./ha/min_broker_id.ts";
 import { adminOffsetHandlers } from "./offsets/admin_offset.ts";
 import { adminResetHandlers } from "./offsets/admin_reset.ts";
+import { correctionOffsetHandlers } from "./offsets/correction_offsets.ts";
 import { consumerOffsetHandlers } from "./offsets/offset_requests.ts";
 import { queueOffsetHandlers } from "./offsets/queue_offset.ts";
 import { openOperations, type Operations } from "./operations.ts";
 import { type BrokerParts, runtimeInfoOf } from "./parts.ts";
 import { popConsumptionHandlers } from "./pop/requests.ts";
+import { coldReadHandlers } from "./pull/cold_read_requests.ts";
 import { pullHandlers } from "./pull/pull_message.ts";
 import { queryMessageHandlers } from "./pull/query_message.ts";
 import { adminTimerHandlers } from "./schedule/admin_timer.ts";
@@ -48,7 +51,9 @@ export function brokerDispatch(parts: BrokerParts, operations = openOperations(p
     ...haInfoHandlers(parts.haInfo),
     ...unsupportedRequestHandlers(),
   ]);
-  const dispatch = new Dispatch(brokerRole === "SLAVE" ? onSlave(handlers, parts.isActing) : handlers);
+  const dispatch = new Dispatch(
+    parts.staticTopics.translating(brokerRole === "SLAVE" ? onSlave(handlers, parts.isActing) : handlers),
+  );
   dispatch.watch(parts.slow);
   if (brokerRole !== "SLAVE") {
     const puts = new FastPuts({ ...parts, clusterName, store: fastIntakeOf(parts) });
@@ -67,6 +72,7 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
     ...endTransactionHandlers(operations.endTransaction, parts.transactions.resumeCheck),
     ...replyHandlers({ ...parts, ...intakeOf(parts), connectionOf: (id) => clients.connectionOf(id) }),
     ...pullHandlers(operations.pull),
+    ...coldReadHandlers(parts.coldReads),
     ...popConsumptionHandlers(parts, operations),
     ...queryMessageHandlers({ store, queryMaxCount, indexQueryMaxCount }),
   ];
@@ -154,6 +160,8 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
     ...adminClientsHandlers(common),
     ...adminTimerHandlers(parts),
     ...adminMqttHandlers(parts),
+    ...adminRocksdbHandlers(settings),
+    ...correctionOffsetHandlers(parts),
     ...adminConfigHandlers({ ...parts, blackList: parts.configBlackList }),
   ];
 }

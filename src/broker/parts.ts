@@ -23,6 +23,7 @@ import type { ReplicaSet } from "./ha/replica_set.ts";
 import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
 import type { OffsetResets } from "./offsets/offset_resets.ts";
 import type { PopConsumption } from "./pop/consumption.ts";
+import type { ColdReads } from "./pull/cold_reads.ts";
 import type { PullHold } from "./pull/pull_hold.ts";
 import type { ReadRules } from "./pull/read_rules.ts";
 import type { DelayDelivery } from "./schedule/delay_delivery.ts";
@@ -32,6 +33,7 @@ import type { RateSampler } from "./stats/rates.ts";
 import { runtimeInfo } from "./stats/runtime_info.ts";
 import type { Statistics } from "./stats/statistics.ts";
 import type { DeletedTopics } from "./topics/deleted_topics.ts";
+import type { StaticTopics } from "./topics/static/static_topics.ts";
 import type { Topics } from "./topics/topics.ts";
 import type { TransactionService } from "./transactions/open.ts";
 
@@ -53,6 +55,8 @@ export interface BrokerParts extends Pick<Ground, "client" | "grpc" | "protocols
   durability: Durability;
   hold: PullHold;
   rules: ReadRules;
+  coldReads: ColdReads;
+  staticTopics: StaticTopics;
   delay: DelayDelivery;
   transactions: TransactionService;
   timers: Timers;

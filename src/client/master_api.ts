@@ -5,6 +5,7 @@ import { asInteger, asObject, isObject, type JsonObject } from "../protocol/bodi
 import { decodeKvTable } from "../protocol/bodies/kv_table.ts";
 import { decodeGroupTable, type GroupTable } from "../protocol/bodies/subscription_group.ts";
 import { type TopicConfig, topicConfigTableFromJson } from "../protocol/bodies/topic_config.ts";
+import { mappingsFromJson, type MappingTable } from "../protocol/bodies/topic_queue_mapping.ts";
 import { type Fields, type HeaderOf, MalformedError } from "../protocol/header.ts";
 import { allGroupConfigRequest } from "../protocol/headers/admin_group.ts";
 import { allTopicConfigRequest } from "../protocol/headers/admin_topic.ts";
@@ -33,6 +34,8 @@ export interface TopicTable {
   readonly topics: ReadonlyMap<string, TopicConfig>;
   /** The commit log end at which each topic was deleted. Apache brokers do not report it. */
   readonly deleted: ReadonlyMap<string, number> | undefined;
+  /** The mappings of the static topics among them. Apache 4.9 has none. */
+  readonly staticTopics?: MappingTable | undefined;
 }
 
 /** The offset range of a commit log. */
@@ -91,7 +94,9 @@ export class MasterApi {
       fieldsFrom: (topicSeq, dataVersion) =>
         allTopicConfigRequest.encode({ topicSeq, dataVersion, maxTopicNum: PAGE_ENTRIES }),
     });
-    return { ...parts[0], topics: new Map(parts.flatMap(({ topics }) => [...topics])) };
+    const mappings = new Map(parts.flatMap(({ staticTopics }) => [...staticTopics?.mappings ?? []]));
+    const staticTopics = parts[0].staticTopics && { ...parts[0].staticTopics, mappings };
+    return { ...parts[0], staticTopics, topics: new Map(parts.flatMap(({ topics }) => [...topics])) };
   }
 
   /** The first topic (all, if the broker does not page): enough to compare table versions. */
@@ -319,6 +324,10 @@ function decodeTopicTable(body: Uint8Array | null): TopicTable {
     dataVersion: DataVersion.fromJson(object.dataVersion),
     topics: topicConfigTableFromJson(members(object, "topicConfigTable")),
     deleted: isObject(object.deletedTopics) ? deletedTopicsFromJson(object.deletedTopics) : undefined,
+    staticTopics: !isObject(object.mappingDataVersion) ? undefined : {
+      dataVersion: DataVersion.fromJson(object.mappingDataVersion),
+      mappings: mappingsFromJson(members(object, "topicQueueMappingDetailMap")),
+    },
   };
 }
 

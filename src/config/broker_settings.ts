@@ -4,7 +4,7 @@ import { cleaningArea, coldDataArea } from "./keys/cleaning.ts";
 import { compactionArea, compactionSettings } from "./keys/compaction.ts";
 import { clientArea, filterArea, offsetArea, pullArea, sendArea } from "./keys/delivery.ts";
 import { flushArea } from "./keys/flushing.ts";
-import { formerArea } from "./keys/former.ts";
+import { formerArea, newestArea } from "./keys/former.ts";
 import { grpcArea } from "./keys/grpc.ts";
 import { identityArea } from "./keys/identity.ts";
 import { mqttArea } from "./keys/mqtt.ts";
@@ -61,6 +61,7 @@ export const brokerAreas = [
   rocksdbArea,
   tieredArea,
   formerArea,
+  newestArea,
 ] as const;
 
 export const brokerKeys = keysOf(brokerAreas);

@@ -196,6 +196,7 @@ export class MessageStore {
       plain: plainQueues({ ...shared, lookup: this.#lookup }, {
         getMessages: (...read) => this.#plainMessages(...read),
         startQueueAt: (...start) => this.startQueueAt(...start),
+        settledOffset: () => Math.min(this.flushedOffset, this.confirmedOffset),
       }),
       isOnlySource: () => this.#wasAskedToAppend && !this.#isCopy,
     });

@@ -31,6 +31,8 @@ const BODY = encodeJson({
   acks: [NAMES],
   topicConfigList: [{ topicName: "orders" }],
   groupConfigList: [NAMES],
+  topicList: ["other", "orders"],
+  groupNameList: ["other", "g"],
 });
 const UNLISTED_CODE = 7777;
 

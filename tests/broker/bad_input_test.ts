@@ -314,8 +314,8 @@ describe("rejected messages", () => {
       extraInfo: "x",
       msgId: "x",
     };
-    const codes = Object.entries(RequestCode).filter(([name]) => /STATIC_TOPIC|_ACL_|WHITE_ADDRS/.test(name));
-    assert.ok(codes.length >= 6);
+    const codes = Object.entries(RequestCode).filter(([name]) => /_ACL_|WHITE_ADDRS/.test(name));
+    assert.ok(codes.length >= 5);
     const endBefore = await maxOffset("Victim");
     for (const [name, code] of codes) {
       const answer = await ask({ code, fields, body: bytes("hello") });

@@ -302,24 +302,6 @@ describe("a broker that can't start says why, and leaves nothing behind", () => 
     assert.equal(one.files.stat("/store/abort"), undefined);
   });
 
-  test("its store has queues of static topics", async () => {
-    const one = inMemory();
-    const path = "/store/config/topicQueueMapping.json";
-    const write = (hostedQueues: string) => {
-      const mapping = `{"bname":"a","hostedQueues":${hostedQueues},"topic":"Static","totalQueues":4}`;
-      const table = `{"topicQueueMappingInfoMap":{"Static":${mapping}}}`;
-      one.files.replace(path, new TextEncoder().encode(table));
-    };
-    one.files.makeDirectory("/store/config");
-    write('{0:[{"queueId":0}],2:[{"queueId":1}]}');
-    const { changeCount } = one.files;
-    await assert.rejects(one.start(), /static topics.* Static$/);
-    assert.equal(one.files.changeCount, changeCount);
-    assertNothingLeft(one);
-    write("{}"); // all of them are at other brokers
-    await one.start();
-  });
-
   test("its address is invalid", async () => {
     const one = inMemory();
     await assert.rejects(one.start("brokerIP1=no such host"), /brokerIP1/);

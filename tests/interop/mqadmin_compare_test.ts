@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Every sub-command of the stock mqadmin that makes sense on a live cluster, given to `rmq` and to Apache 5.5.0 in turn:
- * both make it print the same. Then what 4.9.7 has, against `rmq` alone.
+ * Every sub-command of the stock mqadmin that makes sense on a live cluster, given to `rmq` and to Apache 5.5.0 in
+ * turn: both make it print the same. The tools of 5.4.0 and 4.9.7 run against `rmq`, and with RMQ_LONG=1 also
+ * against the servers of their own release; otherwise 5.4.0 is compared with what Apache 5.5.0 printed.
  *
  * One JVM runs the tool of a version, as its start costs more than most commands. MQADMIN_PRINT=1 prints all answers.
  */
@@ -25,7 +26,7 @@ import {
   TOPIC,
 } from "./mqadmin_steps.ts";
 import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
-import { interopTest, lazily, presentVersions } from "./suite.ts";
+import { ALL_VERSIONS, interopTest, lazily } from "./suite.ts";
 
 /** Topics of Apache's for what `rmq` does not build; the group of the tool itself, which a broker knows for a moment. */
 const IGNORED = /RMQ_SYS_ROCKSDB_TRANS_|TOOLS_CONSUMER/;
@@ -40,16 +41,23 @@ interface Session {
   readonly files: Map<Step, unknown>;
 }
 
-interface World {
-  readonly workspace: Workspace;
-  readonly drivers: Driver[];
-  readonly brokers: Child[];
-  readonly nameServers: Child[];
+/** What the tool of one release printed. */
+interface Comparison {
   readonly help: string;
   readonly rmq: Session;
-  readonly apache: Session;
-  readonly rmq497: Session | undefined;
+  readonly apache: Session | undefined;
 }
+
+interface World {
+  readonly workspace: Workspace;
+  readonly comparisons: ReadonlyMap<ApacheVersion, Comparison>;
+}
+
+const STEPS_OF: Readonly<Record<ApacheVersion, readonly Step[]>> = {
+  "5.5.0": STEPS,
+  "5.4.0": STEPS,
+  "4.9.7": STEPS_497,
+};
 
 /** A name server, a broker, messages and clients that stay. */
 interface Cluster {
@@ -99,43 +107,24 @@ async function filesFor(workspace: Workspace): Promise<string> {
 
 async function startWorld(): Promise<World> {
   const workspace = await Workspace.create();
-  const old = run497(workspace);
-  const driver = await Driver.start("5.5.0", workspace);
-  const clusters = await Promise.all([
-    startCluster("rmq", driver, workspace),
-    startCluster("apache-5.5.0", driver, workspace),
-  ]);
-  const [rmq, apache] = clusters.map(({ side }): Session => ({ side, printed: new Map(), files: new Map() }));
-  for (const step of STEPS) {
-    for (const session of [rmq, apache]) await take(step, session, driver);
+  const compared = ALL_VERSIONS.map(async (version) => [version, await compare(version, workspace)] as const);
+  return { workspace, comparisons: new Map(await Promise.all(compared)) };
+}
+
+async function compare(version: ApacheVersion, workspace: Workspace): Promise<Comparison> {
+  const driver = await Driver.start(version, workspace);
+  const hasPeer = version === "5.5.0" || process.env.RMQ_LONG === "1";
+  const makes: Make[] = hasPeer ? ["rmq", `apache-${version}`] : ["rmq"];
+  const clusters = await Promise.all(makes.map((make) => startCluster(make, driver, workspace)));
+  const sessions = clusters.map(({ side }): Session => ({ side, printed: new Map(), files: new Map() }));
+  for (const step of STEPS_OF[version]) {
+    for (const session of sessions) await take(step, session, driver);
   }
   const help = await driver.admin();
   await release(clusters);
-  const before = await old;
-  if (before) clusters.push(before.cluster);
-  return {
-    workspace,
-    drivers: [driver, ...before ? [before.driver] : []],
-    brokers: clusters.map(({ broker }) => broker),
-    nameServers: clusters.map(({ nameServer }) => nameServer),
-    help,
-    rmq,
-    apache,
-    rmq497: before?.session,
-  };
-}
-
-async function run497(
-  workspace: Workspace,
-): Promise<{ driver: Driver; cluster: Cluster; session: Session } | undefined> {
-  const version: ApacheVersion = "4.9.7";
-  if (!presentVersions().includes(version)) return undefined;
-  const driver = await Driver.start(version, workspace);
-  const cluster = await startCluster("rmq", driver, workspace);
-  const session: Session = { side: cluster.side, printed: new Map(), files: new Map() };
-  for (const step of STEPS_497) await take(step, session, driver);
-  await release([cluster]);
-  return { driver, cluster, session };
+  await Promise.all([driver, ...clusters.map(({ broker }) => broker)].map((process) => process.stop()));
+  await Promise.all(clusters.map(({ nameServer }) => nameServer.stop()));
+  return { help, rmq: sessions[0], apache: sessions[1] };
 }
 
 async function release(clusters: readonly Cluster[]): Promise<void> {
@@ -173,6 +162,7 @@ function nameOf(step: Step): string {
 function linesOf(step: Step, { side, printed }: Session): string[] {
   const text = printed.get(step)!.replaceAll(side.broker, "BROKER").replaceAll(side.namesrv, "NAMESRV")
     .replaceAll(side.directory, "DIR")
+    .replace(/\S+\/driver-[^/]+\//g, "TOOL/")
     .replaceAll("MessageTrack [", "\nMessageTrack [")
     .replace(/127\.0\.0\.1:\d+/g, "CLIENT")
     .replace(/\b[0-9A-F]{16,}\b/g, "ID")
@@ -195,11 +185,20 @@ function pathsOf(value: unknown, path = ""): string[] {
   return Object.entries(value).flatMap(([key, inner]) => pathsOf(inner, `${path}/${key}`));
 }
 
-function check(step: Step, { rmq, apache }: World): void {
+function check(step: Step, rmq: Session, apache: Session | undefined): void {
   const said = rmq.printed.get(step)!;
   if (step.agreement === "refused") return assertRefused(said);
   if (!step.fails) assert.doesNotMatch(said, /Exception/);
   else assert.match(said, /Exception/);
+  assert.ok(said.trim() !== "" || step.agreement !== "outcome");
+  if (apache === undefined) return;
+  if (step.agreement === "outcome") {
+    return assert.equal(
+      /Exception/.test(apache.printed.get(step)!),
+      step.fails ?? false,
+      apache.printed.get(step),
+    );
+  }
   if (step.agreement === "better") return assert.match(apache.printed.get(step)!, /Exception/);
   if (step.agreement === "keys") {
     const shown = new Set([...keysOf(said), ...HIDDEN_KEYS]);
@@ -228,59 +227,41 @@ const CLAIMS = {
   values: "prints what it prints of Apache, with the same numbers",
   kinds: "prints the kinds of lines that it prints of Apache",
   keys: "prints every key that it prints of Apache",
+  outcome: "succeeds or fails as with Apache",
   refused: "is refused with a sentence",
   better: "is answered, where it throws at Apache",
 };
 
-for (const step of STEPS) {
-  interopTest(
-    `mqadmin 5.5.0 ${nameOf(step)}: ${CLAIMS[step.agreement]}`,
-    { needs: ["5.5.0"], isLong: true },
-    async () => {
-      check(step, await world.get());
-    },
-  );
-}
+const NEEDS = { needs: ALL_VERSIONS, isLong: true };
 
-interopTest(
-  "every sub-command of mqadmin 5.5.0 is tried, or there is a reason",
-  { needs: ["5.5.0"], isLong: true },
-  async () => {
-    const { help } = await world.get();
+for (const version of ALL_VERSIONS) {
+  const steps = STEPS_OF[version];
+  for (const step of steps) {
+    interopTest(`mqadmin ${version} ${nameOf(step)}: ${CLAIMS[step.agreement]}`, NEEDS, async () => {
+      const { comparisons } = await world.get();
+      const { rmq, apache } = comparisons.get(version)!;
+      check(step, rmq, apache ?? (steps === STEPS ? comparisons.get("5.5.0")!.apache : undefined));
+    });
+  }
+
+  interopTest(`every sub-command of mqadmin ${version} is tried, or there is a reason`, NEEDS, async () => {
+    const { help } = (await world.get()).comparisons.get(version)!;
     const all = [...help.matchAll(/^ {3}(\w+) +\S/gm)].map(([, name]) => name);
-    assert.ok(all.length >= 90, help);
-    const known = new Set([...STEPS.map((step) => nameOf(step).split(" ")[0]), ...Object.keys(LEFT_OUT)]);
+    assert.ok(all.length >= 50, help);
+    const known = new Set([...steps.map((step) => nameOf(step).split(" ")[0]), ...Object.keys(LEFT_OUT)]);
     assert.deepEqual(all.filter((name) => !known.has(name)), []);
-  },
-);
-
-for (const step of STEPS_497) {
-  const claim = step.agreement === "refused" ? "is refused with a sentence" : "is answered by rmq";
-  interopTest(
-    `mqadmin 4.9.7 ${nameOf(step)}: ${claim}`,
-    { needs: ["5.5.0", "4.9.7"], isLong: true },
-    async () => {
-      const said = (await world.get()).rmq497!.printed.get(step)!;
-      if (step.agreement === "refused") return assertRefused(said);
-      assert.doesNotMatch(said, /Exception/);
-      assert.notEqual(said.trim(), "");
-    },
-  );
+  });
 }
 
-interopTest(
-  "the servers stop on SIGTERM",
-  { needs: ["5.5.0"], isLong: true },
-  async () => {
-    const started = await world.started();
-    if (!started) return;
-    await Promise.all([...started.drivers, ...started.brokers].map((process) => process.stop()));
-    await Promise.all(started.nameServers.map((nameServer) => nameServer.stop()));
-    await started.workspace.remove();
-    const sessions = [started.rmq, started.apache, ...started.rmq497 ? [started.rmq497] : []];
-    await removeBodies(sessions.flatMap(({ printed }) => [...printed.values()]));
-  },
-);
+interopTest("the tools leave no files behind", NEEDS, async () => {
+  const started = await world.started();
+  if (!started) return;
+  await started.workspace.remove();
+  const sessions = [...started.comparisons.values()].flatMap(({ rmq, apache }) =>
+    apache ? [rmq, apache] : [rmq]
+  );
+  await removeBodies(sessions.flatMap(({ printed }) => [...printed.values()]));
+});
 
 /** The tool leaves the bodies of messages that it shows in a directory for all. */
 async function removeBodies(outputs: readonly string[]): Promise<void> {

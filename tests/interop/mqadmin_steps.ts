@@ -24,10 +24,11 @@ export interface Side {
  * - `values`: as `text`, and the same short numbers
  * - `kinds`: the same kinds of lines, however many there are of each
  * - `keys`: every key of Apache's is there
- * - `refused`: what only Apache has; `rmq` says that it is not supported
+ * - `outcome`: both succeed or both fail, in their own words
+ * - `refused`: `rmq` says that it is not turned on
  * - `better`: where Apache's answer makes the tool throw, and that of `rmq` does not
  */
-export type Agreement = "text" | "values" | "kinds" | "keys" | "refused" | "better";
+export type Agreement = "text" | "values" | "kinds" | "keys" | "outcome" | "refused" | "better";
 
 export interface Step {
   readonly words: (side: Side) => readonly string[];
@@ -158,13 +159,15 @@ const BROKERS = [
   step("text", `removeBroker -c {broker} -b ${CLUSTER}:${BROKER}:0`, fails),
   step("text", "getControllerMetaData -a {broker}", fails),
   step("text", "getControllerConfig -a {broker}", fails),
-  step("refused", "getColdDataFlowCtrInfo -b {broker}"),
-  step("refused", `updateColdDataFlowCtrGroupConfig -b {broker} -g ${GROUP} -v 1024`),
-  step("refused", `removeColdDataFlowCtrGroupConfig -b {broker} -g ${GROUP}`),
-  step("refused", "setCommitLogReadAheadMode -m 0 -b {broker}"),
-  step("refused", `checkRocksdbCqWriteProgress -c ${CLUSTER} -t ${TOPIC}`),
-  step("refused", `rocksDBConfigToJson -c ${CLUSTER}`),
-  step("refused", "switchTimerEngine -b {broker} -e F"),
+  step("values", `updateColdDataFlowCtrGroupConfig -b {broker} -g ${GROUP} -v 1024`),
+  step("values", "getColdDataFlowCtrInfo -b {broker}"),
+  step("values", `removeColdDataFlowCtrGroupConfig -b {broker} -g ${GROUP}`),
+  step("values", `getColdDataFlowCtrInfo -c ${CLUSTER}`),
+  step("outcome", "setCommitLogReadAheadMode -m 0 -b {broker}"),
+  step("text", `checkRocksdbCqWriteProgress -c ${CLUSTER} -t ${TOPIC}`),
+  step("text", `rocksDBConfigToJson -c ${CLUSTER}`),
+  step("text", "switchTimerEngine -b {broker} -e F"),
+  step("outcome", "switchTimerEngine -b {broker} -e R", fails),
   step("text", `exportMetadata -c ${CLUSTER} -f {directory}`, { leaves: "metadata.json" }),
   step("text", `exportMetadata -c ${CLUSTER} -f {directory} -t`, { leaves: "topic.json" }),
   step("text", "exportMetadata -b {broker} -f {directory} -g", { leaves: "subscriptionGroup.json" }),
@@ -183,7 +186,11 @@ const NAME_SERVERS = [
 
 const LAST = [
   // Late: with a static topic, the tool can't read Apache's table of topics any more.
-  step("refused", `updateStaticTopic -c ${CLUSTER} -t Static -qn 2`),
+  step("text", `updateStaticTopic -c ${CLUSTER} -t Static -qn 2`),
+  step("text", `updateStaticTopic -c ${CLUSTER} -t Static -qn 1`, fails),
+  step("text", `remappingStaticTopic -c ${CLUSTER} -t Static`),
+  step("values", "topicStatus -t Static"),
+  step("values", "topicRoute -t Static"),
   step("text", `deleteSubGroup -g ${CLONE} -c ${CLUSTER} -r true`),
   step("text", `deleteSubGroup -g ${CLONE} -b {broker}`),
   step("text", `deleteTopic -t ${TOPIC} -c ${CLUSTER}`),
@@ -211,10 +218,9 @@ export const LEFT_OUT: Readonly<Record<string, string>> = {
     ["getBrokerLiteInfo", "getParentTopicInfo", "getLiteTopicInfo", "getLiteClientInfo", "getLiteGroupInfo"]
       .concat("triggerLiteDispatch").map((name) => [name, "it needs lite topics and their gRPC clients"]),
   ),
-  remappingStaticTopic: "it moves a static topic, and updateStaticTopic makes none",
   clusterRT: "it never ends: it sends to each cluster, again and again",
   startMonitoring: "it never ends: it reports every minute",
-  dumpCompactionLog: "it reads a file of this machine",
+  dumpCompactionLog: "compaction_test.ts runs it",
   exportMetadataInRocksDB: "it reads files of this machine",
   updateControllerConfig: "a controller is asked; getControllerConfig shows what a broker answers",
   electMaster: "a controller is asked",
@@ -224,6 +230,16 @@ export const LEFT_OUT: Readonly<Record<string, string>> = {
 
 /** What 4.9.7 asks of `rmq`: none of it may make the tool throw. */
 export const STEPS_497: readonly Step[] = [
+  `updateTopic -t Other -c ${CLUSTER}`,
+  `deleteTopic -t Other -c ${CLUSTER}`,
+  `updateSubGroup -g ${CLONE} -c ${CLUSTER}`,
+  `deleteSubGroup -g ${CLONE} -c ${CLUSTER}`,
+  `allocateMQ -t ${TOPIC} -i 1.1.1.1,2.2.2.2`,
+  `updateOrderConf -t ${TOPIC} -m put -v ${BROKER}:2`,
+  `updateOrderConf -t ${TOPIC} -m delete`,
+  "updateKvConfig -s SpaceQ -k a -v b",
+  "deleteKvConfig -s SpaceQ -k a",
+  "updateNamesrvConfig -k orderMessageEnable -v true",
   `topicRoute -t ${TOPIC}`,
   `topicStatus -t ${TOPIC}`,
   `topicClusterList -t ${TOPIC}`,
@@ -265,7 +281,10 @@ export const STEPS_497: readonly Step[] = [
   `exportMetadata -c ${CLUSTER} -f {directory}`,
   `exportConfigs -c ${CLUSTER} -f {directory}`,
   `exportMetrics -c ${CLUSTER} -f {directory}`,
-].map((words) => step("text", words)).concat(
+  `wipeWritePerm -b ${BROKER}`,
+  `addWritePerm -b ${BROKER}`,
+].map((words) => step("outcome", words)).concat(
+  step("outcome", "queryMsgTraceById -i {msgId}", fails), // tracing is off
   [
     "updateAclConfig -b {broker} -a alice -s 12345678",
     "deleteAclConfig -b {broker} -a alice",

@@ -5,6 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { decodeBatchAckRequest } from "../../protocol/bodies/batch_ack.ts";
+import { decodeGroupDeletions, decodeTopicDeletions } from "../../protocol/bodies/deletions.ts";
 import { decodeHeartbeat } from "../../protocol/bodies/heartbeat.ts";
 import { asArray } from "../../protocol/bodies/json_fields.ts";
 import { decodeLockBatch } from "../../protocol/bodies/lock_batch.ts";
@@ -170,6 +171,8 @@ function topicAndGroupNeeds(): NeedsByName {
         onTopic(topicConfigFromJson(item).topicName, "Create")
       ),
     DELETE_TOPIC_IN_BROKER: topic("Delete"),
+    DELETE_TOPIC_IN_BROKER_LIST: (_, body) =>
+      decodeTopicDeletions(body).map((name) => onTopic(name, "Delete")),
     GET_TOPIC_CONFIG: topic("Get"),
     GET_TOPIC_STATS_INFO: topic("Get"),
     QUERY_TOPIC_CONSUME_BY_WHO: topic("Get"),
@@ -178,6 +181,8 @@ function topicAndGroupNeeds(): NeedsByName {
     UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST: (_, body) =>
       decodeGroupConfigList(body).map(({ groupName }) => onGroup(groupName, "Create")),
     DELETE_SUBSCRIPTIONGROUP: group("groupName", "Delete"),
+    DELETE_SUBSCRIPTION_GROUP_LIST: (_, body) =>
+      decodeGroupDeletions(body).groupNames.map((name) => onGroup(name, "Delete")),
     GET_SUBSCRIPTIONGROUP_CONFIG: group("group", "Get"),
     QUERY_TOPICS_BY_CONSUMER: group("group", "Get"),
     GET_CONSUMER_CONNECTION_LIST: group("consumerGroup", "Get"),

@@ -4,6 +4,7 @@ import type { Clock } from "../../base/clock.ts";
 import { RecentCache } from "../../base/recent_cache.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
 import { isReadable } from "../../protocol/bodies/topic_config.ts";
+import { logicalBrokerName } from "../../protocol/bodies/topic_queue_mapping.ts";
 import type { TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -44,6 +45,12 @@ export class ClusterQueues {
 }
 
 function queuesOf(topic: string, route: TopicRouteData): MessageQueue[] {
+  const mappings = [...route.topicQueueMappingByBroker?.values() ?? []];
+  if (mappings.length > 0) {
+    const brokerName = logicalBrokerName(mappings[0].scope);
+    const length = Math.max(...mappings.map(({ totalQueues }) => totalQueues));
+    return Array.from({ length }, (_, queueId) => ({ brokerName, queueId, topic }));
+  }
   return route.queueDatas.filter(({ perm }) => isReadable(perm))
     .sort((a, b) => (a.brokerName < b.brokerName ? -1 : a.brokerName > b.brokerName ? 1 : 0))
     .flatMap(({ brokerName, readQueueNums }) =>

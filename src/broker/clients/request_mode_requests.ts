@@ -16,7 +16,7 @@ import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 
 export interface RequestModeOptions {
   modes: { set(mode: GroupRequestMode): void; toJson(): Record<string, unknown> };
-  topics: { get(topic: string): TopicConfig | undefined };
+  topics: { get(topic: string): TopicConfig | undefined; mappings?: { get(topic: string): unknown } };
   groups: { find(group: string): unknown };
 }
 
@@ -40,6 +40,12 @@ function handleSet({ modes, topics, groups }: RequestModeOptions, request: Reque
     throw new ResponseError(ResponseCode.TOPIC_NOT_EXIST, `topic[${mode.topic}] not exist`);
   }
   if (mode.mode === "POP") requirePoppable(config);
+  if (mode.mode === "POP" && topics.mappings?.get(mode.topic) !== undefined) {
+    throw new ResponseError(
+      ResponseCode.NO_PERMISSION,
+      `topic[${mode.topic}] is static, and can only be pulled`,
+    );
+  }
   if (groups.find(mode.consumerGroup) === undefined) {
     throw new ResponseError(ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, "subscription group does not exist");
   }

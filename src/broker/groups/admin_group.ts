@@ -2,6 +2,7 @@
 /** Admin requests for consumer groups. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
+import { decodeGroupDeletions } from "../../protocol/bodies/deletions.ts";
 import {
   decodeGroupConfig,
   decodeGroupConfigList,
@@ -54,6 +55,7 @@ export function adminGroupHandlers(options: AdminGroupOptions): [number, Returni
     [RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, (request) => allGroupConfig(options, request)],
     [RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, (request) => getGroupConfig(options, request)],
     [RequestCode.DELETE_SUBSCRIPTIONGROUP, (request) => deleteGroup(options, request)],
+    [RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST, (request) => deleteGroupList(options, request)],
     [RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN, (request) => forbid(options, request)],
   ];
 }
@@ -114,13 +116,22 @@ function getGroupConfig({ groups }: AdminGroupOptions, request: Request): Respon
 }
 
 /** Succeeds for an unknown group too, and removes the offsets that an earlier attempt left. */
-function deleteGroup(options: AdminGroupOptions, request: Request): Response {
-  const { groupName, cleanOffset } = deleteGroupRequest.decode(request.fields);
+function deleteGroup(
+  options: AdminGroupOptions,
+  request: Request,
+  { groupName, cleanOffset } = deleteGroupRequest.decode(request.fields),
+): Response {
   options.groups.delete(groupName);
   if (cleanOffset) options.removeOffsets(groupName);
   options.removeStatistics(groupName);
   const peer = formatAddress(request.connection.remote);
   logger.info("group {group} deleted by {peer}", { group: groupName, peer });
+  return SUCCESS;
+}
+
+function deleteGroupList(options: AdminGroupOptions, request: Request): Response {
+  const { groupNames, cleanOffset } = decodeGroupDeletions(request.body);
+  for (const groupName of groupNames) deleteGroup(options, request, { groupName, cleanOffset });
   return SUCCESS;
 }
 

@@ -311,6 +311,7 @@ async function takeTables(options: MasterReturnOptions, slave: AskedSlave): Prom
   const { api, address } = slave;
   const table = await api.topics();
   const hasTopics = [...topics.table.keys()].some((topic) => !topics.isSystemTopic(topic));
+  if (!hasTopics) topics.mappings.adopt(table.staticTopics);
   if (!hasTopics) topics.adopt(table.topics, table.dataVersion);
   deletedTopics.adopt(table.deleted);
   deletedTopics.flush();

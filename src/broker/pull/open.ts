@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+import { join } from "node:path";
+import { usableMemory } from "../../base/memory.ts";
 import type { MessageStore } from "../../store/message_store.ts";
+import { JsonFile } from "../files/json_file.ts";
 import type { Ground } from "../ground.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
+import { ColdReads } from "./cold_reads.ts";
 import { PullHold } from "./pull_hold.ts";
 import { ReadRules } from "./read_rules.ts";
 
@@ -9,9 +13,10 @@ export function openPull(
   ground: Ground,
   { store, offsets }: { store: MessageStore; offsets: ConsumerOffsets },
   replicaSet: { readonly masterServes: boolean; readonly showsUnconfirmed?: boolean },
-): { hold: PullHold; rules: ReadRules } {
-  const hold = new PullHold(store, ground.clock);
-  ground.onStop(() => hold.stop());
+): { hold: PullHold; rules: ReadRules; coldReads: ColdReads } {
+  const { files, clock, settings, onStop } = ground;
+  const hold = new PullHold(store, clock);
+  onStop(() => hold.stop());
   const rules = new ReadRules({
     ...ground,
     masterServes: () => replicaSet.masterServes,
@@ -19,5 +24,8 @@ export function openPull(
     isResetAtMaster: (...queue) => offsets.isResetAtMaster(...queue),
     isHot: (topic, queueId, queueOffset) => store.isHot(topic, queueId, queueOffset),
   });
-  return { hold, rules };
+  const file = new JsonFile(files, clock, join(settings().storeDirectory, "rmq", "cold_read_limits.json"));
+  const coldReads = new ColdReads({ clock, settings, store, file, memoryBytes: usableMemory().totalBytes });
+  onStop(() => coldReads.stop());
+  return { hold, rules, coldReads };
 }

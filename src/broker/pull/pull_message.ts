@@ -16,6 +16,7 @@ import type { GetLimits, GetResult, GetStatus, MessageFilter, ReadableQueues } f
 import { type Call, handlerOf } from "../call.ts";
 import { requireServedExpression, type Subscription } from "../filter/subscription.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
+import type { ColdReads } from "./cold_reads.ts";
 import type { HeldPull } from "./pull_hold.ts";
 import type { ReadRules } from "./read_rules.ts";
 
@@ -53,6 +54,7 @@ export interface PullOptions {
   hold: { hold(pull: HeldPull): void; readonly count: number };
   /** Whether this broker serves reads now, and which broker the client should read next. */
   rules: Pick<ReadRules, "requireReadable" | "suggestedBroker" | "leavesOffset">;
+  coldReads?: Pick<ColdReads, "isCold" | "isOverLimit" | "wait" | "onRead">;
   statistics: {
     onDelivered(topic: string, group: string, messageCount: number, byteCount: number): void;
     onGetMiss(): void;
@@ -142,6 +144,8 @@ class Pull implements HeldPull {
   #header: PullRequest;
   #mayBeHeld: boolean;
   #hasWaited = false;
+  #isCold = false;
+  #wasThrottled = false;
   #deadlineMs = 0;
   #filter: MessageFilter | undefined;
 
@@ -193,6 +197,9 @@ class Pull implements HeldPull {
       if (!this.#hasWaited && (this.#header.sysFlag & PullSysFlag.COMMIT_OFFSET) !== 0) {
         this.#options.offsets.commit(consumerGroup, topic, queueId, this.#header.commitOffset);
       }
+      const { coldReads } = this.#options;
+      this.#isCold = coldReads?.isCold(consumerGroup, topic, queueId, queueOffset) ?? false;
+      if (this.#isCold && coldReads!.isOverLimit(consumerGroup)) return this.#throttle(config);
       const maxCount = Math.min(Math.max(1, maxMsgNums), MAX_MESSAGES);
       const limits: GetLimits = { maxCount, filter: this.#filter };
       const result = this.#options.store.getMessages(topic, queueId, queueOffset, limits);
@@ -211,6 +218,16 @@ class Pull implements HeldPull {
     this.#mayBeHeld = false;
     this.#hasWaited = true;
     this.serve();
+  }
+
+  /** Waits for the next allowance of cold reads. A second wait could outlast the client's timeout. */
+  #throttle(config: TopicConfig): void {
+    if (!this.#wasThrottled && this.#options.coldReads!.wait(this)) {
+      this.#wasThrottled = true;
+      return this.#call.release();
+    }
+    const range = this.#rangeFrom(this.#header.queueOffset);
+    this.#call.answer(this.#result(ResponseCode.PULL_RETRY_IMMEDIATELY, config, "NO_MATCHED_MESSAGE", range));
   }
 
   /** Checks that the group and the queue exist and may be read. */
@@ -309,6 +326,7 @@ class Pull implements HeldPull {
     const { consumerGroup, topic, queueId, queueOffset } = this.#header;
     const { offsets, statistics } = this.#options;
     if (this.#options.rules.leavesOffset(result.status)) return this.#answerLacking(config, result);
+    if (this.#isCold) this.#options.coldReads!.onRead(consumerGroup, result.byteCount);
     const code = codeOf(result.status, queueOffset);
     if (code === ResponseCode.PULL_NOT_FOUND && this.#mayBeHeld && this.#hold()) return;
     if (result.status === "FOUND" && this.connection.unsentBytes > MANY_UNSENT_BYTES) {
@@ -349,11 +367,19 @@ class Pull implements HeldPull {
   }
 
   #answerReset(config: TopicConfig, offset: number): void {
+    this.#call.answer(
+      this.#result(ResponseCode.PULL_OFFSET_MOVED, config, "OFFSET_RESET", this.#rangeFrom(offset)),
+    );
+  }
+
+  #rangeFrom(nextBeginOffset: number) {
     const { topic, queueId } = this.#header;
     const { store } = this.#options;
-    const minOffset = store.minOffset(topic, queueId);
-    const range = { nextBeginOffset: offset, minOffset, maxOffset: store.maxOffset(topic, queueId) };
-    this.#call.answer(this.#result(ResponseCode.PULL_OFFSET_MOVED, config, "OFFSET_RESET", range));
+    return {
+      nextBeginOffset,
+      minOffset: store.minOffset(topic, queueId),
+      maxOffset: store.maxOffset(topic, queueId),
+    };
   }
 
   /** @returns whether the pull waits now */

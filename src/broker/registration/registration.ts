@@ -17,6 +17,7 @@ import {
   type RegisterBrokerResponse,
   registerBrokerResponse,
 } from "../../protocol/headers/register_broker.ts";
+import { mappingInfoOf, type TopicQueueMapping } from "../../protocol/bodies/topic_queue_mapping.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { encodeJson, parseJsonObject } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
@@ -32,6 +33,8 @@ import { slicedJson } from "../files/text_parts.ts";
 export interface RegisteredTopics {
   readonly dataVersion: DataVersion;
   readonly table: ReadonlyMap<string, TopicConfig>;
+  /** Of static topics. */
+  readonly mappings?: { get(topic: string): TopicQueueMapping | undefined };
 }
 
 export interface RegistrationOptions {
@@ -249,7 +252,10 @@ export class Registration {
       .filter((config) => config !== undefined);
     // A deletion can only be expressed by omission from the next full registration.
     if (configs.length === 0) return Promise.resolve(undefined);
-    if (this.#options.singleTopicRegister) return this.#registerOneByOne(connection, configs);
+    // Only a broker's registration can carry the mapping of a static topic.
+    if (this.#options.singleTopicRegister && this.#mappingsOf(configs).length === 0) {
+      return this.#registerOneByOne(connection, configs);
+    }
     return this.#register(connection, configs);
   }
 
@@ -295,9 +301,15 @@ export class Registration {
       dataVersion,
       topicConfigTable: configs.map((config) => [config.topicName, this.#masked(config)]),
       filterServerList: [],
-      topicQueueMappingInfoMap: new Map(),
+      topicQueueMappingInfoMap: new Map(
+        this.#mappingsOf(configs).map((one) => [one.topic, mappingInfoOf(one)]),
+      ),
     });
     return Buffer.concat(await slicedJson(this.#options.clock, value));
+  }
+
+  #mappingsOf(configs: readonly TopicConfig[]): TopicQueueMapping[] {
+    return configs.flatMap(({ topicName }) => this.#options.topics.mappings?.get(topicName) ?? []);
   }
 
   /** Name servers before 5.0 don't respond to this request. */

@@ -15,7 +15,7 @@ import type { Topics } from "../topics/topics.ts";
 import { isHalf } from "../transactions/half.ts";
 import { priorityOf } from "./priority.ts";
 
-export type TargetTopics = Pick<Topics, "get" | "createForSend" | "createForSendBack">;
+export type TargetTopics = Pick<Topics, "get" | "createForSend" | "createForSendBack" | "mappings">;
 
 export interface TargetSettings {
   readonly brokerPermission: number;
@@ -86,10 +86,24 @@ export class SendTarget {
     }
     const kind = { isNewTopic, holdsBatches: keepsInnerBatches(config), isCompacted: isCompacted(config) };
     if (priority !== undefined) {
-      return { queueId: Math.min(priority, config.writeQueueNums - 1), ...kind };
+      return { queueId: this.#led(topic, Math.min(priority, config.writeQueueNums - 1)), ...kind };
     }
     const queueId = send.queueId < 0 ? Math.floor(Math.random() * config.writeQueueNums) : send.queueId;
-    return { queueId, ...kind };
+    return { queueId: this.#led(topic, queueId, send.queueId < 0), ...kind };
+  }
+
+  /**
+   * Consumers of a static topic never return to a physical queue whose logical queue has moved on.
+   * @throws ResponseError NO_PERMISSION, which makes producers try another queue
+   */
+  #led(topic: string, queueId: number, mayChoose = false): number {
+    const led = this.#topics.mappings.leadingQueueIds(topic);
+    if (led === undefined || led.has(queueId)) return queueId;
+    if (mayChoose && led.size > 0) return [...led][Math.floor(Math.random() * led.size)];
+    throw new ResponseError(
+      ResponseCode.NO_PERMISSION,
+      `queue ${queueId} of the static topic ${topic} has moved`,
+    );
   }
 
   /** For the fast path: whether a plain message may go to this queue of a user topic. */
@@ -98,7 +112,7 @@ export class SendTarget {
     if (!isWritable(brokerPermission)) return false;
     if (acceptSendsFromMs > 0 && acceptSendsFromMs > this.#clock.nowMs()) return false;
     const config = this.#topics.get(topic);
-    return config !== undefined && storesPlainly(config) &&
+    return config !== undefined && storesPlainly(config) && this.#topics.mappings.get(topic) === undefined &&
       (queueId < config.readQueueNums || queueId < config.writeQueueNums);
   }
 

@@ -169,12 +169,14 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
       what: TOPICS_STEP,
       async copy(master) {
         let table = await master.someTopics();
-        if (!table.dataVersion.equals(topics.dataVersion)) {
+        const isRemapped = table.staticTopics?.dataVersion.equals(topics.mappings.dataVersion) === false;
+        if (isRemapped || !table.dataVersion.equals(topics.dataVersion)) {
           table = await master.topics();
           const own = [...topics.table.keys()].filter((topic) => !topics.isSystemTopic(topic));
           if (!trustsMaster) {
             requireDeletions("topics", own, topics.dataVersion, table.topics, table.dataVersion);
           }
+          topics.mappings.adopt(table.staticTopics);
           for (const topic of topics.adopt(table.topics, table.dataVersion)) offsets.removeTopic(topic);
         }
         deletedTopics.adopt(table.deleted);

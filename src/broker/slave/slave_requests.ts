@@ -44,6 +44,7 @@ const ANSWERS: readonly FixedAnswer[] = [
     codes: [
       RequestCode.UPDATE_AND_CREATE_TOPIC,
       RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
+      RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC,
       RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
       RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
       RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN,
@@ -55,7 +56,12 @@ const ANSWERS: readonly FixedAnswer[] = [
   },
   {
     // Tools send these to every member of a replica set, and stop at the first error.
-    codes: [RequestCode.DELETE_TOPIC_IN_BROKER, RequestCode.DELETE_SUBSCRIPTIONGROUP],
+    codes: [
+      RequestCode.DELETE_TOPIC_IN_BROKER,
+      RequestCode.DELETE_SUBSCRIPTIONGROUP,
+      RequestCode.DELETE_TOPIC_IN_BROKER_LIST,
+      RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST,
+    ],
     code: ResponseCode.SUCCESS,
     remark: "nothing to do: a slave copies deletions from its master",
   },

@@ -2,7 +2,7 @@
 /** Admin requests for topics. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
-import { DataVersion } from "../../protocol/bodies/data_version.ts";
+import { decodeTopicDeletions } from "../../protocol/bodies/deletions.ts";
 import { asArray } from "../../protocol/bodies/json_fields.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
 import {
@@ -14,10 +14,15 @@ import {
   topicConfigToJson,
 } from "../../protocol/bodies/topic_config.ts";
 import { encodeTopicList } from "../../protocol/bodies/topic_list.ts";
+import {
+  topicQueueMappingFromJson,
+  topicQueueMappingToJson,
+} from "../../protocol/bodies/topic_queue_mapping.ts";
 import { encodeTopicStats, type TopicOffset } from "../../protocol/bodies/topic_stats.ts";
 import {
   allTopicConfigRequest,
   allTopicConfigResponse,
+  staticTopicFields,
   topicRequest,
   updateTopicRequest,
 } from "../../protocol/headers/admin_topic.ts";
@@ -33,6 +38,7 @@ import { slicedJsonResponse } from "../files/text_parts.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { requireTopicName } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";
+import { changedMapping, requireValidMapping } from "./static/mapping_rules.ts";
 import type { Topics } from "./topics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -69,7 +75,15 @@ export function adminTopicHandlers(options: AdminTopicOptions): [number, Returni
   return [
     [RequestCode.UPDATE_AND_CREATE_TOPIC, (request) => updateTopic(options, request)],
     [RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, (request) => updateTopicList(options, request)],
-    [RequestCode.DELETE_TOPIC_IN_BROKER, (request) => deleteTopic(options, request)],
+    [RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC, (request) => updateStaticTopic(options, request)],
+    [
+      RequestCode.DELETE_TOPIC_IN_BROKER,
+      (request) => deleteTopics(options, request, [topicRequest.decode(request.fields).topic]),
+    ],
+    [
+      RequestCode.DELETE_TOPIC_IN_BROKER_LIST,
+      (request) => deleteTopics(options, request, decodeTopicDeletions(request.body)),
+    ],
     [RequestCode.GET_ALL_TOPIC_CONFIG, (request) => allTopicConfig(options, request)],
     [RequestCode.GET_TOPIC_CONFIG, (request) => getTopicConfig(options, request)],
     [RequestCode.GET_TOPIC_STATS_INFO, (request) => topicStats(options, request)],
@@ -82,12 +96,12 @@ const SUCCESS: Response = { code: ResponseCode.SUCCESS };
 /** The statistics of more queues would not fit in one frame. */
 export const MAX_QUEUE_COUNT = 65_536;
 
-function updateTopic(options: AdminTopicOptions, request: Request): Response {
+function configOf(request: Request): TopicConfig {
   const header = updateTopicRequest.decode(request.fields);
   if (header.topicFilterType !== "SINGLE_TAG" && header.topicFilterType !== "MULTI_TAG") {
     throw refused(`topicFilterType = [${header.topicFilterType.slice(0, 64)}] value invalid`);
   }
-  const config = topicConfig(header.topic, {
+  return topicConfig(header.topic, {
     readQueueNums: header.readQueueNums,
     writeQueueNums: header.writeQueueNums,
     perm: header.perm,
@@ -96,10 +110,42 @@ function updateTopic(options: AdminTopicOptions, request: Request): Response {
     order: header.order,
     attributes: parseAttributeChanges(header.attributes),
   });
+}
+
+function updateTopic(options: AdminTopicOptions, request: Request): Response {
+  const config = configOf(request);
   requireChangeable(options, config);
   change(options, config);
   const peer = formatAddress(request.connection.remote);
-  logger.info("topic {topic} updated by {peer}", { topic: header.topic, peer });
+  logger.info("topic {topic} updated by {peer}", { topic: config.topicName, peer });
+  return SUCCESS;
+}
+
+function updateStaticTopic(options: AdminTopicOptions, request: Request): Response {
+  const { topics, brokerName, belongings } = options;
+  const config = { ...configOf(request), attributes: new Map() };
+  requireChangeable(options, config);
+  const { topicName: topic, readQueueNums, writeQueueNums } = config;
+  const wanted = topicQueueMappingFromJson(parseJsonObject(request.body));
+  const queueCount = Math.min(readQueueNums, writeQueueNums);
+  const expected = { topic, brokerName, queueCount, maxQueueCount: MAX_QUEUE_COUNT };
+  requireValidMapping(wanted, expected);
+  const { force } = staticTopicFields.decode(request.fields);
+  const mapping = changedMapping(topics.mappings.get(topic), wanted, force);
+  // Queues that the request omits stay, and must fit too.
+  requireValidMapping(mapping, expected);
+  const countBefore = topics.get(topic)?.readQueueNums ?? 0;
+  topics.updateStatic(config, mapping);
+  // Groups start at the first message of a new logical queue. In one that has moved here, they have an offset.
+  for (const [{ gen, queueId }] of [...mapping.hostedQueues.values()].filter(({ length }) => length === 1)) {
+    if (gen === 0 && queueId >= countBefore) belongings.addQueues(topic, queueId, queueId + 1);
+  }
+  const peer = formatAddress(request.connection.remote);
+  logger.info("static topic {topic} updated to epoch {epoch} by {peer}", {
+    topic,
+    epoch: mapping.epoch,
+    peer,
+  });
   return SUCCESS;
 }
 
@@ -116,6 +162,12 @@ function updateTopicList(options: AdminTopicOptions, request: Request): Response
 /** Atomic. @throws ResponseError */
 function change({ topics, belongings }: AdminTopicOptions, ...configs: readonly TopicConfig[]): void {
   const readBefore = configs.map(({ topicName }) => topics.get(topicName)?.readQueueNums ?? 0);
+  for (const { topicName, readQueueNums, writeQueueNums } of configs) {
+    const current = topics.mappings.get(topicName) && topics.get(topicName);
+    if (current && (current.readQueueNums !== readQueueNums || current.writeQueueNums !== writeQueueNums)) {
+      throw invalid(`The topic ${topicName} is static: change its queues with mqadmin updateStaticTopic.`);
+    }
+  }
   topics.update(...configs);
   for (const [i, { topicName, readQueueNums, writeQueueNums }] of configs.entries()) {
     belongings.addQueues(topicName, readBefore[i], Math.max(readQueueNums, writeQueueNums));
@@ -123,16 +175,19 @@ function change({ topics, belongings }: AdminTopicOptions, ...configs: readonly 
 }
 
 /** Succeeds for an unknown topic too, and removes the leftovers of an earlier attempt. */
-function deleteTopic(options: AdminTopicOptions, request: Request): Response {
-  const { topic } = topicRequest.decode(request.fields);
-  if (topic.trim() === "") throw invalid("The specified topic is blank.");
-  if (options.protectSystemTopics() && options.topics.isSystemTopic(topic)) throw conflict(topic);
-  for (const name of [topic, ...popRetryTopicsOf(options, topic)]) {
-    // Consumer offsets first: leftover offsets would make groups skip messages of a recreated topic.
-    options.belongings.forget(name);
-    options.topics.delete(name);
+function deleteTopics(options: AdminTopicOptions, request: Request, topics: readonly string[]): Response {
+  for (const topic of topics) {
+    if (topic.trim() === "") throw invalid("The specified topic is blank.");
+    if (options.protectSystemTopics() && options.topics.isSystemTopic(topic)) throw conflict(topic);
   }
-  logger.info("topic {topic} deleted by {peer}", { topic, peer: formatAddress(request.connection.remote) });
+  for (const topic of topics) {
+    for (const name of [topic, ...popRetryTopicsOf(options, topic)]) {
+      // Consumer offsets first: leftover offsets would make groups skip messages of a recreated topic.
+      options.belongings.forget(name);
+      options.topics.delete(name);
+    }
+    logger.info("topic {topic} deleted by {peer}", { topic, peer: formatAddress(request.connection.remote) });
+  }
   return SUCCESS;
 }
 
@@ -143,7 +198,6 @@ function popRetryTopicsOf({ topics, belongings }: AdminTopicOptions, topic: stri
     .filter((name) => topics.get(name) !== undefined);
 }
 
-/** Static topics are unsupported: their tables are empty, with a fixed version so peers see no change. */
 async function allTopicConfig(options: AdminTopicOptions, request: Request): Promise<Response> {
   const { clock, topics, metadataPageCount, deletedTopics } = options;
   const { topicSeq, dataVersion, maxTopicNum } = allTopicConfigRequest.decode(request.fields);
@@ -155,9 +209,9 @@ async function allTopicConfig(options: AdminTopicOptions, request: Request): Pro
     body: await slicedJsonResponse(clock, {
       dataVersion: topics.dataVersion.toJson(),
       deletedTopics: deletedTopics(),
-      mappingDataVersion: DataVersion.ZERO.toJson(),
+      mappingDataVersion: topics.mappings.dataVersion.toJson(),
       topicConfigTable: topicConfigTableToJson(page),
-      topicQueueMappingDetailMap: {},
+      topicQueueMappingDetailMap: topics.mappings.toJson((topic) => page.has(topic)),
       topicQueueMappingInfoMap: {},
     }),
   };
@@ -169,7 +223,9 @@ function getTopicConfig({ topics }: AdminTopicOptions, request: Request): Respon
   if (config === undefined) {
     throw new ResponseError(ResponseCode.TOPIC_NOT_EXIST, `No topic in this broker. topic: ${topic}`);
   }
-  return { code: ResponseCode.SUCCESS, body: encodeJson(topicConfigToJson(config)) };
+  const mapping = staticTopicFields.decode(request.fields).lo ? topics.mappings.get(topic) : undefined;
+  const mappingDetail = mapping && topicQueueMappingToJson(mapping);
+  return { code: ResponseCode.SUCCESS, body: encodeJson({ ...topicConfigToJson(config), mappingDetail }) };
 }
 
 function topicStats({ brokerName, topics, queues, putTps }: AdminTopicOptions, request: Request): Response {

@@ -7,7 +7,7 @@ import type { MessageStore } from "../../store/message_store.ts";
 import type { Ground } from "../ground.ts";
 import { followCompaction } from "./compaction.ts";
 import { openStore } from "./queue_kinds.ts";
-import { refuseStaticTopics, warnOfUnknownTopics } from "./start_checks.ts";
+import { warnOfUnknownTopics } from "./start_checks.ts";
 import { Topics } from "./topics.ts";
 
 const MAX_OPEN_FILES = 4096;
@@ -31,7 +31,6 @@ export async function openStoreAndTopics(
   ground: Ground,
 ): Promise<{ store: MessageStore; topics: Topics; markRecovered(): void }> {
   const { files, clock, directory, settings, onStop } = ground;
-  refuseStaticTopics(files, clock, directory);
   const inMemoryBytes = usableMemory().totalBytes * settings().inMemoryPercent / 100;
   const options = { ...settings(), files, clock, maxOpenFiles: MAX_OPEN_FILES, inMemoryBytes };
   for (const name of LIVE_SETTINGS) Object.defineProperty(options, name, { get: () => settings()[name] });

@@ -10,8 +10,10 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { isInheritable, Perm, type TopicConfig, topicConfig } from "../../protocol/bodies/topic_config.ts";
+import type { TopicQueueMapping } from "../../protocol/bodies/topic_queue_mapping.ts";
 import type { Files } from "../../store/files/files.ts";
 import { alterAttributes, TOPIC_ATTRIBUTES } from "./attributes.ts";
+import { Mappings } from "./static/mappings.ts";
 import { type SystemTopicOptions, systemTopics } from "./system_topics.ts";
 import { isLightName, SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, SystemTopic } from "../../protocol/topic_name.ts";
 import { TopicsFile } from "./topics_file.ts";
@@ -55,6 +57,8 @@ export type TopicsListener = (changed: readonly TopicConfig[]) => void;
 const MAX_AUTO_CREATED = 100_000;
 
 export class Topics {
+  /** Of static topics. */
+  readonly mappings: Mappings;
   readonly #file: TopicsFile;
   readonly #clock: Clock;
   readonly #maxAutoCreated: number;
@@ -70,6 +74,7 @@ export class Topics {
       ...options,
       current: () => ({ table: this.#table, dataVersion: this.#dataVersion }),
     });
+    this.mappings = new Mappings(options.files, options.clock, options.directory);
     this.#clock = options.clock;
     this.#maxAutoCreated = options.maxAutoCreated ?? MAX_AUTO_CREATED;
     this.#settings = options.settings;
@@ -147,8 +152,23 @@ export class Topics {
     this.#put(changed);
   }
 
+  /**
+   * Creates or changes a static topic. The mapping is written first: without it, clients would take the
+   * physical queues for those of an ordinary topic.
+   * @throws ResponseError if a write fails
+   */
+  updateStatic(config: TopicConfig, mapping: TopicQueueMapping): void {
+    const current = this.#table.get(config.topicName);
+    this.mappings.set(config.topicName, mapping);
+    // Even if it is unchanged: name servers take a mapping only with a new version of the table.
+    this.#put([
+      current === undefined ? config : { ...config, order: current.order, attributes: current.attributes },
+    ]);
+  }
+
   /** False if the topic does not exist. @throws ResponseError if the write fails */
   delete(topic: string): boolean {
+    this.mappings.set(topic, undefined);
     const config = this.#table.get(topic);
     if (config === undefined) return false;
     const remove = () => this.#table.delete(topic);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, clamp, ignored, ignoredKey, key } from "../key.ts";
-import { count, decimal, flag, hours, hoursOfDay, ms, percent } from "../kinds.ts";
+import { count, decimal, flag, hours, hoursOfDay, int, long, ms, percent } from "../kinds.ts";
 
 export const cleaningArea = area("Old files", {
   fileReservedTime: key(hours(), 72, { important: true, live: true }).as("fileReservedHours")
@@ -36,9 +36,16 @@ export const cleaningArea = area("Old files", {
 }, "Message retention, and what happens when the disk fills.");
 
 export const coldDataArea = area("Cold data", {
+  coldDataFlowControlEnable: key(flag(), false, { live: true }).as("limitsColdReads")
+    .doc("Limit how fast groups pull old messages."),
+  accessMessageInMemoryHotRatio: key(int("percent"), 26, { live: true }).as("hotPercent")
+    .doc("A message is old if more log follows it than this share of the machine's memory."),
+  cgColdReadThreshold: key(long("bytes"), 3145728, { live: true }).as("groupColdReadBytes", clamp(1))
+    .doc("Bytes of old messages that a group may pull in five seconds."),
+  globalColdReadThreshold: key(long("bytes"), 104857600, { live: true }).as("globalColdReadBytes", clamp(1))
+    .doc("Bytes of old messages that all groups together may pull in five seconds."),
   ...ignored(`
-    coldDataFlowControlEnable=false  coldDataScanEnable=false  dataReadAheadEnable=true
-    timerColdDataCheckIntervalMs:ms=60000  coldCtrStrategyEnable=false  usePIDColdCtrStrategy=true
-    cgColdReadThreshold:bytes64=3145728  globalColdReadThreshold:bytes64=104857600
+    coldDataScanEnable=false  dataReadAheadEnable=true  timerColdDataCheckIntervalMs:ms=60000
+    coldCtrStrategyEnable=false  usePIDColdCtrStrategy=true
   `),
-});
+}, "See [limits on old messages](cold-reads.md).");

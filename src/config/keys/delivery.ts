@@ -25,7 +25,6 @@ export const pullArea = area("Pulling", {
     .doc("Maximum messages per pull of older messages."),
   accessMessageInMemoryMaxRatio: key(percent(), 40, { important: true }).as("inMemoryPercent")
     .doc("Size of the commit log tail that counts as recent, as a share of the machine's memory."),
-  accessMessageInMemoryHotRatio: ignoredKey(int("percent"), 26),
   litePullMessageEnable: key(flag(), true, { live: true }).as("litePull")
     .doc("Serve consumers that pull with LITE_PULL_MESSAGE."),
   rejectPullConsumerEnable: key(flag(), false, { live: true }).as("rejectPullConsumers")

@@ -19,6 +19,9 @@ export const updateTopicRequest = header({
 /** DELETE_TOPIC_IN_BROKER, GET_TOPIC_STATS_INFO, GET_TOPIC_CONFIG, QUERY_TOPIC_CONSUME_BY_WHO. */
 export const topicRequest = header({ topic: withDefault(text, "") });
 
+/** `force` skips the checks of UPDATE_AND_CREATE_STATIC_TOPIC; with `lo`, GET_TOPIC_CONFIG adds the mapping. */
+export const staticTopicFields = header({ force: bool, lo: bool });
+
 /** GET_ALL_TOPIC_CONFIG; without any field the whole table is returned. */
 export const allTopicConfigRequest = header({
   /** Index of the page's first topic, in name order. */

@@ -22,12 +22,13 @@ export interface PlainQueues extends ReadableQueues {
   /** Only messages stored until then can have expired; -1 if the log has its first file. */
   expiredUntilMs(): number;
   startQueueAt(topic: string, queueId: number, queueOffset: number): void;
-  flushedOffset(): number;
+  /** Neither a power cut nor a failover removes the log before this offset. */
+  settledOffset(): number;
 }
 
 export function plainQueues(
   { log, queues, lookup }: { log: CommitLog; queues: QueueTable; lookup: MessageLookup },
-  store: Pick<PlainQueues, "getMessages" | "startQueueAt">,
+  store: Pick<PlainQueues, "getMessages" | "startQueueAt" | "settledOffset">,
 ): PlainQueues {
   return {
     ...store,
@@ -44,7 +45,6 @@ export function plainQueues(
       const earliestMs = lookup.earliestTimestamp();
       return earliestMs < 0 ? Infinity : earliestMs;
     },
-    flushedOffset: () => log.flushedOffset,
   };
 }
 
@@ -59,13 +59,13 @@ export function keyedRecordsIn(bytes: Uint8Array): KeyedRecord[] {
 }
 
 /**
- * Copies the messages that the queue has now. Only flushed ones: a power cut would give the offsets of the
- * others to new messages. @throws I/O errors, QueueClosedError
+ * Copies the messages that the queue has now. Only settled ones: the offsets of the others may yet go to
+ * new messages. @throws I/O errors, QueueClosedError
  */
 export async function copyNewMessages(plain: PlainQueues, copy: CompactedQueue): Promise<void> {
   const { topic, queueId } = copy;
   const endOffset = plain.maxOffset(topic, queueId);
-  const flushedOffset = plain.flushedOffset();
+  const settledOffset = plain.settledOffset();
   let records: KeyedRecord[] = [];
   let bytes = 0;
   let next = copy.nextOffset;
@@ -74,7 +74,7 @@ export async function copyNewMessages(plain: PlainQueues, copy: CompactedQueue):
     copy.requireOpen();
     if (result.nextBeginOffset <= next || result.status === "OFFSET_TOO_SMALL") break;
     const found = result.records.flatMap(keyedRecordsIn);
-    const late = found.findIndex(({ frame }) => frame.physicalOffset + frame.totalBytes > flushedOffset);
+    const late = found.findIndex(({ frame }) => frame.physicalOffset + frame.totalBytes > settledOffset);
     records.push(...late < 0 ? found : found.slice(0, late));
     next = late < 0 ? result.nextBeginOffset : found[late].frame.queueOffset;
     if (late >= 0) break;

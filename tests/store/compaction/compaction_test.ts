@@ -166,7 +166,9 @@ test("a deleted topic starts empty, also if it is deleted during a read or a com
 
 test("deleting a topic whose name is a path removes nothing", async () => {
   const opened = await (await compacted()).reopenExpired();
-  for (const name of [`../compactionLog/${TOPIC}`, `../../consumequeue/${TOPIC}`]) opened.store.deleteTopic(name);
+  for (const name of [`../compactionLog/${TOPIC}`, `../../consumequeue/${TOPIC}`]) {
+    opened.store.deleteTopic(name);
+  }
   assert.deepEqual(await (await opened.reopenExpired()).bodies(), COMPACTED);
 });
 

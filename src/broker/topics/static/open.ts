@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { Ground } from "../../ground.ts";
+import type { Topics } from "../topics.ts";
+import { StaticTopics, type StaticTopicsOptions } from "./static_topics.ts";
+
+const TRIM_INTERVAL_MS = 300_000;
+
+export function openStaticTopics(
+  ground: Ground,
+  { topics, route }: { topics: Topics } & Pick<StaticTopicsOptions, "route">,
+  hold: { wakeTopic(topic: string): void },
+): StaticTopics {
+  const staticTopics = new StaticTopics({ ...ground, topics, route });
+  if (!ground.isSlave) {
+    const trimming = ground.clock.every(TRIM_INTERVAL_MS, () => void staticTopics.trim());
+    ground.onStop(() => trimming.cancel());
+  }
+  // A consumer that waits at a queue that has moved must look for it elsewhere.
+  topics.onChange((changed) => {
+    for (const { topicName } of changed) if (topics.mappings.get(topicName)) hold.wakeTopic(topicName);
+  });
+  return staticTopics;
+}

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Reaches the physical queues of static topics on other brokers. */
+import type { Clock } from "../../../base/clock.ts";
+import { messageOf } from "../../../base/message_of.ts";
+import { RecentCache } from "../../../base/recent_cache.ts";
+import type { MappingItem } from "../../../protocol/bodies/topic_queue_mapping.ts";
+import { MASTER_ID, type TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
+import type { Fields } from "../../../protocol/header.ts";
+import { refused } from "../../../protocol/response_error.ts";
+import type { RemotingClient } from "../../../remoting/client.ts";
+import type { PhysicalResponse } from "./logical_queue.ts";
+
+const ROUTE_FRESH_MS = 5000;
+const MAX_ROUTES = 10_000;
+/** Apache's default for `forwardTimeout`. */
+const TIMEOUT_MS = 3000;
+
+export interface OtherBrokersOptions {
+  clock: Clock;
+  client: Pick<RemotingClient, "request">;
+  route: (topic: string) => Promise<TopicRouteData | undefined>;
+}
+
+export class OtherBrokers {
+  readonly #client: OtherBrokersOptions["client"];
+  readonly #routes: RecentCache<Promise<TopicRouteData | undefined>>;
+
+  constructor({ clock, client, route }: OtherBrokersOptions) {
+    this.#client = client;
+    this.#routes = new RecentCache(clock, ROUTE_FRESH_MS, MAX_ROUTES, route);
+  }
+
+  /** Asks the item's master, or a slave if there is none. @throws ResponseError if there is no response */
+  async ask(topic: string, item: MappingItem, code: number, given?: Fields): Promise<PhysicalResponse> {
+    const { bname, queueId } = item;
+    try {
+      const route = await this.#routes.get(topic);
+      const members = route?.brokerDatas.find(({ brokerName }) => brokerName === bname)?.brokerAddrs;
+      const address = members?.get(MASTER_ID) ?? [...members?.values() ?? []][0];
+      if (address === undefined) throw new Error("it is not in the topic's route");
+      const asked = { ...given, topic, queueId: String(queueId), bname, lo: "false" };
+      const answer = await this.#client.request(address, { code, fields: asked }, TIMEOUT_MS);
+      const { remark, fields, body } = answer;
+      return {
+        ...{
+          code: answer.code,
+          remark: remark ?? undefined,
+          fields: fields ?? undefined,
+          body: body ?? undefined,
+        },
+        isFromSlave: !members!.has(MASTER_ID),
+      };
+    } catch (error) {
+      throw refused(
+        `${bname} has earlier messages of the static topic ${topic}, but is unavailable: ${messageOf(error)}`,
+      );
+    }
+  }
+}
