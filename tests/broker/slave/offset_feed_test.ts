@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ConsumerOffsets } from "../../../src/broker/offsets/consumer_offsets.ts";
-import { tableOf } from "../../../src/broker/offsets/offset_table.ts";
+import { jsonOf, tableOf } from "../../../src/broker/offsets/offset_table.ts";
 import { OffsetFeed } from "../../../src/broker/slave/offset_feed.ts";
 import { OffsetReader } from "../../../src/broker/slave/offset_reader.ts";
 import { MasterApi } from "../../../src/client/master_api.ts";
@@ -48,7 +48,7 @@ function newMaster(groupCount: number) {
     async function copy(): Promise<number> {
       link.rowCount = 0;
       const { table, version } = await reader.read(api);
-      assert.ok(tableOf(table).equals(tableOf(offsets.all())));
+      assert.deepEqual(new Map(jsonOf(tableOf(table))), new Map(jsonOf(tableOf(offsets.all()))));
       assert.deepEqual(version, offsets.dataVersion);
       return link.rowCount;
     }
