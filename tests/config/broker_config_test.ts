@@ -222,10 +222,23 @@ test("keys that are unsafe to ignore are rejected with a reason", () => {
     assert.ok(problems[0].message.startsWith(`${pair} `), problems[0].message);
     assert.match(problems[0].message, /is rejected: \S.{15,}\.$|must be/s, pair);
   }
-  assert.equal(
-    refusal(...REFUSED.filter((pair) => !/brokerRole|brokerId/.test(pair))).problems.length,
-    REFUSED.length - 3,
+  const alone = REFUSED.filter((pair) => !/brokerRole|brokerId|DLeger|ControllerMode/.test(pair));
+  assert.equal(refusal(...alone).problems.length, alone.length);
+});
+
+test("the refusal of DLedger prints the lines of a set with the same majority", () => {
+  const { problems: [{ message }] } = refusal(
+    "enableDLegerCommitLog=true",
+    "dLegerPeers=n0-127.0.0.1:40911;n1-127.0.0.1:40912;n2-127.0.0.1:40913",
+    "namesrvAddr=127.0.0.1:9876;127.0.0.2:9876",
   );
+  const lines = message.split("\n").map((line) => line.trim()).filter((line) => /^\w+=\S+$/.test(line));
+  assert.deepEqual(lines.slice(0, 4), [
+    "enableControllerMode=true",
+    "controllerAddr=127.0.0.1:9878;127.0.0.2:9878",
+    "minInSyncReplicas=2",
+    "enableControllerInNamesrv=true",
+  ]);
 });
 
 test("only a slave has an id above 0", () => {
