@@ -68,9 +68,9 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
 const ORDER: Record<string, readonly string[]> = {
   store: [
     "message_store.ts",
-    "opening.ts compaction",
+    "opening.ts compaction backup",
     "background_rounds.ts store_options.ts",
-    "recovery cleaning inspect",
+    "tiers recovery cleaning inspect",
     "checkpoint read",
     "log",
     "dispatch",

@@ -26,20 +26,44 @@ const COMMANDS: readonly StoreCommand[] = [
     summary: "Convert the RocksDB databases of an Apache broker to files",
     load: async () => (await import("./import/command.ts")).storeImportCommand(),
   },
+  {
+    name: "backup",
+    operands: "DIR LOCATION",
+    summary: "Back up a store, even while its broker runs",
+    load: async () => (await import("./backup.ts")).storeBackupCommand,
+  },
+  {
+    name: "backups",
+    operands: "LOCATION",
+    summary: "List backups",
+    load: async () => (await import("./backup.ts")).storeBackupsCommand,
+  },
+  {
+    name: "restore",
+    operands: "LOCATION DIR",
+    summary: "Restore a backup, or the state at a given time",
+    load: async () => (await import("./restore.ts")).storeRestoreCommand,
+  },
 ];
 
 interface StoreCommand {
   readonly name: string;
+  /** Default: DIR. */
+  readonly operands?: string;
   readonly summary: string;
   load(): Promise<Pick<Command, "run">>;
 }
 
 export const storeCommand: Command = {
-  summary: "Inspect, verify or repair a store directory",
+  summary: "Inspect, repair, back up or restore a store directory",
   words: COMMANDS.map(({ name, summary }) => ({ value: name, about: summary })),
   help: `Inspects a store directory written by rmq or Apache RocketMQ 4.9 and 5.x.
 
-${COMMANDS.map(({ name, summary }) => `  rmq store ${`${name} DIR`.padEnd(12)}${summary}\n`).join("")}
+${
+    COMMANDS.map(({ name, operands = "DIR", summary }) =>
+      `  rmq store ${`${name} ${operands}`.padEnd(22)}${summary}\n`
+    ).join("")
+  }
   rmq store COMMAND --help    lists the options of a command
 
 File sizes are detected, so no configuration is needed. docs/store-tool.md shows examples.

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { type Digest, digestOf } from "../../broker/files/json_file.ts";
-import { replayChanges } from "../../broker/files/table_changes.ts";
+import { replayChanges, type TableFormat, type VersionedTable } from "../../broker/files/table_changes.ts";
 import { readJournal } from "../../broker/files/table_journal.ts";
 import { GROUPS_FORMAT } from "../../broker/groups/groups_format.ts";
 import { type CommittedOffset, OffsetTable, positionsOf } from "../../broker/offsets/offset_table.ts";
@@ -33,7 +33,7 @@ export function readTables(reader: StoreReader, directory: string, findings?: Fi
   const table = <T>(name: string, decode: (object: JsonObject) => T) => {
     return valueOf(readTable(reader, join(config, name), decode, findings));
   };
-  const configs = readTopics(reader, directory, findings);
+  const configs = readJournaled(reader, directory, TOPICS_FORMAT, findings)?.table;
   journalOf(reader, directory, GROUPS_FORMAT.name, findings);
   table("subscriptionGroup.json", GROUPS_FORMAT.fromJson);
   const known = ["topics.json", "subscriptionGroup.json", "consumerOffset.json", "delayOffset.json"];
@@ -86,22 +86,23 @@ function otherTables(reader: StoreReader, config: string, known: readonly string
   return [...new Set(names)].filter((name) => !known.includes(name)).sort();
 }
 
-/** Topics with the journal applied; undefined if either is unreadable. */
-function readTopics(
+/** Topics or groups with the journal applied; undefined if either is unreadable. */
+export function readJournaled<Row>(
   reader: StoreReader,
   directory: string,
+  format: TableFormat<Row>,
   findings?: Findings,
-): ReadonlyMap<string, TopicConfig> | undefined {
-  const entries = journalOf(reader, directory, TOPICS_FORMAT.name, findings);
+): VersionedTable<Row> | undefined {
+  const entries = journalOf(reader, directory, format.name, findings);
   const loaded = readTable(
     reader,
-    join(directory, "config", "topics.json"),
-    TOPICS_FORMAT.fromJson,
+    join(directory, "config", `${format.name}.json`),
+    format.fromJson,
     findings,
   );
   if (entries === undefined || loaded.kind === "broken") return undefined;
-  if (entries.length === 0) return valueOf(loaded)?.table;
-  return replayChanges(TOPICS_FORMAT, valueOf(loaded), entries, Date.now()).table;
+  if (entries.length === 0) return valueOf(loaded);
+  return replayChanges(format, valueOf(loaded), entries, Date.now());
 }
 
 /** Consumer offsets with the journal applied; undefined if the table is missing or unreadable. */

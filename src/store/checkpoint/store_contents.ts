@@ -10,6 +10,9 @@ import { StoreCorruptError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
+/** Exists until `rmq store restore` has written the whole store. */
+export const RESTORE_MARK = "rmq-restoring";
+
 /** A name may contain one `*`, which matches no empty file. Empty directories do not count. */
 type Content = readonly (readonly [path: string, what: string])[];
 
@@ -52,6 +55,12 @@ const LEFT_ALONE: Content = [
 
 /** @throws StoreCorruptError for the first unsupported feature; changes nothing */
 export function rejectUnsupported(files: Files, directory: string): void {
+  if (files.stat(join(directory, RESTORE_MARK)) !== undefined) {
+    throw new StoreCorruptError(
+      directory,
+      "a restore into this directory has not finished; run rmq store restore again",
+    );
+  }
   const command = `rmq store import ${directory}`;
   if (isThere(files, join(directory, IMPORT_DIRECTORY))) {
     throw new StoreCorruptError(
@@ -92,6 +101,20 @@ function* databasesOf(files: Files, directory: string) {
     const found = find(files, directory, path);
     if (found !== undefined) yield { path, what, found };
   }
+}
+
+/** Exists once log files may have been deleted because tiered storage has them. */
+export function tiersNotePath(directory: string): string {
+  return join(directory, "rmq", "tiered");
+}
+
+/** For a broker without tiered storage, which would move consumers past the messages there. */
+export function rejectTiered(files: Files, directory: string): void {
+  if (files.stat(tiersNotePath(directory)) === undefined) return;
+  throw new StoreCorruptError(
+    tiersNotePath(directory),
+    "older messages of this store are in tiered storage. Set tieredStoreUrl, or remove this file to give them up",
+  );
 }
 
 export function warnOfUnusedData(files: Files, directory: string): void {

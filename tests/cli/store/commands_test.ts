@@ -125,8 +125,14 @@ test("rmq store and its commands print help", async () => {
 
 test("a usage error points to the help", async () => {
   const complaints: [string[], RegExp][] = [
-    [[], /^rmq store: missing command; expected one of: info, dump, verify, import\./],
-    [["look"], /^rmq store: unknown command "look"; expected one of: info, dump, verify, import\./],
+    [
+      [],
+      /^rmq store: missing command; expected one of: info, dump, verify, import, backup, backups, restore\./,
+    ],
+    [
+      ["look"],
+      /^rmq store: unknown command "look"; expected one of: info, dump, verify, import, backup, backups, restore\./,
+    ],
     [["info"], /^rmq store info: the directory of the store is missing\./],
     [["info", store, "more"], /^rmq store info: unexpected argument "more"\./],
     [["dump", store, "--limit", "many"], /^rmq store dump: --limit takes a whole number, not many\./],

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+import { parseDuration } from "../../base/time_text.ts";
+import { UsageError } from "../../base/usage_error.ts";
+import { saveStore } from "../../store/backup/backup.ts";
+import { withLock } from "../../store/backup/lock.ts";
+import { timeOfId } from "../../store/backup/manifest.ts";
+import { rejectUnsupported } from "../../store/checkpoint/store_contents.ts";
+import { diskFiles } from "../../store/files/disk_files.ts";
+import { describeOptions, parseCommandLine } from "../command/args.ts";
+import type { Command } from "../command/command.ts";
+import { printHelp } from "../command/help_text.ts";
+import { counted, formatBytes, formatTime } from "../command/text.ts";
+import {
+  backupFacts,
+  LOCATION_HELP,
+  locationOptions,
+  withProgress,
+  withRepository,
+} from "./backup_location.ts";
+import { directoryOf, openStore, storeOptions } from "./open.ts";
+
+const options = {
+  keep: { value: "DURATION", help: "Afterwards delete the backups older than this, such as 14d" },
+  force: { help: "Back up even if the location holds backups of another log" },
+  ...locationOptions,
+  ...storeOptions,
+} as const;
+
+export const storeBackupCommand: Omit<Command, "summary"> = {
+  help:
+    `Backs up a store: its log, topics, groups, offsets and users. The broker may be running. Only new data is
+transferred, and each backup can be restored by itself.
+
+  rmq store backup DIR LOCATION [options]
+
+${describeOptions(options)}
+${LOCATION_HELP}`,
+  async run(args, surroundings) {
+    const { given, operands } = parseCommandLine(options, args, 2);
+    if (given.help) return printHelp(surroundings, storeBackupCommand.help), 0;
+    const directory = directoryOf(operands);
+    const keepMs = given.keep === undefined ? Infinity : parseDuration(given.keep);
+    if (keepMs === undefined) throw new UsageError(`--keep takes a duration such as 14d, not ${given.keep}.`);
+    const facts = await withRepository(operands[1], given, async (repository) => {
+      // A backup would lack what such a store keeps in other formats.
+      rejectUnsupported(diskFiles, directory);
+      const { reader, layout: { logDirectories } } = await openStore(directory, given.commitlog);
+      return await withLock(repository.objects, async (confirmLock) => {
+        const manifest = await withProgress(
+          "backing up",
+          surroundings,
+          (onProgress) =>
+            saveStore({ reader, directory, logDirectories, repository, onProgress, isForced: given.force }),
+        );
+        confirmLock();
+        await repository.commit(manifest);
+        const deleted = (await repository.ids()).filter((id) => timeOfId(id) < manifest.timeMs - keepMs);
+        if (deleted.length > 0) await repository.prune(deleted);
+        return { ...backupFacts(manifest), sentBytes: repository.sentBytes, deleted };
+      });
+    });
+    const { id, logStart, logEnd, lastMessageMs, sentBytes, deleted } = facts;
+    const last = lastMessageMs === null ? "no messages" : `messages up to ${formatTime(lastMessageMs)}`;
+    const pruned = deleted.length === 0 ? "" : ` Deleted ${counted(deleted.length, "older backup")}.`;
+    surroundings.print(
+      given.json
+        ? `${JSON.stringify(facts, null, 2)}\n`
+        : `Backup ${id}: ${formatBytes(logEnd - logStart)} of log, ${last}; ${
+          formatBytes(sentBytes)
+        } transferred.${pruned}\n`,
+    );
+    return 0;
+  },
+};
+
+const listOptions = { ...locationOptions, json: storeOptions.json, help: storeOptions.help } as const;
+
+export const storeBackupsCommand: Omit<Command, "summary"> = {
+  help: `Lists the backups at a location, oldest first.
+
+  rmq store backups LOCATION [options]
+
+${describeOptions(listOptions)}
+${LOCATION_HELP}`,
+  async run(args, surroundings) {
+    const { given, operands } = parseCommandLine(listOptions, args, 1);
+    if (given.help) return printHelp(surroundings, storeBackupsCommand.help), 0;
+    const backups: ReturnType<typeof backupFacts>[] = [];
+    await withRepository(operands[0], given, async (repository) => {
+      for (const id of await repository.ids()) backups.push(backupFacts(await repository.manifest(id)));
+    });
+    const lines = backups.map(({ id, logStart, logEnd, firstMessageMs, lastMessageMs }) => {
+      const span = firstMessageMs === null
+        ? "no messages"
+        : `${formatTime(firstMessageMs)} to ${formatTime(lastMessageMs!)}`;
+      return `${id}  ${formatBytes(logEnd - logStart).padStart(10)}  ${span}\n`;
+    });
+    surroundings.print(
+      given.json ? `${JSON.stringify({ backups }, null, 2)}\n` : lines.join("") || "No backups.\n",
+    );
+    return 0;
+  },
+};

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Brings the tables of a backup up to a later moment, using those of the backup after that moment. */
+import { basename, join } from "node:path";
+import { encodeChange, type TableFormat } from "../../broker/files/table_changes.ts";
+import { TableJournal } from "../../broker/files/table_journal.ts";
+import { GROUPS_FORMAT } from "../../broker/groups/groups_format.ts";
+import { jsonOf, NO_OFFSET, tableOf } from "../../broker/offsets/offset_table.ts";
+import { TOPICS_FORMAT } from "../../broker/topics/topics_file.ts";
+import { DataVersion } from "../../protocol/bodies/data_version.ts";
+import { encodeJson } from "../../protocol/java_json.ts";
+import { isBrokerGroup } from "../../protocol/topic_name.ts";
+import { diskFiles as files } from "../../store/files/disk_files.ts";
+import { diskReader } from "../../store/inspect/reader.ts";
+import { readJournaled, readTables } from "./tables.ts";
+
+/**
+ * Adds later topics and groups, applies the deletions that the restored log has passed, and starts later
+ * consumer offsets at 0: a group without an offset would skip to the end.
+ * @param later a directory with the later backup's `config` and `rmq`
+ */
+export function advanceTables(directory: string, later: string, logEnd: number): void {
+  const [ours, theirs] = [directory, later].map((path) => readTables(diskReader(), path));
+  const ends = new Map(ours.deletedUpTo);
+  const deleted = [...theirs.deletedUpTo ?? []].filter(([topic, end]) =>
+    end < logEnd && end !== ends.get(topic)
+  );
+  for (const [topic, end] of deleted) ends.set(topic, end);
+  const gone = new Set(deleted.map(([topic]) => topic));
+  if (gone.size > 0) files.replace(join(directory, "rmq", "deleted_topics.json"), encodeJson({ ends }));
+  addRows(TOPICS_FORMAT, directory, later, gone);
+  addRows(GROUPS_FORMAT, directory, later, new Set());
+
+  const offsets = tableOf(ours.consumerOffsets.filter(({ topic }) => !gone.has(topic)));
+  for (const { group, topic, queueId } of theirs.consumerOffsets) {
+    const isNew = offsets.get(group, topic, queueId) === NO_OFFSET && !isBrokerGroup(group);
+    if (isNew) offsets.set(group, topic, queueId, 0);
+  }
+  // A journal of offsets applies only to the file that it was written for, so the old one is ignored.
+  const table = {
+    offsetTable: new Map(jsonOf(offsets)),
+    dataVersion: DataVersion.fromJson(undefined).next(Date.now()).toJson(),
+  };
+  files.replace(join(directory, "config", basename(theirs.consumerOffsetFile)), encodeJson(table));
+}
+
+/** Appends the change to the table's journal, which the broker replays when it starts. */
+function addRows<Row>(
+  format: TableFormat<Row>,
+  directory: string,
+  later: string,
+  deleted: ReadonlySet<string>,
+): void {
+  const [ours, theirs] = [directory, later].map((path) => readJournaled(diskReader(), path, format));
+  if (theirs === undefined) return;
+  const changed = [...theirs.table].filter(([name]) => !ours?.table.has(name) || deleted.has(name)).map((
+    [, row],
+  ) => row);
+  const gone = [...deleted].filter((name) => !theirs.table.has(name));
+  if (changed.length + gone.length === 0) return;
+  const from = ours?.dataVersion ?? DataVersion.fromJson(undefined);
+  const journal = new TableJournal(files, join(directory, "rmq"), format.name);
+  try {
+    journal.append(encodeChange(format, { from, changed, gone }, from.next(Date.now())), true);
+  } finally {
+    journal.close();
+  }
+}

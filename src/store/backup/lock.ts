@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Keeps two backups to one location apart: one may prune a chunk that the other is about to refer to. Each
+ * writes an object into `locks/` and then lists the folder, so at least one of them sees the other.
+ */
+import { Buffer } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import process from "node:process";
+import { MissingObjectError, type ObjectStore } from "../../base/objects/object_store.ts";
+
+const RENEW_MS = 60_000;
+/** A lock that was not renewed for this long belongs to a dead process. */
+const STALE_MS = 600_000;
+
+interface Holder {
+  host: string;
+  pid: number;
+  timeMs: number;
+}
+
+/**
+ * Runs `work` with the lock held. @throws if another backup holds it
+ * @param work its argument throws if the lock may have been taken over, after a long outage or suspension
+ */
+export async function withLock<T>(
+  objects: ObjectStore,
+  work: (confirm: () => void) => Promise<T>,
+): Promise<T> {
+  const own = randomUUID();
+  let renewedMs = Date.now();
+  let isLost = false;
+  const isLate = () => Date.now() - renewedMs > STALE_MS / 2;
+  const renew = async () => {
+    const holder: Holder = { host: hostname(), pid: process.pid, timeMs: Date.now() };
+    await objects.put(`locks/${own}`, Buffer.from(JSON.stringify(holder)));
+    isLost ||= isLate();
+    renewedMs = holder.timeMs;
+  };
+  let renewing = renew();
+  await renewing;
+  const timer = setInterval(() => renewing = renew().catch(() => {}), RENEW_MS);
+  try {
+    for (const name of await objects.list("locks")) {
+      if (name !== own) await requireStale(objects, `locks/${name}`);
+    }
+    return await work(() => {
+      if (isLost || isLate()) throw new Error(`the lock in ${objects.name} could not be renewed; try again`);
+    });
+  } finally {
+    clearInterval(timer);
+    await renewing;
+    await objects.remove(`locks/${own}`).catch(() => {});
+  }
+}
+
+async function requireStale(objects: ObjectStore, key: string): Promise<void> {
+  let holder: Holder | undefined;
+  try {
+    holder = JSON.parse((await objects.get(key)).toString());
+  } catch (error) {
+    if (!(error instanceof MissingObjectError || error instanceof SyntaxError)) throw error;
+  }
+  if (
+    holder && Date.now() - holder.timeMs < STALE_MS && (holder.host !== hostname() || isAlive(holder.pid))
+  ) {
+    throw new Error(
+      `another backup is writing to ${objects.name}: process ${holder.pid} on ${holder.host}. ` +
+        "If it was killed, its lock ends within ten minutes",
+    );
+  }
+  await objects.remove(key);
+}
+
+function isAlive(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    return (error as { code?: unknown }).code === "EPERM";
+  }
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The description of one backup. It is written last, so a backup exists completely or not at all. */
+import * as v from "valibot";
+
+const natural = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+/** A single path component, so that a manifest can't write outside the store. */
+const isComponent = (name: string) => /^[^/\\\0]+$/.test(name) && name !== "." && name !== "..";
+
+const contentFields = {
+  /** The SHA-256 of the only chunk or, with `isList`, of the list of the chunks' hashes. */
+  blob: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+  isList: v.boolean(),
+  bytes: natural,
+};
+
+const savedFile = v.object({
+  ...contentFields,
+  /** Relative to the store. */
+  path: v.pipe(v.string(), v.check((path) => path.split("/").every(isComponent))),
+  mode: natural,
+  modifiedMs: v.number(),
+});
+
+const savedLogFile = v.object({
+  ...contentFields,
+  start: natural,
+  /** See `linkOf`: of its first record, and of the next file's once this one is complete. */
+  link: v.string(),
+  nextLink: v.optional(v.string()),
+  /** Store time of its first message; 0 if that is damaged. */
+  firstMs: v.number(),
+});
+
+const manifest = v.object({
+  format: v.literal(1),
+  id: v.string(),
+  /** When the log's end was read. */
+  timeMs: natural,
+  source: v.string(),
+  logFileBytes: natural,
+  logEnd: natural,
+  /** Store time of the last message; 0 if there is none. */
+  lastMs: v.number(),
+  /** See `linkOf`. */
+  lastRecord: v.optional(v.object({ offset: natural, link: v.string() })),
+  log: v.array(savedLogFile),
+  files: v.array(savedFile),
+  /** Queues without a message in the log, whose next offset could not be rebuilt from it. */
+  idleQueues: v.array(v.object({
+    topic: v.pipe(v.string(), v.check(isComponent)),
+    queueId: natural,
+    nextOffset: natural,
+    isBatched: v.boolean(),
+    fileBytes: natural,
+  })),
+});
+
+export type Manifest = v.InferOutput<typeof manifest>;
+export type SavedFile = v.InferOutput<typeof savedFile>;
+export type SavedLogFile = v.InferOutput<typeof savedLogFile>;
+export type Content = Pick<SavedFile, "blob" | "isList" | "bytes">;
+
+/** @throws an error that says what is wrong */
+export function parseManifest(text: string): Manifest {
+  const object = JSON.parse(text);
+  if (object?.format > 1) throw new Error("it was written by a later version of rmq");
+  const result = v.safeParse(manifest, object);
+  if (!result.success) throw new Error(`invalid ${v.getDotPath(result.issues[0]) ?? "content"}`);
+  return result.output;
+}
+
+/** Ids sort by time: `20260131T040000.000Z`. */
+export function backupId(timeMs: number): string {
+  return new Date(timeMs).toISOString().replace(/[-:]/g, "");
+}
+
+/** NaN if the text is no id. */
+export function timeOfId(id: string): number {
+  const parts = /^(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)$/.exec(id);
+  return parts === null ? NaN : Date.parse(`${parts[1]}-${parts[2]}-${parts[3]}:${parts[4]}:${parts[5]}`);
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Reads the files of a store that can't be rebuilt from its log, while a broker may be changing them. */
+import { statSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
+import { isGone, type StoreReader } from "../inspect/reader.ts";
+
+export interface StateFile {
+  /** Relative to the store. */
+  readonly path: string;
+  readonly content: Uint8Array;
+  readonly mode: number;
+  readonly modifiedMs: number;
+}
+
+/** Files in `rmq/` that describe this disk, this process or its peers, and would mislead a restored broker. */
+const LOCAL_FILES = [
+  ...["clean_stop.json", "queues.json", "settled", "in_use", "rebuilding.json", "log_directories.json"],
+  ...[
+    "slaves.json",
+    "lacking.json",
+    "master.json",
+    "own_positions.json",
+    "queue_locks.json",
+    "broker.pid",
+    "member.json",
+  ],
+];
+/** Tables that only define names. They are read after the log's end, so that they cover every message. */
+const DEFINITIONS = /^(config|rmq)\/(topics|subscriptionGroup|topicQueueMapping)\./;
+const DELETED_TOPICS = "rmq/deleted_topics.json";
+const TRIES = 20;
+const RETRY_MS = 50;
+
+/** Relative paths of the files below `folder`, except in the `skipped` folders. */
+export function filesBelow(
+  reader: StoreReader,
+  store: string,
+  folder: string,
+  skipped: string[] = [],
+): string[] {
+  return reader.list(join(store, folder)).sort().flatMap((name) => {
+    const path = `${folder}/${name}`;
+    if (skipped.includes(path)) return [];
+    return reader.stat(join(store, path))?.kind === "directory"
+      ? filesBelow(reader, store, path, skipped)
+      : [path];
+  });
+}
+
+/** Progress, such as consumer offsets, and everything else that is not a definition. */
+export function readProgress(reader: StoreReader, store: string): Promise<StateFile[]> {
+  return readState(reader, store, (path) => !DEFINITIONS.test(path));
+}
+
+export function readDefinitions(reader: StoreReader, store: string): Promise<StateFile[]> {
+  return readState(reader, store, (path) => DEFINITIONS.test(path));
+}
+
+/** Changes whenever a topic is deleted. */
+export function deletionMark(reader: StoreReader, store: string): string {
+  return JSON.stringify(reader.stat(join(store, DELETED_TOPICS))) ?? "";
+}
+
+/** Journals come before tables: a table covers any journal that is removed in between. */
+async function readState(reader: StoreReader, store: string, isWanted: (path: string) => boolean) {
+  const found: StateFile[] = [];
+  for (const folder of ["rmq", "config"]) {
+    const paths = filesBelow(reader, store, folder, ["deleted", ...LOCAL_FILES].map((name) => `rmq/${name}`));
+    for (const path of paths.filter((path) => isWanted(path) && !path.endsWith(".tmp"))) {
+      const file = await readSettled(reader, store, path);
+      if (file !== undefined) found.push(file);
+    }
+  }
+  return found;
+}
+
+/** Some files are rewritten in place, so a read counts only if the file did not change meanwhile. */
+async function readSettled(reader: StoreReader, store: string, path: string): Promise<StateFile | undefined> {
+  const full = join(store, path);
+  for (let tries = 1;; tries++) {
+    try {
+      const { mode, mtimeMs, size } = statSync(full);
+      const content = reader.read(full);
+      const isSettled = content.length === size && statSync(full).mtimeMs === mtimeMs;
+      // A journal only grows, and its reader ignores a torn last line.
+      if (isSettled || path.endsWith(".journal")) {
+        return { path, content, mode: mode & 0o777, modifiedMs: mtimeMs };
+      }
+    } catch (error) {
+      if (isGone(error)) return undefined;
+      throw error;
+    }
+    if (tries === TRIES) throw new Error(`${full} changed during each of ${TRIES} reads`);
+    await setTimeout(RETRY_MS);
+  }
+}
