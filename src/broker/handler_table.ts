@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Maps each remoting request code to its handler. */
+import { OPEN_ACCESS } from "../access/access.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import type { Handler } from "../remoting/request.ts";
 import { adminBrokerHandlers } from "./admin/admin_broker.ts";
@@ -74,7 +75,12 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
     ...pullHandlers(operations.pull),
     ...coldReadHandlers(parts.coldReads),
     ...popConsumptionHandlers(parts, operations),
-    ...queryMessageHandlers({ store, queryMaxCount, indexQueryMaxCount }),
+    ...queryMessageHandlers({
+      store,
+      queryMaxCount,
+      indexQueryMaxCount,
+      isGuarded: parts.access !== OPEN_ACCESS,
+    }),
   ];
 }
 

@@ -10,6 +10,7 @@ import { load, type Loaded, type LoadOptions, textBeforeFile } from "./load.ts";
 import type { Role } from "./resolve.ts";
 import { logPathContradiction } from "./keys/store_files.ts";
 import { setContradiction, setRisks } from "./set_checks.ts";
+import { objectStoreArea, tierContradiction } from "./keys/tiers.ts";
 import { haProtectionArea, tlsArea } from "./keys/tls.ts";
 import { haContradiction, haRisks, tlsContradiction, tlsRisks } from "./tls_checks.ts";
 import {
@@ -36,12 +37,13 @@ export const brokerRole: Role<typeof brokerKeys, BrokerSettings> = {
     "configBlackList",
     "rocketmqHome",
     ...fixedAccessKeys(accessArea),
-    ...Object.keys(keysOf([tlsArea, haProtectionArea])),
+    ...Object.keys(keysOf([objectStoreArea, tlsArea, haProtectionArea])),
   ],
   contradiction: (values) =>
     setContradiction(values) ?? roleContradiction(values) ?? tlsContradiction(values) ??
       haContradiction(values) ??
-      accessContradiction(values) ?? otlpContradiction(values) ?? logPathContradiction(values),
+      accessContradiction(values) ?? otlpContradiction(values) ?? logPathContradiction(values) ??
+      tierContradiction(values),
   risks: (values) => [...setRisks(values), ...tlsRisks(values), ...haRisks(values), ...accessRisks(values)],
   toSettings: brokerSettings,
 };

@@ -18,6 +18,7 @@ import { rocksdbArea, tieredArea } from "./keys/rocksdb.ts";
 import { accessArea } from "./keys/security.ts";
 import { indexArea, logArea, logPathSettings, queueArea, storePathArea } from "./keys/store_files.ts";
 import { threadArea, waitingArea } from "./keys/threads.ts";
+import { objectStoreArea, tierSettings } from "./keys/tiers.ts";
 import { delayArea, timerArea } from "./keys/timers.ts";
 import { consoleArea } from "./keys/console.ts";
 import { haProtection, haProtectionArea, tlsArea, tlsSettings } from "./keys/tls.ts";
@@ -34,6 +35,7 @@ export const brokerAreas = [
   logArea,
   flushArea,
   cleaningArea,
+  objectStoreArea,
   queueArea,
   compactionArea,
   indexArea,
@@ -109,6 +111,7 @@ export function brokerSettings(values: BrokerValues) {
     },
     compaction: compactionSettings(values),
     tls: tlsSettings(values),
+    tiers: tierSettings(values),
     haProtection: haProtection(values),
     multiDispatch: values.enableMultiDispatch && values.enableLmq,
     haMaxBytesPerSecond: values.haFlowControlEnable ? values.maxHaTransferByteInSecond : Infinity,

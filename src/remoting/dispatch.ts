@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
+import { UnreachableError } from "../base/unreachable_error.ts";
 import { MalformedError } from "../protocol/header.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import type { Response } from "./command.ts";
@@ -134,7 +135,9 @@ export function errorResponse(error: unknown, request: Request): Response {
     const { code, remark, fields } = error;
     return fields === undefined ? { code, remark } : { code, remark, fields };
   }
-  if (error instanceof MalformedError) return { code: ResponseCode.SYSTEM_ERROR, remark: error.message };
+  if (error instanceof MalformedError || error instanceof UnreachableError) {
+    return { code: ResponseCode.SYSTEM_ERROR, remark: error.message };
+  }
   logger.error("request {code} from {peer} failed: {error}", {
     code: request.command.code,
     peer: formatAddress(request.connection.remote),

@@ -12,6 +12,7 @@ import type { MessageRecord, RecordFrame } from "../protocol/message/record.ts";
 import { BackgroundRounds } from "./background_rounds.ts";
 import { forgetSavedQueues, recordCleanStop } from "./checkpoint/clean_stop.ts";
 import { DerivedFlusher } from "./checkpoint/derived_flusher.ts";
+import { rejectTiered } from "./checkpoint/store_contents.ts";
 import { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DiskSpace } from "./cleaning/disk_space.ts";
 import { LogExpiry } from "./cleaning/log_expiry.ts";
@@ -40,6 +41,7 @@ import { QueueReader } from "./read/queue_reader.ts";
 import { cutLog, type LogCut } from "./recovery/log_cut.ts";
 import { reopenQueues } from "./recovery/reopen_queues.ts";
 import type { StoreOptions } from "./store_options.ts";
+import type { Tiers, TiersFactory } from "./tiers/open.ts";
 import {
   type Appended,
   type AppendedBatch,
@@ -61,6 +63,8 @@ type QueueRestartListener = (queue: Pick<AnyQueue, "topic" | "queueId" | "lastPh
 export class MessageStore {
   readonly directory: StoreDirectory;
   readonly compacted: CompactedTopics;
+  /** Undefined without tiered storage. */
+  readonly tiers: Tiers | undefined;
   readonly #options: StoreOptions;
   readonly #opened: OpenedFiles;
   readonly #log: CommitLog;
@@ -90,11 +94,13 @@ export class MessageStore {
 
   /** Locks the directory and runs recovery. @throws StoreCorruptError, or an error meant for the operator */
   static async open(options: StoreOptions): Promise<MessageStore> {
+    if (options.tiers === undefined) rejectTiered(options.files, options.storeDirectory);
+    const openTiers = options.tiers && await (await import("./tiers/open.ts")).prepareTiers(options.tiers);
     const directory = await StoreDirectory.take(options);
     let isBatched: QueueTableOptions["isBatched"] | undefined;
     try {
       isBatched = options.queueKinds?.() ?? (() => undefined);
-      return new MessageStore(options, directory, isBatched);
+      return new MessageStore(options, directory, isBatched, openTiers);
     } catch (error) {
       // A StoreCorruptError leaves the files unchanged.
       const isUntouched = isBatched === undefined ||
@@ -109,6 +115,7 @@ export class MessageStore {
     options: StoreOptions,
     directory: StoreDirectory,
     isBatched: QueueTableOptions["isBatched"],
+    openTiers: TiersFactory | undefined,
   ) {
     this.#options = options;
     this.directory = directory;
@@ -207,6 +214,12 @@ export class MessageStore {
       disk: this.#disk,
       limits: options,
       deletePauseMs: options.commitLogDeletePauseMs,
+      uploadedOffset: () => this.tiers?.uploadedOffset,
+    });
+    this.tiers = openTiers?.({
+      ...{ ...options, ...shared, reader: this.#reader, lookup: this.#lookup },
+      isCopy: () => this.#isCopy,
+      isExpiring: () => this.#expiry.isExpiring,
     });
     this.#rounds = new BackgroundRounds({
       ...shared,
@@ -413,7 +426,7 @@ export class MessageStore {
 
   minOffset(topic: string, queueId: number): number {
     return this.compacted.minOffset(topic, queueId) ??
-      this.#queues.minOffset(topic, queueId, this.#log.minOffset);
+      (this.tiers ?? this.#queues).minOffset(topic, queueId, this.#log.minOffset);
   }
 
   /** One past the last message that consumers may see. */
@@ -438,7 +451,7 @@ export class MessageStore {
     limits: GetLimits,
   ): GetResult | Promise<GetResult> {
     const queue = this.#queues.get(topic, queueId);
-    if (queue !== undefined) return this.#reader.get(queue, offset, limits);
+    if (queue !== undefined) return (this.tiers ?? this.#reader).get(queue, offset, limits);
     return {
       status: "NO_MATCHED_LOGIC_QUEUE",
       nextBeginOffset: 0,
@@ -452,7 +465,7 @@ export class MessageStore {
 
   /** See `MessageLookup.readRecord`. */
   readRecord(physicalOffset: number): Uint8Array | undefined {
-    return this.#lookup.readRecord(physicalOffset);
+    return this.#lookup.readRecord(physicalOffset) ?? this.tiers?.readRecord(physicalOffset);
   }
 
   /** See `MessageLookup.readWrittenRecord`. */
@@ -462,12 +475,12 @@ export class MessageStore {
 
   /** See `MessageLookup.readMessage`. */
   readMessage(physicalOffset: number): MessageRecord | undefined {
-    return this.#lookup.readMessage(physicalOffset);
+    return this.#lookup.readMessage(physicalOffset) ?? this.tiers?.readMessage(physicalOffset);
   }
 
   /** See `MessageLookup.isQueued`. */
   isQueued(record: MessageRecord): boolean {
-    return this.#lookup.isQueued(record);
+    return this.#lookup.isQueued(record) || (this.tiers?.holds(record.topic, record) ?? false);
   }
 
   /** See `MessageLookup.fetchMessage`. @throws I/O errors */
@@ -500,6 +513,7 @@ export class MessageStore {
   /** Store time of a message; -1 if it can't be read. */
   storeTimestampOf(topic: string, queueId: number, queueOffset: number): number {
     return this.compacted.storeTimestampOf(topic, queueId, queueOffset) ??
+      this.tiers?.storeTimestampOf(topic, queueId, queueOffset) ??
       this.#lookup.storeTimestampOf(topic, queueId, queueOffset);
   }
 
@@ -519,6 +533,17 @@ export class MessageStore {
       this.#lookup.offsetByTime(topic, queueId, timestampMs, boundary);
   }
 
+  /** `offsetByTime` including tiered storage; undefined if that has no part in the queue. */
+  offsetInTiers(
+    topic: string,
+    queueId: number,
+    timestampMs: number,
+    boundary: TimeBoundary,
+  ): Promise<number> | undefined {
+    if (this.compacted.minOffset(topic, queueId) !== undefined) return undefined;
+    return this.tiers?.offsetByTime(topic, queueId, timestampMs, boundary);
+  }
+
   /** See `MessageLookup.queryByKey`. */
   queryByKey(
     topic: string,
@@ -527,7 +552,7 @@ export class MessageStore {
     beginMs: number,
     endMs: number,
   ): KeyQueryResult | Promise<KeyQueryResult> {
-    return this.#lookup.queryByKey(topic, key, maxCount, beginMs, endMs);
+    return (this.tiers ?? this.#lookup).queryByKey(topic, key, maxCount, beginMs, endMs);
   }
 
   /** See `MessageLookup.queryByTags`. */
@@ -643,6 +668,7 @@ export class MessageStore {
     this.#refusal.refuse("SHUT_DOWN", "the store is shut down", false);
     // Running tasks may be waiting for a flush.
     this.#flusher.hurry();
+    await this.tiers?.close();
     await Promise.all([this.#rounds.stop(), this.compacted.stop()]);
     try {
       this.#turn.end();

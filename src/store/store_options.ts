@@ -5,6 +5,7 @@ import type { DiskLimits } from "./cleaning/disk_space.ts";
 import type { Files } from "./files/files.ts";
 import type { FlushOptions } from "./log/log_flusher.ts";
 import type { ReadOptions } from "./read/queue_reader.ts";
+import type { TierSettings } from "./tiers/open.ts";
 
 export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, ReadOptions {
   files: Files;
@@ -14,6 +15,8 @@ export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, Re
   isImporting?: boolean;
   commitLogDirectory: string;
   commitLogFileBytes: number;
+  /** Undefined without tiered storage. */
+  tiers?: TierSettings | undefined;
   consumeQueueFileBytes: number;
   /** Size of the files of queues of inner batches. */
   batchConsumeQueueFileBytes: number;

@@ -9,6 +9,7 @@ import { parseChanges } from "../../src/config/configuration.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { withDirectory } from "./temp_directory.ts";
 import { testMachine } from "./test_machine.ts";
+import { objectStoreArea } from "../../src/config/keys/tiers.ts";
 import { haProtectionArea, tlsArea } from "../../src/config/keys/tls.ts";
 import { accessArea, fixedAccessKeys } from "../../src/config/keys/security.ts";
 
@@ -133,7 +134,7 @@ test("keys of the black list reject the whole change", () =>
         "flushIntervalCommitLog",
         "rocketmqHome",
         ...fixedAccessKeys(accessArea),
-        ...Object.keys({ ...tlsArea.keys, ...haProtectionArea.keys }),
+        ...Object.keys({ ...tlsArea.keys, ...haProtectionArea.keys, ...objectStoreArea.keys }),
       ].sort(),
     );
   }, "configBlackList=flushIntervalCommitLog"));

@@ -25,12 +25,12 @@ export class DirectoryObjects implements ObjectStore {
     const path = join(this.name, key);
     const staged = join(this.name, STAGING, randomUUID());
     await this.#requireRoot();
-    await makeDurably(dirname(staged));
+    await makeDurably(dirname(staged), this.#root);
     await this.#sweep();
     try {
       const file = await open(staged, "wx", 0o600);
       await file.writeFile(content).then(() => file.sync()).finally(() => file.close());
-      await makeDurably(dirname(path));
+      await makeDurably(dirname(path), this.#root);
       await rename(staged, path);
     } catch (error) {
       await rm(staged, { force: true }).catch(() => {});
@@ -101,10 +101,11 @@ async function readRange(path: string, { position, bytes }: ByteRange): Promise<
   }
 }
 
-async function makeDurably(path: string): Promise<void> {
-  if (await stat(path).then(() => true, () => false)) return;
-  await makeDurably(dirname(path));
-  await mkdir(path, { recursive: true, mode: 0o700 });
+/** Never creates `root`. */
+async function makeDurably(path: string, root: string): Promise<void> {
+  if (path === root || await stat(path).then(() => true, () => false)) return;
+  await makeDurably(dirname(path), root);
+  await mkdir(path, { mode: 0o700 }).catch((error) => error.code === "EEXIST" || Promise.reject(error));
   await syncDirectory(dirname(path));
 }
 

@@ -22,6 +22,7 @@ import type { Topics } from "../topics/topics.ts";
 import type { AcceptCounts } from "../../base/tls/accept_counts.ts";
 import { acceptMetrics } from "./accepts.ts";
 import { brokerMetrics, connectionMetrics, storeMetrics } from "./broker.ts";
+import { tierMetrics } from "./tiers.ts";
 import { exporterMetrics } from "./exporter.ts";
 import type { Family } from "../stats/family.ts";
 import { lagMetrics } from "./lag.ts";
@@ -96,6 +97,7 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
     ...requests.families,
     ...options.accessMetrics ?? [],
     ...storeMetrics(store, nowMs),
+    ...tierMetrics(store.tiers),
     ...settings().timersEnabled ? timerMetrics(options.timers) : [],
     ...config.ofTransactions ? transactionMetrics(options.transactions) : [],
     ...config.ofPop ? popMetrics(options.pop) : [],

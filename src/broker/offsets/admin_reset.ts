@@ -30,14 +30,43 @@ export interface AdminResetOptions {
   groups: { has(group: string): boolean };
   offsets: Pick<ConsumerOffsets, "query" | "reset">;
   clients: { consumerGroup(group: string): { members: readonly { connection: Connection }[] } | undefined };
-  queues: Pick<MessageStore, "minOffset" | "maxOffset" | "offsetByTime">;
+  queues:
+    & Pick<MessageStore, "minOffset" | "maxOffset" | "offsetByTime">
+    & Partial<Pick<MessageStore, "offsetInTiers" | "tiers">>;
   serverSide: () => boolean;
   /** Wakes a topic's held pulls, which would otherwise see the reset only when they time out. */
   wakePulls: (topic: string) => void;
 }
 
 export function adminResetHandlers(options: AdminResetOptions): [number, ReturningHandler][] {
-  return [[RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, (request) => resetOffset(options, request)]];
+  return [[
+    RequestCode.INVOKE_BROKER_TO_RESET_OFFSET,
+    (request) =>
+      options.queues.tiers === undefined ? resetOffset(options, request) : resetWithTiers(options, request),
+  ]];
+}
+
+/** Looks the time up first, so that all queues are reset at once, or none. */
+async function resetWithTiers(options: AdminResetOptions, request: Request): Promise<Response> {
+  const { topic, queueId, offset, timestamp } = resetOffsetRequest.decode(request.fields);
+  const { queues } = options;
+  const { readQueueNums = 0, writeQueueNums = 0 } = options.topics.get(topic) ?? {};
+  const isSingle = options.serverSide() && queueId >= 0;
+  const ids = isSingle ? [queueId] : queuesOf(Math.max(readQueueNums, writeQueueNums));
+  const found = new Map<number, number | undefined>();
+  if (timestamp >= 0 && !(isSingle && offset !== -1)) {
+    await Promise.all(
+      ids.map(async (id) => found.set(id, await queues.offsetInTiers!(topic, id, timestamp, "LOWER"))),
+    );
+  }
+  return resetOffset({
+    ...options,
+    queues: {
+      minOffset: (...queue) => queues.minOffset(...queue),
+      maxOffset: (...queue) => queues.maxOffset(...queue),
+      offsetByTime: (...search) => found.get(search[1]) ?? queues.offsetByTime(...search),
+    },
+  }, request);
 }
 
 function resetOffset(options: AdminResetOptions, request: Request): Response {

@@ -14,14 +14,17 @@ import type { MessageStore } from "../../store/message_store.ts";
 import { keepsInnerBatches, type KnownTopics } from "../topics/queue_kinds.ts";
 
 export function queueOffsetHandlers(
-  store: Pick<MessageStore, "minOffset" | "maxOffset" | "offsetByTime" | "earliestTimestampOf">,
+  store:
+    & Pick<MessageStore, "minOffset" | "maxOffset" | "offsetByTime" | "earliestTimestampOf">
+    & Partial<Pick<MessageStore, "offsetInTiers">>,
   topics: Pick<KnownTopics, "get">,
 ): [number, Handler][] {
   return [
     [RequestCode.SEARCH_OFFSET_BY_TIMESTAMP, ({ fields }) => {
       const { topic, queueId, timestamp, boundaryType } = searchOffsetRequest.decode(fields);
       const boundary = boundaryType?.toUpperCase() === "UPPER" ? "UPPER" : "LOWER";
-      return offsetOf(store.offsetByTime(topic, queueId, timestamp, boundary));
+      return store.offsetInTiers?.(topic, queueId, timestamp, boundary)?.then(offsetOf) ??
+        offsetOf(store.offsetByTime(topic, queueId, timestamp, boundary));
     }],
     [RequestCode.GET_MAX_OFFSET, ({ fields }) => {
       const { topic, queueId } = queueRequest.decode(fields);

@@ -17,6 +17,7 @@ import { measureRecord, type MessageRecord, writeRecord } from "../../protocol/m
 import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
+import { UnreachableError } from "../../base/unreachable_error.ts";
 import { MAX_CHECK_POINT_MESSAGES } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { PopInitMode } from "../../protocol/headers/pop.ts";
@@ -195,9 +196,9 @@ export class PopReader {
     return false;
   }
 
-  /** A bad sector blocks only its own queue. @throws any other error */
+  /** A bad sector, or an outage of tiered storage, blocks only its own queue. @throws any other error */
   #skipUnreadable(key: string, offset: number, error: unknown): void {
-    if (!isMediumError(error)) throw error;
+    if (!isMediumError(error) && !(error instanceof UnreachableError)) throw error;
     const isLogged = this.#unreadable.get(key)?.offset === offset;
     if (!isLogged && this.#unreadable.size >= MAX_UNREADABLE) this.#unreadable.clear();
     this.#unreadable.set(key, { offset, retryAtMs: this.#options.clock.monotonicMs() + UNREADABLE_PAUSE_MS });

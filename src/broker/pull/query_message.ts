@@ -25,7 +25,13 @@ export interface QueryMessageOptions {
     readWrittenRecord(physicalOffset: number): Uint8Array | undefined;
     queryByKey(...query: Query): Found | Promise<Found>;
     queryByTags(...query: Query): Promise<Found>;
+    readonly tiers?: {
+      fetchRecord(physicalOffset: number): Promise<Uint8Array | undefined>;
+      readRecord(physicalOffset: number): Uint8Array | undefined;
+    } | undefined;
   };
+  /** Whether the gate checks requests, which it can do only for a message that is in memory or on the disk. */
+  isGuarded?: boolean;
   /** The result limit of queries by unique key. */
   queryMaxCount: number;
   /** The result limit of all queries. */
@@ -81,10 +87,17 @@ function fitting(records: readonly Uint8Array[]): readonly Uint8Array[] {
   return records;
 }
 
-function handleView(options: QueryMessageOptions, request: Request): Response {
+function handleView(options: QueryMessageOptions, request: Request): Response | Promise<Response> {
   const { offset } = viewMessageRequest.decode(request.fields);
   // A slave compares its log with its master's by this request, so unflushed records must be found too.
-  const record = options.store.readWrittenRecord(offset);
+  const record = options.store.readWrittenRecord(offset) ?? options.store.tiers?.readRecord(offset);
   if (record !== undefined) return { code: ResponseCode.SUCCESS, body: record };
-  throw new ResponseError(ResponseCode.SYSTEM_ERROR, `can not find message by the offset, ${offset}`);
+  const missing = (hint = "") =>
+    new ResponseError(ResponseCode.SYSTEM_ERROR, `can not find message by the offset, ${offset}${hint}`);
+  if (options.store.tiers === undefined) throw missing();
+  return options.store.tiers.fetchRecord(offset).then((body) => {
+    if (body === undefined) throw missing();
+    if (options.isGuarded !== false) throw missing("; it has been fetched from tiered storage, ask again");
+    return { code: ResponseCode.SUCCESS, body };
+  });
 }

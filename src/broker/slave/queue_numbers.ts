@@ -9,7 +9,9 @@ import type { MessageStore } from "../../store/message_store.ts";
 import type { CommittedOffset } from "../offsets/offset_table.ts";
 import { isBrokerGroup } from "../../protocol/topic_name.ts";
 
-export type NumberedStore = Pick<MessageStore, "minPhysicalOffset" | "maxOffset" | "startQueueAt">;
+export type NumberedStore =
+  & Pick<MessageStore, "minPhysicalOffset" | "maxOffset" | "startQueueAt">
+  & Partial<Pick<MessageStore, "tiers">>;
 
 export interface QueueStart {
   readonly topic: string;
@@ -17,7 +19,7 @@ export interface QueueStart {
   readonly nextOffset: number;
 }
 
-/** Asks the other broker for the next offset of each queue that has consumer offsets but is empty here. */
+/** Asks the other broker for the next offset of each queue that is empty here, but has consumer offsets or tiered messages. */
 export async function missingQueueStarts(
   other: Pick<MasterApi, "maxOffset">,
   positions: Iterable<CommittedOffset>,
@@ -27,7 +29,8 @@ export async function missingQueueStarts(
   // A complete log covers every queue.
   if (store.minPhysicalOffset === 0) return [];
   const numbers = new Map<string, QueueStart>();
-  for (const { group, topic, queueId, offset } of positions) {
+  const tiered = Array.from(store.tiers?.queueEnds() ?? [], (end) => ({ ...end, group: "" }));
+  for (const { group, topic, queueId, offset } of [...positions, ...tiered]) {
     const isKnown = offset <= 0 || store.maxOffset(topic, queueId) > 0 || numbers.has(`${queueId}@${topic}`);
     if (isKnown || isBrokerGroup(group) || !topics.has(topic)) continue;
     const nextOffset = await other.maxOffset(topic, queueId).catch((error) => {

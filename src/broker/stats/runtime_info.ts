@@ -16,6 +16,7 @@ export interface RuntimeStore {
   readonly dispatchedOffset: number;
   /** Store time of the oldest message; -1 in an empty log. */
   earliestTimestamp(): number;
+  readonly tiers?: { status(): { state: string; storedBytes: number; backlogBytes: number } } | undefined;
   diskUse(): {
     commitLogPercent: number;
     consumeQueuePercent: number;
@@ -78,6 +79,12 @@ export function runtimeInfo(options: RuntimeInfoOptions): Map<string, string> {
   set("commitLogMaxOffset", store.maxPhysicalOffset);
   set("earliestMessageTimeStamp", store.earliestTimestamp());
   set("dispatchBehindBytes", store.maxPhysicalOffset - store.dispatchedOffset);
+  const tiers = store.tiers?.status();
+  if (tiers !== undefined) {
+    set("tieredStorage", tiers.state);
+    set("tieredStoredBytes", tiers.storedBytes);
+    set("tieredBacklogBytes", tiers.backlogBytes);
+  }
   set("dispatchMaxBuffer", 0);
   set("remainHowManyDataToFlush", bytesText(store.maxPhysicalOffset - store.flushedOffset));
   set("remainTransientStoreBufferNumbs", NO_TRANSIENT_POOL);

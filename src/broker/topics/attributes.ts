@@ -23,7 +23,8 @@ export const TOPIC_ATTRIBUTES: AttributeRules = new Map([
   }],
   ["reserve.time", {
     changeable: true,
-    problem: () => "needs tiered storage, which this broker does not have",
+    problem: () =>
+      "is not supported: tiered storage has one retention for all topics (tieredStoreFileReservedTime)",
   }],
 ]);
 

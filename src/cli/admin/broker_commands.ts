@@ -132,6 +132,7 @@ function mainFacts(broker: Broker, info: ReadonlyMap<string, string>) {
       }, from ${state.logMinOffset} to ${state.logMaxOffset}`,
     ],
     ["Oldest message", `${formatMoment(state.earliestMessageMs)}`],
+    ...info.has("tieredStorage") ? [["Tiered storage", info.get("tieredStorage")] as [string, string]] : [],
     ["Dispatch backlog", formatBytes(state.dispatchBehindBytes)],
     ["Flush backlog", info.get("remainHowManyDataToFlush")],
     ["Slowest put", withUnit(info.get("putMessageEntireTimeMax"), "ms")],

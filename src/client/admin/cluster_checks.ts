@@ -119,6 +119,8 @@ function brokerChecks(member: Broker, info: ReadonlyMap<string, string>, askedMs
   }
   const count = Number(info.get("putMessageFailedTimes") ?? 0);
   if (count > 0) checks.push(clusterFinding("putsFailed", { broker, count }));
+  const error = info.get("tieredStorage") ?? "up";
+  if (error !== "up" && error !== "starting") checks.push(clusterFinding("tiersDown", { broker, error }));
   if (checks.length > 0) return checks;
   const disk = Number.isNaN(percent) ? "-" : `${percent}%`;
   return [clusterFinding("brokerOk", { broker, address: member.address, version: versionText(info), disk })];

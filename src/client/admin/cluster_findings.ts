@@ -95,6 +95,15 @@ const KINDS = {
     ],
     advice: ["See the broker's log for the cause.", "原因请查看 Broker 日志。"],
   },
+  tiersDown: {
+    state: "problem",
+    subject: BROKER,
+    finding: ["tiered storage is unavailable: {error}", "分级存储不可用：{error}"],
+    advice: [
+      "Check the object storage and the broker's keys for it. Late consumers wait, and log files pile up on the disk.",
+      "请检查对象存储及 Broker 的相关配置。落后的消费者会等待，日志文件会在磁盘上堆积。",
+    ],
+  },
   drained: {
     state: "warning",
     subject: BROKER,

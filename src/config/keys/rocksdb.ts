@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, fixed, ignored, ignoredKey } from "../key.ts";
-import { flag, long, text } from "../kinds.ts";
+import { flag, long } from "../kinds.ts";
 
 export const NO_ROCKSDB =
   "rmq has no RocksDB; convert the store with `rmq store import`, then remove this key";
@@ -28,20 +28,18 @@ export const rocksdbArea = area("RocksDB", {
   `),
 }, "rmq has no RocksDB.");
 
-export const tieredArea = area("Tiered storage", {
+export const tieredArea = area("Apache's tiered storage", {
   ...ignored(`
     tieredStorageLevel:text  tieredStoreFilePath:path  tieredBackendServiceProvider:text
     tieredMetadataServiceProvider:text  tieredStoreCommitLogMaxSize:bytes64
     tieredStoreConsumeQueueMaxSize:bytes64  tieredStoreIndexFileMaxHashSlotNum:count
-    tieredStoreIndexFileMaxIndexNum:count  tieredStoreDeleteFileEnable:flag  tieredStoreFileReservedTime:count
+    tieredStoreIndexFileMaxIndexNum:count  tieredStoreDeleteFileEnable:flag
     tieredStoreDeleteFileInterval:ms64  tieredStoreGroupCommit:flag  tieredStoreGroupCommitTimeout:count
     tieredStoreGroupCommitCount:count  tieredStoreGroupCommitSize:bytes  tieredStoreMaxGroupCommitCount:count
     tieredStoreMaxPendingLimit:count  tieredStoreCrcCheckEnable:flag  commitLogRollingInterval:count
     commitLogRollingMinimumSize:bytes  readAheadCacheEnable:flag  readAheadMessageCountThreshold:count
     readAheadMessageSizeThreshold:bytes  readAheadCacheExpireDuration:ms64
-    readAheadCacheSizeThresholdRate:text  recordGetMessageResult:flag  objectStoreEndpoint:text
+    readAheadCacheSizeThresholdRate:text  recordGetMessageResult:flag
     objectStoreBucket:text
   `),
-  objectStoreAccessKey: ignoredKey(text(), undefined, { secret: true }),
-  objectStoreSecretKey: ignoredKey(text(), undefined, { secret: true }),
-}, "In Apache it needs `messageStorePlugIn`, which rmq rejects.");
+}, "In Apache it needs `messageStorePlugIn`, which rmq rejects; rmq has [its own](tiered-storage.md).");

@@ -28,12 +28,15 @@ export interface LogExpiryOptions {
   keepFrom?: () => number;
   /** Pause after each file, since deletion loads the disk. */
   deletePauseMs: number;
+  /** With tiered storage: files that end after this offset are not uploaded yet. */
+  uploadedOffset?: () => number | undefined;
 }
 
 export class LogExpiry {
   readonly #options: LogExpiryOptions;
   readonly cleaner: Cleaner;
   #queuesAreTrimmed = true;
+  #isDeleting = false;
 
   constructor(options: LogExpiryOptions) {
     this.#options = options;
@@ -45,6 +48,11 @@ export class LogExpiry {
     return this.#queuesAreTrimmed;
   }
 
+  /** Like `!queuesAreTrimmed`, from the moment before a file is deleted. */
+  get isExpiring(): boolean {
+    return this.#isDeleting || !this.#queuesAreTrimmed;
+  }
+
   /** Called periodically. @throws I/O errors */
   round = async (): Promise<void> => {
     const { disk, clock, deletePauseMs, derived, refusal, limits } = this.#options;
@@ -54,6 +62,7 @@ export class LogExpiry {
     const hasNoRoom = derived.needsRoom || refusal.now?.reason === "DISK_FULL";
     if (!this.cleaner.isDue({ ...state, cleanNow: state.cleanNow || hasNoRoom })) return;
     let deleted = 0;
+    this.#isDeleting = true;
     try {
       while (
         deleted < limits.deleteBatchMaxFiles &&
@@ -63,14 +72,24 @@ export class LogExpiry {
         )
       ) {
         deleted++;
+        this.#reportIfNotUploaded();
         await new Promise<void>((resolve) => clock.after(deletePauseMs, resolve));
         // Stop deleting unexpired files as soon as there is enough space.
         state = disk.check();
       }
     } finally {
+      this.#isDeleting = false;
       if (deleted > 0) await this.#dropExpiredEntries();
     }
   };
+
+  #reportIfNotUploaded(): void {
+    const { log: { minOffset }, uploadedOffset } = this.#options;
+    if (minOffset <= (uploadedOffset?.() ?? Infinity)) return;
+    logger.error("the log file that ends at {minOffset} is deleted, and may be missing from tiered storage", {
+      minOffset,
+    });
+  }
 
   #refuseIfFull({ isFull, message }: DiskCheck): void {
     const { refusal } = this.#options;
@@ -82,13 +101,18 @@ export class LogExpiry {
   /**
    * Log files are deleted only once their queue entries are durable; otherwise a queue could restart at 0
    * after a crash. The exceptions are a file that is already gone, and a disk too full to write queues.
+   * They also wait for their upload, unless the operator prefers losing messages to a full disk.
    */
   #deletableOffset(disk: DiskCheck): number {
-    const { log, dispatcher } = this.#options;
+    const { log, dispatcher, limits, uploadedOffset } = this.#options;
     const { needsRoom, isStuck, durableOffset } = this.#options.derived;
-    return needsRoom || (disk.cleanForcibly && isStuck) || log.lacksOldestFile
+    const offset = needsRoom || (disk.cleanForcibly && isStuck) || log.lacksOldestFile
       ? Math.min(log.flushedOffset, dispatcher.dispatchedOffset)
       : durableOffset;
+    const uploaded = uploadedOffset?.();
+    const isForced = uploaded === undefined || (disk.cleanForcibly && limits.cleanForcibly) ||
+      log.lacksOldestFile;
+    return isForced ? offset : Math.min(offset, uploaded);
   }
 
   /**

@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { MessageStore } from "../../store/message_store.ts";
+import { type Family, gauge } from "../stats/family.ts";
+
+/** Empty without tiered storage. */
+export function tierMetrics(tiers: MessageStore["tiers"]): Family[] {
+  return tiers === undefined ? [] : [
+    gauge(
+      "rmq_tiered_up",
+      "1 if reads from and uploads to tiered storage work",
+      () => Number(tiers.status().isUp),
+    ),
+    gauge("rmq_tiered_stored_bytes", "Bytes of messages in tiered storage", () => tiers.status().storedBytes),
+    gauge(
+      "rmq_tiered_backlog_bytes",
+      "Bytes of complete log files not uploaded yet",
+      () => tiers.status().backlogBytes,
+    ),
+  ];
+}

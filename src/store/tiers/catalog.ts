@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The segments that make up this broker's history, and each queue's messages in them. Kept in memory only. */
+import { promisify } from "node:util";
+import { gunzip } from "node:zlib";
+import { messageOf } from "../../base/message_of.ts";
+import type { ObjectStore } from "../../base/objects/object_store.ts";
+import { type Contents, contentsKey, type Segment, type SegmentName } from "./format.ts";
+
+const LOADS_AT_ONCE = 16;
+const MAX_CONTENTS_BYTES = 256 << 20;
+
+/** A queue's messages in one segment; see `SpanNumbers`. */
+export interface Span {
+  readonly segment: Segment;
+  readonly first: number;
+  readonly last: number;
+  readonly end: number;
+  readonly firstMs: number;
+  readonly lastMs: number;
+  readonly firstRow: number;
+  readonly rowCount: number;
+  readonly rowsCrc: number;
+}
+
+/** The first record of a log file. */
+export interface Anchor {
+  readonly start: number;
+  readonly link: string;
+  /** 0 if the record is damaged. */
+  readonly timeMs: number;
+}
+
+/**
+ * The segments before `anchor`, oldest first. Where a file was never uploaded, the chain continues with the
+ * latest segment that precedes the gap in both offset and time.
+ */
+export function chainBefore(anchor: Anchor, names: readonly SegmentName[]): SegmentName[] {
+  const byNextLink = new Map(names.map((one) => [one.nextLink, one]));
+  const chain: SegmentName[] = [];
+  for (let { start, link, timeMs } = anchor;;) {
+    const isBefore = (one: SegmentName) => one.start < start && (timeMs === 0 || one.closedMs <= timeMs);
+    const linked = byNextLink.get(link);
+    const found = linked !== undefined && linked.start < start
+      ? linked
+      : names.filter(isBefore).sort((a, b) => b.closedMs - a.closedMs || b.start - a.start)[0];
+    if (found === undefined) return chain.reverse();
+    chain.push(found);
+    ({ start, link, closedMs: timeMs } = found);
+  }
+}
+
+export class Catalog {
+  /** Oldest first. */
+  readonly segments: Segment[] = [];
+  /** By topic and queue id; oldest first, never empty. */
+  readonly #topics = new Map<string, Map<number, Span[]>>();
+
+  spansOf(topic: string, queueId: number): readonly Span[] {
+    return this.#topics.get(topic)?.get(queueId) ?? [];
+  }
+
+  queuesOf(topic: string): Iterable<readonly Span[]> {
+    return this.#topics.get(topic)?.values() ?? [];
+  }
+
+  *queueEnds(): Iterable<{ topic: string; queueId: number; offset: number }> {
+    for (const [topic, queues] of this.#topics) {
+      for (const [queueId, spans] of queues) yield { topic, queueId, offset: spans.at(-1)!.end };
+    }
+  }
+
+  /**
+   * The catalog of `chain`: this one if the chain only lost old segments and gained new ones.
+   * @throws errors of the object store; this catalog stays usable
+   */
+  async following(chain: readonly SegmentName[], objects: ObjectStore): Promise<Catalog> {
+    const gone = chain.length === 0 ? -1 : this.segments.findIndex(({ name }) => name === chain[0].name);
+    const isContinued = gone >= 0 &&
+      this.segments.slice(gone).every(({ name }, at) => name === chain[at]?.name);
+    const catalog = isContinued ? this : new Catalog();
+    if (isContinued && gone > 0) this.#dropOldest(gone);
+    while (catalog.segments.length < chain.length) {
+      const next = chain.slice(catalog.segments.length, catalog.segments.length + LOADS_AT_ONCE);
+      const loaded = await Promise.all(next.map(({ name }) => loadContents(objects, name)));
+      for (const [index, contents] of loaded.entries()) catalog.#add(next[index], contents);
+    }
+    return catalog;
+  }
+
+  #add(name: SegmentName, { queues, parts, indexCrc, buckets }: Contents): void {
+    const segment = { ...name, parts, indexCrc, buckets };
+    this.segments.push(segment);
+    for (const [topic, queueId, first, last, end, firstMs, lastMs, firstRow, rowCount, rowsCrc] of queues) {
+      const span = { segment, first, last, end, firstMs, lastMs, firstRow, rowCount, rowsCrc };
+      const ofTopic = this.#topics.get(topic) ?? this.#topics.set(topic, new Map()).get(topic)!;
+      const spans = ofTopic.get(queueId);
+      // Offsets go back only if the topic was deleted and recreated.
+      if (spans === undefined || first <= spans.at(-1)!.last) ofTopic.set(queueId, [span]);
+      else spans.push(span);
+    }
+  }
+
+  #dropOldest(count: number): void {
+    const gone = new Set(this.segments.splice(0, count));
+    for (const [topic, queues] of this.#topics) {
+      for (const [queueId, spans] of queues) {
+        const kept = spans.findIndex(({ segment }) => !gone.has(segment));
+        if (kept < 0) queues.delete(queueId);
+        else if (kept > 0) queues.set(queueId, spans.slice(kept));
+      }
+      if (queues.size === 0) this.#topics.delete(topic);
+    }
+  }
+}
+
+async function loadContents(objects: ObjectStore, name: string): Promise<Contents> {
+  const stored = await objects.get(contentsKey(name));
+  try {
+    // gzip's checksum shows that these are the bytes that a broker wrote.
+    return JSON.parse((await promisify(gunzip)(stored, { maxOutputLength: MAX_CONTENTS_BYTES })).toString());
+  } catch (error) {
+    throw new Error(
+      `${objects.name}/${contentsKey(name)} is damaged (${
+        messageOf(error)
+      }); restore it, or delete it to give up its messages`,
+    );
+  }
+}

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The entry point of tiered storage, loaded only by stores that use it. */
+import { type ObjectLocation, openObjectStore, type S3Access } from "../../base/objects/object_store.ts";
+import { FORMAT_FOLDER } from "./format.ts";
+import { Tiers, type TiersOptions } from "./tiers.ts";
+
+export type { Tiers };
+export type TiersFactory = (parts: Omit<TiersOptions, "objects" | "retentionMs" | "cacheBytes">) => Tiers;
+
+export interface TierSettings {
+  readonly location: ObjectLocation;
+  readonly access: S3Access | undefined;
+  /** Within the location; the same for a master and its slaves. */
+  readonly folder: string;
+  readonly retentionMs: number;
+  readonly cacheBytes: number;
+}
+
+/** Makes no request, so a broker starts while its object storage is away. */
+export async function prepareTiers(
+  { location, access, folder, retentionMs, cacheBytes }: TierSettings,
+): Promise<TiersFactory> {
+  const objects = await openObjectStore(location, access, `${folder}/${FORMAT_FOLDER}`);
+  return (parts) => new Tiers({ ...parts, objects, retentionMs, cacheBytes });
+}

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+/** SeaweedFS as a real S3 server, on 127.0.0.1 only. It needs `weed` on the PATH. */
+import { spawnSync } from "node:child_process";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { S3mini } from "s3mini";
+import type { S3Access } from "../../src/base/objects/object_store.ts";
+import { temporaryDirectory } from "../harness/store.ts";
+import { eventually } from "../harness/until.ts";
+import { Child, PATIENCE_MS } from "./child.ts";
+import { freePort } from "./ports.ts";
+
+export const hasS3Server = spawnSync("weed", ["version"]).status === 0;
+
+const PARTS = ["s3", "master", "volume", "filer"];
+export const BUCKET = "rmq-test";
+
+export interface S3Server {
+  readonly port: number;
+  readonly access: S3Access;
+  stop(): Promise<void>;
+}
+
+/** Resolves when `BUCKET` exists and takes objects. */
+export async function startS3Server(): Promise<S3Server> {
+  const directory = temporaryDirectory();
+  const port = await freePort([0, 1, 2, 3, 4, 5, 6, 7]);
+  const [accessKey, secretKey] = ["test-access", "test-secret"];
+  const identities = [{
+    name: "test",
+    credentials: [{ accessKey, secretKey }],
+    actions: ["Admin", "Read", "Write", "List"],
+  }];
+  const config = join(directory.path, "s3.json");
+  writeFileSync(config, JSON.stringify({ identities }));
+  const ports = PARTS.flatMap((part, index) => [
+    `-${part}.port=${port + index * 2}`,
+    `-${part}.port.grpc=${port + index * 2 + 1}`,
+  ]);
+  const child = new Child("weed", [
+    ...[
+      "server",
+      `-dir=${directory.path}`,
+      "-ip=127.0.0.1",
+      "-ip.bind=127.0.0.1",
+      "-master.telemetry=false",
+      ...ports,
+    ],
+    ...["-s3", `-s3.config=${config}`, "-s3.port.iceberg=0", "-s3.iam=false", "-master.peers=none"],
+    ...["-master.volumeSizeLimitMB=64", "-volume.max=30", "-volume.minFreeSpace=10MiB"],
+    ...["filer", "s3"].map((part) => `-${part}.localSocket=${join(directory.path, `${part}.sock`)}`),
+  ], { name: "weed", cwd: directory.path });
+  const stop = async () => {
+    await child.kill();
+    directory.remove();
+    // No option moves these.
+    PARTS.forEach((part, index) =>
+      rmSync(`/tmp/seaweedfs-${part}-grpc-${port + index * 2 + 1}.sock`, { force: true })
+    );
+  };
+  const access = {
+    endpoint: `http://127.0.0.1:${port}`,
+    region: "us-east-1",
+    accessKey,
+    secretKey,
+    isPathStyle: true,
+  };
+  const client = new S3mini({
+    ...{ endpoint: `${access.endpoint}/${BUCKET}`, region: access.region },
+    ...{
+      accessKeyId: accessKey,
+      secretAccessKey: secretKey,
+      fetch: ((...request) => fetch(...request)) as typeof fetch,
+    },
+  });
+  try {
+    await eventually(async () => {
+      if (!child.isRunning) throw new Error(`weed ended\n${child.tail()}`);
+      await client.createBucket().catch(() => {});
+      return await client.putObject("ready", "x".repeat(100_000)).then(
+        (response) => response.text().then(() => true),
+        () => false,
+      );
+    }, PATIENCE_MS);
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+  return { port, access, stop };
+}
