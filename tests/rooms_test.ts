@@ -14,6 +14,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   testing: ["cli/server", "client", "config", "remoting"],
   cli: [
     "access",
+    "amqp",
     "console",
     "grpc",
     "proxy",
@@ -27,6 +28,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "remoting",
     "protocol",
   ],
+  amqp: ["broker/operations.ts", "grpc/messaging/properties.ts", "access", "client", "remoting", "protocol"],
   console: ["access", "client", "http", "protocol"],
   proxy: [
     "grpc",

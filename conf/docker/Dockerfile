@@ -8,7 +8,7 @@ ENV RMQ_LOG_DIR=none
 # The store defaults to /home/nonroot/store. The volume covers the whole home directory, because Docker
 # makes root the owner of a volume whose directory is not in the image.
 VOLUME ["/home/nonroot"]
-EXPOSE 1883 8081 9876 10909 10911 10912 5557
+EXPOSE 1883 5672 8081 9876 10909 10911 10912 5557
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/rmq"]
 CMD ["standalone", "--store", "/home/nonroot/store"]

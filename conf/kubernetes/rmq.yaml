@@ -51,7 +51,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: rmq-broker-a }
-  ports: [{ name: remoting, port: 10911 }, { name: grpc, port: 8081 }, { name: mqtt, port: 1883 }, { name: ha, port: 10912 }, { name: metrics, port: 5557 }]
+  ports: [{ name: remoting, port: 10911 }, { name: grpc, port: 8081 }, { name: mqtt, port: 1883 }, { name: amqp, port: 5672 }, { name: ha, port: 10912 }, { name: metrics, port: 5557 }]
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -124,10 +124,13 @@ spec:
             - brokerIP2=$(POD_IP)
             - --set
             - mqttPort=1883
+            - --set
+            - amqpPort=5672
           ports:
             - { name: remoting, containerPort: 10911 }
             - { name: grpc, containerPort: 8081 }
             - { name: mqtt, containerPort: 1883 }
+            - { name: amqp, containerPort: 5672 }
             - { name: ha, containerPort: 10912 }
             - { name: metrics, containerPort: 5557 }
           readinessProbe: { httpGet: { path: /readyz, port: metrics }, periodSeconds: 5 }

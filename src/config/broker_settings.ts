@@ -3,6 +3,7 @@ import { keysOf, settingsOf, type ValuesOf } from "./key.ts";
 import { cleaningArea, coldDataArea } from "./keys/cleaning.ts";
 import { compactionArea, compactionSettings } from "./keys/compaction.ts";
 import { clientArea, filterArea, offsetArea, pullArea, sendArea } from "./keys/delivery.ts";
+import { amqpArea } from "./keys/amqp.ts";
 import { flushArea } from "./keys/flushing.ts";
 import { formerArea, newestArea } from "./keys/former.ts";
 import { grpcArea } from "./keys/grpc.ts";
@@ -50,6 +51,7 @@ export const brokerAreas = [
   popArea,
   grpcArea,
   mqttArea,
+  amqpArea,
   replicationArea,
   failoverArea,
   accessArea,

@@ -24,6 +24,12 @@ export const LIMITS: readonly Limit[] = [
     source: ["grpc/server.ts", "DESCRIPTOR_SHARE"],
   },
   {
+    what: "AMQP connections, as a share of `ulimit -n`",
+    value: 0.6,
+    beyond: "New connections are closed. See also [the limits of JMS](jms.md#limits).",
+    source: ["amqp/port/server.ts", "DESCRIPTOR_SHARE"],
+  },
+  {
     what: "Bytes in a remoting request or response",
     value: 16_777_216,
     beyond:

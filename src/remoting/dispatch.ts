@@ -60,6 +60,13 @@ export class Dispatch {
     return dispatch;
   }
 
+  /** A copy without the guard, for a server in this process that authorizes its clients itself. */
+  unguarded(): Dispatch {
+    const dispatch = this.without();
+    dispatch.#guard = undefined;
+    return dispatch;
+  }
+
   /** Adds handlers, replacing those with the same codes. */
   override(handlers: Iterable<readonly [number, Handler]>): void {
     for (const [code, handler] of handlers) this.#handlers.set(code, handler);

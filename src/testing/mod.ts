@@ -2,7 +2,7 @@
 /** A real name server and broker inside a test process. The npm package exports it as `rmq/testing`. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { extname, join } from "node:path";
 import process from "node:process";
 import { setTimeout } from "node:timers/promises";
 import { startStandalone } from "../cli/server/standalone.ts";
@@ -26,6 +26,8 @@ export interface TestBroker extends AsyncDisposable {
   readonly grpcAddress: string | undefined;
   /** The `host:port` for MQTT clients. Undefined with `mqttPort: -1`. */
   readonly mqttAddress: string | undefined;
+  /** The `host:port` for JMS and other AMQP 1.0 clients. Undefined with `amqpPort: -1`. */
+  readonly amqpAddress: string | undefined;
   /** A temporary directory. */
   readonly storeDirectory: string;
   /** Stops both servers and deletes the store. May be called more than once. */
@@ -45,6 +47,8 @@ const PRESETS = {
   maxIndexNum: 200_000,
   cleanFileForciblyEnable: false,
 };
+/** In the sources and in the npm package. */
+const PROGRAM = new URL(`../main${extname(import.meta.url)}`, import.meta.url).href;
 const QUEUE_COUNT = 4;
 const ROUTE_POLL_MS = 5;
 const ROUTE_POLL_COUNT = 2000;
@@ -56,7 +60,7 @@ export async function startTestBroker(
   Object.keys(config).forEach(requireSettable);
   const set = Object.entries({ ...PRESETS, ...config }).map(([key, value]) => `${key}=${value}`);
   const store = temporaryStore();
-  const silent = { print() {}, stopRequested: new Promise<void>(() => {}) };
+  const silent = { print() {}, stopRequested: new Promise<void>(() => {}), program: PROGRAM };
   const starting = startStandalone({ store: store.directory, set, "namesrv-port": "0" }, silent);
   let stopping: Promise<void> | undefined;
   const stop = () => stopping ??= starting.then((servers) => servers?.stop()).finally(store.remove);
@@ -68,6 +72,7 @@ export async function startTestBroker(
       brokerAddress: broker.address,
       grpcAddress: broker.grpcAddress,
       mqttAddress: broker.protocols.get("mqtt")?.address,
+      amqpAddress: broker.protocols.get("amqp")?.address,
       storeDirectory: store.directory,
       stop,
       [Symbol.asyncDispose]: stop,

@@ -119,7 +119,7 @@ test("the Kubernetes objects are consistent with each other", () => {
   }
   const broker = named("StatefulSet", "broker-a").spec.template.spec.containers[0];
   const { file, pairs } = brokerOptions(broker.args);
-  assert.deepEqual(pairs, ["brokerIP1=$(POD_IP)", "brokerIP2=$(POD_IP)", "mqttPort=1883"]);
+  assert.deepEqual(pairs, ["brokerIP1=$(POD_IP)", "brokerIP2=$(POD_IP)", "mqttPort=1883", "amqpPort=5672"]);
   const { data } = named("ConfigMap", "rmq-broker-a");
   for (const ordinal of [0, 1]) {
     const text: string =

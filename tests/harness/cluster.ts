@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemClock } from "../../src/base/system_clock.ts";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
+import { amqpServers } from "../../src/cli/server/amqp.ts";
 import { grpcServers } from "../../src/cli/server/grpc.ts";
 import { liveConfig } from "../../src/cli/server/live_config.ts";
 import { mqttServers } from "../../src/cli/server/mqtt.ts";
@@ -12,6 +13,8 @@ import { loadNameServerConfiguration } from "../../src/config/name_server_config
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
 import { freePort } from "../interop/ports.ts";
+
+const PROGRAM = new URL("../../src/main.ts", import.meta.url).href;
 
 /** A name server and a broker in this process, on free ports. Stopping them removes the store. */
 export interface TestCluster {
@@ -59,7 +62,11 @@ export async function startTestCluster(...pairs: string[]): Promise<TestCluster>
     return await startBroker({
       settings: () => configuration.settings,
       config: liveConfig(configuration, () => systemClock.nowMs()),
-      servers: [...grpcServers(configuration.settings), ...mqttServers(configuration.settings)],
+      servers: [
+        ...grpcServers(configuration.settings),
+        ...mqttServers(configuration.settings),
+        ...amqpServers(configuration.settings, PROGRAM),
+      ],
       configBlackList: configuration.blackList,
     });
   };

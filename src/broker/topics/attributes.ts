@@ -30,6 +30,8 @@ export const TOPIC_ATTRIBUTES: AttributeRules = new Map([
 
 export const GROUP_ATTRIBUTES: AttributeRules = new Map([
   ["priority.factor", { changeable: true, problem: between(0, 100) }],
+  // rmq only: the definition of a durable JMS subscription.
+  ["jms.subscription", { changeable: true, problem: () => undefined }],
 ]);
 
 /**

@@ -118,6 +118,7 @@ async function portChecks(settings: BrokerSettings): Promise<MachineFinding[]> {
     [grpcPort, "gRPC"],
     [settings.mqttPort ?? 0, "MQTT"],
     [metrics && metrics.logIntervalMs === undefined && !metrics.otlp ? metrics.port : 0, "metrics"],
+    [settings.amqpPort ?? 0, "AMQP"],
     [consolePort, "console"],
   ];
   // Port 0 stands for any free port, or for none.

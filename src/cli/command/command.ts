@@ -39,6 +39,8 @@ export interface Surroundings {
   readonly logDirectory?: string;
   /** Runs a command line in a worker thread that writes to `out`; absent inside a worker. */
   inWorker?(args: readonly string[], out: Surroundings): RunningWorker;
+  /** The module that worker threads start at. */
+  readonly program?: string;
   /** Absent if output is redirected. */
   readonly terminal?: Terminal | undefined;
   readonly environment?: Readonly<Record<string, string | undefined>>;

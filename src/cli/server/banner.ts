@@ -19,10 +19,13 @@ const LABEL_WIDTH = 14;
 /** What a new user needs after `rmq standalone`: what to connect to, where the data is, how to stop. */
 export function banner({ nameServers, broker, consoleUrl, storeDirectory, settings }: BannerFacts): string {
   const option = nameServers === DEFAULT_NAME_SERVER ? "" : ` -n ${nameServers}`;
+  const amqp = broker.protocols?.get("amqp")?.address;
   const rows = Object.entries({
     "Name server": `${nameServers} (namesrvAddr of remoting clients)`,
     "gRPC": broker.grpcAddress && `${broker.grpcAddress} (endpoint of 5.x gRPC clients)`,
     "MQTT": broker.protocols?.get("mqtt")?.address,
+    "JMS": amqp &&
+      `amqp${settings.tls.server.mode === "enforcing" ? "s" : ""}://${amqp} (Qpid JMS, AMQP 1.0)`,
     "Console": consoleUrl,
     "Broker": broker.address,
     "Data": storeDirectory,

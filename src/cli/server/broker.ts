@@ -13,6 +13,7 @@ import { allLogDirectories, type LogPlaces } from "../../store/files/log_directo
 import { UsageError } from "../../base/usage_error.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
+import { amqpServers } from "./amqp.ts";
 import { type GrpcDefault, grpcServers } from "./grpc.ts";
 import { openOwnConsole, serve } from "./console.ts";
 import { liveConfig } from "./live_config.ts";
@@ -198,11 +199,12 @@ function withStorePath(error: unknown, storeDirectory: string): unknown {
  */
 export async function runBroker(
   configuration: Configuration<BrokerSettings>,
-  { print, stopRequested }: Pick<Surroundings, "print" | "stopRequested">,
-  { givesUpSlaveLog = false, grpc, mqtt }: {
+  { print, stopRequested, program }: Pick<Surroundings, "print" | "stopRequested" | "program">,
+  { givesUpSlaveLog = false, grpc, mqtt, amqp }: {
     givesUpSlaveLog?: boolean;
     grpc?: GrpcDefault;
     mqtt?: "if-free";
+    amqp?: "if-free";
   } = {},
 ): Promise<RunningBroker | undefined> {
   const { storeDirectory, nameServerAddresses, nameServerLookupUrl } = configuration.settings;
@@ -215,7 +217,11 @@ export async function runBroker(
     config: liveConfig(configuration),
     configBlackList: configuration.blackList,
     givesUpSlaveLog,
-    servers: [...grpcServers(configuration.settings, grpc), ...mqttServers(configuration.settings, mqtt)],
+    servers: [
+      ...grpcServers(configuration.settings, grpc),
+      ...mqttServers(configuration.settings, mqtt),
+      ...amqpServers(configuration.settings, program, amqp === "if-free"),
+    ],
     stopping: stopping.signal,
   }).catch((error) => {
     if (error === stopping.signal.reason) return undefined;

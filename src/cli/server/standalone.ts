@@ -42,6 +42,7 @@ export const standaloneCommand: Command = {
 ${describeOptions(options)}
 Remoting clients connect to 127.0.0.1:9876, and gRPC clients to 127.0.0.1:8081 (grpcServerPort; -1: off).
 MQTT clients connect to 127.0.0.1:1883 (mqttPort; -1: off).
+JMS clients connect to amqp://127.0.0.1:5672 (amqpPort; -1: off).
 For clients on other machines set brokerIP1 to the address of this one.
 listenPort sets the broker's port: --set listenPort=20911.
 The web console is at http://127.0.0.1:${DEFAULT_CONSOLE_PORT} (consolePort; 0: off).
@@ -69,7 +70,7 @@ The web console is at http://127.0.0.1:${DEFAULT_CONSOLE_PORT} (consolePort; 0: 
 /** Starts a name server and its broker. @returns undefined if a stop was requested during the start */
 export async function startStandalone(
   given: Partial<Given<typeof options>>,
-  surroundings: Pick<Surroundings, "print" | "stopRequested">,
+  surroundings: Pick<Surroundings, "print" | "stopRequested" | "program">,
 ) {
   const sets = sourceOfPairs("--set", given.set ?? []);
   // Validate before starting anything. The name server's real port is not known yet.
@@ -91,6 +92,7 @@ export async function startStandalone(
     broker = await runBroker(brokerConfiguration(given, sets, nameServers), surroundings, {
       grpc: "if-free",
       mqtt: "if-free",
+      amqp: "if-free",
     });
   } finally {
     if (broker === undefined) await nameServer.stop();

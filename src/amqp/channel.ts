@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * What the broker's thread and the AMQP worker tell each other. The broker's thread owns the sockets, users and
+ * store; the worker speaks the protocol, which costs ten times as much as storing a message.
+ */
+import type { Need } from "../access/access.ts";
+import { atEndOfTurn } from "../base/turn.ts";
+import type { BrokerSettings } from "../config/broker_settings.ts";
+import type { Fields } from "../protocol/header.ts";
+import type { OutgoingRequest } from "../remoting/command.ts";
+import type { Counts } from "./counts.ts";
+
+export const WORKER_SETTINGS = [
+  "clusterName",
+  "maxMessageBytes",
+  "timerMaxDelayMs",
+  "autoCreateTopic",
+  "autoCreatedTopicQueueCount",
+  "amqpIdleTimeoutMs",
+  "amqpLeaseMs",
+  "amqpMaxBufferedBytes",
+  "innerCredentials",
+] as const;
+
+export interface WorkerSettings extends Pick<BrokerSettings, typeof WORKER_SETTINGS[number]> {
+  /** This broker's remoting address. */
+  readonly address: string;
+  readonly clientTls: BrokerSettings["tls"]["client"];
+}
+
+/** A master that has a topic. The counts are 0 if its permissions forbid reading or writing. */
+export interface Master {
+  readonly name: string;
+  readonly address: string;
+  readonly readQueueCount: number;
+  readonly writeQueueCount: number;
+}
+
+export interface TopicInfo {
+  readonly masters: readonly Master[];
+  /** Set if no name server responded, so that only this broker is listed. */
+  readonly problem?: string | undefined;
+  /** Known only if this broker has the topic. */
+  readonly attributes: ReadonlyMap<string, string>;
+}
+
+export interface LocalResponse {
+  readonly code: number;
+  readonly remark: string | null;
+  readonly fields: Fields | null;
+  readonly body: Uint8Array | null;
+}
+
+export interface Login {
+  readonly username: string;
+  readonly password: string;
+}
+
+/** The questions that the worker can ask. None fails. */
+export interface Services {
+  /** A request to this broker. It is not authorized again. */
+  request(request: OutgoingRequest): LocalResponse;
+  topic(name: string): TopicInfo;
+  /** @returns the reason for a refusal */
+  authorize(question: { id: number; login?: Login | undefined; needs: readonly Need[] }): string | undefined;
+}
+
+export type Ask = <K extends keyof Services>(
+  service: K,
+  question: Parameters<Services[K]>[0],
+) => Promise<ReturnType<Services[K]>>;
+
+/** `id` names a connection, `call` a question. */
+export type ToWorker =
+  | { kind: "settings"; settings: WorkerSettings }
+  | { kind: "opened"; id: number; host: string }
+  | { kind: "received"; id: number; bytes: Uint8Array }
+  | { kind: "written"; id: number; byteCount: number }
+  | { kind: "revoked"; id: number; reason: string }
+  | { kind: "closed"; id: number }
+  | { kind: "answer"; call: number; answer: unknown }
+  | { kind: "stop" };
+
+export type ToBroker =
+  | { kind: "write"; id: number; bytes: Uint8Array }
+  | { kind: "consumed"; id: number; byteCount: number }
+  | { kind: "close"; id: number }
+  | { kind: "ask"; call: number; service: keyof Services; question: any }
+  | { kind: "log"; level: "info" | "warn" | "error"; text: string }
+  | { kind: "counts"; counts: Counts }
+  | { kind: "stopped" };
+
+/** Returns a function that posts events in order, all of one turn in one message. */
+export function batching<Event>(port: { postMessage(events: Event[]): void }): (event: Event) => void {
+  const events: Event[] = [];
+  const flush = () => port.postMessage(events.splice(0));
+  return (event) => {
+    if (events.push(event) === 1) atEndOfTurn("send", flush);
+  };
+}
+
+/** Joins bytes in memory of their own: posting a view would copy the whole buffer beneath it. */
+export function postable(pieces: readonly Uint8Array[]): Uint8Array {
+  const bytes = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const piece of pieces) {
+    bytes.set(piece, at);
+    at += piece.length;
+  }
+  return bytes;
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The worker is a client of the whole cluster: a JMS queue is a topic's queues on all masters. */
+import { systemClock } from "../../base/system_clock.ts";
+import type { AdminPeer } from "../../client/admin/ask.ts";
+import { putTopic } from "../../client/admin/topics.ts";
+import { topicConfig } from "../../protocol/bodies/topic_config.ts";
+import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { RemotingClient } from "../../remoting/client.ts";
+import type { Command, OutgoingRequest } from "../../remoting/command.ts";
+import { type Ask, type Master, postable, type TopicInfo, type WorkerSettings } from "../channel.ts";
+import { AmqpError, Condition } from "../wire/errors.ts";
+import { TEMPORARY_TOPIC } from "./names.ts";
+
+const ROUTE_FRESH_MS = 2000;
+const MAX_ROUTES = 10_000;
+/** Longer than a master waits for its disk or its slaves. */
+export const REQUEST_TIMEOUT_MS = 10_000;
+
+export class Cluster {
+  readonly #ask: Ask;
+  readonly #settings: () => WorkerSettings;
+  readonly #routes = new Map<string, { info: TopicInfo; fetchedMs: number }>();
+  readonly #lookups = new Map<string, Promise<TopicInfo>>();
+  #client: RemotingClient | undefined;
+
+  constructor(ask: Ask, settings: () => WorkerSettings) {
+    this.#ask = ask;
+    this.#settings = settings;
+  }
+
+  /** Requests to one broker are stored in the order of the calls. Rejects with RemotingIoError. */
+  async request(address: string, request: OutgoingRequest, timeoutMs = REQUEST_TIMEOUT_MS): Promise<Command> {
+    const { address: own, innerCredentials: credentials, clientTls: tls } = this.#settings();
+    if (address === own) {
+      return await this.#ask("request", {
+        ...request,
+        body: request.body && postable([request.body]),
+      }) as Command;
+    }
+    this.#client ??= new RemotingClient({ credentials, tls });
+    return await (await this.#client.connection(address)).request(request, timeoutMs);
+  }
+
+  peer(address: string): AdminPeer {
+    const request = (request: OutgoingRequest, timeoutMs: number) =>
+      this.request(address, request, timeoutMs);
+    return { address, timeoutMs: REQUEST_TIMEOUT_MS, peer: { request } };
+  }
+
+  /** Never rejects. A known route is refreshed in the background, so a silent name server delays nothing. */
+  topic(name: string): TopicInfo | Promise<TopicInfo> {
+    const known = this.#routes.get(name);
+    if (known === undefined) return this.lookUp(name);
+    if (systemClock.monotonicMs() - known.fetchedMs > ROUTE_FRESH_MS) void this.lookUp(name);
+    return known.info;
+  }
+
+  /** Like `topic`, but waits for the current route. */
+  lookUp(name: string): Promise<TopicInfo> {
+    let lookup = this.#lookups.get(name);
+    if (lookup === undefined) {
+      lookup = this.#fetch(name).finally(() => this.#lookups.delete(name));
+      this.#lookups.set(name, lookup);
+    }
+    return lookup;
+  }
+
+  /** For a topic that a broker has reported as missing. */
+  forget(name: string): void {
+    this.#routes.delete(name);
+  }
+
+  /** Creates the topic if it is missing and the broker allows that. @throws AmqpError, ResponseError */
+  async require(name: string): Promise<TopicInfo> {
+    const info = await this.topic(name);
+    if (info.masters.length > 0) return info;
+    if (info.problem !== undefined) {
+      throw new AmqpError(Condition.INTERNAL, `can't get the route of ${name}: ${info.problem}`);
+    }
+    const { autoCreateTopic, autoCreatedTopicQueueCount } = this.#settings();
+    const isShared = name === TEMPORARY_TOPIC;
+    const master = (isShared || autoCreateTopic) && !isDlqTopic(name) &&
+      this.nearest(await this.allMasters());
+    if (!master) {
+      throw new AmqpError(
+        Condition.NOT_FOUND,
+        `no master has the topic ${name}; create it with \`rmq topic create\``,
+      );
+    }
+    const queueCount = isShared ? 1 : autoCreatedTopicQueueCount;
+    await putTopic(
+      this.peer(master.address),
+      topicConfig(name, { readQueueNums: queueCount, writeQueueNums: queueCount }),
+    );
+    // A lookup in flight may be older than the topic.
+    return await this.#fetch(name);
+  }
+
+  /** This broker if it is among `masters`, or else the one whose turn it is. */
+  nearest(masters: readonly Master[], turn = 0): Master | undefined {
+    return masters.find(({ address }) => address === this.#settings().address) ??
+      masters[turn % masters.length];
+  }
+
+  /** Every master has a topic named after its cluster, and this broker one for self-tests. */
+  async allMasters(): Promise<Master[]> {
+    const infos = await Promise.all(
+      [this.#settings().clusterName, "SELF_TEST_TOPIC"].map((name) => this.topic(name)),
+    );
+    const own = infos[1].masters.filter(({ address }) => address === this.#settings().address);
+    return [...new Map([...infos[0].masters, ...own].map((master) => [master.address, master])).values()];
+  }
+
+  close(): void {
+    this.#client?.close();
+  }
+
+  /** A known route stays until it is replaced: brokers keep working while name servers are down or restart. */
+  async #fetch(name: string): Promise<TopicInfo> {
+    const found = await this.#ask("topic", name);
+    const known = this.#routes.get(name)?.info;
+    const info = known !== undefined && (found.problem !== undefined || found.masters.length === 0)
+      ? known
+      : found;
+    if (info.masters.length === 0) return info;
+    if (known === undefined && this.#routes.size >= MAX_ROUTES) this.#routes.clear();
+    this.#routes.set(name, { info, fetchedMs: systemClock.monotonicMs() });
+    return info;
+  }
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The requests by which feeds read queues and learn about groups. */
+import { type AdminPeer, ask, askFor } from "../../client/admin/ask.ts";
+import { refusal } from "../../client/answer.ts";
+import { expandBatches } from "../../client/inner_batch.ts";
+import { messagesOf, type ReceivedMessage } from "../../client/received_message.ts";
+import { decodeConsumerList } from "../../protocol/bodies/consumer_list.ts";
+import { TAG_EXPRESSION } from "../../protocol/bodies/subscription_data.ts";
+import { decodeGroupConfig, type GroupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { groupRequest } from "../../protocol/headers/admin_group.ts";
+import { consumerListRequest } from "../../protocol/headers/client.ts";
+import { offsetResponse, queryOffsetRequest } from "../../protocol/headers/offset.ts";
+import { pullRequest, pullResponse } from "../../protocol/headers/pull.ts";
+import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+
+/** Every broker has this group. Nothing is committed for it. */
+const READER_GROUP = "TOOLS_CONSUMER";
+const PULL_CODES: readonly number[] = [
+  ResponseCode.SUCCESS,
+  ResponseCode.PULL_NOT_FOUND,
+  ResponseCode.PULL_RETRY_IMMEDIATELY,
+  ResponseCode.PULL_OFFSET_MOVED,
+];
+
+export interface Pull {
+  readonly topic: string;
+  readonly queueId: number;
+  readonly offset: number;
+  readonly maxCount: number;
+  readonly waitMs: number;
+  readonly tag?: string | undefined;
+}
+
+export async function pull(
+  { peer, timeoutMs }: AdminPeer,
+  { topic, queueId, offset, maxCount, waitMs, tag }: Pull,
+): Promise<{ messages: ReceivedMessage[]; nextOffset: number }> {
+  const fields = pullRequest.encode({
+    consumerGroup: READER_GROUP,
+    topic,
+    queueId,
+    queueOffset: offset,
+    maxMsgNums: maxCount,
+    sysFlag: PullSysFlag.SUBSCRIPTION | (waitMs > 0 ? PullSysFlag.SUSPEND : 0),
+    commitOffset: 0,
+    suspendTimeoutMillis: waitMs,
+    subscription: tag ?? "*",
+    subVersion: 0,
+    expressionType: TAG_EXPRESSION,
+  });
+  const response = await peer.request({ code: RequestCode.PULL_MESSAGE, fields }, waitMs + timeoutMs);
+  if (!PULL_CODES.includes(response.code)) throw refusal(response);
+  const messages = response.body === null ? [] : expandBatches(messagesOf(response.body), offset);
+  return {
+    // Brokers compare only the hashes of tags.
+    messages: tag === undefined ? messages : messages.filter(({ tags }) => tags === tag),
+    nextOffset: pullResponse.decode(response.fields).nextBeginOffset,
+  };
+}
+
+/** Creates the group if the broker allows that; otherwise undefined for a missing one. */
+export async function findGroup(broker: AdminPeer, group: string): Promise<GroupConfig | undefined> {
+  const absent = ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST;
+  const response = await askFor(
+    broker,
+    absent,
+    RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG,
+    groupRequest.encode({ group }),
+  );
+  return response && decodeGroupConfig(response.body);
+}
+
+export async function committedOffset(
+  broker: AdminPeer,
+  queue: { consumerGroup: string; topic: string; queueId: number },
+): Promise<number | undefined> {
+  const fields = queryOffsetRequest.encode({ ...queue, setZeroIfNotFound: false });
+  const response = await askFor(
+    broker,
+    ResponseCode.QUERY_NOT_FOUND,
+    RequestCode.QUERY_CONSUMER_OFFSET,
+    fields,
+  );
+  return response && offsetResponse.decode(response.fields).offset;
+}
+
+/** Whether any of the brokers knows a member of the group other than `clientId`. Never rejects. */
+export async function hasOtherMembers(
+  brokers: readonly AdminPeer[],
+  group: string,
+  clientId: string,
+): Promise<boolean> {
+  const fields = consumerListRequest.encode({ consumerGroup: group });
+  const lists = await Promise.all(
+    brokers.map((broker) =>
+      ask(broker, RequestCode.GET_CONSUMER_LIST_BY_GROUP, fields).then(({ body }) => decodeConsumerList(body))
+        .catch(() => [])
+    ),
+  );
+  return lists.flat().some((member) => member !== clientId);
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The feed of a queue browser: the messages that no consumer has, without taking them. */
+import { messageOf } from "../../base/message_of.ts";
+import { maxOffset } from "../../client/admin/offsets.ts";
+import type { ReceivedMessage } from "../../client/received_message.ts";
+import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
+import type { Master } from "../channel.ts";
+import { committedOffset, pull } from "../cluster/reads.ts";
+import type { Context } from "../context.ts";
+import type { Filter } from "../selector/selector.ts";
+import { Feed } from "./feed.ts";
+import type { GroupFeed } from "./group_feed.ts";
+
+const BATCH_COUNT = 32;
+
+/** A part of a queue. */
+interface Range {
+  readonly master: Master;
+  readonly topic: string;
+  readonly queueId: number;
+  offset: number;
+  readonly endOffset: number;
+}
+
+export class BrowseFeed extends Feed {
+  /** Messages that the queue's feed has popped but not delivered. */
+  #popped: ReceivedMessage[] = [];
+  #ranges: Range[] = [];
+  #fetching: Promise<boolean> | undefined;
+  readonly #onError: (error: unknown) => void;
+
+  /** @param onError an incomplete list must not look like the whole queue */
+  constructor(context: Context, filter: Filter | undefined, onError: (error: unknown) => void) {
+    super(context, filter);
+    this.#onError = onError;
+  }
+
+  /** Fixes what is browsed. @param queue the queue's feed on this broker, if it has one */
+  async start(
+    masters: readonly Master[],
+    topic: string,
+    group: string,
+    queue: GroupFeed | undefined,
+  ): Promise<void> {
+    const places = masters.flatMap((master) => [
+      ...[popRetryTopicV1(topic, group), popRetryTopicV2(topic, group)].map((topic) => ({
+        master,
+        topic,
+        queueId: 0,
+      })),
+      ...Array.from({ length: master.readQueueCount }, (_, queueId) => ({ master, topic, queueId })),
+    ]);
+    this.#ranges = await Promise.all(places.map(async ({ master, topic, queueId }) => {
+      const peer = this.context.cluster.peer(master.address);
+      const offset = await committedOffset(peer, { consumerGroup: group, topic, queueId }) ?? 0;
+      return { master, topic, queueId, offset, endOffset: await maxOffset(peer, topic, queueId) };
+    }));
+    if (queue === undefined) return;
+    // The committed offset follows a pop only when its checkpoint is flushed.
+    for (const range of this.#ranges) {
+      range.offset = Math.max(range.offset, queue.poppedUpTo(range.master.name, range.topic, range.queueId));
+    }
+    this.#popped = queue.waitingMessages();
+  }
+
+  /** A browser takes an empty drain for the end of the queue. */
+  override get maxSearchMs(): number {
+    return Infinity;
+  }
+
+  refresh(): Promise<boolean> {
+    return this.#fetching ??= this.#fetch().then((messages) => {
+      this.#fetching = undefined;
+      if (messages !== undefined) this.offer(messages.map((message) => this.hold(message)));
+      return messages !== undefined;
+    });
+  }
+
+  protected poll(): void {
+    if (this.#popped.length + this.#ranges.length > 0 && this.wantedCount() > 0) void this.refresh();
+  }
+
+  /** Undefined at the end. */
+  async #fetch(): Promise<ReceivedMessage[] | undefined> {
+    if (this.#popped.length > 0) return this.#popped.splice(0, BATCH_COUNT);
+    this.#ranges = this.#ranges.filter(({ offset, endOffset }) => offset < endOffset);
+    const [range] = this.#ranges;
+    if (range === undefined || this.isClosed) return undefined;
+    try {
+      const peer = this.context.cluster.peer(range.master.address);
+      const { messages, nextOffset } = await pull(peer, { ...range, maxCount: BATCH_COUNT, waitMs: 0 });
+      range.offset = nextOffset > range.offset ? nextOffset : range.endOffset;
+      return messages.filter(({ queueOffset }) => queueOffset < range.endOffset);
+    } catch (error) {
+      this.#ranges = [];
+      this.#onError(new Error(`can't browse ${range.topic} on ${range.master.name}: ${messageOf(error)}`));
+      return undefined;
+    }
+  }
+}

@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * A feed holds the messages that were fetched for a queue or subscription until they are settled, and shares
+ * them among its consumers on this broker. It fetches only while a consumer has credit.
+ */
+import { Buffer } from "node:buffer";
+import { systemClock } from "../../base/system_clock.ts";
+import type { ReceivedMessage } from "../../client/received_message.ts";
+import { type Context, MESSAGE_OVERHEAD_BYTES } from "../context.ts";
+import { isExpired } from "../message/from_stored.ts";
+import type { Filter } from "../selector/selector.ts";
+import type { Outcome } from "../wire/states.ts";
+
+export interface Held {
+  readonly feed: Feed;
+  readonly message: ReceivedMessage;
+  readonly byteCount: number;
+  /** A message that comes back takes its old place. */
+  readonly sequence: number;
+  /** Earlier deliveries that count as attempts. */
+  failedCount: number;
+  /** When it last began to wait for a consumer, by the monotonic clock. */
+  waitingSinceMs: number;
+  /** The generation of consumers whose selectors all leave it out. */
+  unwantedBy: number;
+}
+
+export interface Consumer {
+  /** How many messages it can take now. */
+  readonly room: number;
+  readonly filter: Filter | undefined;
+  deliver(held: Held): void;
+}
+
+/** The most that a pop returns. */
+const MAX_FETCH_COUNT = 32;
+/** Selectors on a queue look this far past the messages that no consumer wants. */
+export const MAX_WAITING = 5000;
+/** The share of `amqpMaxBufferedBytes` that the waiting messages of one feed may take. */
+const WAITING_SHARE = 1 / 8;
+/** The default `retryMaxTimes` of a group. */
+const MAX_RETRIES = 16;
+const DONE = Promise.resolve();
+
+export abstract class Feed {
+  protected readonly context: Context;
+  protected readonly consumers: Consumer[] = [];
+  /** All messages that are not settled: waiting, with a consumer, or in a transaction. */
+  protected readonly held = new Set<Held>();
+  /** In the order of their sequence, unless `#isSorted` is false. */
+  protected waiting: Held[] = [];
+  protected maxRetries = MAX_RETRIES;
+  protected isClosed = false;
+  /** Messages that the subscription leaves out are settled as they arrive. */
+  readonly #filter: Filter | undefined;
+  #waitingBytes = 0;
+  #isSorted = true;
+  #isDispatchPending = false;
+  #lastSequence = 0;
+  #generation = 0;
+  #turn = 0;
+
+  constructor(context: Context, filter: Filter | undefined) {
+    this.context = context;
+    this.#filter = filter;
+  }
+
+  /** Starts fetching from wherever no fetch is under way, if messages are wanted. */
+  protected abstract poll(): void;
+
+  /** Fetches without waiting for new messages. Never rejects. @returns whether it got any further */
+  abstract refresh(): Promise<boolean>;
+
+  get consumerCount(): number {
+    return this.consumers.length;
+  }
+
+  /** How long a drain may search for a message that passes the selector. */
+  get maxSearchMs(): number {
+    return 2000;
+  }
+
+  add(consumer: Consumer): void {
+    this.consumers.push(consumer);
+    this.#generation++;
+    this.dispatchSoon();
+  }
+
+  remove(consumer: Consumer): void {
+    this.consumers.splice(this.consumers.indexOf(consumer), 1);
+    this.dispatchSoon();
+  }
+
+  /** Called twice a second. */
+  tick(): void {
+    this.dispatch();
+  }
+
+  /** Whether acknowledging the message still keeps it from being delivered again. */
+  isHolding(_held: Held): boolean {
+    return true;
+  }
+
+  /**
+   * Applies a consumer's decision.
+   * @param mayGiveUp false if the message was probably not the cause of the failure
+   * @returns a promise that rejects if the decision could not be stored; the message is then redelivered
+   */
+  settle(held: Held, outcome: Outcome, mayGiveUp = true): Promise<void> {
+    if (!this.held.has(held)) return DONE;
+    const counts = this.context.counts.messagesOut;
+    if (outcome === "failed") counts.failed++, held.failedCount++;
+    const hasExpired = outcome !== "accepted" && isExpired(held.message, systemClock.nowMs());
+    if (outcome === "accepted" || hasExpired) {
+      counts[hasExpired ? "expired" : "acknowledged"]++;
+      return this.#finish(held, this.acknowledge(held));
+    }
+    if (outcome === "rejected" || (outcome === "failed" && mayGiveUp && held.failedCount > this.maxRetries)) {
+      return this.#finish(held, this.giveUp(held));
+    }
+    if (!this.isHolding(held)) return this.#finish(held, DONE);
+    this.#isSorted = false;
+    this.#enqueue(held);
+    this.dispatchSoon();
+    return DONE;
+  }
+
+  /** Forgets all messages. */
+  close(): void {
+    this.isClosed = true;
+    this.takeWaiting(() => true);
+    for (const held of this.held) this.forget(held);
+  }
+
+  dispatchSoon(): void {
+    if (this.#isDispatchPending) return;
+    this.#isDispatchPending = true;
+    queueMicrotask(() => this.dispatch());
+  }
+
+  /** Hands waiting messages to consumers in turn, then fetches more. */
+  dispatch(): void {
+    this.#isDispatchPending = false;
+    if (this.isClosed) return;
+    if (!this.#isSorted) this.waiting.sort((a, b) => a.sequence - b.sequence);
+    this.#isSorted = true;
+    const { waiting } = this;
+    const nowMs = systemClock.nowMs();
+    let [at, keptCount] = [0, 0];
+    for (let hasRoom = this.#hasRoom(); hasRoom && at < waiting.length; at++) {
+      const held = waiting[at];
+      const hasExpired = isExpired(held.message, nowMs);
+      const consumer = hasExpired ? undefined : this.#consumerFor(held);
+      if (consumer === undefined && !hasExpired) {
+        waiting[keptCount++] = held;
+        continue;
+      }
+      this.#waitingBytes -= held.byteCount;
+      if (consumer === undefined) this.settle(held, "released").catch(ignore);
+      else consumer.deliver(held);
+      hasRoom = this.#hasRoom();
+    }
+    if (at > keptCount) waiting.splice(keptCount, at - keptCount);
+    this.poll();
+  }
+
+  protected acknowledge(_held: Held): Promise<void> {
+    return DONE;
+  }
+
+  /** Without a group there is no dead-letter topic. */
+  protected giveUp(_held: Held): Promise<void> {
+    this.context.counts.messagesOut.dropped++;
+    return DONE;
+  }
+
+  /** How many messages the next fetch should ask for. */
+  protected wantedCount(): number {
+    const maxBytes = this.context.settings().amqpMaxBufferedBytes;
+    const usedBytes = this.context.counts.bufferedBytes.out;
+    if (
+      this.isClosed || this.waiting.length >= MAX_WAITING || this.#waitingBytes >= maxBytes * WAITING_SHARE
+    ) return 0;
+    const room = this.consumers.reduce((sum, { room }) => sum + room, 0);
+    if (usedBytes < maxBytes / 2) return Math.min(MAX_FETCH_COUNT, room);
+    // The second half is kept for feeds that hold nothing, so that stuck consumers don't starve the others.
+    return this.held.size === 0 && usedBytes < maxBytes ? Math.min(1, room) : 0;
+  }
+
+  protected hold(message: ReceivedMessage): Held {
+    let byteCount = MESSAGE_OVERHEAD_BYTES + message.body.length;
+    for (const [name, value] of message.properties) byteCount += name.length + value.length;
+    const held: Held = {
+      feed: this,
+      // A view would keep the whole response in memory.
+      message: { ...message, body: Buffer.from(message.body), bornHost: NO_HOST, storeHost: NO_HOST },
+      byteCount,
+      sequence: ++this.#lastSequence,
+      failedCount: message.reconsumeTimes,
+      waitingSinceMs: 0,
+      unwantedBy: -1,
+    };
+    this.held.add(held);
+    this.context.counts.bufferedBytes.out += byteCount;
+    return held;
+  }
+
+  /** Offers newly held messages to the consumers. */
+  protected offer(arrived: readonly Held[]): void {
+    for (const held of arrived) {
+      if (this.isClosed) this.forget(held);
+      else if (this.#filter?.(held.message, held.failedCount) ?? true) this.#enqueue(held);
+      else this.#finish(held, this.acknowledge(held)).catch(ignore);
+    }
+    this.dispatch();
+  }
+
+  /** Removes messages from those that wait. They are still held. */
+  protected takeWaiting(isTaken: (held: Held) => boolean): Held[] {
+    const { true: taken = [], false: kept = [] } = Object.groupBy(
+      this.waiting,
+      (held) => String(isTaken(held)),
+    );
+    this.waiting = kept;
+    for (const { byteCount } of taken) this.#waitingBytes -= byteCount;
+    return taken.sort((a, b) => a.sequence - b.sequence);
+  }
+
+  protected forget(held: Held): void {
+    if (this.held.delete(held)) this.context.counts.bufferedBytes.out -= held.byteCount;
+  }
+
+  #finish(held: Held, stored: Promise<void>): Promise<void> {
+    this.forget(held);
+    this.dispatchSoon();
+    return stored;
+  }
+
+  #enqueue(held: Held): void {
+    held.waitingSinceMs = systemClock.monotonicMs();
+    held.unwantedBy = -1;
+    this.waiting.push(held);
+    this.#waitingBytes += held.byteCount;
+  }
+
+  #hasRoom(): boolean {
+    return this.consumers.some(({ room }) => room > 0);
+  }
+
+  #consumerFor(held: Held): Consumer | undefined {
+    if (held.unwantedBy === this.#generation) return undefined;
+    const { consumers } = this;
+    let isWanted = false;
+    for (let tried = 0; tried < consumers.length; tried++) {
+      const at = (this.#turn + tried) % consumers.length;
+      const consumer = consumers[at];
+      if (consumer.room === 0 && isWanted) continue;
+      if (!(consumer.filter?.(held.message, held.failedCount) ?? true)) continue;
+      isWanted = true;
+      if (consumer.room === 0) continue;
+      this.#turn = at + 1;
+      return consumer;
+    }
+    if (!isWanted) held.unwantedBy = this.#generation;
+    return undefined;
+  }
+}
+
+const NO_HOST = { ip: new Uint8Array(4), port: 0 };
+
+export function ignore(): void {}

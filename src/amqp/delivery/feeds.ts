@@ -1,0 +1,295 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Finds or creates the feed for a consumer, and ends feeds that are not needed any more. */
+import { randomUUID } from "node:crypto";
+import { type Need, onGroup, onTopic } from "../../access/access.ts";
+import { systemClock } from "../../base/system_clock.ts";
+import { deleteGroup } from "../../client/admin/groups.ts";
+import { findDefinition, isSameSubscription } from "../cluster/durable.ts";
+import {
+  isTemporary,
+  queueGroupOf,
+  subscriptionGroupOf,
+  TEMPORARY_PREFIX,
+  TEMPORARY_TOPIC,
+  topicOf,
+} from "../cluster/names.ts";
+import { hasOtherMembers } from "../cluster/reads.ts";
+import type { Context } from "../context.ts";
+import { originOf } from "../message/to_stored.ts";
+import { filterOf } from "../selector/selector.ts";
+import { AmqpError, Condition } from "../wire/errors.ts";
+import type { Source } from "../wire/terminus.ts";
+import { BrowseFeed } from "./browse_feed.ts";
+import type { Consumer, Feed } from "./feed.ts";
+import { GroupFeed, memberIdOf } from "./group_feed.ts";
+import { TailFeed } from "./tail_feed.ts";
+
+/** A connection, as far as its consumers need it. */
+export interface Client {
+  readonly clientId: string;
+  /** @throws AmqpError */
+  authorize(...needs: Need[]): Promise<void>;
+}
+
+export interface Wish {
+  readonly client: Client;
+  readonly source: Source & { readonly address: string };
+  /** The name of a durable or shared subscription. */
+  readonly name: string;
+  readonly consumer: Consumer;
+  /** Ends the consumer's link. */
+  onError(error: unknown): void;
+}
+
+export interface Attachment {
+  readonly feed: Feed;
+  /** @param isFinal whether a durable subscription is deleted @throws AmqpError if it can't be */
+  leave(isFinal: boolean): Promise<void> | void;
+}
+
+interface Temporary {
+  readonly owner: Client;
+  /** Undefined for a temporary topic, whose subscribers each have their own. */
+  readonly feed: Feed | undefined;
+}
+
+export class Feeds {
+  readonly #context: Context;
+  readonly #all = new Set<Feed>();
+  readonly #groups = new Map<string, GroupFeed>();
+  readonly #shared = new Map<string, { feed: Feed; source: Wish["source"] }>();
+  readonly #temporaries = new Map<string, Temporary>();
+  /** Tells this worker's temporary destinations from those of other brokers. */
+  readonly #ownPrefix = `${TEMPORARY_PREFIX}${randomUUID().slice(0, 13)}:`;
+  /** The last change of each named feed that is under way. */
+  readonly #changes = new Map<string, Promise<unknown>>();
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Adds the consumer to its feed. @throws AmqpError, ResponseError, RemotingIoError */
+  async attach(wish: Wish): Promise<Attachment> {
+    const { client, source } = wish;
+    if (isTemporary(source.address)) return await this.#toTemporary(wish);
+    const topic = topicOf(source.address);
+    if (!source.isTopic) return await this.#toQueue(wish, topic);
+    if (source.isDurable) return await this.#toDurable(wish, topic);
+    await client.authorize(onTopic(topic, "Sub"));
+    return source.isShared
+      ? await this.#toShared(wish, topic)
+      : this.#alone(wish, await this.#tail(wish, topic));
+  }
+
+  /** The source of an existing durable subscription. @throws AmqpError if there is none */
+  async findDurable(client: Client, name: string, isGlobal: boolean): Promise<Wish["source"]> {
+    const group = subscriptionGroupOf(isGlobal ? "" : client.clientId, name);
+    await client.authorize(onGroup(group, "Sub"));
+    return await this.#inTurn(group, async () => {
+      const peers = await this.#peers();
+      const found = await findDefinition(peers, group);
+      if (found !== undefined) {
+        return {
+          ...found,
+          isTopic: true,
+          isDurable: true,
+          isShared: true,
+          isGlobal,
+          isBrowser: false,
+          isDynamic: false,
+        };
+      }
+      // Asking for the group may have created it.
+      await Promise.allSettled(peers.map((peer) => deleteGroup(peer, group, false)));
+      throw new AmqpError(Condition.NOT_FOUND, `there is no durable subscription named ${name}`);
+    });
+  }
+
+  /** @returns the address, and the function that deletes the destination */
+  async createTemporary(owner: Client, isTopic: boolean): Promise<{ address: string; remove(): void }> {
+    const address = this.#ownPrefix + randomUUID();
+    const { masters } = await this.#context.cluster.require(TEMPORARY_TOPIC);
+    const feed = isTopic ? undefined : new TailFeed(this.#context, TEMPORARY_TOPIC, address, undefined);
+    await feed?.start(masters);
+    if (feed !== undefined) this.#all.add(feed);
+    this.#temporaries.set(address, { owner, feed });
+    const remove = () => {
+      this.#temporaries.delete(address);
+      if (feed !== undefined) this.#drop(feed);
+    };
+    return { address, remove };
+  }
+
+  /** Only the broker of its owner can tell that a temporary destination is gone. @throws AmqpError */
+  requireNotDeleted(address: string): void {
+    if (address.startsWith(this.#ownPrefix) && !this.#temporaries.has(address)) {
+      throw new AmqpError(Condition.NOT_FOUND, "the temporary destination was deleted");
+    }
+  }
+
+  tick(): void {
+    for (const feed of this.#all) feed.tick();
+    for (const [group, feed] of this.#groups) {
+      if (!feed.isSpent || this.#changes.has(group)) continue;
+      this.#groups.delete(group);
+      this.#drop(feed);
+    }
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.#groups.values()].map((feed) => feed.leave()));
+  }
+
+  async #toQueue(wish: Wish, topic: string): Promise<Attachment> {
+    const group = queueGroupOf(topic);
+    await wish.client.authorize(onTopic(topic, "Sub"), onGroup(group, "Sub"));
+    const masters = await this.#poppableMasters(topic);
+    if (wish.source.isBrowser) {
+      const feed = new BrowseFeed(this.#context, filterOf(wish.source.selector), wish.onError);
+      await feed.start(masters, topic, group, this.#groups.get(group));
+      return this.#alone(wish, feed);
+    }
+    return await this.#inTurn(group, async () => {
+      let feed = this.#groups.get(group);
+      if (feed === undefined) await (feed = new GroupFeed(this.#context, { topic, group })).start(masters);
+      this.#groups.set(group, feed);
+      return this.#join(wish, feed, () => {});
+    });
+  }
+
+  async #toDurable(wish: Wish, topic: string): Promise<Attachment> {
+    const { client, source, name } = wish;
+    const group = subscriptionGroupOf(source.isGlobal ? "" : client.clientId, name);
+    const filter = filterOf(source.selector, source.noLocal ? originOf(client.clientId) : undefined);
+    await client.authorize(onTopic(topic, "Sub"), onGroup(group, "Sub"));
+    const masters = await this.#poppableMasters(topic);
+    return await this.#inTurn(group, async () => {
+      let feed = this.#groups.get(group);
+      if (feed?.consumerCount && !source.isShared) throw inUse(name);
+      const stored = await findDefinition(await this.#peers(topic), group);
+      const isNew = stored === undefined || !isSameSubscription(stored, source);
+      if (isNew && stored !== undefined) await this.#unsubscribe(group, name, topic);
+      const { address, selector, noLocal } = source;
+      const definition = isNew ? { address, selector, noLocal, sinceMs: systemClock.nowMs() } : stored;
+      feed = this.#groups.get(group);
+      // Another broker, or an operator, may have deleted or changed the subscription.
+      if (
+        feed !== undefined && (isNew || !isSameSubscription(feed.options.durable!.definition, definition))
+      ) {
+        if (feed.isInUse) throw inUse(name);
+        feed = void await this.#discard(group);
+      }
+      if (feed === undefined) {
+        feed = new GroupFeed(this.#context, { topic, group, durable: { definition, isNew, filter } });
+        await feed.start(masters);
+        this.#groups.set(group, feed);
+      }
+      const unsubscribe = () => this.#inTurn(group, () => this.#unsubscribe(group, name, topic));
+      return this.#join(wish, feed, (isFinal) => isFinal ? unsubscribe() : undefined);
+    });
+  }
+
+  async #unsubscribe(group: string, name: string, topic: string): Promise<void> {
+    const peers = await this.#peers(topic);
+    if (this.#groups.get(group)?.isInUse || await hasOtherMembers(peers, group, memberIdOf(this.#context))) {
+      throw inUse(name);
+    }
+    await this.#discard(group);
+    await Promise.all(peers.map((peer) => deleteGroup(peer, group, true)));
+  }
+
+  async #discard(group: string): Promise<void> {
+    const feed = this.#groups.get(group);
+    if (feed === undefined) return;
+    this.#groups.delete(group);
+    this.#all.delete(feed);
+    await feed.discard();
+  }
+
+  #toShared(wish: Wish, topic: string): Promise<Attachment> {
+    const { client, source, name } = wish;
+    const key = JSON.stringify([source.isGlobal ? null : client.clientId, name]);
+    return this.#inTurn(key, async () => {
+      const shared = this.#shared.get(key) ?? { feed: await this.#tail(wish, topic), source };
+      if (!isSameSubscription(shared.source, source)) throw inUse(name);
+      this.#shared.set(key, shared);
+      return this.#join(wish, shared.feed, () => {
+        if (shared.feed.consumerCount > 0) return;
+        this.#shared.delete(key);
+        this.#drop(shared.feed);
+      });
+    });
+  }
+
+  async #toTemporary(wish: Wish): Promise<Attachment> {
+    const { address, isDurable, isShared, isBrowser } = wish.source;
+    const temporary = this.#temporaries.get(address);
+    if (temporary?.owner !== wish.client) {
+      throw new AmqpError(
+        Condition.NOT_FOUND,
+        "only the connection that created a temporary destination can read it",
+      );
+    }
+    if (isDurable || isShared || isBrowser) {
+      const problem = "a temporary destination has no browsers and no durable or shared subscriptions";
+      throw new AmqpError(Condition.NOT_IMPLEMENTED, problem);
+    }
+    if (temporary.feed !== undefined) return this.#join(wish, temporary.feed, () => {});
+    return this.#alone(wish, await this.#tail(wish, TEMPORARY_TOPIC, address));
+  }
+
+  async #tail({ client, source }: Wish, topic: string, tag?: string): Promise<Feed> {
+    const filter = filterOf(source.selector, source.noLocal ? originOf(client.clientId) : undefined);
+    const feed = new TailFeed(this.#context, topic, tag, filter);
+    await feed.start((await this.#context.cluster.require(topic)).masters);
+    return feed;
+  }
+
+  #alone(wish: Wish, feed: Feed): Attachment {
+    return this.#join(wish, feed, () => this.#drop(feed));
+  }
+
+  #join({ consumer }: Wish, feed: Feed, onLeft: Attachment["leave"]): Attachment {
+    this.#all.add(feed);
+    feed.add(consumer);
+    return { feed, leave: (isFinal) => (feed.remove(consumer), onLeft(isFinal)) };
+  }
+
+  #drop(feed: Feed): void {
+    this.#all.delete(feed);
+    feed.close();
+  }
+
+  async #poppableMasters(topic: string) {
+    const { masters, attributes } = await this.#context.cluster.require(topic);
+    if (attributes.get("queue.type") !== "BatchCQ") return masters;
+    throw new AmqpError(
+      Condition.NOT_IMPLEMENTED,
+      `${topic} is a batch topic: only non-durable subscribers can read it`,
+    );
+  }
+
+  /** The masters of this cluster, and those of a topic. */
+  async #peers(topic?: string) {
+    const { cluster } = this.#context;
+    const masters = [
+      ...await cluster.allMasters(),
+      ...topic === undefined ? [] : (await cluster.topic(topic)).masters,
+    ];
+    return [...new Set(masters.map(({ address }) => address))].map((address) => cluster.peer(address));
+  }
+
+  /** Runs the changes of one named feed one after another. */
+  #inTurn<T>(key: string, change: () => Promise<T>): Promise<T> {
+    const result = (this.#changes.get(key) ?? Promise.resolve()).then(change);
+    const ended: Promise<unknown> = result.catch(() => {}).then(() =>
+      this.#changes.get(key) === ended && this.#changes.delete(key)
+    );
+    this.#changes.set(key, ended);
+    return result;
+  }
+}
+
+function inUse(name: string): AmqpError {
+  return new AmqpError(Condition.LOCKED, `the subscription ${name} is in use`);
+}

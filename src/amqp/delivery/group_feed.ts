@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * The feed of a queue or durable subscription: a member of a consumer group that pops from all masters.
+ *
+ * A message that a consumer gives back stays here, so the next consumer gets it at once and in order. Handing it
+ * back to its broker would delay it and count as an attempt; that is done only if the group has other members.
+ */
+import { systemClock } from "../../base/system_clock.ts";
+import { consumerHeartbeat, HEARTBEAT_MS, unregisterConsumerRequest } from "../../client/heartbeats.ts";
+import type { ReceivedMessage } from "../../client/received_message.ts";
+import { subscriptionOf } from "../../client/subscription.ts";
+import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
+import type { Master } from "../channel.ts";
+import { type Definition, establish, requireGroup } from "../cluster/durable.ts";
+import { hasOtherMembers } from "../cluster/reads.ts";
+import type { Context } from "../context.ts";
+import type { Filter } from "../selector/selector.ts";
+import { type Consumer, Feed, type Held, ignore } from "./feed.ts";
+import { type Lane, Lanes } from "./lanes.ts";
+import { type Lease, Leases } from "./leases.ts";
+
+/** Short, because deleting a subscription waits for its polls: a woken poll would create the group again. */
+const POLL_MS = 2000;
+/** How long a message waits for the consumers here before other members may have it. */
+const UNCLAIMED_MS = 10_000;
+/** Like `UNCLAIMED_MS` if there is no consumer here. Many programs open one for each message. */
+const ABANDONED_MS = 1000;
+/** Without consumers, messages are handed back after this long even if the group has no other member. */
+const MAX_IDLE_MS = 300_000;
+/** An empty feed stays this long without consumers. */
+const LINGER_MS = 10_000;
+/** How soon a message is visible again when it is handed back. */
+const HAND_BACK_MS = 1000;
+
+export interface GroupFeedOptions {
+  readonly topic: string;
+  readonly group: string;
+  /** Undefined for a queue. */
+  readonly durable?: {
+    readonly definition: Definition;
+    readonly isNew: boolean;
+    readonly filter: Filter | undefined;
+  };
+}
+
+/** The client id under which this broker's AMQP consumers are members of their groups. */
+export function memberIdOf({ settings }: Context): string {
+  return `amqp@${settings().address}`;
+}
+
+export class GroupFeed extends Feed {
+  readonly options: GroupFeedOptions;
+  readonly #lanes: Lanes;
+  readonly #leases: Leases;
+  readonly #leaseOf = new WeakMap<Held, Lease>();
+  /** The offset after the last popped message, by master, topic and queue. */
+  readonly #positions = new Map<string, number>();
+  /** When each master last got a heartbeat, by address. */
+  readonly #registeredMs = new Map<string, number>();
+  #idleSinceMs = systemClock.monotonicMs();
+  #isAskingForMembers = false;
+
+  constructor(context: Context, options: GroupFeedOptions) {
+    super(context, options.durable?.filter);
+    const { topic, group } = this.options = options;
+    this.#leases = new Leases(context, topic, group);
+    this.#lanes = new Lanes({
+      context,
+      topic,
+      reader: `the group ${group}`,
+      waitMs: Math.min(POLL_MS, context.settings().amqpLeaseMs / 4),
+      queueIdsOf: () => [ALL_QUEUES],
+      wantedCount: () => this.wantedCount(),
+      prepare: (lane, isStart) => this.#prepare(lane, isStart),
+      fetch: (lane, maxCount, waitMs) => this.#pop(lane, maxCount, waitMs),
+    });
+  }
+
+  /** Whether it can be dropped. */
+  get isSpent(): boolean {
+    return this.#idleMs > LINGER_MS && this.held.size === 0 && !this.#lanes.isFetching;
+  }
+
+  /** Whether a consumer, or a transaction of a closed one, has messages. */
+  get isInUse(): boolean {
+    return this.consumerCount > 0 || this.held.size > this.waiting.length;
+  }
+
+  get #idleMs(): number {
+    return this.consumerCount > 0 ? 0 : systemClock.monotonicMs() - this.#idleSinceMs;
+  }
+
+  start(masters: readonly Master[]): Promise<void> {
+    return this.#lanes.start(masters);
+  }
+
+  refresh(): Promise<boolean> {
+    return this.#lanes.refresh();
+  }
+
+  poppedUpTo(masterName: string, topic: string, queueId: number): number {
+    return this.#positions.get(`${masterName} ${topic} ${queueId}`) ?? 0;
+  }
+
+  waitingMessages(): ReceivedMessage[] {
+    return this.waiting.toSorted((a, b) => a.sequence - b.sequence).map(({ message }) => message);
+  }
+
+  override remove(consumer: Consumer): void {
+    super.remove(consumer);
+    this.#idleSinceMs = systemClock.monotonicMs();
+  }
+
+  override isHolding(held: Held): boolean {
+    return this.#leaseOf.get(held)!.expiryMs > systemClock.monotonicMs();
+  }
+
+  override tick(): void {
+    if (this.consumerCount > 0) void this.#lanes.discover();
+    void this.#updateMembership();
+    this.#renewLeases();
+    void this.#handBackUnclaimed();
+    super.tick();
+  }
+
+  /** Hands back what waits, so that other members need not wait for the leases to expire. */
+  async leave(): Promise<void> {
+    const handedBack = this.#handBack(this.takeWaiting(() => true));
+    this.close();
+    await Promise.all([handedBack, this.#updateMembership()]);
+  }
+
+  /** For a subscription that is deleted. Resolves once the feed makes no more requests. */
+  async discard(): Promise<void> {
+    this.close();
+    await Promise.all([this.#lanes.settled(), this.#updateMembership()]);
+  }
+
+  protected poll(): void {
+    this.#lanes.poll();
+  }
+
+  protected override acknowledge(held: Held): Promise<void> {
+    return this.#leases.acknowledge(this.#leaseOf.get(held)!);
+  }
+
+  protected override async giveUp(held: Held): Promise<void> {
+    await this.#leases.deadLetter(this.#leaseOf.get(held)!);
+    this.context.counts.messagesOut.dead_letter++;
+  }
+
+  async #prepare({ master }: Lane, isStart: boolean): Promise<void> {
+    const { topic, group, durable } = this.options;
+    const peer = this.context.cluster.peer(master.address);
+    const place = { group, topic, queueCount: master.readQueueCount };
+    const config =
+      await (durable
+        ? establish(peer, place, durable.definition, isStart && durable.isNew)
+        : requireGroup(peer, group));
+    this.maxRetries = config.retryMaxTimes;
+  }
+
+  async #pop(lane: Lane, maxCount: number, waitMs: number): Promise<boolean> {
+    const popped = await this.#leases.pop(lane, maxCount, waitMs);
+    this.offer(popped.map(([message, lease]) => {
+      const held = this.hold(message);
+      this.#leaseOf.set(held, lease);
+      const key = `${lane.master.name} ${this.#leases.holdingTopic(lease)} ${message.queueId}`;
+      this.#positions.set(key, message.queueOffset + 1);
+      return held;
+    }));
+    return popped.length > 0;
+  }
+
+  #renewLeases(): void {
+    const { amqpLeaseMs } = this.context.settings();
+    const nowMs = systemClock.monotonicMs();
+    let hasLost = false;
+    for (const held of this.held) {
+      const lease = this.#leaseOf.get(held)!;
+      if (lease.changing !== undefined || lease.expiryMs - nowMs > amqpLeaseMs / 2) continue;
+      if (lease.expiryMs > nowMs) void this.#leases.change(lease, amqpLeaseMs);
+      else hasLost = true;
+    }
+    // The broker delivers these again.
+    if (hasLost) this.takeWaiting((held) => !this.isHolding(held)).forEach((held) => this.forget(held));
+  }
+
+  async #handBackUnclaimed(): Promise<void> {
+    const isUnclaimed = ({ waitingSinceMs }: Held) =>
+      this.#idleMs > ABANDONED_MS || systemClock.monotonicMs() - waitingSinceMs > UNCLAIMED_MS;
+    if (this.#isAskingForMembers || !this.waiting.some(isUnclaimed)) return;
+    const { cluster, counts, settings } = this.context;
+    const isMemoryShort = counts.bufferedBytes.out >= settings().amqpMaxBufferedBytes / 2;
+    if (this.#idleMs <= (isMemoryShort ? ABANDONED_MS : MAX_IDLE_MS)) {
+      this.#isAskingForMembers = true;
+      const peers = (await cluster.topic(this.options.topic)).masters.map(({ address }) =>
+        cluster.peer(address)
+      );
+      const isWantedElsewhere = await hasOtherMembers(peers, this.options.group, memberIdOf(this.context));
+      this.#isAskingForMembers = false;
+      if (!isWantedElsewhere) return;
+    }
+    await this.#handBack(this.takeWaiting(isUnclaimed));
+  }
+
+  async #handBack(messages: readonly Held[]): Promise<void> {
+    this.context.counts.messagesOut.handed_back += messages.length;
+    await Promise.all(messages.map((held) => {
+      this.forget(held);
+      return this.#leases.change(this.#leaseOf.get(held)!, HAND_BACK_MS);
+    }));
+  }
+
+  /** The feed is a member of its group while it has consumers. */
+  async #updateMembership(): Promise<void> {
+    const { topic, group } = this.options;
+    const { cluster } = this.context;
+    const memberId = memberIdOf(this.context);
+    if (this.isClosed || this.#idleMs > ABANDONED_MS) {
+      const addresses = [...this.#registeredMs.keys()];
+      this.#registeredMs.clear();
+      await Promise.allSettled(
+        addresses.map((one) => cluster.request(one, unregisterConsumerRequest(memberId, group))),
+      );
+      return;
+    }
+    const { masters } = await cluster.topic(topic);
+    const nowMs = systemClock.monotonicMs();
+    for (const { address } of this.consumerCount > 0 ? masters : []) {
+      if (nowMs - (this.#registeredMs.get(address) ?? -Infinity) < HEARTBEAT_MS / 3) continue;
+      this.#registeredMs.set(address, nowMs);
+      const subscriptions = [subscriptionOf(topic, "*", 0)];
+      const heartbeat = consumerHeartbeat(memberId, "CONSUME_POP", { group, from: "first" }, subscriptions);
+      cluster.request(address, heartbeat).catch(ignore);
+    }
+  }
+}

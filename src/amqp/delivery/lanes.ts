@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Keeps one long poll going for each place that a feed reads from, as masters and queues come and go. */
+import { messageOf } from "../../base/message_of.ts";
+import { systemClock } from "../../base/system_clock.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+import type { Master } from "../channel.ts";
+import { fromAny } from "../cluster/durable.ts";
+import type { Context } from "../context.ts";
+
+const RETRY_MS = 1000;
+/** A broker that answers long polls at once, as it does while it stops, is not asked more often than this. */
+const MIN_EMPTY_POLL_MS = 100;
+
+/** A master, or one of its queues. */
+export interface Lane {
+  /** Follows a failover. */
+  master: Master;
+  readonly queueId: number;
+}
+
+export interface LaneOptions {
+  readonly context: Context;
+  readonly topic: string;
+  /** Names the reader in the log. */
+  readonly reader: string;
+  readonly waitMs: number;
+  queueIdsOf(master: Master): number[];
+  wantedCount(): number;
+  /** Called before the first fetch and after each failure. @param isStart false for a lane that is found later */
+  prepare(lane: Lane, isStart: boolean): Promise<void>;
+  /** @returns whether it got any further */
+  fetch(lane: Lane, maxCount: number, waitMs: number): Promise<boolean>;
+}
+
+interface Running extends Lane {
+  isPrepared: boolean;
+  isFailing: boolean;
+  polling: Promise<void> | undefined;
+}
+
+export class Lanes {
+  readonly #options: LaneOptions;
+  #lanes = new Map<string, Running>();
+  readonly #fetches = new Set<Promise<unknown>>();
+
+  constructor(options: LaneOptions) {
+    this.#options = options;
+  }
+
+  get isFetching(): boolean {
+    return this.#fetches.size > 0;
+  }
+
+  /** @throws the first error if no lane can be prepared */
+  async start(masters: readonly Master[]): Promise<void> {
+    this.#update(masters);
+    await fromAny([...this.#lanes.values()].map(async (lane) => {
+      await this.#options.prepare(lane, true);
+      lane.isPrepared = true;
+    }));
+  }
+
+  async discover(): Promise<void> {
+    const { context, topic } = this.#options;
+    this.#update((await context.cluster.topic(topic)).masters);
+  }
+
+  poll(): void {
+    for (const lane of this.#lanes.values()) {
+      if (lane.polling !== undefined) continue;
+      if (this.#options.wantedCount() === 0) return;
+      lane.polling = this.#pollOnce(lane).then(() => {
+        lane.polling = undefined;
+        this.poll();
+      });
+    }
+  }
+
+  async refresh(): Promise<boolean> {
+    const lanes = [...this.#lanes.values()].filter(({ isPrepared }) => isPrepared);
+    return (await Promise.all(lanes.map((lane) => this.#fetch(lane, 0)))).includes(true);
+  }
+
+  /** Resolves once the fetches in flight have ended. */
+  async settled(): Promise<void> {
+    await Promise.allSettled(this.#fetches);
+  }
+
+  /** A lane outlives its master's absence from the route, because it may have a position. */
+  #update(masters: readonly Master[]): void {
+    for (const master of masters) {
+      for (const queueId of this.#options.queueIdsOf(master)) {
+        const key = `${master.name} ${queueId}`;
+        const lane = this.#lanes.get(key);
+        if (lane !== undefined) lane.master = master;
+        else {this.#lanes.set(key, {
+            master,
+            queueId,
+            isPrepared: false,
+            isFailing: false,
+            polling: undefined,
+          });}
+      }
+    }
+  }
+
+  async #pollOnce(lane: Running): Promise<void> {
+    const startMs = systemClock.monotonicMs();
+    if (await this.#fetch(lane, this.#options.waitMs)) return;
+    const pauseMs = lane.isFailing ? RETRY_MS : startMs + MIN_EMPTY_POLL_MS - systemClock.monotonicMs();
+    if (pauseMs > 0) await new Promise<void>((resolve) => systemClock.after(pauseMs, resolve));
+  }
+
+  #fetch(lane: Running, waitMs: number): Promise<boolean> {
+    const fetching = this.#attempt(lane, waitMs).finally(() => this.#fetches.delete(fetching));
+    this.#fetches.add(fetching);
+    return fetching;
+  }
+
+  async #attempt(lane: Running, waitMs: number): Promise<boolean> {
+    const { context, topic, reader, prepare, fetch, wantedCount } = this.#options;
+    try {
+      if (!lane.isPrepared) await prepare(lane, false);
+      lane.isPrepared = true;
+      const maxCount = wantedCount();
+      const hasAdvanced = maxCount > 0 && await fetch(lane, maxCount, waitMs);
+      lane.isFailing = false;
+      return hasAdvanced;
+    } catch (error) {
+      if (error instanceof ResponseError && error.code === ResponseCode.TOPIC_NOT_EXIST) {
+        context.cluster.forget(topic);
+      }
+      const isNews = ![...this.#lanes.values()].some(({ isFailing, master }) =>
+        isFailing && master.name === lane.master.name
+      );
+      if (isNews) {
+        context.log(
+          "warn",
+          `${reader} can't read ${topic} from ${lane.master.name}, retrying: ${messageOf(error)}`,
+        );
+      }
+      lane.isFailing = true;
+      lane.isPrepared = false;
+      return false;
+    }
+  }
+}

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A link on which the broker sends: a JMS consumer, subscriber or browser. */
+import { messageOf } from "../../base/message_of.ts";
+import { systemClock } from "../../base/system_clock.ts";
+import { withPlainBody } from "../../client/received_message.ts";
+import { isTemporary } from "../cluster/names.ts";
+import type { Consumer, Held } from "../delivery/feed.ts";
+import type { Attachment, Wish } from "../delivery/feeds.ts";
+import { encodeMessage, type Place } from "../message/from_stored.ts";
+import { type Filter, filterOf } from "../selector/selector.ts";
+import { AmqpError, Condition } from "../wire/errors.ts";
+import type { Performative } from "../wire/frames.ts";
+import { decodeSource, decodeTarget, encodeSource, encodeTarget } from "../wire/terminus.ts";
+import { isTrue, numberOf, symbolsOf, type Typed } from "../wire/values.ts";
+import { AttachField, FlowField, Link, SendMode } from "./link.ts";
+
+/** The share of `amqpMaxBufferedBytes` that one consumer may leave unsettled. */
+const UNSETTLED_SHARE = 1 / 4;
+/** Qpid JMS appends this and a suffix to the name of a shared subscription, to make link names unique. */
+const NAME_END = "|";
+
+export class ConsumerLink extends Link implements Consumer {
+  readonly role = "consumer";
+  filter: Filter | undefined;
+  #attachment: Attachment | undefined;
+  #removeTemporary: (() => void) | undefined;
+  #place: Place = { address: "", kind: 0 };
+  #isPresettled = false;
+  #credit = 0;
+  #deliveryCount = 0;
+  /** Delivery ids, oldest first. */
+  readonly #unsettled = new Set<number>();
+  #unsettledBytes = 0;
+  /** The drain that the peer waits for. */
+  #drain: { readonly deliveryCount: number; isSearching: boolean } | undefined;
+
+  get room(): number {
+    const maxBytes = this.session.connection.context.settings().amqpMaxBufferedBytes * UNSETTLED_SHARE;
+    return this.isActive && this.session.isClear && this.#unsettledBytes < maxBytes ? this.#credit : 0;
+  }
+
+  deliver(held: Held): void {
+    const { context } = this.session.connection;
+    let payload;
+    try {
+      const message = withPlainBody(held.message);
+      if (message.bodyProblem !== undefined) throw new Error(message.bodyProblem);
+      payload = encodeMessage(message, this.#place, held.failedCount);
+    } catch (error) {
+      context.log(
+        "warn",
+        `can't deliver the message ${held.message.messageId} of ${held.message.topic}: ${messageOf(error)}`,
+      );
+      return this.session.track(held.feed.settle(held, "rejected"));
+    }
+    this.#credit--;
+    this.#deliveryCount = (this.#deliveryCount + 1) >>> 0;
+    context.counts.messagesOut.delivered++;
+    const id = this.session.transfer(this, payload, this.#isPresettled ? undefined : held);
+    if (this.#isPresettled) return this.session.track(held.feed.settle(held, "accepted"));
+    this.#unsettled.add(id);
+    this.#unsettledBytes += held.byteCount;
+  }
+
+  onSettled(deliveryId: number, { byteCount, feed }: Held): void {
+    this.#unsettled.delete(deliveryId);
+    this.#unsettledBytes -= byteCount;
+    feed.dispatchSoon();
+  }
+
+  onFlow({ value: fields }: Performative, isEcho: boolean): void {
+    const inTransit = (this.#deliveryCount - (numberOf(fields[FlowField.DELIVERY_COUNT]) ?? 0)) >>> 0;
+    const credit = numberOf(fields[FlowField.CREDIT]);
+    if (credit !== undefined) this.#credit = Math.max(0, (credit >>> 0) - inTransit);
+    const isDrain = isTrue(fields[FlowField.DRAIN]);
+    this.#drain = isDrain ? { deliveryCount: this.#deliveryCount, isSearching: false } : undefined;
+    if (isEcho && !isDrain && this.isActive) this.#sendFlow(false);
+    this.resume();
+  }
+
+  resume(): void {
+    if (!this.isActive) return;
+    this.#attachment!.feed.dispatchSoon();
+    if (this.#drain?.isSearching === false) void this.#serveDrain();
+  }
+
+  protected async open(fields: readonly Typed[]): Promise<Typed> {
+    const { connection } = this.session;
+    this.#isPresettled = numberOf(fields[AttachField.SEND_MODE]) === SendMode.SETTLED;
+    const [name] = this.name.split(NAME_END);
+    const source = await this.#sourceOf(fields, name);
+    // A subscription applies its selector itself, and skips what does not match. A queue keeps that for others.
+    if (!source.isTopic && !source.isBrowser) this.filter = filterOf(source.selector);
+    this.#place = {
+      address: source.address,
+      kind: Number(source.isTopic) + (isTemporary(source.address) ? 2 : 0),
+    };
+    const onError = (error: unknown) => this.fail(error);
+    this.#attachment = await connection.feeds.attach({
+      client: connection,
+      source,
+      name,
+      consumer: this,
+      onError,
+    });
+    return encodeSource(source);
+  }
+
+  protected answerOf(fields: readonly Typed[], source: Typed | undefined): object {
+    return {
+      role: false,
+      snd_settle_mode: this.#isPresettled ? SendMode.SETTLED : SendMode.UNSETTLED,
+      source,
+      target: encodeTarget(decodeTarget(fields[AttachField.TARGET])),
+      initial_delivery_count: 0,
+    };
+  }
+
+  /**
+   * A client that closes in order has reported the messages that it had begun to process, and the rest were only
+   * prefetched. After a lost connection any may have been seen, but only the oldest can be blamed for a crash.
+   */
+  protected async release(isOrderly: boolean, isFinal: boolean): Promise<void> {
+    [...this.#unsettled].forEach((id, at) => {
+      const held = this.session.takeUnsettled(id);
+      this.session.track(held.feed.settle(held, isOrderly ? "released" : "failed", at === 0));
+    });
+    this.#removeTemporary?.();
+    await this.#attachment?.leave(isFinal);
+  }
+
+  /** A link without a source resumes a durable subscription; Qpid JMS does so to unsubscribe. */
+  async #sourceOf(fields: readonly Typed[], name: string): Promise<Wish["source"]> {
+    const { connection } = this.session;
+    const source = decodeSource(fields[AttachField.SOURCE]);
+    if (source === undefined) {
+      const isGlobal = symbolsOf(fields[AttachField.DESIRED_CAPABILITIES]).includes("global");
+      return await connection.feeds.findDurable(connection, name, isGlobal);
+    }
+    if (source.isDynamic) {
+      const { address, remove } = await connection.feeds.createTemporary(connection, source.isTopic);
+      this.#removeTemporary = remove;
+      return { ...source, address };
+    }
+    if (source.address === undefined) throw new AmqpError(Condition.NOT_FOUND, "the source has no address");
+    return { ...source, address: source.address };
+  }
+
+  /** A drain asks whether a message is there now, so the brokers are asked before the credit is given up. */
+  async #serveDrain(): Promise<void> {
+    const drain = this.#drain!;
+    const { feed } = this.#attachment!;
+    const deadlineMs = systemClock.monotonicMs() + feed.maxSearchMs;
+    const isCurrent = () => this.#drain === drain && this.isActive;
+    const isEmpty = () => this.#credit > 0 && this.#deliveryCount === drain.deliveryCount;
+    drain.isSearching = true;
+    // Later frames of the same read may give messages back.
+    await undefined;
+    feed.dispatch();
+    while (
+      isCurrent() && isEmpty() && this.room > 0 && systemClock.monotonicMs() < deadlineMs &&
+      await feed.refresh()
+    );
+    drain.isSearching = false;
+    // `resume` tries again.
+    if (!isCurrent() || (isEmpty() && !this.session.isClear)) return;
+    this.#drain = undefined;
+    this.#deliveryCount = (this.#deliveryCount + this.#credit) >>> 0;
+    this.#credit = 0;
+    this.#sendFlow(true);
+  }
+
+  #sendFlow(drain: boolean): void {
+    const state = {
+      handle: this.handle,
+      delivery_count: this.#deliveryCount,
+      link_credit: this.#credit,
+      drain,
+    };
+    this.session.sendInOrder(() => this.session.flowOf(state));
+  }
+}

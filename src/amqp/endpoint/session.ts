@@ -1,0 +1,267 @@
+// SPDX-License-Identifier: Apache-2.0
+/** One AMQP session: its links, its transfer window, and the deliveries that its consumers have not settled. */
+import { Buffer } from "node:buffer";
+import { Sender } from "../cluster/sender.ts";
+import type { Held } from "../delivery/feed.ts";
+import { AmqpError, Condition } from "../wire/errors.ts";
+import { encodeFrame, type Frame, type Performative, performatives, uintField } from "../wire/frames.ts";
+import { decodeState } from "../wire/states.ts";
+import { isCoordinator } from "../wire/terminus.ts";
+import { isTrue, numberOf, type Typed } from "../wire/values.ts";
+import type { Connection } from "./connection.ts";
+import { ConsumerLink } from "./consumer_link.ts";
+import { CoordinatorLink } from "./coordinator_link.ts";
+import { AttachField, type Link } from "./link.ts";
+import { Numbers } from "./numbers.ts";
+import { ProducerLink } from "./producer_link.ts";
+
+/** Link credit and the socket limit what a peer sends, so the window need not. */
+const WINDOW = 0x7fffffff;
+const MAX_LINKS_PER_CONNECTION = 10_000;
+const MAX_LINKS = 100_000;
+const MAX_BLOCKED = 200_000;
+/** More than the frame header and the fields of a transfer take. */
+const TRANSFER_BYTES = 64;
+const DispositionField = { ROLE: 0, LAST: 2, SETTLED: 3, STATE: 4 } as const;
+const FlowField = { NEXT_INCOMING_ID: 0, HANDLE: 4, ECHO: 9 } as const;
+
+export class Session {
+  readonly sender: Sender;
+  /** By the peer's handle. */
+  readonly #links = new Map<number, Link>();
+  readonly #handles = new Numbers();
+  /** By delivery id. */
+  readonly #unsettled = new Map<number, { link: ConsumerLink; held: Held }>();
+  /** Sends and acknowledgements that are being stored, and links that are being closed. */
+  readonly #work = new Set<Promise<unknown>>();
+  /** Transfers that wait for the peer's window, and the frames that must follow them. */
+  #blocked: { isTransfer: boolean; send(): void }[] = [];
+  #nextIncomingId: number;
+  #nextOutgoingId = 0;
+  #nextDeliveryId = 0;
+  #remoteWindow: number;
+  #isEnded = false;
+  #finishing: Promise<void> | undefined;
+
+  constructor(readonly connection: Connection, readonly channel: number, begin: Frame) {
+    this.sender = new Sender(connection.context);
+    this.#nextIncomingId = uintField(begin.fields, "next_outgoing_id");
+    this.#remoteWindow = uintField(begin.fields, "incoming_window");
+    const windows = { incoming_window: WINDOW, outgoing_window: WINDOW };
+    this.send(performatives.begin({ remote_channel: begin.channel, next_outgoing_id: 0, ...windows }));
+  }
+
+  /** Whether a message can be sent now. */
+  get isClear(): boolean {
+    return this.#remoteWindow > 0 && !this.connection.transport.isCongested && this.#finishing === undefined;
+  }
+
+  /** @throws AmqpError, which ends the connection */
+  onFrame({ name, fields, payload }: Frame): void {
+    if (name === "attach") return this.#onAttach(fields);
+    if (name === "disposition") return this.#onDisposition(fields);
+    if (name === "flow") return this.#onFlow(fields);
+    if (name === "detach") return this.#onDetach(fields);
+    if (name !== "transfer") throw new AmqpError(Condition.NOT_ALLOWED, `unexpected ${name} frame`);
+    this.#nextIncomingId = (this.#nextIncomingId + 1) >>> 0;
+    this.#linkOf(fields).onTransfer(fields, payload);
+  }
+
+  /** Called when messages can be sent again. */
+  resume(): void {
+    for (const link of this.#links.values()) link.resume();
+  }
+
+  /** Ends all links, and resolves once nothing is in flight. Never rejects. */
+  finish(isOrderly: boolean): Promise<void> {
+    return this.#finishing ??= (async () => {
+      for (const link of this.#links.values()) this.track(this.#end(link, isOrderly, false));
+      this.#links.clear();
+      while (this.#work.size > 0) await this.settled();
+      this.#isEnded = true;
+    })();
+  }
+
+  track(work: Promise<unknown>): void {
+    if (this.#work.has(work)) return;
+    this.#work.add(work);
+    const remove = () => this.#work.delete(work);
+    work.then(remove, remove);
+  }
+
+  /** Resolves once the work that is in flight now has ended. */
+  async settled(): Promise<void> {
+    await Promise.allSettled(this.#work);
+  }
+
+  send(fields: Performative): void {
+    if (!this.#isEnded) this.connection.send(this.channel, fields);
+  }
+
+  /** Like `send`, but after the transfers that wait for the window. */
+  sendInOrder(make: () => Performative): void {
+    this.#enqueue(false, () => this.send(make()));
+  }
+
+  /** @param link the fields of a link's flow state */
+  flowOf(link: object): Performative {
+    const ids = { next_incoming_id: this.#nextIncomingId, next_outgoing_id: this.#nextOutgoingId };
+    return performatives.flow({ ...ids, incoming_window: WINDOW, outgoing_window: WINDOW, ...link });
+  }
+
+  /** Tells the peer the outcome of one of its deliveries. Outcomes are never merged into ranges. */
+  settleIncoming(deliveryId: number, state: Typed): void {
+    this.send(performatives.disposition({ role: true, first: deliveryId, settled: true, state }));
+  }
+
+  /** @param held undefined if the delivery is settled in advance @returns the delivery id */
+  transfer(link: ConsumerLink, payload: Buffer, held: Held | undefined): number {
+    const id = this.#nextDeliveryId;
+    this.#nextDeliveryId = (id + 1) >>> 0;
+    if (held !== undefined) this.#unsettled.set(id, { link, held });
+    const tag = Buffer.allocUnsafe(4);
+    tag.writeUInt32BE(id);
+    const { transport, maxFrameBytes } = this.connection;
+    const step = maxFrameBytes - TRANSFER_BYTES;
+    for (let at = 0; at < payload.length; at += step) {
+      const piece = payload.subarray(at, at + step);
+      const fields = performatives.transfer({
+        handle: link.handle,
+        delivery_id: id,
+        delivery_tag: tag,
+        message_format: 0,
+        settled: held === undefined,
+        more: at + step < payload.length,
+      });
+      this.#enqueue(true, () => {
+        if (this.#isEnded) return;
+        transport.write(encodeFrame(this.channel, fields, piece.length));
+        transport.write(piece);
+      });
+    }
+    return id;
+  }
+
+  /** Forgets a delivery of a link that has ended. */
+  takeUnsettled(deliveryId: number): Held {
+    const { held } = this.#unsettled.get(deliveryId)!;
+    this.#unsettled.delete(deliveryId);
+    return held;
+  }
+
+  #enqueue(isTransfer: boolean, send: () => void): void {
+    if (this.#blocked.push({ isTransfer, send }) > MAX_BLOCKED) {
+      this.connection.fail(new AmqpError(Condition.LIMIT, "the client keeps its session window closed"));
+    }
+    this.#sendBlocked();
+  }
+
+  #sendBlocked(): void {
+    let count = 0;
+    for (const { isTransfer, send } of this.#blocked) {
+      if (isTransfer && this.#remoteWindow === 0) break;
+      if (isTransfer) {
+        this.#remoteWindow--;
+        this.#nextOutgoingId = (this.#nextOutgoingId + 1) >>> 0;
+      }
+      send();
+      count++;
+    }
+    if (count > 0) this.#blocked = this.#blocked.slice(count);
+  }
+
+  #onAttach(fields: Performative): void {
+    const { connection } = this;
+    const handle = uintField(fields, "handle");
+    if (this.#links.has(handle)) {
+      throw new AmqpError("amqp:session:handle-in-use", `the handle ${handle} is in use`);
+    }
+    const { links } = connection.context.counts;
+    if (connection.linkCount >= MAX_LINKS_PER_CONNECTION || links.producer + links.consumer >= MAX_LINKS) {
+      const limits = `${MAX_LINKS_PER_CONNECTION} producers and consumers, and a broker ${MAX_LINKS}`;
+      throw new AmqpError(Condition.LIMIT, `a connection can have at most ${limits}`);
+    }
+    const isConsumer = isTrue(fields.value[AttachField.ROLE]);
+    const kind = isConsumer
+      ? ConsumerLink
+      : isCoordinator(fields.value[AttachField.TARGET])
+      ? CoordinatorLink
+      : ProducerLink;
+    const link = new kind(this, this.#handles.take(), fields);
+    connection.linkCount++;
+    links[link.role]++;
+    this.#links.set(handle, link);
+    link.attach(fields);
+  }
+
+  #onDetach(fields: Performative): void {
+    const link = this.#linkOf(fields);
+    this.#links.delete(fields.handle);
+    const isClosed = isTrue(fields.value[1]);
+    // A program that has closed its consumer relies on its acknowledgements being stored.
+    const earlier = this.settled();
+    this.track(
+      this.#end(link, true, isClosed).then(async (error) => {
+        await earlier;
+        link.detach(isClosed, error);
+        this.#handles.free(link.handle);
+      }),
+    );
+  }
+
+  async #end(link: Link, isOrderly: boolean, isFinal: boolean): Promise<AmqpError | undefined> {
+    const error = await link.end(isOrderly, isFinal);
+    this.connection.linkCount--;
+    this.connection.context.counts.links[link.role]--;
+    return error;
+  }
+
+  #onFlow(fields: Performative): void {
+    const wasClosed = this.#remoteWindow === 0;
+    const inTransit = (this.#nextOutgoingId - (numberOf(fields.value[FlowField.NEXT_INCOMING_ID]) ?? 0)) >>>
+      0;
+    this.#remoteWindow = Math.max(0, uintField(fields, "incoming_window") - inTransit);
+    this.#sendBlocked();
+    const isEcho = isTrue(fields.value[FlowField.ECHO]);
+    if (numberOf(fields.value[FlowField.HANDLE]) !== undefined) this.#linkOf(fields).onFlow(fields, isEcho);
+    else if (isEcho) this.send(this.flowOf({}));
+    if (wasClosed) this.resume();
+  }
+
+  #onDisposition(fields: Performative): void {
+    // A producer has nothing to add to an outcome that is already settled.
+    if (!isTrue(fields.value[DispositionField.ROLE])) return;
+    const first = uintField(fields, "first");
+    const span = ((numberOf(fields.value[DispositionField.LAST]) ?? first) - first) >>> 0;
+    const isSettled = isTrue(fields.value[DispositionField.SETTLED]);
+    const state = fields.value[DispositionField.STATE];
+    const { outcome = isSettled ? "failed" : undefined, transactionId } = decodeState(state);
+    if (outcome === undefined) return;
+    const ids = span < this.#unsettled.size
+      ? Array.from({ length: span + 1 }, (_, at) => (first + at) >>> 0)
+      : [...this.#unsettled.keys()].filter((id) => (id - first) >>> 0 <= span);
+    for (const id of ids) {
+      const { link, held } = this.#unsettled.get(id) ?? {};
+      if (link === undefined || held === undefined) continue;
+      this.#unsettled.delete(id);
+      link.onSettled(id, held);
+      const stored = transactionId === undefined
+        ? held.feed.settle(held, outcome)
+        : this.connection.intake.transactions.retire(transactionId, held, outcome);
+      this.track(stored);
+      if (isSettled) continue;
+      const confirm = () =>
+        this.send(performatives.disposition({ role: false, first: id, settled: true, state }));
+      this.track(stored.then(confirm, (error) => link.fail(error)));
+    }
+  }
+
+  #linkOf(fields: Performative): Link {
+    const handle = uintField(fields, "handle");
+    const link = this.#links.get(handle);
+    if (link === undefined) {
+      throw new AmqpError("amqp:session:unattached-handle", `the handle ${handle} is not attached`);
+    }
+    return link;
+  }
+}

@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * The local transactions of one connection. Sends and acknowledgements wait in memory for the commit, which
+ * stores all sends and only then the acknowledgements. A crash in between can duplicate, but never lose.
+ */
+import { messageOf } from "../../base/message_of.ts";
+import { type Sender, UnconfirmedError } from "../cluster/sender.ts";
+import type { Context } from "../context.ts";
+import type { Held } from "../delivery/feed.ts";
+import type { Draft } from "../message/to_stored.ts";
+import { AmqpError, asAmqpError, Condition } from "../wire/errors.ts";
+import type { Outcome } from "../wire/states.ts";
+import type { Intake, Reservation } from "./intake.ts";
+
+const MAX_TRANSACTIONS = 10_000;
+/** The share of `amqpMaxBufferedBytes` that the sends of one transaction may take. */
+const TRANSACTION_SHARE = 1 / 4;
+/** A commit stores this many messages at a time, so that other clients are served in between. */
+const COMMIT_BATCH_COUNT = 500;
+
+/** A part of the transaction may be stored. */
+export class InDoubtError extends AmqpError {
+  constructor(cause: unknown) {
+    super(
+      Condition.INTERNAL,
+      `the commit failed half-way, and part of it may be stored: ${messageOf(cause)}`,
+    );
+  }
+}
+
+export interface Send {
+  readonly sender: Sender;
+  readonly topic: string;
+  readonly draft: Draft;
+}
+
+interface Transaction extends Reservation {
+  readonly coordinator: object;
+  readonly sends: Send[];
+  readonly retirements: [Held, Outcome][];
+  /** Why it can only be rolled back. */
+  problem: AmqpError | undefined;
+}
+
+export class Transactions {
+  readonly #context: Context;
+  readonly #intake: Intake;
+  /** By id, in hexadecimal. */
+  readonly #open = new Map<string, Transaction>();
+  #lastId = 0;
+
+  constructor(context: Context, intake: Intake) {
+    this.#context = context;
+    this.#intake = intake;
+  }
+
+  /** @returns the id @throws AmqpError */
+  declare(coordinator: object): string {
+    if (this.#open.size >= MAX_TRANSACTIONS) {
+      throw new AmqpError(
+        Condition.LIMIT,
+        `a connection can have at most ${MAX_TRANSACTIONS} open transactions`,
+      );
+    }
+    const id = (++this.#lastId).toString(16).padStart(14, "0");
+    this.#open.set(id, { coordinator, sends: [], retirements: [], byteCount: 0, problem: undefined });
+    return id;
+  }
+
+  /** Adds a send, and takes over its memory. @throws AmqpError */
+  post(id: string, send: Send, message: Reservation): void {
+    const transaction = this.#require(id);
+    const maxBytes = this.#context.settings().amqpMaxBufferedBytes * TRANSACTION_SHARE;
+    if (transaction.byteCount + message.byteCount > maxBytes) {
+      const problem = `a transaction can send at most ${maxBytes} bytes, a quarter of amqpMaxBufferedBytes`;
+      this.doom(id, new AmqpError(Condition.LIMIT, problem));
+    }
+    if (transaction.problem !== undefined) throw transaction.problem;
+    transaction.sends.push(send);
+    transaction.byteCount += message.byteCount;
+    message.byteCount = 0;
+  }
+
+  /** Adds a consumer's decision. Without such a transaction, the message is delivered again. */
+  retire(id: string, held: Held, outcome: Outcome): Promise<void> {
+    const transaction = this.#open.get(id);
+    if (transaction === undefined) return held.feed.settle(held, "failed");
+    transaction.retirements.push([held, outcome]);
+    return Promise.resolve();
+  }
+
+  /** Makes the commit fail. */
+  doom(id: string, problem: AmqpError): void {
+    const transaction = this.#open.get(id);
+    if (transaction === undefined) return;
+    transaction.problem ??= problem;
+    transaction.sends.length = 0;
+    this.#intake.free(transaction);
+  }
+
+  /** @throws InDoubtError, or another AmqpError if nothing of the transaction is stored */
+  async discharge(id: string, isCommit: boolean): Promise<void> {
+    const transaction = this.#require(id);
+    this.#open.delete(id);
+    const counts = this.#context.counts.transactions;
+    try {
+      if (!isCommit) return await this.#rollBack(transaction);
+      await this.#commit(transaction);
+      counts.committed++;
+    } catch (error) {
+      const isInDoubt = error instanceof InDoubtError;
+      await this.#rollBack(transaction, isInDoubt ? "in_doubt" : "rolled_back");
+      if (isInDoubt) throw error;
+      // Qpid JMS reports `amqp:transaction:rollback` as "in doubt", and any other condition as "rolled back".
+      throw new AmqpError(
+        asAmqpError(error).condition,
+        `the transaction was rolled back: ${messageOf(error)}`,
+      );
+    } finally {
+      this.#intake.free(transaction);
+    }
+  }
+
+  /** Rolls back the transactions of a coordinator link that has ended. */
+  async abandon(coordinator: object): Promise<void> {
+    const own = [...this.#open].filter(([, transaction]) => transaction.coordinator === coordinator);
+    await Promise.all(own.map(([id]) => this.discharge(id, false)));
+  }
+
+  async #commit({ problem, sends, retirements }: Transaction): Promise<void> {
+    if (problem !== undefined) throw problem;
+    if (!retirements.every(([held]) => held.feed.isHolding(held))) {
+      throw new Error(
+        "the lease of a received message could not be renewed, so the message is delivered again",
+      );
+    }
+    await this.#storeAll(sends);
+    await Promise.all(retirements.map(([held, outcome]) => held.feed.settle(held, outcome))).catch(
+      (error) => {
+        throw new InDoubtError(error);
+      },
+    );
+  }
+
+  async #storeAll(sends: readonly Send[]): Promise<void> {
+    const { cluster } = this.#context;
+    const topics = [...new Set(sends.map(({ topic }) => topic))];
+    const infos = new Map(
+      await Promise.all(topics.map(async (topic) => [topic, await cluster.require(topic)] as const)),
+    );
+    for (const [topic, { masters }] of infos) {
+      if (!masters.some(({ writeQueueCount }) => writeQueueCount > 0)) {
+        throw new Error(`no master accepts messages for ${topic}`);
+      }
+    }
+    for (let from = 0; from < sends.length; from += COMMIT_BATCH_COUNT) {
+      const batch = sends.slice(from, from + COMMIT_BATCH_COUNT);
+      const results = await Promise.allSettled(
+        batch.map(({ sender, topic, draft }) => sender.store(topic, infos.get(topic)!, draft)),
+      );
+      const errors = results.flatMap((result) => result.status === "rejected" ? [result.reason] : []);
+      if (errors.length === 0) continue;
+      const isNoneStored = from === 0 && errors.length === batch.length &&
+        !errors.some((error) => error instanceof UnconfirmedError);
+      throw isNoneStored ? errors[0] : new InDoubtError(errors[0]);
+    }
+  }
+
+  /** Messages that are already settled stay so. */
+  async #rollBack(
+    { sends, retirements }: Transaction,
+    outcome: "rolled_back" | "in_doubt" = "rolled_back",
+  ): Promise<void> {
+    // A session always has a transaction open, which is rolled back when it closes.
+    if (sends.length + retirements.length > 0) this.#context.counts.transactions[outcome]++;
+    await Promise.allSettled(retirements.map(([held]) => held.feed.settle(held, "failed")));
+  }
+
+  #require(id: string): Transaction {
+    const transaction = this.#open.get(id);
+    if (transaction === undefined) {
+      throw new AmqpError(Condition.UNKNOWN_TRANSACTION, "the transaction is not open");
+    }
+    return transaction;
+  }
+}

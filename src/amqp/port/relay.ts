@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Runs the worker, carries bytes between it and the sockets, and answers its questions. If the worker fails,
+ * its connections are closed and the next connection starts another; the broker goes on.
+ */
+import type { Socket } from "node:net";
+import { Worker } from "node:worker_threads";
+import { getLogger } from "@logtape/logtape";
+import { atMost } from "../../base/at_most.ts";
+import type { Timer } from "../../base/clock.ts";
+import { eachSliced } from "../../base/each_sliced.ts";
+import { printable } from "../../base/printable.ts";
+import type { Accepted } from "../../base/tls/acceptor.ts";
+import type { Operations } from "../../broker/operations.ts";
+import type { Dispatch } from "../../remoting/dispatch.ts";
+import { hostAddress } from "../../remoting/host_address.ts";
+import {
+  batching,
+  postable,
+  type ToBroker,
+  type ToWorker,
+  WORKER_SETTINGS,
+  type WorkerSettings,
+} from "../channel.ts";
+import { noCounts, type PortCounts } from "../counts.ts";
+import { LocalConnection } from "./local_connection.ts";
+import { Rights } from "./rights.ts";
+import { topicInfo } from "./topic_info.ts";
+
+const logger = getLogger(["rmq", "amqp"]);
+
+/** A socket is not read while the worker has this many of its bytes to work on. */
+const MAX_UNCONSUMED_BYTES = 256 << 10;
+/** How often settings are passed on and the rights of open connections are checked again. */
+const REVIEW_MS = 2000;
+/** How long sends and acknowledgements in flight may delay a stop. */
+const DRAIN_MS = 5000;
+/** How long a closed connection waits for its peer to read the last bytes. */
+const LINGER_MS = 5000;
+
+interface Client {
+  readonly socket: Socket;
+  readonly rights: Rights;
+  unconsumedBytes: number;
+}
+
+interface Running {
+  readonly worker: Worker;
+  readonly post: (event: ToWorker) => void;
+  readonly local: LocalConnection;
+  readonly review: Timer;
+  readonly stopped: PromiseWithResolvers<void>;
+}
+
+export class Relay {
+  readonly #broker: Operations;
+  readonly #dispatch: Dispatch;
+  readonly #program: string;
+  readonly #counts: PortCounts;
+  readonly #clients = new Map<number, Client>();
+  #running: Running | undefined;
+  #lastId = 0;
+  #postedSettings: object | undefined;
+
+  constructor(broker: Operations, dispatch: Dispatch, program: string, counts: PortCounts) {
+    this.#broker = broker;
+    this.#dispatch = dispatch.unguarded();
+    this.#program = program;
+    this.#counts = counts;
+  }
+
+  serve(socket: Socket, { remote, first }: Accepted): void {
+    const { post } = this.#running ??= this.#start();
+    const id = ++this.#lastId;
+    const rights = new Rights(this.#broker.access, hostAddress(remote.host, remote.port));
+    const client: Client = { socket, rights, unconsumedBytes: 0 };
+    this.#counts.connections = this.#clients.set(id, client).size;
+    const onData = (chunk: Uint8Array) => {
+      post({ kind: "received", id, bytes: postable([chunk]) });
+      if ((client.unconsumedBytes += chunk.length) > MAX_UNCONSUMED_BYTES) socket.pause();
+    };
+    post({ kind: "opened", id, host: remote.host });
+    if (first.length > 0) onData(first);
+    socket.on("data", onData).on("end", () => socket.destroy()).on("close", () => {
+      this.#clients.delete(id);
+      this.#counts.connections = this.#clients.size;
+      post({ kind: "closed", id });
+    });
+  }
+
+  async close(): Promise<void> {
+    const running = this.#running;
+    if (running === undefined) return;
+    running.post({ kind: "stop" });
+    await atMost(this.#broker.clock, DRAIN_MS, running.stopped.promise);
+    this.#end(running);
+  }
+
+  #start(): Running {
+    const worker = new Worker(new URL(this.#program), { workerData: { isAmqp: true } });
+    const running: Running = {
+      worker,
+      post: batching<ToWorker>({
+        postMessage: (events) => this.#running === running && worker.postMessage(events),
+      }),
+      local: new LocalConnection(this.#dispatch, this.#broker.storeHost),
+      review: this.#broker.clock.every(REVIEW_MS, () => this.#review(running)),
+      stopped: Promise.withResolvers(),
+    };
+    const onFailure = (error: unknown) => {
+      if (this.#running !== running) return;
+      logger.error("the AMQP worker failed, and its connections are closed: {error}", { error });
+      this.#counts.workerFailures++;
+      this.#end(running);
+    };
+    worker.on("error", onFailure).on("exit", (code) => onFailure(`exit code ${code}`));
+    worker.on("message", (events: ToBroker[]) => {
+      for (const event of events) if (this.#running === running) this.#onEvent(running, event);
+    });
+    this.#postedSettings = undefined;
+    this.#postSettings(running);
+    return running;
+  }
+
+  #end(running: Running): void {
+    if (this.#running !== running) return;
+    this.#running = undefined;
+    running.review.cancel();
+    running.local.end();
+    running.stopped.resolve();
+    void running.worker.terminate();
+    for (const { socket } of this.#clients.values()) socket.destroy();
+    this.#counts.worker = noCounts();
+  }
+
+  #onEvent(running: Running, event: ToBroker): void {
+    if (event.kind === "ask") return this.#answer(running, event);
+    if (event.kind === "log") return logger[event.level]("{text}", { text: printable(event.text) });
+    if (event.kind === "counts") return void (this.#counts.worker = event.counts);
+    if (event.kind === "stopped") return running.stopped.resolve();
+    const { id } = event;
+    const client = this.#clients.get(id);
+    if (client === undefined || client.socket.destroyed) return;
+    const { socket } = client;
+    if (event.kind === "write") {
+      const byteCount = event.bytes.length;
+      socket.write(event.bytes, () => running.post({ kind: "written", id, byteCount }));
+    } else if (event.kind === "consumed") {
+      if ((client.unconsumedBytes -= event.byteCount) <= MAX_UNCONSUMED_BYTES) socket.resume();
+    } else {
+      socket.end();
+      const linger = this.#broker.clock.after(LINGER_MS, () => socket.destroy());
+      socket.once("close", () => linger.cancel());
+    }
+  }
+
+  #answer({ post, local }: Running, { call, service, question }: ToBroker & { kind: "ask" }): void {
+    const respond = (answer: unknown) => post({ kind: "answer", call, answer });
+    if (service === "request") return local.ask(question, respond);
+    if (service === "topic") return void topicInfo(this.#broker, question).then(respond);
+    const rights = this.#clients.get(question.id)?.rights;
+    respond(
+      rights === undefined ? "the connection is closed" : rights.authorize(question.needs, question.login),
+    );
+  }
+
+  #review(running: Running): void {
+    this.#postSettings(running);
+    if (!this.#broker.access.isEnabled) return;
+    void eachSliced(this.#broker.clock, this.#clients, ([id, { rights }]) => {
+      const reason = rights.review();
+      if (reason !== undefined) running.post({ kind: "revoked", id, reason });
+    });
+  }
+
+  #postSettings({ post }: Running): void {
+    const all = this.#broker.settings();
+    if (all === this.#postedSettings) return;
+    this.#postedSettings = all;
+    const picked = Object.fromEntries(WORKER_SETTINGS.map((name) => [name, all[name]]));
+    const settings = { ...picked, address: this.#broker.address(), clientTls: all.tls.client };
+    post({ kind: "settings", settings: settings as WorkerSettings });
+  }
+}

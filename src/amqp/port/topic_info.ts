@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+import { messageOf } from "../../base/message_of.ts";
+import type { Operations } from "../../broker/operations.ts";
+import { isReadable, isWritable } from "../../protocol/bodies/topic_config.ts";
+import { MASTER_ID, type QueueData } from "../../protocol/bodies/topic_route.ts";
+import type { Master, TopicInfo } from "../channel.ts";
+
+/** A topic's masters, by name. This broker speaks for itself, so it is served without a name server. */
+export async function topicInfo(broker: Operations, topic: string): Promise<TopicInfo> {
+  const masters = new Map<string, Master>();
+  let problem: string | undefined;
+  const route = await broker.route(topic).catch((error) => void (problem = messageOf(error)));
+  for (const queues of route?.queueDatas ?? []) {
+    const group = route!.brokerDatas.find(({ brokerName }) => brokerName === queues.brokerName);
+    const address = group?.brokerAddrs.get(MASTER_ID);
+    if (address !== undefined) masters.set(queues.brokerName, masterOf(queues, address));
+  }
+  const { brokerName, brokerRole, brokerPermission, nameServerAddresses, nameServerLookupUrl } = broker
+    .settings();
+  const config = broker.topics.get(topic);
+  if (brokerRole !== "SLAVE") {
+    const queues = config && { ...config, brokerName, perm: config.perm & brokerPermission };
+    if (queues === undefined) masters.delete(brokerName);
+    else masters.set(brokerName, masterOf(queues, broker.address()));
+  }
+  const isAlone = nameServerAddresses.length === 0 && nameServerLookupUrl === undefined;
+  return {
+    masters: [...masters.values()].sort((a, b) => a.name < b.name ? -1 : 1),
+    problem: isAlone ? undefined : problem,
+    attributes: config?.attributes ?? new Map(),
+  };
+}
+
+function masterOf({ brokerName, perm, readQueueNums, writeQueueNums }: QueueData, address: string): Master {
+  return {
+    name: brokerName,
+    address,
+    readQueueCount: isReadable(perm) ? readQueueNums : 0,
+    writeQueueCount: isWritable(perm) ? writeQueueNums : 0,
+  };
+}

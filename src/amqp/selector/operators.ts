@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The operators of JMS selectors, in three-valued logic: null is unknown. */
+import type { Value } from "./lexer.ts";
+
+/** A property of a message from another protocol. It has no type, so its use decides how it is read. */
+export class Untyped {
+  constructor(readonly text: string) {}
+}
+
+export type Operand = Value | Untyped;
+
+export function asText(operand: Operand): Value {
+  return operand instanceof Untyped ? operand.text : operand;
+}
+
+export function asNumber(operand: Operand): bigint | number | null {
+  if (typeof operand === "bigint" || typeof operand === "number") return operand;
+  if (!(operand instanceof Untyped)) return null;
+  if (/^[+-]?\d{1,19}$/.test(operand.text)) return BigInt(operand.text);
+  return /^[+-]?\d{0,40}\.?\d{1,40}(e[+-]?\d{1,3})?$/i.test(operand.text) ? Number(operand.text) : null;
+}
+
+export function asBoolean(operand: Operand): boolean | null {
+  if (operand instanceof Untyped) return operand.text === "true" || (operand.text === "false" ? false : null);
+  return typeof operand === "boolean" ? operand : null;
+}
+
+export function not(value: boolean | null): boolean | null {
+  return value === null ? null : !value;
+}
+
+/** Values of unlike types are neither equal nor unequal nor ordered: the result is false. */
+export function compare(operator: string, left: Operand, right: Operand): boolean | null {
+  if (left === null || right === null) return null;
+  const types = [typeof left, typeof right];
+  if (operator === "=" || operator === "<>") {
+    const read = types.includes("boolean") ? asBoolean : asText;
+    const [a, b] = [read(left), read(right)];
+    const isPlain = typeof a === typeof b && (typeof a === "string" || typeof a === "boolean");
+    if (isPlain) return (a === b) === (operator === "=");
+  }
+  let [a, b] = [asNumber(left), asNumber(right)];
+  if (a === null || b === null) return false;
+  if (typeof a !== typeof b) [a, b] = [Number(a), Number(b)];
+  switch (operator) {
+    case "=":
+      return a === b;
+    case "<>":
+      return a !== b;
+    case "<":
+      return a < b;
+    case "<=":
+      return a <= b;
+    case ">":
+      return a > b;
+    default:
+      return a >= b;
+  }
+}
+
+/** As in Java: exact numbers stay exact, and wrap around at 64 bits. */
+export function calculate(operator: string, left: Operand, right: Operand): Value {
+  const [a, b] = [asNumber(left), asNumber(right)];
+  if (a === null || b === null) return null;
+  const isExact = typeof a === "bigint" && typeof b === "bigint";
+  if (isExact && operator === "/" && b === 0n) return null;
+  const [x, y] = (isExact ? [a, b] : [Number(a), Number(b)]) as [any, any];
+  const result = operator === "+" ? x + y : operator === "-" ? x - y : operator === "*" ? x * y : x / y;
+  return isExact ? BigInt.asIntN(64, result) : result;
+}
+
+const ANY_CHARACTER = 0;
+const ANY_TEXT = 1;
+
+/** A test for LIKE; undefined if the pattern ends in its escape. A regular expression could take forever. */
+export function likeMatcher(pattern: string, escape?: string): ((text: string) => boolean) | undefined {
+  const parts: (string | number)[] = [];
+  let isEscaped = false;
+  for (const char of pattern) {
+    if (isEscaped || char !== escape) {
+      parts.push(isEscaped ? char : char === "_" ? ANY_CHARACTER : char === "%" ? ANY_TEXT : char);
+    }
+    isEscaped = !isEscaped && char === escape;
+  }
+  return isEscaped ? undefined : (text) => matches(parts, [...text]);
+}
+
+function matches(parts: readonly (string | number)[], chars: readonly string[]): boolean {
+  let [part, at] = [0, 0];
+  /** Where to go on if the last `%` must cover one more character. */
+  let [retryPart, retryAt] = [-1, 0];
+  while (at < chars.length) {
+    if (parts[part] === ANY_TEXT) [retryPart, retryAt] = [++part, at];
+    else if (parts[part] === ANY_CHARACTER || parts[part] === chars[at]) [part, at] = [part + 1, at + 1];
+    else if (retryPart < 0) return false;
+    else [part, at] = [retryPart, ++retryAt];
+  }
+  return parts.slice(part).every((rest) => rest === ANY_TEXT);
+}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The AMQP worker thread of one broker. It runs until the broker's thread terminates it. */
+import { parentPort } from "node:worker_threads";
+import { systemClock } from "../base/system_clock.ts";
+import { type Ask, batching, type ToBroker, type ToWorker, type WorkerSettings } from "./channel.ts";
+import { Cluster } from "./cluster/cluster.ts";
+import type { Context } from "./context.ts";
+import { noCounts } from "./counts.ts";
+import { Feeds } from "./delivery/feeds.ts";
+import { Connection, type Endpoints } from "./endpoint/connection.ts";
+import { Transport } from "./endpoint/transport.ts";
+import { AmqpError, Condition } from "./wire/errors.ts";
+
+const TICK_MS = 500;
+/** Any peer can cause a line at will. */
+const MAX_LINES_PER_TICK = 10;
+
+export function runAmqpWorker(): void {
+  const post = batching<ToBroker>(parentPort!);
+  const calls = new Map<number, (answer: any) => void>();
+  const connections = new Map<number, Connection>();
+  let lastCall = 0;
+  let lineCount = 0;
+  let current: WorkerSettings;
+  const settings = () => current;
+  const ask: Ask = (service, question) =>
+    new Promise((resolve) => {
+      calls.set(++lastCall, resolve);
+      post({ kind: "ask", call: lastCall, service, question });
+    });
+  const context: Context = {
+    settings,
+    cluster: new Cluster(ask, settings),
+    counts: noCounts(),
+    log: (level, text) => void (++lineCount <= MAX_LINES_PER_TICK && post({ kind: "log", level, text })),
+  };
+  const endpoints: Endpoints = { context, feeds: new Feeds(context), ask, soleClientIds: new Set() };
+
+  let postedCounts = "";
+  const timer = systemClock.every(TICK_MS, () => {
+    for (const connection of connections.values()) connection.tick();
+    endpoints.feeds.tick();
+    const counts = JSON.stringify(context.counts);
+    if (counts !== postedCounts) post({ kind: "counts", counts: context.counts });
+    postedCounts = counts;
+    lineCount = 0;
+  });
+
+  async function stop(): Promise<void> {
+    timer.cancel();
+    const stopping = new AmqpError(Condition.FORCED, "the broker is stopping");
+    await Promise.all([...connections.values()].map((connection) => connection.close(true, stopping)));
+    await endpoints.feeds.stop();
+    context.cluster.close();
+    post({ kind: "stopped" });
+  }
+
+  function onEvent(event: ToWorker): void {
+    switch (event.kind) {
+      case "settings":
+        return void (current = event.settings);
+      case "stop":
+        return void stop();
+      case "answer":
+        calls.get(event.call)!(event.answer);
+        return void calls.delete(event.call);
+      case "opened":
+        return void connections.set(
+          event.id,
+          new Connection(endpoints, event.id, event.host, new Transport(event.id, post)),
+        );
+      case "received":
+        connections.get(event.id)?.transport.receive(event.bytes);
+        return connections.get(event.id)?.advance();
+      case "written":
+        return connections.get(event.id)?.onWritten(event.byteCount);
+      case "revoked":
+        return connections.get(event.id)?.fail(new AmqpError(Condition.UNAUTHORIZED, event.reason));
+      case "closed":
+        return void connections.get(event.id)?.close(false).then(() => connections.delete(event.id));
+    }
+  }
+
+  parentPort!.on("message", (events: ToWorker[]) => events.forEach(onEvent));
+}

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createUser, deleteRules, putRules, updateUser } from "../../src/client/admin/users.ts";
+import { ACCESS_CONTROL, ROOT } from "../grpc/world.ts";
+import { amqpTest } from "./world.ts";
+
+const PAIRS = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
+const APP = { username: "app", password: "a-password-for-tests" };
+
+amqpTest(
+  "a connection needs a login, and its links their rights, for as long as it lasts",
+  PAIRS,
+  async (world) => {
+    const { admin, connect, raw } = world;
+    await createUser(admin, APP);
+    const rights = { "Topic:t": ["Pub", "Sub"], "Topic:read": ["Sub"], "Group:JMS_t": ["Sub"] } as const;
+    const rules = Object.entries(rights).map(([resource, actions]) =>
+      ({ policyType: "Custom", resource, actions, sourceIps: [], decision: "Allow" }) as const
+    );
+    await putRules(admin, { username: "app", rules });
+    for (
+      const login of [{ ...APP, password: "wrong" }, { ...APP, username: "nobody" }, {
+        username: "anonymous",
+      }]
+    ) {
+      assert.match(await connect(login).ended, /amqp:unauthorized-access/);
+    }
+    // Frames that follow an open without SASL must not be served.
+    const stranger = raw().begin().consumer(0, "t", 1);
+    assert.match(await stranger.closeError(), /amqp:unauthorized-access/);
+    assert.deepEqual(stranger.frames.map(({ name }) => name), ["open"]);
+
+    const app = connect(APP);
+    await app.send("t", { user_id: "root", body: "forged" }, { user_id: "app", body: "own" });
+    const { got, bodies } = await app.receive("t");
+    await bodies(2);
+    assert.deepEqual(got.map(({ message }) => message.user_id?.toString()), [undefined, "app"]);
+    await app.receive({ address: "read", capabilities: ["topic"] });
+    await assert.rejects(app.receive("read"), /unauthorized-access .*Group:JMS_read/);
+    await assert.rejects(
+      app.receive({ address: "read", durable: 2, capabilities: ["topic"] }),
+      /unauthorized-access .*Group:JMS\|/,
+    );
+    await assert.rejects(
+      app.receive({ address: "JMS_TEMPORARY", capabilities: ["topic"] }),
+      /unauthorized-access/,
+    );
+    await assert.rejects(app.send("read", {}), /unauthorized-access .*Topic:read/);
+    assert.match((await app.send(undefined, { to: "read" }))[0], /unauthorized-access/);
+    const replies = await app.receive({ dynamic: true });
+    await connect({ username: ROOT.accessKey, password: ROOT.secretKey }).send(replies.link.source.address, {
+      body: "reply",
+    });
+    assert.deepEqual(await replies.bodies(1), ["reply"]);
+
+    const idle = connect(APP);
+    await once(idle.connection, "connection_open");
+    await deleteRules(admin, "app", "Group:JMS_t");
+    assert.match(await app.ended, /unauthorized-access .*Group:JMS_t/);
+    assert.deepEqual(await idle.send("t", { body: "still allowed" }), ["accepted"]);
+    await updateUser(admin, { ...APP, password: "another-password-for-tests" });
+    assert.match(await idle.ended, /unauthorized-access/);
+  },
+);
+
+amqpTest("enforcing TLS closes plain connections", ["tls.server.mode=enforcing"], async ({ connect }) => {
+  assert.equal(await connect().ended, "");
+  const secure = connect({ transport: "tls", rejectUnauthorized: false, servername: "localhost" });
+  await secure.send("q", { body: "x".repeat(1 << 20) });
+  assert.equal((await (await secure.receive("q")).bodies(1))[0].length, 1 << 20);
+});

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { setTimeout } from "node:timers/promises";
+import { deleteGroup, groupConfigs, putGroup } from "../../src/client/admin/groups.ts";
+import { PopConsumer, Producer } from "../../src/client/mod.ts";
+import { createGroup, createTopic } from "../grpc/world.ts";
+import { eventually, until } from "../harness/until.ts";
+import { WINDOWS } from "./raw_client.ts";
+import { amqpTest, withBodies } from "./world.ts";
+
+const DURABLE = { address: "news", durable: 2, expiry_policy: "never", capabilities: ["topic"] };
+
+amqpTest(
+  "a lost connection counts as an attempt, and only the oldest message becomes a dead letter",
+  [],
+  async ({ admin, connect }) => {
+    await createGroup(admin, "JMS_q", { retryMaxTimes: 1 });
+    await connect().send("q", ...withBodies("poison", "innocent"));
+    for (const count of [undefined, 1]) {
+      const client = connect();
+      const { bodies, got } = await client.receive("q");
+      assert.deepEqual([await bodies(2), got[0].message.delivery_count], [["poison", "innocent"], count]);
+      client.drop();
+    }
+    const { bodies, got } = await connect().receive("q");
+    assert.deepEqual(await bodies(1), ["innocent"]);
+    got[0].delivery.reject();
+    const letters = await connect().receive("%DLQ%JMS_q");
+    assert.deepEqual(await letters.bodies(2), ["poison", "innocent"]);
+  },
+);
+
+amqpTest(
+  "a held message is not redelivered, and a stop hands back only what is unacknowledged",
+  ["amqpInvisibleTimeMs=4000"],
+  async ({ cluster, connect }) => {
+    const client = connect();
+    await client.send("q", ...withBodies("acknowledged", "held"));
+    const { bodies, got } = await client.receive("q", { rcv_settle_mode: 1 });
+    await bodies(2);
+    // Past the first invisible time and the delay of a redelivery.
+    await setTimeout(8000);
+    got[0].delivery.accept();
+    await until(() => got[0].delivery.remote_settled);
+    assert.equal(got.length, 2);
+    await cluster.restartBroker();
+    assert.match(await client.ended, /amqp:connection:forced the broker is stopping/);
+    const again = await connect().receive("q");
+    assert.deepEqual(await again.bodies(1), ["held"]);
+    assert.equal(again.got[0].message.delivery_count, 1);
+  },
+);
+
+amqpTest("a RocketMQ member of the group gets what a closed consumer had prefetched", [], async (world) => {
+  const client = world.connect();
+  await client.send("q", ...withBodies("a", "b"));
+  const { link, bodies } = await client.receive("q");
+  await bodies(2);
+  link.close();
+  const popped: string[] = [];
+  const consumer = new PopConsumer({
+    ...{ nameServers: world.cluster.nameServer.address, group: "JMS_q", topic: "q" },
+    onMessages: (messages) => void popped.push(...messages.map(({ body }) => new TextDecoder().decode(body))),
+  });
+  world.defer(() => consumer.stop());
+  await consumer.start();
+  await until(() => popped.length === 2);
+  assert.deepEqual(popped.sort(), ["a", "b"]);
+});
+
+amqpTest(
+  "a durable subscription keeps its messages if its first offsets are lost",
+  [],
+  async ({ admin, connect, cluster }) => {
+    const client = connect({ container_id: "app" });
+    await client.send("news", { body: "before" });
+    await setTimeout(2);
+    const { link } = await client.receive(DURABLE, { name: "all", credit_window: 0 });
+    link.detach();
+    await once(link, "receiver_close");
+    await client.send("news", { body: "after" });
+    // As after a crash: the group is stored, and its offsets are not.
+    const config = (await groupConfigs(admin)).get("JMS|app|all")!;
+    await deleteGroup(admin, config.groupName, true);
+    await putGroup(admin, {
+      ...config,
+      attributes: new Map([...config.attributes].map(([name, value]) => [`+${name}`, value])),
+    });
+    await cluster.restartBroker();
+    const resumed = await connect({ container_id: "app" }).receive(DURABLE, { name: "all" });
+    assert.deepEqual(await resumed.bodies(1), ["after"]);
+  },
+);
+
+amqpTest(
+  "a subscriber follows queues that are added to its topic",
+  [],
+  async ({ admin, connect, cluster, defer }) => {
+    await createTopic(admin, "news");
+    const { bodies } = await connect().receive({ address: "news", capabilities: ["topic"] });
+    await createTopic(admin, "news", "NORMAL", 2);
+    const producer = new Producer({ nameServers: cluster.nameServer.address, group: "p", timeoutMs: 60_000 });
+    defer(() => producer.stop());
+    await producer.send({ topic: "news", body: "in the new queue", queueId: 1 });
+    assert.deepEqual(await bodies(1), ["in the new queue"]);
+  },
+);
+
+amqpTest(
+  "a consumer that settles nothing holds its share of memory, and others go on",
+  ["amqpMaxBufferedBytes=1048576"],
+  async ({ connect, metric }) => {
+    const client = connect();
+    for (let count = 0; count < 10; count++) {
+      await client.send("stuck", ...withBodies(...Array(20).fill("x".repeat(10_000))));
+    }
+    const stuck = await client.receive("stuck");
+    await stuck.bodies(23);
+    await client.send("other", { body: "served" });
+    assert.deepEqual(await (await client.receive("other")).bodies(1), ["served"]);
+    await eventually(async () => await metric("buffered_bytes", { direction: "out" }) > 0);
+    assert.ok(await metric("buffered_bytes", { direction: "out" }) < 1 << 20);
+    assert.ok(stuck.got.length < 25, `${stuck.got.length} messages`);
+    stuck.link.on("message", ({ delivery }: any) => delivery.accept());
+    for (const { delivery } of stuck.got) delivery.accept();
+    await stuck.bodies(200);
+  },
+);
+
+amqpTest("transfers keep to the client's frame size and session window", [], async ({ connect, raw }) => {
+  await connect().send("q", { body: "x".repeat(2000) });
+  const narrow = { ...WINDOWS, incoming_window: 2, next_incoming_id: 0 };
+  const client = raw().begin({ max_frame_size: 512 }, { incoming_window: 2 }).consumer(0, "q", 1, narrow);
+  const frames = [await client.next("transfer"), await client.next("transfer")];
+  await client.write("flow", { ...narrow, echo: true }).next("flow");
+  assert.deepEqual(client.frames.filter(({ name }) => name === "transfer"), []);
+  client.write("flow", { ...WINDOWS, next_incoming_id: 2 });
+  while (frames.at(-1)!.fields.more) frames.push(await client.next("transfer"));
+  assert.ok(frames.length >= 5 && frames.every(({ payload }) => payload.length <= 512 - 40));
+});

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { once } from "node:events";
+import { ACCEPTED, inTransaction } from "../../src/amqp/wire/states.ts";
+import { maxOffset } from "../../src/client/admin/offsets.ts";
+import { createGroup, createTopic } from "../grpc/world.ts";
+import { encoded } from "./raw_client.ts";
+import { amqpTest, type Client, withBodies } from "./world.ts";
+
+// rhea 3.0.5 merges the first two of neighbouring outcomes, and so reports R A R A as R A A A.
+amqpTest(
+  "a rejected message is never reported as accepted",
+  ["maxMessageSize=2000"],
+  async ({ connect, metricIs }) => {
+    const client = connect();
+    for (const pattern of ["RARARARA", "ARARARAR", "RRAARRAA", "AAARAAAR"]) {
+      const bodies = [...pattern].map((letter, at) => `${at}`.repeat(letter === "R" ? 2001 : 1));
+      const outcomes = await client.send(pattern, ...withBodies(...bodies));
+      assert.equal(outcomes.map((outcome) => outcome === "accepted" ? "A" : "R").join(""), pattern);
+      await client.send(pattern, { body: "last" });
+      const stored = [...bodies.filter(({ length }) => length === 1), "last"];
+      assert.deepEqual(await (await client.receive(pattern)).bodies(stored.length), stored);
+    }
+    await metricIs(14, "messages_in_total", { outcome: "rejected" });
+  },
+);
+
+amqpTest("a send that no slave confirms is not accepted", ["brokerRole=SYNC_MASTER"], async ({ connect }) => {
+  const [outcome] = await connect().send("orders", { body: "x" });
+  assert.match(outcome, /may or may not be stored: no slave is available/);
+});
+
+amqpTest(
+  "missing topics and groups are named, and a sender without outcomes is detached",
+  ["autoCreateTopicEnable=false", "autoCreateSubscriptionGroup=false"],
+  async ({ admin, connect }) => {
+    const client = connect();
+    await assert.rejects(client.send("orders", {}), /amqp:not-found .*orders.*rmq topic create/);
+    assert.match((await client.send(undefined, { to: "orders" }))[0], /amqp:not-found .*orders/);
+    assert.match((await client.send(undefined, {}))[0], /has no destination/);
+    await createTopic(admin, "orders");
+    await assert.rejects(client.receive("orders"), /amqp:not-found .*JMS_orders.*rmq group create/);
+    await createGroup(admin, "JMS_orders", {});
+    await client.receive("orders");
+    for (
+      const address of ["%RETRY%g", "%LMQ%q", "RMQ_SYS_TRANS_HALF_TOPIC", "x".repeat(128), "temporary:\x01"]
+    ) {
+      await assert.rejects(client.send(address, {}), /amqp:not-found/);
+    }
+    const sender = client.connection.open_sender({ target: "orders", snd_settle_mode: 1 });
+    await once(sender, "sendable");
+    sender.send({ application_properties: { long: "x".repeat(40_000) } });
+    await once(sender, "sender_error");
+    assert.match(sender.error.description, /headers and properties; the limit is 30000/);
+  },
+);
+
+amqpTest("a priority topic delivers high priorities first", [], async ({ admin, connect }) => {
+  await createTopic(admin, "jobs", "PRIORITY", 10);
+  const client = connect();
+  await client.send("jobs", ...[2, 9, 5].map((priority) => ({ priority, body: `${priority}` })));
+  assert.deepEqual(await (await client.receive("jobs")).bodies(3), ["9", "5", "2"]);
+});
+
+amqpTest(
+  "a commit that fails half-way closes the connection, and acknowledges nothing",
+  ["timerCongestNumEachSlot=1"],
+  async ({ admin, connect, raw, metricIs }) => {
+    await createTopic(admin, "out");
+    await connect().send("in", { body: "order" });
+    const client = raw().begin();
+    await client.producer(0);
+    await client.producer(1, "out");
+    const id = await client.declare(0);
+    const received = await client.consumer(2, "in", 1).next("transfer");
+    const state = inTransaction(id, ACCEPTED);
+    client.write("disposition", { role: true, first: received.fields.delivery_id, settled: true, state });
+    // The timer's slot for this time takes only one or two messages.
+    const delayed = { message_annotations: { "x-opt-delivery-time": new Date(Date.now() + 3_600_000) } };
+    await fillSlot(connect(), delayed);
+    for (const message of [{ body: "stored" }, delayed]) {
+      client.transfer(1, encoded(message), state);
+      assert.equal(await client.outcome(), "accepted");
+    }
+    assert.equal(await maxOffset(admin, "out", 0), 0);
+    client.commit(0, id);
+    assert.match(await client.closeError(), /the commit failed half-way/);
+    assert.deepEqual(client.frames.filter(({ name }) => name === "disposition"), []);
+    assert.equal(await maxOffset(admin, "out", 0), 1);
+    const again = await connect().receive("in");
+    assert.deepEqual(await again.bodies(1), ["order"]);
+    assert.equal(again.got[0].message.delivery_count, 1);
+    await metricIs(1, "transactions_total", { outcome: "in_doubt" });
+  },
+);
+
+async function fillSlot(client: Client, message: object): Promise<void> {
+  const isFull = (outcomes: string[]) => outcomes.every((outcome) => outcome.includes("flow control"));
+  while (!isFull(await client.send("other", ...Array(20).fill(message))));
+}
+
+amqpTest(
+  "uncommitted and incomplete messages are limited, and freed with their connection",
+  ["amqpMaxBufferedBytes=1048576"],
+  async ({ raw, connect, metricIs }) => {
+    const client = raw().begin();
+    await client.producer(0);
+    await client.producer(1, "out");
+    const id = await client.declare(0);
+    const outcomes = [];
+    for (let count = 0; count < 3; count++) {
+      client.transfer(1, encoded({ body: "x".repeat(100_000) }), inTransaction(id, ACCEPTED));
+      outcomes.push(await client.outcome());
+    }
+    assert.match(
+      outcomes.join(),
+      /^accepted,accepted,amqp:resource-limit-exceeded a transaction can send at most 262144/,
+    );
+    client.commit(0, id);
+    assert.match(await client.outcome(), /rolled back: a transaction can send/);
+
+    client.transfer(1, Buffer.alloc(900_000), undefined, false);
+    await client.declare(0);
+    const large = { body: "x".repeat(200_000) };
+    assert.match((await connect().send("out", large))[0], /resource-limit-exceeded .*amqpMaxBufferedBytes/);
+    client.socket.destroy();
+    await metricIs(1, "connections");
+    await metricIs(1, "links", { role: "producer" });
+    await metricIs(0, "buffered_bytes", { direction: "in" });
+    assert.deepEqual(await connect().send("out", large), ["accepted"]);
+  },
+);
