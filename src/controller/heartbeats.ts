@@ -65,6 +65,8 @@ export class Heartbeats {
         `a controller serves at most ${MAX_BROKERS} brokers`,
       );
     }
+    // After a partition, the kernel of a killed predecessor can still deliver heartbeats, and then close.
+    if (former !== undefined && former.loss === undefined && connection.id < former.connection.id) return;
     this.#brokers.set(key, { identity, heartbeat, connection, heardMs: this.awakeMs });
     if (former === undefined || former.loss !== undefined) {
       logger.info("broker {id} of {brokerName} at {address} sends heartbeats", { ...identity });

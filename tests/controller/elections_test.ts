@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { logged } from "../harness/logged.ts";
-import { Group, SET } from "./group.ts";
+import { Broker, Group, SET } from "./group.ts";
 
 const LOST = { requestMs: Infinity };
 
@@ -125,6 +125,12 @@ test("of two controllers, the survivor elects once the other's lease has ended",
 describe("no election follows from", () => {
   const causes: Record<string, (group: Group) => unknown> = {
     "one controller that loses the master": (group) => group.brokers[0].reaches = [1, 2],
+    "late heartbeats of the master's former process": async (group) => {
+      const [former] = group.brokers.splice(0, 1, new Broker(group, 1));
+      await group.pass(1000);
+      former.beat();
+      former.kill();
+    },
     "a stall of all controllers": (
       group,
     ) => (group.clock.holdUp(20_000), group.clock.advance(0), group.pass(0)),
