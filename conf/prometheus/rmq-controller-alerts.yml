@@ -1,4 +1,4 @@
-# Alerts for name servers with controllerMetricsPort, scraped by a job named `rocketmq-controller`.
+# Alerts for automatic failover. They assume that a job named `rocketmq-controller` scrapes controllerMetricsPort.
 groups:
   - name: rmq-controller
     rules:
@@ -43,3 +43,16 @@ groups:
         annotations:
           summary: "{{ $labels.broker_set }} keeps changing its master"
           description: "The name servers log the reason of each election. Look for crashes, swapping or packet loss."
+      - alert: RmqMemberWithoutController
+        expr: rmq_member_controller_reachable == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches no controller"
+          description: "The broker keeps its role, but its set can't change. Check controllerAddr and the broker's log."
+      - alert: RmqMessagesPutAside
+        expr: delta(rmq_member_cut_bytes[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has put messages aside after a failover"
+          description: "Unless the election was unclean, none was acknowledged. rmq store dump prints the files in rmq/cut of its store; delete them afterwards."

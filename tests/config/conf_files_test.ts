@@ -30,6 +30,7 @@ test("conf/ has the files that readers of RocketMQ's documents look for", () => 
     "2m-noslave/broker-b.properties",
     "2m-noslave/broker-trace.properties",
     "broker.conf",
+    "failover/broker-a.properties",
   ]);
 });
 

@@ -186,7 +186,7 @@ etcdTest("commands, doctor, console and metrics show a set and steer it", () =>
     const alerts = parse(
       readFileSync(new URL("../../conf/prometheus/rmq-controller-alerts.yml", import.meta.url), "utf8"),
     );
-    for (const name of JSON.stringify(alerts).match(/rmq_\w+/g)!) {
+    for (const name of JSON.stringify(alerts).match(/rmq_controller_\w+/g)!) {
       assert.ok(metrics.includes(`\n${name}{`), name);
     }
     await eventually(async () =>

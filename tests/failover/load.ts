@@ -37,7 +37,8 @@ export class Load {
   readonly #site: Site;
   readonly #acknowledged: Sighting[] = [];
   readonly #read: Sighting[] = [];
-  readonly #counts = new Map<Server, number>();
+  readonly #attempts = new Map<Server, number>();
+  readonly #served = new Map<Server, number>();
   /** When a broker that a name server listed as master acknowledged a message. */
   readonly #servedMs: number[] = [];
   readonly #routed = new Map<Server, string | undefined>();
@@ -65,15 +66,15 @@ export class Load {
     ];
   }
 
-  /** Messages acknowledged so far, by one broker or by all. */
-  count(broker?: Server): number {
-    return broker === undefined ? this.#acknowledged.length : this.#counts.get(broker) ?? 0;
+  /** Waits for more acknowledgements from `master`, or from any broker, while the routes show it as master. */
+  served(master?: Server): Promise<void> {
+    const count = () => master === undefined ? this.#servedMs.length : this.#served.get(master) ?? 0;
+    return this.#more(`acknowledgements from ${master?.name ?? "any broker"}`, count, 20);
   }
 
-  /** Waits until producers that follow the routes have had `count` more acknowledgements. */
-  async served(count = 20): Promise<void> {
-    const target = this.#servedMs.length + count;
-    await this.#site.until("acknowledgements", () => this.#servedMs.length >= target);
+  /** Waits until `broker` has answered more sends, with any code, or has let them time out. */
+  answered(broker: Server, more = 4): Promise<void> {
+    return this.#more(`answers from ${broker.name}`, () => this.#attempts.get(broker) ?? 0, more);
   }
 
   /** The longest time since `startMs` in which no master in the routes acknowledged a message. */
@@ -116,6 +117,11 @@ export class Load {
     };
   }
 
+  async #more(what: string, count: () => number, more: number): Promise<void> {
+    const target = count() + more;
+    await this.#site.until(what, () => count() >= target);
+  }
+
   /** `step` returns how long to wait before the next one. Each loop has its own connection. */
   async #loop(step: (client: RemotingClient) => Promise<number>): Promise<void> {
     const client = new RemotingClient({ connectTimeoutMs: 1000 });
@@ -144,14 +150,16 @@ export class Load {
       body: String(serial),
       properties: { WAIT: "true" },
     });
-    const answer = await client.request(broker.address, { code, fields, body: body! }, SEND_TIMEOUT_MS);
+    const answer = await client.request(broker.address, { code, fields, body: body! }, SEND_TIMEOUT_MS)
+      .finally(() => this.#attempts.set(broker, (this.#attempts.get(broker) ?? 0) + 1));
     if (answer.code !== ResponseCode.SUCCESS) return RETRY_MS;
     const queueOffset = Number(answer.fields!.queueOffset);
     if (queueOffset <= highestBefore) this.#outOfTurn++;
     this.#highestOffset = Math.max(this.#highestOffset, queueOffset);
     this.#acknowledged.push({ queueOffset, serial });
-    this.#counts.set(broker, this.count(broker) + 1);
-    if ([...this.#routed.values()].includes(broker.address)) this.#servedMs.push(performance.now());
+    if (![...this.#routed.values()].includes(broker.address)) return pauseMs;
+    this.#servedMs.push(performance.now());
+    this.#served.set(broker, (this.#served.get(broker) ?? 0) + 1);
     return pauseMs;
   }
 

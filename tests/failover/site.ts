@@ -19,6 +19,15 @@ import { type Host, LOCAL, Server, spawnOn } from "./server.ts";
 export const SET = { clusterName: "DefaultCluster", brokerName: "broker-a" };
 export const TOPIC = "Orders";
 
+/** Large enough for a benchmark. */
+export const BROKER_FILES = {
+  mappedFileSizeCommitLog: 256 << 20,
+  mappedFileSizeConsumeQueue: 20 * 300_000,
+  maxHashSlotNum: 500_000,
+  maxIndexNum: 2_000_000,
+  diskSpaceWarningLevelRatio: 99,
+};
+
 type Properties = Record<string, string | number | boolean>;
 
 export interface SiteOptions {
@@ -71,6 +80,12 @@ export class Site {
 
   get namesrvAddr(): string {
     return this.nameServers.map(({ address }) => address).join(";");
+  }
+
+  /** The etcd, name server and broker that share a machine with `broker`. */
+  machineOf(broker: Server): Server[] {
+    const index = this.brokers.indexOf(broker);
+    return [this.etcd[index], this.nameServers[index], broker].filter(Boolean);
   }
 
   async state(): Promise<ReplicasInfo | undefined> {
@@ -197,10 +212,9 @@ export class Site {
       properties: {
         ...{ bindAddress: host.ip, brokerIP1: host.ip, brokerIP2: host.ip },
         enableControllerMode: true,
+        slaveReadEnable: true,
         controllerAddr: this.controllerAddresses.join(";"),
-        mappedFileSizeCommitLog: 64 << 20,
-        mappedFileSizeConsumeQueue: 20 * 100_000,
-        diskSpaceWarningLevelRatio: 99,
+        ...BROKER_FILES,
         // Apache's safest setting, and no timer wheel to compare.
         ...make !== "rmq" && { allAckInSyncStateSet: true, timerWheelEnable: false },
         ...own,

@@ -7,6 +7,7 @@ import { heartbeatRequest } from "../../src/client/controller_api.ts";
 import { parseJson } from "../../src/protocol/java_json.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { etcdMissing, etcdTest } from "../failover/etcd.ts";
+import { PROCESS_FAULTS, suffer } from "../failover/faults.ts";
 import { assertSafe, Load } from "../failover/load.ts";
 import { SET, Site } from "../failover/site.ts";
 import { Driver } from "./driver.ts";
@@ -138,3 +139,19 @@ test("stock brokers fail over and outlive the loss of etcd's data, and mqadmin s
       await driver.kill();
     }
   }));
+
+// These show that the checks of tests/failover can fail.
+for (
+  const name of [
+    "controllers, slaves and master die in turn",
+    "the master hears neither controllers nor slaves",
+  ] as const
+) {
+  if (!process.env.RMQ_LONG) continue;
+  test(`Apache's brokers lose acknowledged messages when ${name}`, () =>
+    Site.with({ brokers: ["apache-5.4.0", "apache-5.4.0"], size: 1 }, async (site) => {
+      const load = new Load(site, { senders: 1, pauseMs: 20 });
+      await suffer(site, load, PROCESS_FAULTS[name]);
+      assert.notEqual((await load.verdict([await site.master()])).lost, 0);
+    }));
+}

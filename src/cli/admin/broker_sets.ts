@@ -10,8 +10,9 @@ import {
   controllerApi,
   findControllers,
   livingMaster,
+  ownProblem,
 } from "../../client/admin/broker_sets.ts";
-import type { Cluster } from "../../client/admin/cluster.ts";
+import { type Cluster, inParallel } from "../../client/admin/cluster.ts";
 import type { ControllerApi } from "../../client/controller_api.ts";
 import type { Replica, ReplicasInfo } from "../../protocol/bodies/replicas_info.ts";
 import type { Cell } from "../command/columns.ts";
@@ -74,23 +75,30 @@ const show = adminCommand({
   json: `{"sets": [{"broker", "cluster", "masterId", "isMasterAlive", "epoch", "syncStateSetEpoch",
   "election": {"timeMs", "reason", "controller"},
   "members": [{"id", "address", "isAlive", "isInSync", "heardBy": [controllers], "logEpoch", "logMaxOffset",
-    "absence": silent|noMaster|notFollowing|catchingUp}]}]}`,
+    "absence": silent|noMaster|notFollowing|catchingUp, "problem"}]}]}`,
   async run({ cluster, given, operands: [name], out }) {
     if (name?.includes("=")) throw new UsageError("to change a key, run `rmq broker config set`.");
     const api = await connect(cluster, given.controller);
     const sets = name === undefined
       ? await allSets(cluster, api)
       : [[name, await oneSet(api, name)] as const];
-    if (out.isJson) return await out.json({ sets: sets.map(([name, set]) => factsOf(name, set)) });
+    const members = sets.flatMap(([, { replicas }]) => replicas);
+    const problems = new Map(
+      await inParallel(members, async (one) => [one, await ownProblem(cluster, one)] as const),
+    );
+    if (out.isJson) return await out.json({ sets: sets.map(([name, set]) => factsOf(name, set, problems)) });
     if (sets.length === 0) await out.line("No broker has registered with the controllers.");
     for (const [index, [name, set]] of sets.entries()) {
       if (index > 0) await out.line();
       await print(out, name, set);
+      for (const member of set.replicas.filter((one) => problems.get(one))) {
+        await out.line(`member ${member.brokerId} says: ${printable(problems.get(member)!)}`);
+      }
     }
   },
 });
 
-function factsOf(broker: string, set: ReplicasInfo) {
+function factsOf(broker: string, set: ReplicasInfo, problems: ReadonlyMap<Replica, string | undefined>) {
   return {
     broker,
     cluster: set.clusterName ?? null,
@@ -108,6 +116,7 @@ function factsOf(broker: string, set: ReplicasInfo) {
       logEpoch: member.log?.epoch ?? null,
       logMaxOffset: member.log?.maxOffset ?? null,
       absence: absenceOf(set, member) ?? null,
+      problem: problems.get(member) ?? null,
     })),
   };
 }

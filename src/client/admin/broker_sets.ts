@@ -2,14 +2,21 @@
 /** Finds the controllers of a cluster, and reads the broker sets that they lead. */
 import { splitAddresses } from "../../base/addresses.ts";
 import type { Replica, ReplicasInfo } from "../../protocol/bodies/replicas_info.ts";
+import { asText } from "../../protocol/bodies/json_fields.ts";
+import { parseJsonObject } from "../../protocol/java_json.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { ControllerApi } from "../controller_api.ts";
 import { Controllers, type Requester } from "../controllers.ts";
+import { ask } from "./ask.ts";
 import { brokerConfig } from "./brokers.ts";
 import { type Cluster, inParallel } from "./cluster.ts";
 import { byName } from "./names.ts";
 import { parseSettings } from "./settings_text.ts";
+
+/** Short, because a dead member must not hold up an operator. */
+const OWN_PROBLEM_TIMEOUT_MS = 1000;
 
 const isOn = (config: ReadonlyMap<string, string>, key: string) =>
   config.get(key)?.trim().toLowerCase() === "true";
@@ -55,6 +62,17 @@ export async function allSets(cluster: Cluster, api: ControllerApi): Promise<[st
 /** Undefined if the set has no master, or one that sends no heartbeats. */
 export function livingMaster({ replicas, masterBrokerId }: ReplicasInfo): Replica | undefined {
   return replicas.find(({ brokerId, alive }) => alive && brokerId === masterBrokerId);
+}
+
+/** What an rmq member says keeps it from its role, if anything. */
+export async function ownProblem(cluster: Cluster, { brokerAddress }: Replica): Promise<string | undefined> {
+  const member = { ...cluster.at(brokerAddress), timeoutMs: OWN_PROBLEM_TIMEOUT_MS };
+  try {
+    return asText(parseJsonObject((await ask(member, RequestCode.GET_BROKER_EPOCH_CACHE)).body).problem);
+  } catch {
+    // The controllers already say whether it is alive.
+    return undefined;
+  }
 }
 
 export type Absence = "silent" | "noMaster" | "notFollowing" | "catchingUp";
