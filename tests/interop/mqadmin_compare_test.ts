@@ -28,6 +28,8 @@ import {
 import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
 import { ALL_VERSIONS, interopTest, lazily } from "./suite.ts";
 
+const isLong = process.env.RMQ_LONG === "1";
+
 /** Topics of Apache's for what `rmq` does not build; the group of the tool itself, which a broker knows for a moment. */
 const IGNORED = /RMQ_SYS_ROCKSDB_TRANS_|TOOLS_CONSUMER/;
 
@@ -107,13 +109,17 @@ async function filesFor(workspace: Workspace): Promise<string> {
 
 async function startWorld(): Promise<World> {
   const workspace = await Workspace.create();
-  const compared = ALL_VERSIONS.map(async (version) => [version, await compare(version, workspace)] as const);
-  return { workspace, comparisons: new Map(await Promise.all(compared)) };
+  const comparisons = new Map<ApacheVersion, Comparison>();
+  const add = async (version: ApacheVersion) => void comparisons.set(version, await compare(version, workspace));
+  // Three Apache clusters at once need too much memory.
+  if (isLong) for (const version of ALL_VERSIONS) await add(version);
+  else await Promise.all(ALL_VERSIONS.map(add));
+  return { workspace, comparisons };
 }
 
 async function compare(version: ApacheVersion, workspace: Workspace): Promise<Comparison> {
   const driver = await Driver.start(version, workspace);
-  const hasPeer = version === "5.5.0" || process.env.RMQ_LONG === "1";
+  const hasPeer = version === "5.5.0" || isLong;
   const makes: Make[] = hasPeer ? ["rmq", `apache-${version}`] : ["rmq"];
   const clusters = await Promise.all(makes.map((make) => startCluster(make, driver, workspace)));
   const sessions = clusters.map(({ side }): Session => ({ side, printed: new Map(), files: new Map() }));
@@ -163,6 +169,7 @@ function linesOf(step: Step, { side, printed }: Session): string[] {
   const text = printed.get(step)!.replaceAll(side.broker, "BROKER").replaceAll(side.namesrv, "NAMESRV")
     .replaceAll(side.directory, "DIR")
     .replace(/\S+\/driver-[^/]+\//g, "TOOL/")
+    .replace(/\{\s+\}/g, "{}")
     .replaceAll("MessageTrack [", "\nMessageTrack [")
     .replace(/127\.0\.0\.1:\d+/g, "CLIENT")
     .replace(/\b[0-9A-F]{16,}\b/g, "ID")

@@ -166,7 +166,7 @@ const BROKERS = [
   step("outcome", "setCommitLogReadAheadMode -m 0 -b {broker}"),
   step("text", `checkRocksdbCqWriteProgress -c ${CLUSTER} -t ${TOPIC}`),
   step("text", `rocksDBConfigToJson -c ${CLUSTER}`),
-  step("text", "switchTimerEngine -b {broker} -e F"),
+  step("outcome", "switchTimerEngine -b {broker} -e F"),
   step("outcome", "switchTimerEngine -b {broker} -e R", fails),
   step("text", `exportMetadata -c ${CLUSTER} -f {directory}`, { leaves: "metadata.json" }),
   step("text", `exportMetadata -c ${CLUSTER} -f {directory} -t`, { leaves: "topic.json" }),
