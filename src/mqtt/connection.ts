@@ -10,7 +10,14 @@ import type { InboxConnection } from "./inbox.ts";
 import { NotAuthenticated } from "./rights.ts";
 import type { State } from "./state.ts";
 import { type Reply, subscribe, unsubscribe } from "./subscribing.ts";
-import { connackRefusal, disconnect, readConnect, readDisconnect, versionOf } from "./wire/control.ts";
+import {
+  connackRefusal,
+  disconnect,
+  MAX_CONTROL_BYTES,
+  readConnect,
+  readDisconnect,
+  versionOf,
+} from "./wire/control.ts";
 import { Framer, PacketType } from "./wire/framer.ts";
 import { Output } from "./wire/output.ts";
 import { readAck, readPublish } from "./wire/publish.ts";
@@ -20,8 +27,6 @@ import { startsWebSocket, WebSocketStream } from "./wire/websocket.ts";
 const logger = getLogger(["rmq", "mqtt"]);
 
 const CONNECT_TIMEOUT_MS = 10_000;
-/** A will, a password and the names. */
-const MAX_CONNECT_BYTES = 256 << 10;
 /** How long a peer gets to read the last packets. */
 const LINGER_MS = 2000;
 /** Reading stops while a client leaves this many bytes of answers unread. */
@@ -118,7 +123,7 @@ export class MqttConnection implements InboxConnection {
     try {
       const framer = this.#framer;
       while (
-        this.isOpen && !this.#isStalled && framer.next(this.#connected?.maxPacketBytes ?? MAX_CONNECT_BYTES)
+        this.isOpen && !this.#isStalled && framer.next(this.#connected?.maxPacketBytes ?? MAX_CONTROL_BYTES)
       ) {
         if (this.#connected === undefined) this.#onConnect();
         else this.#onPacket(this.#connected);

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Stores what one connection publishes, and acknowledges it in order once it is durable. */
+import { crc32 } from "node:zlib";
 import type { Call } from "../broker/call.ts";
 import type { SendResult } from "../broker/operations.ts";
 import { propertyItem } from "../protocol/message/properties.ts";
 import type { Connection } from "../remoting/connection.ts";
 import type { Unconfirmed } from "./confirmations.ts";
 import { MAX_TOPIC_ALIASES } from "./delivery/outbox.ts";
-import { asMqttError, draftOf, retainedRowOf, store } from "./messages/publisher.ts";
+import { asMqttError, type Draft, draftOf, retainedRowOf, store } from "./messages/publisher.ts";
 import { MqttProperty } from "./messages/stored_properties.ts";
 import { requireTopic } from "./messages/topics.ts";
 import { NotAuthenticated, type Rights } from "./rights.ts";
@@ -70,13 +71,11 @@ export class Inbox {
   /** @throws MqttError if the connection must end */
   onPublish(publish: Publish): void {
     const { qos, packetId } = publish;
-    const { counts, confirmations } = this.state;
+    const { counts } = this.state;
+    const { received } = this.#session;
     this.#resolveAlias(publish);
-    const isDuplicate = qos === 2 && this.#session.received?.has(packetId);
-    if (
-      qos === 2 && !isDuplicate && this.connection.version === 5 &&
-      this.#session.received?.size! >= this.#receiveMaximum
-    ) {
+    const isOneTooMany = qos === 2 && received?.size! >= this.#receiveMaximum && !received!.has(packetId);
+    if (isOneTooMany && this.connection.version === 5) {
       throw new MqttError(
         "receive_maximum_exceeded",
         `more than ${this.#receiveMaximum} QoS 2 messages are not released`,
@@ -86,7 +85,6 @@ export class Inbox {
       qos === 0 ? NO_ANSWER : qos === 1 ? PacketType.PUBACK : PacketType.PUBREC,
       packetId,
     );
-    if (isDuplicate) return confirmations.add(answer);
     counts.received[qos]++;
     counts.payloadBytes.in += publish.payload.length;
     try {
@@ -117,28 +115,35 @@ export class Inbox {
 
   #store(publish: Publish, answer: Answer): void {
     const { mapping, retained, journal, confirmations, clock } = this.state;
-    const session = this.#session;
-    const { packetId, qos } = publish;
-    const draft = draftOf(publish, session.clientId, mapping, this.#rights);
+    const draft = draftOf(publish, this.#session.clientId, mapping, this.#rights);
     const row = draft.retain ? retainedRowOf(draft, clock.nowMs()) : undefined;
     throwIf(row && retained.refusalOf(row));
-    if (qos === 2) {
-      (session.received ??= new Set()).add(packetId);
-      answer.holdsPacketId = true;
-      if (session.isKept) {
-        draft.properties += propertyItem(MqttProperty.PACKET_ID, packetId);
-        throwIf(journal.write(["received", session.clientId, packetId]));
-      }
-    }
     if (row !== undefined) answer.awaitedCount++;
-    store(this.state, draft, answer);
+    if (publish.qos < 2 || this.#holdPacketId(draft, answer)) store(this.state, draft, answer);
+    else confirmations.add(answer);
     if (row === undefined || answer.error !== undefined) return;
+    // Also for a duplicate: a crash may have separated the first copy from this record.
     retained.put(row);
-    // The message is stored, so a repeated one must count as a duplicate.
-    const error = journal.write(["retain", row]);
-    if (error !== undefined) answer.holdsPacketId = false;
-    throwIf(error);
-    if (qos > 0) confirmations.add(answer);
+    throwIf(journal.write(["retain", row]));
+    if (publish.qos > 0) confirmations.add(answer);
+  }
+
+  /**
+   * False if the QoS 2 message is stored already. The id alone does not tell: its release can be lost with the end
+   * of the log, and some clients don't mark what they send again.
+   */
+  #holdPacketId(draft: Draft, answer: Answer): boolean {
+    const session = this.#session;
+    const { packetId } = answer;
+    const checksum = crc32(draft.payload, crc32(draft.topic));
+    answer.holdsPacketId = true;
+    if (session.received?.get(packetId) === checksum) return false;
+    (session.received ??= new Map()).set(packetId, checksum);
+    if (session.isKept) {
+      draft.properties += propertyItem(MqttProperty.PACKET_ID, packetId);
+      throwIf(this.state.journal.write(["received", session.clientId, packetId, checksum]));
+    }
+    return true;
   }
 
   onPubrel(packetId: number): void {

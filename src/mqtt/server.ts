@@ -25,7 +25,7 @@ const BACKLOG = 4096;
 /** Detects dead clients that have turned MQTT's keep-alive off. */
 const KEEP_ALIVE_MS = 120_000;
 /** The rest of the file descriptors is left to the store and to other clients. */
-const DESCRIPTOR_SHARE = 0.8;
+const DESCRIPTOR_SHARE = 0.6;
 const SILENT_TIMEOUT_MS = 10_000;
 const RETRY_MS = 10_000;
 

@@ -141,15 +141,15 @@ export class State implements Broker {
 
 /** Keeps the packet id of a QoS 2 message only if the message itself reached the log. */
 function verifyReceived({ store }: Broker, { sessions, unverified }: Replay): void {
-  for (const [clientId, offsets] of unverified) {
-    for (const [packetId, offset] of offsets) {
+  for (const [clientId, received] of unverified) {
+    for (const [packetId, { checksum, endOffset: offset }] of received) {
       const nextFile = offset - offset % store.logFileBytes + store.logFileBytes;
       const properties = new PropertyText(
         (store.readMessage(offset) ?? store.readMessage(nextFile))?.properties,
       );
       const isStored = properties.get(MqttProperty.CLIENT_ID) === clientId &&
         properties.get(MqttProperty.PACKET_ID) === String(packetId);
-      if (isStored) (sessions.get(clientId)!.received ??= []).push(packetId);
+      if (isStored) (sessions.get(clientId)!.received ??= []).push([packetId, checksum]);
     }
   }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** SUBSCRIBE and UNSUBSCRIBE. */
 import type { Buffer } from "node:buffer";
+import { isReadable, Perm } from "../protocol/bodies/topic_config.ts";
 import { requireFilter, splitShare, startsWithWildcard } from "./messages/topics.ts";
 import { NotAuthenticated, type Rights } from "./rights.ts";
 import type { Change } from "./sessions/changes.ts";
@@ -58,7 +59,12 @@ function requireAllowed({ state, session, rights }: Subscriber, text: string): v
     );
   }
   const { filter } = splitShare(text);
-  if (!startsWithWildcard(filter) && state.store.holdsBatches(state.mapping.storedTopicOf(filter))) {
+  if (startsWithWildcard(filter)) return;
+  const topic = state.mapping.storedTopicOf(filter);
+  if (!isReadable(state.topics.get(topic)?.perm ?? Perm.READ)) {
+    throw new MqttError("not_authorized", `the topic ${topic} is not readable`);
+  }
+  if (state.store.holdsBatches(topic)) {
     throw new MqttError("not_supported", "topics with queue.type=BatchCQ can't be received over MQTT");
   }
 }
@@ -86,7 +92,8 @@ export function unsubscribe(subscriber: Subscriber, frame: Frame): Reply {
 
 function save({ state, session }: Subscriber, changes: Change[]): boolean {
   if (!session.isKept || changes.length === 0) return false;
-  const error = state.journal.writeAll(changes);
+  // The row that the changes refer to may be among the lost records.
+  const error = state.journal.writeAll(state.journal.hasGaps ? [["session", session.toRow()]] : changes);
   if (error !== undefined) throw new MqttError("server_busy", `the session can't be saved: ${error.message}`);
   return true;
 }

@@ -164,6 +164,42 @@ mqttTest(
   },
 );
 
+mqttTest("a QoS 2 packet id whose release was lost does not swallow the next message", [], async (world) => {
+  const before = await world.connect("p", KEPT);
+  before.sendPublish("t", "first", { qos: 2, messageId: 1 });
+  await before.next("pubrec");
+  await world.restart("kill");
+  const after = await world.connect("p", KEPT);
+  for (const payload of ["first", "second", "second"]) {
+    after.sendPublish("t", payload, { qos: 2, messageId: 1 });
+    await after.next("pubrec");
+  }
+  assert.deepEqual((await world.stored("t")).map(bodyOf), ["first", "second"]);
+});
+
+mqttTest(
+  "a QoS 2 message that is sent again is retained, even if only its first copy reached the log",
+  [],
+  async (world) => {
+    const publish = async () => {
+      const publisher = await world.connect("p", KEPT);
+      publisher.sendPublish("t", "x", { qos: 2, messageId: 1, retain: true });
+      await publisher.next("pubrec");
+      return publisher;
+    };
+    await publish();
+    const [{ physicalOffset, totalBytes }] = await world.stored("t");
+    world.files.damage(
+      "/store/commitlog/00000000000000000000",
+      physicalOffset + totalBytes,
+      Buffer.alloc(1000),
+    );
+    await world.restart("kill");
+    await publish();
+    assert.deepEqual([(await world.stored("t")).length, world.metric("retained_messages")], [1, 1]);
+  },
+);
+
 for (const seed of numbered(process.env.RMQ_LONG ? 60 : 3).map(Number)) {
   const pairs = [...SYNC, "mappedFileSizeCommitLog=65536"];
   mqttTest(

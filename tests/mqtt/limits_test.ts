@@ -80,6 +80,8 @@ mqttTest("invalid filters are refused one by one", [], async (world) => {
   }
   assert.equal(await (await world.connect("old", {}, 4)).subscribe("a+"), 0x80);
   assert.equal(await client.unsubscribe("never"), 0x11);
+  client.send({ cmd: "unsubscribe", messageId: 1, unsubscriptions: Array(5).fill("x".repeat(60_000)) });
+  assert.equal(await client.closed(), 0x95);
 });
 
 const LIMITS = [

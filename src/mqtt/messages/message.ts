@@ -73,6 +73,8 @@ export class Message {
 
   /** Null if the body can't be decompressed. A long payload outlives the buffer that it was read from. */
   get payload(): Buffer | null {
+    // A retained message stays in its session until the PUBACK, and must not keep a copy of the payload.
+    if (this.stored.physicalOffset < 0) return this.#readPayload();
     return this.#payload === undefined ? this.#payload = this.#readPayload() : this.#payload;
   }
 

@@ -63,9 +63,16 @@ export class Retained {
     for (const row of this.#tree.topicsOf(filter)) {
       if (this.removeIfExpired(row)) continue;
       const [topic, properties, payload, storeTimestampMs] = row;
-      const body = Buffer.from(payload, "base64");
       const place = { topic: this.#context.mapping.storedTopicOf(topic), physicalOffset: -1, totalBytes: 0 };
-      yield new Message({ ...place, properties, body, sysFlag: 0, storeTimestampMs }, topic);
+      yield new Message({
+        ...place,
+        properties,
+        sysFlag: 0,
+        storeTimestampMs,
+        get body() {
+          return Buffer.from(payload, "base64");
+        },
+      }, topic);
     }
   }
 

@@ -28,8 +28,8 @@ export interface SessionRow {
   readonly offlineSinceMs?: number | undefined;
   readonly will?: WillRow | undefined;
   subscriptions: SubscriptionRow[];
-  /** The packet ids of QoS 2 messages that are stored but not released. */
-  received?: number[] | undefined;
+  /** The QoS 2 messages that are stored but not released. */
+  received?: [packetId: number, checksum: number][] | undefined;
 }
 
 export type Change =
@@ -39,7 +39,7 @@ export type Change =
   | readonly ["unsubscribe", clientId: string, filter: string]
   | readonly ["position", clientId: string, filter: string, position: number]
   /** Directly precedes its message in the log, and counts only if that message is there. */
-  | readonly ["received", clientId: string, packetId: number]
+  | readonly ["received", clientId: string, packetId: number, checksum: number]
   | readonly ["released", clientId: string, packetId: number]
   | readonly ["retain", RetainedRow];
 
@@ -52,8 +52,8 @@ export class Replay {
   readonly retained = new Map<string, RetainedRow>();
   /** The furthest position of each shared subscription, whichever member it was saved with. */
   readonly sharedPositions = new Map<string, number>();
-  /** By client id and packet id: the log offset after each "received" that no row has confirmed. */
-  readonly unverified = new Map<string, Map<number, number>>();
+  /** By client id and packet id: each "received" that no row has confirmed. */
+  readonly unverified = new Map<string, Map<number, { checksum: number; endOffset: number }>>();
 
   /** @param endOffset the end of the change's record @throws Error if the change is invalid */
   apply(change: Change, endOffset: number): void {
@@ -90,10 +90,10 @@ export class Replay {
       case "received":
         return void this.unverified.set(
           clientId,
-          (this.unverified.get(clientId) ?? new Map()).set(change[2], endOffset),
+          (this.unverified.get(clientId) ?? new Map()).set(change[2], { checksum: change[3], endOffset }),
         );
       case "released":
-        row.received = row.received?.filter((packetId) => packetId !== change[2]);
+        row.received = row.received?.filter(([packetId]) => packetId !== change[2]);
         return void this.unverified.get(clientId)?.delete(change[2]);
       default:
         throw new Error(`unknown change ${JSON.stringify(change[0])}`);

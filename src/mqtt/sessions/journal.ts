@@ -111,7 +111,7 @@ export class Journal {
   #changeBytes: number;
   /** The end of the last record. */
   #endOffset = 0;
-  /** Counts failed writes. After one, the log lacks changes until the next snapshot. */
+  /** Failed writes, and how many of them a snapshot has made up for. */
   #failureCount = 0;
   #repairedCount = 0;
   #writing: Promise<void> | undefined;
@@ -129,6 +129,11 @@ export class Journal {
     broker.store.onLoss((fromOffset) => {
       if (fromOffset < this.#endOffset) this.#onFailure("the log has lost its last records");
     });
+  }
+
+  /** Whether the log lacks changes until the next snapshot. */
+  get hasGaps(): boolean {
+    return this.#failureCount > this.#repairedCount;
   }
 
   /** Appends one record. @returns the error if the store rejects it; the next snapshot then has the change */
@@ -154,12 +159,12 @@ export class Journal {
 
   async close(): Promise<void> {
     await this.#writing;
-    if (this.#failureCount > this.#repairedCount) await this.#writeSnapshot();
+    if (this.hasGaps) await this.#writeSnapshot();
     else this.#checkpointAfter(1);
   }
 
   #needsSnapshot(): boolean {
-    if (this.#failureCount > this.#repairedCount) return true;
+    if (this.hasGaps) return true;
     if (this.#snapshot === undefined) return this.#changeBytes > 0;
     const { store, clock, settings } = this.#broker;
     const { startOffset, endOffset, bytes, timeMs } = this.#snapshot;

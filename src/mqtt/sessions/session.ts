@@ -29,8 +29,8 @@ export class Session implements Subscriber, Deliveries {
   isStored = false;
   /** By the filter as the client wrote it. */
   readonly subscriptions = new Map<string, Subscription>();
-  /** The packet ids of QoS 2 messages that are stored but not released. */
-  received: Set<number> | undefined = undefined;
+  /** By packet id: the checksums of the QoS 2 messages that are stored but not released. */
+  received: Map<number, number> | undefined = undefined;
   inFlight: Map<number, Delivery> | undefined = undefined;
   retained: Map<Subscription, Iterator<Message>> | undefined = undefined;
   client: Client | undefined = undefined;

@@ -219,7 +219,7 @@ export class Sessions {
     session.username = row.username;
     session.keepAliveSeconds = row.keepAliveSeconds;
     session.will = row.will;
-    session.received = row.received?.length ? new Set(row.received) : undefined;
+    session.received = row.received?.length ? new Map(row.received) : undefined;
     session.isStored = true;
     session.wasInterrupted = row.offlineSinceMs === undefined;
     for (const [text, position, qos, id, noLocal, retainAsPublished] of row.subscriptions) {

@@ -39,6 +39,8 @@ export interface WantedSubscription {
 
 /** The longest packet that the length field can describe. */
 const MAX_PACKET_BYTES = 1 + 4 + 0x0fff_ffff;
+/** For every packet but PUBLISH. It holds a will with its names, or a thousand filters. */
+export const MAX_CONTROL_BYTES = 256 << 10;
 const DISCONNECT_WITH_WILL = 0x04;
 
 /** The protocol level of a CONNECT: 3 is MQTT 3.1, 4 is 3.1.1. @throws MqttError */
@@ -173,6 +175,9 @@ function parse<C extends Packet["cmd"]>(
   protocolVersion: number,
   cmd: C,
 ): Extract<Packet, { cmd: C }> {
+  if (end - start > MAX_CONTROL_BYTES) {
+    throw new MqttError("packet_too_large", `a ${cmd.toUpperCase()} may have ${MAX_CONTROL_BYTES} bytes`);
+  }
   let parsed: Packet | undefined;
   // A parser keeps state from one packet to the next. Without an error listener it throws.
   const parser = codec.parser({ protocolVersion }).on("packet", (packet) => parsed = packet);

@@ -29,7 +29,7 @@ const HELP = `deno task bench:mqtt [options]
   --peers NAME,…    rmq, mosquitto, nats, or none (default: all). The last two need \`mosquitto\` and
                     \`nats-server\` on the PATH
   --seconds N       Measured time of each workload (3)
-  --connections N   Idle connections on rmq and Mosquitto (10000); must be below 80% of \`ulimit -n\`
+  --connections N   Idle connections on rmq and Mosquitto (10000); must be below 60% of \`ulimit -n\`
   --sessions N      Kept sessions with which rmq starts (100000)
   --executable FILE Measure this rmq instead of building dist/rmq
 `;
