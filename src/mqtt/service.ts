@@ -22,6 +22,8 @@ const MAX_HELD_BYTES = 512 << 20;
 const SMALL_HOLD_BYTES = 16 << 10;
 /** How long unanswered messages may delay a stop. */
 const DRAIN_MS = 2000;
+/** A fenced master then sends its clients away, to look for the new one. A shorter fence is not worth that. */
+const FENCED_SECONDS = 3;
 
 export class Service implements ConnectionHost {
   readonly state: State;
@@ -31,6 +33,7 @@ export class Service implements ConnectionHost {
   /** In the current second. */
   #connectCount = 0;
   #heldBytes = 0;
+  #fencedSeconds = 0;
 
   /** @throws I/O errors */
   static async open(broker: Broker, counts: Counts): Promise<Service> {
@@ -93,7 +96,7 @@ export class Service implements ConnectionHost {
     await this.state.close();
   }
 
-  /** Set once another broker has taken this one's place. */
+  /** Set while another broker may have taken this one's place. */
   get #replacement(): string | undefined {
     const { refusal } = this.state.store;
     return refusal?.reason === "REPLACED" ? refusal.message : undefined;
@@ -109,7 +112,10 @@ export class Service implements ConnectionHost {
     this.#connectCount = 0;
     const nowMs = this.state.clock.monotonicMs();
     for (const connection of this.#connections) connection.checkTime(nowMs);
-    if (this.#replacement !== undefined && this.#connections.size > 0) {
+    this.#fencedSeconds = this.#replacement === undefined ? 0 : this.#fencedSeconds + 1;
+    if (
+      this.#replacement !== undefined && this.#fencedSeconds >= FENCED_SECONDS && this.#connections.size > 0
+    ) {
       logger.warn("closing all MQTT connections: {problem}", { problem: this.#replacement });
       this.#closeAll(this.#replacement);
     }

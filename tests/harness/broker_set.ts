@@ -9,6 +9,7 @@ import { parseOffsets } from "../../src/broker/offsets/offset_table.ts";
 import { liveConfig } from "../../src/cli/server/live_config.ts";
 import { AdminApi } from "../../src/client/admin/admin_api.ts";
 import { MasterApi } from "../../src/client/master_api.ts";
+import { mqttServers } from "../../src/cli/server/mqtt.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
@@ -54,6 +55,7 @@ export class Member {
       settings: () => configuration.settings,
       config: liveConfig(configuration, () => systemClock.nowMs()),
       configBlackList: configuration.blackList,
+      servers: mqttServers(configuration.settings),
       ...options,
     });
   }

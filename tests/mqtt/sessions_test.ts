@@ -159,3 +159,21 @@ for (const how of ["stop", "kill"] as const) {
     },
   );
 }
+
+mqttTest(
+  "a fenced master sends its clients away, and their sessions expire as usual if it recovers",
+  [],
+  async (world) => {
+    const { store } = world.operations;
+    const clients = [await world.connect("clean"), await world.connect("gone", will("wills", "gone"))];
+    store.fence("its slave is stalled");
+    await world.pass(1000);
+    await clients[0].ping();
+    assert.equal((await world.open().connect("new")).code, 0x88);
+    await world.pass(3000);
+    for (const client of clients) assert.equal(await client.closed(), 0x8b);
+    store.unfence();
+    await world.pass(31_000, 1000);
+    assert.deepEqual([await world.sessions(), await willsIn(world)], [[], ["gone"]]);
+  },
+);

@@ -119,14 +119,16 @@ export class Sessions {
     session.expirySeconds = seconds;
   }
 
-  /** Its connection has ended. @param isStopping keeps the session as a crash would, so that no will is published */
-  detach(session: Session, isStopping = false): void {
+  /** Its connection has ended. @param isInterrupted treats it as a restart would: the client has time to return */
+  detach(session: Session, isInterrupted = false): void {
     session.outbox?.close();
     for (const subscription of session.subscriptions.values()) subscription.detach();
     session.client = session.outbox = undefined;
-    if (isStopping) return;
-    this.#goOffline(session, this.#context.clock.nowMs());
-    if (!this.#settle(session)) this.#save(session);
+    const nowMs = this.#context.clock.nowMs();
+    session.wasInterrupted = isInterrupted;
+    this.#goOffline(session, nowMs);
+    if (isInterrupted) this.#watchIfSoon(session, nowMs);
+    else if (!this.#settle(session)) this.#save(session);
   }
 
   #goOffline(session: Session, sinceMs: number): void {

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type CuttableMember, TIMEOUT_MS, withSet } from "../broker/member/set_steps.ts";
+import { until } from "../harness/until.ts";
+import { Client, KEPT } from "./client.ts";
+
+const addressOf = ({ member }: CuttableMember) => member.broker!.protocols.get("mqtt")?.address;
+
+async function connect(member: CuttableMember, clientId: string): Promise<Client> {
+  await until(() => addressOf(member) !== undefined);
+  return await Client.to(addressOf(member)!).connect(clientId, KEPT);
+}
+
+test(
+  "sessions, backlogs and retained messages follow the master through automatic failovers",
+  { timeout: TIMEOUT_MS },
+  withSet(
+    { pairs: ["mqttPort=0", "slaveTimeout=1500", "controllerHeartBeatTimeoutMills=2000"] },
+    async (steps) => {
+      const { members: [one, two], settled } = steps;
+      await steps.startAll();
+      assert.equal(addressOf(two), undefined, "a slave keeps the port closed");
+      const device = await connect(one, "device");
+      await device.subscribe("cmd/#");
+      await device.disconnect();
+      const first = await connect(one, "app");
+      await first.subscribe("cmd/#");
+      assert.equal(await first.publish("cmd/a", "acknowledged", { retain: true }), 0);
+
+      one.cutLog();
+      one.cutController();
+      first.sendPublish("cmd/a", "unconfirmed", { retain: true });
+      await first.closed();
+      assert.deepEqual(first.packets.filter((packet) => packet.cmd === "puback" && !packet.reasonCode), []);
+      assert.deepEqual(first.payloads, ["acknowledged"]);
+      await settled(2, [2]);
+      const second = await connect(two, "app");
+      assert.equal(second.connack.sessionPresent, true);
+      assert.equal(await second.publish("cmd/b", "on the new master"), 0);
+
+      one.heal();
+      await settled(2, [1, 2]);
+      await steps.elect(1);
+      await settled(1, [1, 2]);
+      await second.closed();
+      const back = await connect(one, "device");
+      await back.received(2);
+      await back.subscribe("+/a");
+      assert.deepEqual(await back.received(3), ["acknowledged", "on the new master", "acknowledged"]);
+    },
+  ),
+);
