@@ -87,6 +87,7 @@ const ORDER: Record<string, readonly string[]> = {
     "operations.ts admin_effects.ts",
     "parts.ts",
     "ha metrics",
+    "lite",
     "pop",
     "send",
     "slave transactions pull",

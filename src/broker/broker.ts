@@ -20,6 +20,7 @@ import { openGroups } from "./groups/open.ts";
 import { openReplicaNotes, openReplicaSet, reconcileTables } from "./ha/open.ts";
 import { listenForSlaves } from "./ha/replica_set.ts";
 import { brokerDispatch } from "./handler_table.ts";
+import { LiteTopics } from "./lite/lite_topics.ts";
 import type { MemberBrokerOptions } from "./member/start.ts";
 import { startMetrics } from "./metrics/metrics.ts";
 import { openOffsets } from "./offsets/open.ts";
@@ -126,6 +127,8 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   const transactions = openTransactions({ ...parts, store: serviceStore });
   onStop(() => transactions.stop());
   const pop = openPop(ground, parts, targets.pop);
+  const lite = new LiteTopics({ ...parts, pop });
+  onStop(() => lite.stop());
   const replicaParts = { ...parts, serving, network, modes: pop.modes };
   const replicaSet = membership?.openRole(replicaParts) ??
     openReplicaSet(ground, replicaParts, () => role.acting);
@@ -134,7 +137,18 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   const pull = { ...reads, staticTopics: openStaticTopics(ground, parts, reads.hold) };
   const clusterQueues = new ClusterQueues(clock, nameServers.route);
   const admin = { config, configBlackList, space: (path: string) => files.space(path) };
-  return { ...parts, ...role, ...pull, ...admin, transactions, pop, replicaSet, clusterQueues, membership };
+  return {
+    ...parts,
+    ...role,
+    ...pull,
+    ...admin,
+    transactions,
+    pop,
+    lite,
+    replicaSet,
+    clusterQueues,
+    membership,
+  };
 }
 
 /** Listens, registers and starts the background services. */
@@ -158,6 +172,7 @@ async function serve(parts: Awaited<ReturnType<typeof openParts>>, options: Brok
   // Answer the long polls before the ports close.
   onStop(() => parts.hold.stop());
   onStop(() => pop.stopWaiting());
+  onStop(() => parts.lite.hold.stop());
   await parts.register();
   replicaSet.start();
   acting?.start();

@@ -17,6 +17,7 @@ import { queryAssignmentHandlers } from "./clients/query_assignment.ts";
 import { adminGroupHandlers } from "./groups/admin_group.ts";
 import { haInfoHandlers } from "./ha/ha_info.ts";
 import { minBrokerIdHandlers } from "./ha/min_broker_id.ts";
+import { liteHandlers, serveChildren } from "./lite/requests.ts";
 import { adminOffsetHandlers } from "./offsets/admin_offset.ts";
 import { adminResetHandlers } from "./offsets/admin_reset.ts";
 import { correctionOffsetHandlers } from "./offsets/correction_offsets.ts";
@@ -52,6 +53,7 @@ export function brokerDispatch(parts: BrokerParts, operations = openOperations(p
     ...haInfoHandlers(parts.haInfo),
     ...unsupportedRequestHandlers(),
   ]);
+  if (parts.settings().multiDispatch) serveChildren(handlers);
   const dispatch = new Dispatch(
     parts.staticTopics.translating(brokerRole === "SLAVE" ? onSlave(handlers, parts.isActing) : handlers),
   );
@@ -75,6 +77,7 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
     ...pullHandlers(operations.pull),
     ...coldReadHandlers(parts.coldReads),
     ...popConsumptionHandlers(parts, operations),
+    ...liteHandlers(parts.lite, operations),
     ...queryMessageHandlers({
       store,
       queryMaxCount,

@@ -16,6 +16,7 @@ import type { Call, Operation } from "./call.ts";
 import type { ClientIdentity } from "./clients/clients.ts";
 import { registerClient } from "./clients/heartbeat.ts";
 import { Subscription } from "./filter/subscription.ts";
+import { type LiteOperations, withLiteOperations } from "./lite/requests.ts";
 import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
 import type { BrokerParts } from "./parts.ts";
 import { type PopOperations, popOperations } from "./pop/requests.ts";
@@ -59,7 +60,7 @@ interface BrokerView extends
  * Each operation applies the broker's rules itself: role, permissions, required replicas and statistics. An
  * operation that takes a `Call` never throws; its errors go to `call.fail`.
  */
-export interface Operations extends PopOperations, BrokerView {
+export interface Operations extends PopOperations, LiteOperations, BrokerView {
   readonly send: SendOperation;
   /** Like `send`, but cheaper for plain messages. Read the fields of its result; don't copy it by spreading. */
   readonly fastSend: SendOperation;
@@ -100,7 +101,7 @@ export function openOperations(parts: BrokerParts): Operations {
     sendBack: sendBackOperation(writing),
     recall: recallOperation(writing),
     endTransaction: transactions.end,
-    ...popOperations(parts),
+    ...withLiteOperations(parts.lite, popOperations(parts)),
     pull: pullOperation({
       ...parts,
       online: (group) => clients.consumerGroup(group),
@@ -151,6 +152,8 @@ function slaveOperations(master: Operations, parts: BrokerParts): Operations {
     sendBack: (_, call) => reject(RequestCode.CONSUMER_SEND_MSG_BACK, call),
     recall: (_, call) => reject(RequestCode.RECALL_MESSAGE, call),
     endTransaction: whileActing(RequestCode.END_TRANSACTION, parts.endElsewhere),
+    popLite: (_, call) => reject(RequestCode.POP_LITE_MESSAGE, call),
+    changeLiteSubscriptions: (_, call) => reject(RequestCode.LITE_SUBSCRIPTION_CTL, call),
     pop: whileActing(RequestCode.POP_MESSAGE, master.pop),
     ack: whileActing(RequestCode.ACK_MESSAGE, master.ack),
     mergedAck: whileActing(RequestCode.ACK_MESSAGE, master.mergedAck),

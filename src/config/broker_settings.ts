@@ -9,6 +9,7 @@ import { formerArea, newestArea } from "./keys/former.ts";
 import { grpcArea } from "./keys/grpc.ts";
 import { identityArea } from "./keys/identity.ts";
 import { mqttArea } from "./keys/mqtt.ts";
+import { liteArea } from "./keys/lite.ts";
 import { networkArea, portAbove } from "./keys/network.ts";
 import { observationArea } from "./keys/observation.ts";
 import { otlpSettings } from "./keys/otlp.ts";
@@ -49,6 +50,7 @@ export const brokerAreas = [
   transactionArea,
   timerArea,
   popArea,
+  liteArea,
   grpcArea,
   mqttArea,
   amqpArea,

@@ -24,7 +24,7 @@ const RENAMED: Readonly<Record<string, string>> = {
 };
 const SHARED = new Set([
   ...Object.keys(keysOf([grpcArea, accessArea, tlsArea])),
-  ...["namesrvAddr", "bindAddress", "maxMessageSize", "rocketmqHome"],
+  ...["namesrvAddr", "bindAddress", "maxMessageSize", "maxLiteTopicSize", "rocketmqHome"],
 ]);
 /** Apache's keys that look like security settings but need no effect here. */
 const HARMLESS = new Set(["tlsCertWatchIntervalMs", "enableAclRpcHookForClusterMode"]);

@@ -5,7 +5,7 @@ import type { MessageRecord } from "../protocol/message/record.ts";
 
 /** The operations on the queues of one broker. */
 export interface Queues
-  extends Pick<Operations, "pop" | "ack" | "mergedAck" | "changeInvisibleTime" | "sendBack"> {
+  extends Pick<Operations, "pop" | "popLite" | "ack" | "mergedAck" | "changeInvisibleTime" | "sendBack"> {
   readonly brokerName: string;
   messageAt(physicalOffset: number): MessageRecord | undefined | Promise<MessageRecord | undefined>;
 }

@@ -47,6 +47,8 @@ export const ResponseCode = {
   CONTROLLER_ELECT_MASTER_FAILED: 2012,
   CONTROLLER_ALTER_SYNC_STATE_SET_FAILED: 2013,
   CONTROLLER_BROKER_ID_INVALID: 2014,
+  LMQ_QUOTA_EXCEEDED: 2017,
+  LITE_SUBSCRIPTION_QUOTA_EXCEEDED: 2018,
 } as const;
 
 export type ResponseCode = typeof ResponseCode[keyof typeof ResponseCode];

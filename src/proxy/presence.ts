@@ -25,7 +25,7 @@ const CHANGE_DELAY_MS = 100;
 const EXPIRY_MS = 120_000;
 const TIMEOUT_MS = 5000;
 
-interface Client extends Pick<Heartbeat, "producerGroups" | "consumers"> {
+interface Client extends Pick<Heartbeat, "clientId" | "producerGroups" | "consumers"> {
   readonly heardMs: number;
 }
 
@@ -54,9 +54,14 @@ export class Presence {
     this.#schedule(HEARTBEAT_MS);
   }
 
-  heartbeat(connection: Connection, { producerGroups, consumers }: Heartbeat): void {
+  heartbeat(connection: Connection, { clientId, producerGroups, consumers }: Heartbeat): void {
     const before = this.#clients.get(connection);
-    this.#clients.set(connection, { producerGroups, consumers, heardMs: this.#clock.monotonicMs() });
+    this.#clients.set(connection, {
+      clientId,
+      producerGroups,
+      consumers,
+      heardMs: this.#clock.monotonicMs(),
+    });
     if (before === undefined) connection.onClose(() => this.#clients.delete(connection) && this.#onChange());
     if (before?.producerGroups.length !== producerGroups.length) this.#onChange();
   }
@@ -69,6 +74,7 @@ export class Presence {
       [RequestCode.CHECK_TRANSACTION_STATE, (request) => this.#checkTransaction(request)],
       [RequestCode.GET_CONSUMER_RUNNING_INFO, toConsumer],
       [RequestCode.CONSUME_MESSAGE_DIRECTLY, toConsumer],
+      [RequestCode.NOTIFY_UNSUBSCRIBE_LITE, (request) => this.#unsubscribeLite(request)],
       [RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, ignore],
       [RequestCode.RESET_CONSUMER_CLIENT_OFFSET, ignore],
     ];
@@ -84,6 +90,13 @@ export class Presence {
       Property.PRODUCER_GROUP,
     );
     this.#any((client) => client.producerGroups.includes(group!))?.notify(passedOn(request));
+    return { code: ResponseCode.SUCCESS };
+  }
+
+  #unsubscribeLite(request: Request): Response {
+    const { clientId, consumerGroup } = request.fields ?? {};
+    this.#any((client) => client.clientId === clientId && client.consumers[0]?.groupName === consumerGroup)
+      ?.notify(passedOn(request));
     return { code: ResponseCode.SUCCESS };
   }
 

@@ -6,13 +6,14 @@ import type { PopResult } from "../broker/operations.ts";
 import { refusal, successful } from "../client/answer.ts";
 import type { Queues } from "../grpc/backend.ts";
 import type { Fields } from "../protocol/header.ts";
+import { popLiteRequest } from "../protocol/headers/lite.ts";
 import {
   ackRequest,
   changeInvisibleTimeRequest,
   changeInvisibleTimeResponse,
-  type PopRequest,
   popRequest,
   popResponse,
+  withExtras,
 } from "../protocol/headers/pop.ts";
 import { viewMessageRequest } from "../protocol/headers/query.ts";
 import { sendBackRequest } from "../protocol/headers/send.ts";
@@ -65,34 +66,44 @@ export function remoteQueues(
     });
   }
 
-  async function pop(query: PopRequest): Promise<PopResult> {
-    const pollTime = Math.floor(query.pollTime);
-    const fields = popRequest.encode({ ...query, pollTime, bornTime: Date.now() });
-    const response = await request(RequestCode.POP_MESSAGE, fields, pollTime + TIMEOUT_MS);
+  async function poll(requestCode: number, fields: Fields, waitMs: number): Promise<PopResult> {
+    const times = { pollTime: String(Math.floor(waitMs)), bornTime: String(Date.now()) };
+    const response = await request(requestCode, { ...fields, ...times }, waitMs + TIMEOUT_MS);
     const { code, body } = response;
     if (EMPTY_CODES.includes(code)) return emptyPop(code);
     if (code !== ResponseCode.SUCCESS) throw refusal(response);
-    return body === null ? emptyPop() : { ...popResponse.decode(response.fields), code, records: [body] };
+    // The response to a lite pop has no `restNum`.
+    return body === null
+      ? emptyPop()
+      : { ...popResponse.decode({ restNum: "0", ...response.fields }), code, records: [body] };
   }
 
-  const ack: Queues["ack"] = forwarded(async (message) => {
-    successful(await request(RequestCode.ACK_MESSAGE, ackRequest.encode(message)));
-  });
-  return {
-    brokerName,
-    pop(query, call) {
+  function held<Q extends { pollTime: number }>(
+    code: number,
+    header: { encode(query: Q): Fields },
+  ): Operation<Q, PopResult> {
+    return (query, call) => {
       polls.add(call);
       call.release();
       // A call that has left the set was answered when the proxy stopped.
-      pop(query).then(
+      poll(code, header.encode(query), query.pollTime).then(
         (result) => polls.delete(call) && call.answer(result),
         (error) => polls.delete(call) && call.fail(error),
       );
-    },
+    };
+  }
+
+  const ack: Queues["ack"] = forwarded(async (message) => {
+    successful(await request(RequestCode.ACK_MESSAGE, withExtras(ackRequest).encode(message)));
+  });
+  return {
+    brokerName,
+    pop: held(RequestCode.POP_MESSAGE, popRequest),
+    popLite: held(RequestCode.POP_LITE_MESSAGE, popLiteRequest),
     ack,
     mergedAck: ack,
     changeInvisibleTime: forwarded(async (change) => {
-      const fields = changeInvisibleTimeRequest.encode(change);
+      const fields = withExtras(changeInvisibleTimeRequest).encode(change);
       const response = await request(RequestCode.CHANGE_MESSAGE_INVISIBLETIME, fields);
       return changeInvisibleTimeResponse.decode(successful(response).fields);
     }),

@@ -434,6 +434,12 @@ export class MessageStore {
     return this.#queues.maxOffset(topic, queueId);
   }
 
+  /** Like `maxOffset`, but counts the messages that consumers can't see yet. */
+  nextOffset(topic: string, queueId: number): number {
+    return this.#queues.openedOf(topic).find((queue) => queue.queueId === queueId)?.nextOffset ??
+      this.maxOffset(topic, queueId);
+  }
+
   getMessages(
     topic: string,
     queueId: number,

@@ -29,6 +29,7 @@ const BODY = encodeJson({
   clientID: "c",
   consumerDataSet: [NAMES],
   acks: [NAMES],
+  subscriptionSet: [{ ...NAMES, action: "PARTIAL_ADD" }],
   topicConfigList: [{ topicName: "orders" }],
   groupConfigList: [NAMES],
   topicList: ["other", "orders"],

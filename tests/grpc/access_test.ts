@@ -12,7 +12,7 @@ import { ACCESS_CONTROL, createTopic, grpcTest, ROOT } from "./world.ts";
 
 const PASSWORD = "a-password-for-tests";
 const UNARY = Object.keys(METHODS).filter((name) =>
-  !/telemetry|pull|Offset|Lite/.test(name)
+  !/telemetry|pull|Offset/.test(name)
 ) as (keyof typeof METHODS)[];
 const WITHOUT_TOPIC = ["heartbeat", "notifyClientTermination"];
 const WITHOUT_GROUP = ["queryRoute", "sendMessage", "endTransaction", "recallMessage"];

@@ -89,7 +89,8 @@ grpcTest(
       ["BAD_REQUEST", { priority: -1 }],
       ["BAD_REQUEST", { orphanedTransactionRecoveryDuration: durationFromMs(3_601_000) }],
       ["MESSAGE_PROPERTY_CONFLICT_WITH_TYPE", { messageGroup: "x" }],
-      ["NOT_IMPLEMENTED", { liteTopic: "x" }],
+      ["MESSAGE_PROPERTY_CONFLICT_WITH_TYPE", { liteTopic: "x" }],
+      ["ILLEGAL_LITE_TOPIC", { liteTopic: "a$b" }],
     ];
     const codeOf = (...messages: object[]) => client.code("sendMessage", { messages });
     for (const [code, system, more] of cases) {

@@ -7,7 +7,6 @@ import { systemClock } from "../../src/base/system_clock.ts";
 import { type GrpcDefault, grpcServers } from "../../src/cli/server/grpc.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
-import { ClientType } from "../../src/grpc/generated/definition_pb.ts";
 import { Health, HealthCheckResponse_ServingStatus as Serving } from "../../src/grpc/generated/health_pb.ts";
 import { ServerReflection } from "../../src/grpc/generated/reflection_pb.ts";
 import { until } from "../harness/until.ts";
@@ -69,11 +68,6 @@ grpcTest(
     }
     const settings = (value: object) => ({ command: { case: "settings", value } });
     await assert.rejects(client.call("telemetry", settings({})), /3 the settings have neither/);
-    await assert.rejects(
-      client.call("telemetry", settings({ clientType: ClientType.LITE_PUSH_CONSUMER })),
-      /12 lite topics/,
-    );
-    await assert.rejects(client.call("syncLiteSubscription", {}), /12 lite topics/);
     await assert.rejects(client.call("pullMessage", {}), /12 pull consumers/);
     assert.equal(await healthOf(client), Serving.SERVING);
   },

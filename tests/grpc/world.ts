@@ -18,13 +18,35 @@ export const ACCESS_CONTROL = {
   innerClientAuthenticationCredentials: JSON.stringify(ROOT),
 };
 
-export function createTopic(admin: AdminPeer, name: string, type = "NORMAL", queueCount = 1): Promise<void> {
+export function createTopic(
+  admin: AdminPeer,
+  name: string,
+  type = "NORMAL",
+  queueCount = 1,
+  attributes: Record<string, string> = {},
+): Promise<void> {
   const config = topicConfig(name, { readQueueNums: queueCount, writeQueueNums: queueCount });
-  return putTopic(admin, config, new Map([["+message.type", type]]));
+  return putTopic(admin, config, new Map([["+message.type", type], ...Object.entries(attributes)]));
 }
 
 export function createGroup(admin: AdminPeer, name: string, config: Partial<GroupConfig>): Promise<void> {
   return putGroup(admin, { ...groupConfig(name), ...config });
+}
+
+export const LITE_TOPICS = ["enableLmq=true", "enableMultiDispatch=true"];
+
+export function createLiteGroup(
+  admin: AdminPeer,
+  name: string,
+  parent: string,
+  more: Record<string, string> = {},
+  config: Partial<GroupConfig> = {},
+): Promise<void> {
+  const entries = Object.entries({ "lite.bind.topic": parent, ...more });
+  return createGroup(admin, name, {
+    ...config,
+    attributes: new Map(entries.map(([key, value]) => [`+${key}`, value])),
+  });
 }
 
 type Defer = (cleanUp: () => unknown) => void;

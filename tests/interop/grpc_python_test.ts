@@ -7,6 +7,7 @@ import { putGroup } from "../../src/client/admin/groups.ts";
 import { AdminApi } from "../../src/client/mod.ts";
 import { groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
+import { createLiteGroup } from "../grpc/world.ts";
 import { Child, PATIENCE_MS } from "./child.ts";
 import { freePort } from "./ports.ts";
 import { PYTHON_ENV, PYTHON_SOURCE, whyNoPython } from "./python_packages.ts";
@@ -21,6 +22,7 @@ const SCENARIOS: Record<string, [messageType: string, what: string]> = {
   invisible: ["NORMAL", "a message returns after its changed invisible time"],
   retry: ["NORMAL", "a failing message is retried and becomes a dead letter"],
   fifo: ["FIFO", "order holds across a retry and a dead letter"],
+  lite: ["LITE", "both kinds of lite consumers get only their lite topics"],
   transaction: ["TRANSACTION", "only a committed message arrives"],
   orphan: ["TRANSACTION", "another producer resolves the transactions of a dead one"],
 };
@@ -39,6 +41,9 @@ async function createResources(address: string): Promise<void> {
     );
     await admin.createTopic(`%DLQ%${group}`, 1);
   }
+  for (const group of ["lite", "lite-simple"]) {
+    await createLiteGroup(adminPeer(client, address, PATIENCE_MS), group, "lite");
+  }
   client.close();
 }
 
@@ -53,6 +58,8 @@ const world = lazily(async () => {
     properties: {
       grpcServerPort,
       enablePropertyFilter: true,
+      enableLmq: true,
+      enableMultiDispatch: true,
       recallMessageEnable: true,
       transactionTimeOut: 1000,
       transactionCheckInterval: 1000,

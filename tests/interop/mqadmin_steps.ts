@@ -216,7 +216,7 @@ export const LEFT_OUT: Readonly<Record<string, string>> = {
   ),
   ...Object.fromEntries(
     ["getBrokerLiteInfo", "getParentTopicInfo", "getLiteTopicInfo", "getLiteClientInfo", "getLiteGroupInfo"]
-      .concat("triggerLiteDispatch").map((name) => [name, "it needs lite topics and their gRPC clients"]),
+      .concat("triggerLiteDispatch").map((name) => [name, "lite_topics_test.ts runs it, with gRPC clients"]),
   ),
   clusterRT: "it never ends: it sends to each cluster, again and again",
   startMonitoring: "it never ends: it reports every minute",

@@ -319,7 +319,11 @@ const LAYOUTS: Record<string, Keys> = {
   "version 2 metadata and queues in a directory of their own": {
     ...{ storeType: "defaultRocksDB", configManagerVersion: "v2", useSeparateStorePathForRocksdbCQ: true },
   },
-  "a single metadata database": { storeType: "defaultRocksDB", useSingleRocksDBForAllConfigs: true },
+  "a single metadata database": {
+    ...{ storeType: "defaultRocksDB", useSingleRocksDBForAllConfigs: true },
+    // Otherwise Apache loses the latest offsets: it closes this database before it saves them.
+    persistConsumerOffsetIncrementally: true,
+  },
   "light queues alone in RocksDB": {
     ...{
       rocksdbCQDoubleWriteEnable: true,

@@ -4,34 +4,13 @@ import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { adminPeer } from "../../src/client/admin/ask.ts";
 import { onlineGroup } from "../../src/client/admin/groups.ts";
 import { createUser, deleteUser, putRules } from "../../src/client/admin/users.ts";
-import { loadProxyConfiguration } from "../../src/config/proxy_config.ts";
-import { sourceOfPairs } from "../../src/config/sources.ts";
 import { Code, MessageType, TransactionResolution } from "../../src/grpc/generated/definition_pb.ts";
-import { startProxy } from "../../src/proxy/proxy.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { bodyOf, leaseOf, message, METHODS, receiveRequest, sign, TestClient } from "../grpc/client.ts";
+import { bodyOf, leaseOf, message, METHODS, receiveRequest, sign } from "../grpc/client.ts";
 import { ACCESS_CONTROL, createTopic, grpcTest } from "../grpc/world.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { eventually, until } from "../harness/until.ts";
-
-async function openProxy({ cluster, defer }, ...pairs) {
-  const { settings } = loadProxyConfiguration({
-    overriding: [sourceOfPairs("test", [
-      "bindAddress=127.0.0.1",
-      `namesrvAddr=${cluster.nameServer.address}`,
-      "grpcClientConsumerMinLongPollingTimeoutMillis=0",
-      ...pairs,
-    ])],
-  });
-  const proxy = await startProxy(settings, 0);
-  defer(() => proxy.stop());
-  const connect = () => {
-    const client = new TestClient(`http://127.0.0.1:${proxy.port}`);
-    defer(() => client.close());
-    return client;
-  };
-  return { proxy, connect };
-}
+import { openProxy } from "./open_proxy.ts";
 
 /** Gives the world a second broker, and both the topic `t` with two queues. */
 async function twoBrokers({ cluster, admin, defer }, type = "NORMAL") {

@@ -8,6 +8,7 @@ import { decodeBatchAckRequest } from "../../protocol/bodies/batch_ack.ts";
 import { decodeGroupDeletions, decodeTopicDeletions } from "../../protocol/bodies/deletions.ts";
 import { decodeHeartbeat } from "../../protocol/bodies/heartbeat.ts";
 import { asArray } from "../../protocol/bodies/json_fields.ts";
+import { decodeLiteChanges } from "../../protocol/bodies/lite_subscription.ts";
 import { decodeLockBatch } from "../../protocol/bodies/lock_batch.ts";
 import { decodeAssignmentRequest } from "../../protocol/bodies/query_assignment.ts";
 import { decodeGroupConfig, decodeGroupConfigList } from "../../protocol/bodies/subscription_group.ts";
@@ -105,6 +106,9 @@ function consumerNeeds(): NeedsByName {
     PULL_MESSAGE: consume,
     LITE_PULL_MESSAGE: consume,
     POP_MESSAGE: consume,
+    POP_LITE_MESSAGE: consume,
+    LITE_SUBSCRIPTION_CTL: (_, body) =>
+      decodeLiteChanges(body).flatMap((change) => consuming(change.group, [change])),
     PEEK_MESSAGE: consume,
     NOTIFICATION: consume,
     ACK_MESSAGE: acknowledge,
@@ -190,6 +194,11 @@ function topicAndGroupNeeds(): NeedsByName {
     GET_CONSUME_STATS: inspect("consumerGroup"),
     QUERY_CONSUME_QUEUE: (fields, body) =>
       (fields.consumerGroup ? inspect("consumerGroup") : topic("Get"))(fields, body),
+    GET_PARENT_TOPIC_INFO: topic("Get"),
+    GET_LITE_TOPIC_INFO: ({ parentTopic = "" }) => [onTopic(parentTopic, "Get")],
+    GET_LITE_CLIENT_INFO: group("group", "Get"),
+    GET_LITE_GROUP_INFO: group("group", "Get"),
+    TRIGGER_LITE_DISPATCH: group("group", "Update"),
     POLLING_INFO: inspect("consumerGroup"),
     INVOKE_BROKER_TO_GET_CONSUMER_STATUS: inspect("group"),
     QUERY_CONSUME_TIME_SPAN: inspect("group"),
@@ -217,6 +226,7 @@ function clusterNeeds(cluster: string): NeedsByName {
     GET_ALL_MESSAGE_REQUEST_MODE: get,
     GET_ALL_PRODUCER_INFO: get,
     GET_BROKER_CONFIG: get,
+    GET_BROKER_LITE_INFO: get,
     GET_BROKER_RUNTIME_INFO: get,
     GET_BROKER_CONSUME_STATS: get,
     GET_BROKER_HA_STATUS: get,

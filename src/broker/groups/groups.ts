@@ -46,6 +46,7 @@ export interface GroupsSettings {
 }
 
 const MAX_AUTO_CREATED = 100_000;
+const MAX_REMEMBERED_DELETIONS = 10_000;
 
 /** Groups of tools and of the broker itself, which every table has. [RMQ SubscriptionGroupManager.init] */
 const BUILT_IN_GROUPS = [
@@ -64,6 +65,7 @@ export class Groups {
   readonly #file: JournaledFile<GroupRow>;
   readonly #groups = new Map<string, GroupConfig>();
   readonly #forbidden = new Map<string, ReadonlyMap<string, number>>();
+  readonly #deleted = new Set<string>();
   #dataVersion: DataVersion;
 
   private constructor(options: GroupsOptions) {
@@ -144,7 +146,16 @@ export class Groups {
     if (!this.#groups.has(group)) return false;
     this.#change([{ name: group, config: undefined, forbidden: undefined }]);
     logger.info("deleted the group {group}", { group });
+    this.#deleted.add(group);
+    if (this.#deleted.size > MAX_REMEMBERED_DELETIONS) {
+      this.#deleted.delete(this.#deleted.values().next().value!);
+    }
     return true;
+  }
+
+  /** Whether this process deleted the group. An auto-created group can also be missing because of a crash. */
+  wasDeleted(group: string): boolean {
+    return this.#deleted.has(group) && !this.has(group);
   }
 
   isReadForbidden(group: string, topic: string): boolean {

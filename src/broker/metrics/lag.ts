@@ -4,6 +4,7 @@
  * (in flight), and the age of the oldest. [RMQ ConsumerLagCalculator]
  */
 import type { OnlineGroup } from "../clients/clients.ts";
+import { parseLiteQueue } from "../../protocol/lite.ts";
 import { popRetryTopicV1, popRetryTopicV2, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { eachOnceForPage, type Family, type Labels } from "../stats/family.ts";
 
@@ -13,6 +14,7 @@ export interface LagOptions {
   offsets: {
     query(group: string, topic: string, queueId: number): number;
     pulled(group: string, topic: string, queueId: number): number;
+    topicsOf(group: string): string[];
   };
   store: {
     minOffset(topic: string, queueId: number): number;
@@ -67,7 +69,11 @@ function* lagsOf(options: LagOptions, nowMs: number): Generator<Lag> {
       if (options.readQueueCount(topic) === undefined) continue;
       const isRetry = topic === retryTopicOf(group);
       const labels = { consumer_group: group, topic, is_system: String(options.isSystem(group)) };
-      yield lagOf(options, group, [topic], { ...labels, is_retry: String(isRetry) }, nowMs);
+      // A lite group has its offsets in the children of the topic.
+      const children = options.offsets.topicsOf(group).filter((name) =>
+        parseLiteQueue(name)?.parent === topic
+      );
+      yield lagOf(options, group, [topic, ...children], { ...labels, is_retry: String(isRetry) }, nowMs);
       // Unacknowledged POP messages wait in a retry topic, and the consumer offset has already passed them. A
       // retry topic in which this group has no offset may belong to another group.
       const popped = [popRetryTopicV1(topic, group), popRetryTopicV2(topic, group)]

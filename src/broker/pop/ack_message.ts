@@ -7,7 +7,7 @@ import { type BatchAck, decodeBatchAckRequest } from "../../protocol/bodies/batc
 import type { PoppedBatch } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
-import { ackRequest } from "../../protocol/headers/pop.ts";
+import { ackRequest, type LeaseExtras, withExtras } from "../../protocol/headers/pop.ts";
 import {
   type CheckPointName,
   decodeReceipt,
@@ -33,7 +33,7 @@ export interface PopAckOptions {
   pop: PopConsumption;
 }
 
-export type AckRequest = HeaderOf<typeof ackRequest> & {
+export type AckRequest = HeaderOf<typeof ackRequest> & LeaseExtras & {
   /** `extraInfo` decoded, if the caller has done that already. */
   readonly receipt?: CheckPointName;
 };
@@ -44,7 +44,7 @@ export function popAckHandlers(
   batchAck: Operation<BatchAcks, void>,
 ): [number, Handler][] {
   return [
-    [RequestCode.ACK_MESSAGE, handlerOf(ackRequest, ack, encodeSuccess)],
+    [RequestCode.ACK_MESSAGE, handlerOf(withExtras(ackRequest), ack, encodeSuccess)],
     [RequestCode.BATCH_ACK_MESSAGE, (request) => {
       const batch = request.body && decodeBatchAckRequest(request.body);
       if (batch === null || batch.acks.length === 0) return { code: ResponseCode.NO_MESSAGE };

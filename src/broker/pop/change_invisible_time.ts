@@ -9,6 +9,7 @@ import {
   type ChangeInvisibleTimeRequest,
   changeInvisibleTimeRequest,
   changeInvisibleTimeResponse,
+  withExtras,
 } from "../../protocol/headers/pop.ts";
 import { decodeReceipt, ORDER_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
@@ -35,7 +36,10 @@ export function popInvisibleTimeHandlers(
     code: ResponseCode.SUCCESS,
     fields: changeInvisibleTimeResponse.encode(result),
   });
-  return [[RequestCode.CHANGE_MESSAGE_INVISIBLETIME, handlerOf(changeInvisibleTimeRequest, change, encode)]];
+  return [[
+    RequestCode.CHANGE_MESSAGE_INVISIBLETIME,
+    handlerOf(withExtras(changeInvisibleTimeRequest), change, encode),
+  ]];
 }
 
 export function changeInvisibleTime(
@@ -62,6 +66,7 @@ export function changeInvisibleTime(
     offsets: [offset],
     acked: 0,
     rePutTimes: 0,
+    ...change.suspend && { isSuspended: true },
   };
   const respond = (outcome: Outcome) => {
     if (outcome instanceof Error) call.fail(asResponseError(outcome));
@@ -93,11 +98,11 @@ function renewedPopTimeMs(popTimeMs: number, nowMs: number): number {
 /** An ordered pop keeps its receipt, so the returned invisible time counts from the pop. */
 function changeInOrder(
   { offsets, clock, pop }: InvisibleTimeOptions,
-  { topic, consumerGroup: group, queueId, offset, invisibleTime }: ChangeInvisibleTimeRequest,
+  { topic, consumerGroup: group, queueId, offset, invisibleTime, suspend }: ChangeInvisibleTimeRequest,
   popTimeMs: number,
 ): InvisibleTimeResult {
   if (offset < offsets.query(group, topic, queueId)) return { popTime: 0, invisibleTime: 0, reviveQid: 0 };
   const visibleAtMs = clock.nowMs() + invisibleTime;
-  pop.order.setVisibleAt(topic, group, queueId, offset, popTimeMs, visibleAtMs);
+  pop.order.setVisibleAt(topic, group, queueId, offset, popTimeMs, visibleAtMs, suspend);
   return { popTime: popTimeMs, invisibleTime: visibleAtMs - popTimeMs, reviveQid: ORDER_REVIVE_QUEUE };
 }

@@ -99,6 +99,7 @@ export class PopConsumption {
   #reviveTopic: string;
   #options: PopConsumptionOptions;
   #isPaused = false;
+  #onQueueFree: ((topic: string, group: string) => void) | undefined;
 
   /** @throws ConfigFileError */
   constructor(options: PopConsumptionOptions) {
@@ -123,6 +124,7 @@ export class PopConsumption {
       hasGroup: (group) => groups.has(group),
       onFree: (topic, group, queueId) => {
         if (settings().popWakesWhenOrderFree) this.wakeAt(topic, group, queueId);
+        else this.#onQueueFree?.(topic, group);
       },
     });
     this.inFlight = new PopInFlight({
@@ -198,8 +200,14 @@ export class PopConsumption {
     this.positions.dropUncommitted();
   }
 
+  /** Calls `listener` when a queue that was busy or blocked may have messages for a group again. */
+  onQueueFree(listener: (topic: string, group: string) => void): void {
+    this.#onQueueFree = listener;
+  }
+
   /** Wakes requests waiting on a queue. A retry queue also wakes those waiting on its original topic. */
   wakeAt(topic: string, group: string, queueId: number): void {
+    this.#onQueueFree?.(topic, group);
     this.hold.wakeOneAtAny(topic, group, queueId);
     this.notifications.wakeOneAtAny(topic, group, queueId);
     const normalTopic = normalTopicOf(topic, group);

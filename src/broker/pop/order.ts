@@ -41,6 +41,8 @@ export interface PopOrderOptions {
 
 interface Entry extends QueueOrder {
   timer: Timer | undefined;
+  /** Offsets whose next delivery does not count as an attempt. Not saved. */
+  suspended?: Set<number>;
 }
 
 /**
@@ -103,7 +105,7 @@ export class PopOrder {
     const { topic, group, queueId } = queue;
     const key = queueKey(topic, group, queueId);
     const before = this.#entries.get(key);
-    const counts = before === undefined ? new Map<number, number>() : countsAfter(before.info, batch);
+    const counts = before === undefined ? new Map<number, number>() : countsAfter(before, batch);
     const info = {
       ...batch,
       acked: 0,
@@ -140,11 +142,13 @@ export class PopOrder {
     queueOffset: number,
     popTimeMs: number,
     visibleAtMs: number,
+    isSuspended = false,
   ): void {
     const entry = this.#entries.get(queueKey(topic, group, queueId));
     if (entry === undefined || entry.info.popTimeMs !== popTimeMs) return;
     if (!entry.info.offsets.includes(queueOffset)) return;
     entry.info.visibleAtMs.set(queueOffset, visibleAtMs);
+    if (isSuspended) (entry.suspended ??= new Set()).add(queueOffset);
     this.#changed(entry);
     // Already unblocked, so no timer will fire.
     if (entry.timer === undefined) this.#options.onFree(topic, group, queueId);
@@ -154,6 +158,23 @@ export class PopOrder {
   forget(topic: string, group: string, queueId: number): void {
     const entry = this.#entries.get(queueKey(topic, group, queueId));
     if (entry !== undefined) this.#remove(entry);
+  }
+
+  /** Forgets the last batch of a queue if all its messages are acknowledged. */
+  forgetIfAcked(topic: string, group: string, queueId: number): void {
+    const entry = this.#entries.get(queueKey(topic, group, queueId));
+    if (entry !== undefined && freeAtMs(entry.info) === 0) this.#remove(entry);
+  }
+
+  /** How often each message of a queue's last batch was delivered before. */
+  deliveryCounts(topic: string, group: string, queueId: number): number[] {
+    const info = this.#entries.get(queueKey(topic, group, queueId))?.info;
+    return info?.offsets.map((offset) => info.counts.get(offset) ?? 0) ?? [];
+  }
+
+  /** The number of queues with a recorded batch. */
+  get size(): number {
+    return this.#entries.size;
   }
 
   forgetTopic(topic: string): void {
@@ -240,13 +261,14 @@ function freeAtMs(info: OrderInfo): number {
 
 /** How many times each message of a batch was delivered before. */
 function countsAfter(
-  before: OrderInfo,
+  { info: before, suspended }: Entry,
   batch: { attemptId: string | undefined; offsets: readonly number[] },
 ): ReadonlyMap<number, number> {
   if (before.attemptId !== undefined && before.attemptId === batch.attemptId) return before.counts;
   const counts = new Map<number, number>();
   for (const offset of batch.offsets) {
-    if (before.offsets.includes(offset)) counts.set(offset, (before.counts.get(offset) ?? 0) + 1);
+    const count = (before.counts.get(offset) ?? 0) + (suspended?.has(offset) ? 0 : 1);
+    if (before.offsets.includes(offset) && count > 0) counts.set(offset, count);
   }
   return counts;
 }

@@ -21,14 +21,23 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { errorResponse } from "../../remoting/dispatch.ts";
 import { type Handler, LATER, type Request } from "../../remoting/request.ts";
-import type { GetResult, ReadableQueues } from "../../store/types.ts";
+import type { GetResult, MessageFilter, ReadableQueues } from "../../store/types.ts";
+import type { ConsumerFilters } from "../filter/consumer_filters.ts";
+import { Subscription } from "../filter/subscription.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { type HeldPop, type HoldOutcome, holdTimes } from "./hold.ts";
 import { encodePopResult } from "./pop_message.ts";
 import { type PopTargetOptions, requirePopTarget, requireReadableBroker } from "./pop_target.ts";
 
 export interface PopLookOptions extends PopTargetOptions {
-  store: ReadableQueues;
+  store: ReadableQueues & {
+    queueEntry(
+      topic: string,
+      queueId: number,
+      queueOffset: number,
+    ): { readonly tagsCode: number } | undefined;
+  };
+  filters: Pick<ConsumerFilters, "filterOf">;
   positions: { next(topic: string, group: string, queueId: number): number };
   order: {
     isBlocked(topic: string, group: string, queueId: number, attemptId: string | undefined): boolean;
@@ -40,6 +49,8 @@ export interface PopLookOptions extends PopTargetOptions {
     readonly brokerPermission: number;
     readonly popRetryTopicV2: boolean;
     readonly popReadsRetryTopicV1: boolean;
+    readonly notificationsFilter: boolean;
+    readonly notificationMaxFiltered: number;
   };
 }
 
@@ -60,7 +71,7 @@ export function popLookHandlers(options: PopLookOptions): [number, Handler][] {
 class Notification implements HeldPop {
   readonly request: Request;
   readonly deadlineMs: number;
-  readonly filter = undefined;
+  filter: MessageFilter | undefined;
   #options: PopLookOptions;
   #header: NotificationRequest;
 
@@ -91,6 +102,14 @@ class Notification implements HeldPop {
     try {
       requireReadableBroker(this.#options);
       const config = requirePopTarget(this.#options, this.#header);
+      const { exp, expType } = this.#header;
+      if (exp && expType && this.#options.settings().notificationsFilter) {
+        this.filter = this.#options.filters.filterOf(
+          this.group,
+          this.topic,
+          Subscription.parse(this.topic, exp, expType),
+        );
+      }
       if (this.#hasMessage(config)) return this.#answer(true, false);
       const outcome = this.#options.notifications.hold(this);
       if (outcome === "HELD") this.request.release();
@@ -105,11 +124,23 @@ class Notification implements HeldPop {
     this.request.respond({ code: ResponseCode.SUCCESS, fields });
   }
 
+  /** Looks at the tags of a short backlog. For a long one, only a pop can move the group past the mismatches. */
+  #mayMatch(topic: string, queueId: number, count: number): boolean {
+    const { store, settings } = this.#options;
+    if (this.filter === undefined || count >= settings().notificationMaxFiltered) return count > 0;
+    const end = store.maxOffset(topic, queueId);
+    for (let offset = end - count; offset < end; offset++) {
+      const entry = store.queueEntry(topic, queueId, offset);
+      if (entry === undefined || this.filter.matchesEntry(entry.tagsCode)) return true;
+    }
+    return false;
+  }
+
   #hasMessage(config: TopicConfig): boolean {
     const { order, attemptId, queueId } = this.#header;
     const isThere = (topic: string, queueId: number) => {
       if (order && this.#options.order.isBlocked(topic, this.group, queueId, attemptId)) return false;
-      return unread(this.#options, topic, this.group, queueId) > 0;
+      return this.#mayMatch(topic, queueId, unread(this.#options, topic, this.group, queueId));
     };
     const queueIds = queueId < 0 ? idsOf(config) : [queueId];
     return queueIds.some((queueId) => isThere(this.topic, queueId)) ||

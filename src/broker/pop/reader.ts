@@ -80,7 +80,7 @@ export interface PopReaderSettings {
 
 /** The parameters of a pop that apply to all queues. */
 export interface PopQuery {
-  /** The requested topic, even while one of its retry topics is read. */
+  /** The requested topic, even while one of its retry topics or lite topics is read. */
   readonly topic: string;
   readonly group: string;
   readonly maxCount: number;
@@ -146,7 +146,7 @@ export class PopReader {
       return;
     }
     const maxCount = Math.min(query.maxCount, MAX_CHECK_POINT_MESSAGES) - popped.messageCount;
-    const hasRoom = maxCount > 0 && popped.byteCount < MAX_BYTES;
+    const hasRoom = maxCount > 0 && popped.byteCount < MAX_POP_BYTES;
     const offset = this.#startOffset(query, topic, queueId, hasRoom);
     if (query.isOrdered) {
       if (order.isBlocked(topic, group, queueId, query.attemptId)) {
@@ -366,7 +366,9 @@ export class PopReader {
     startOffset: number,
     records: readonly Uint8Array[],
   ): readonly Uint8Array[] {
-    if (topic === query.topic || this.#options.settings().popShowsRetryTopic) return records;
+    if (topic === query.topic || !isRetryTopic(topic) || this.#options.settings().popShowsRetryTopic) {
+      return records;
+    }
     const { popTimeMs, invisibleMs, reviveQueueId } = query;
     const { brokerName } = this.#options;
     const retry = retryFlagOf(topic);
@@ -383,7 +385,7 @@ const MAX_UNREADABLE = 1000;
 /** Retry interval for an unreadable message, regardless of the pop rate. */
 const UNREADABLE_PAUSE_MS = 5000;
 /** No further queue is read beyond this size: clients reject frames over 16 MiB. */
-const MAX_BYTES = 4 << 20;
+export const MAX_POP_BYTES = 4 << 20;
 /** A checkpoint stores offsets as 32-bit distances from its start offset. */
 const MAX_DISTANCE = 0x7fffffff;
 

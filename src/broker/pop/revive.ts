@@ -20,7 +20,7 @@ import {
   ReviveTag,
   reviveTimeMs,
 } from "../../protocol/bodies/check_point.ts";
-import { Perm } from "../../protocol/bodies/topic_config.ts";
+import { Perm, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
@@ -83,9 +83,11 @@ export interface ReviveOptions {
   unreadable: Pick<UnreadablePlaces, "watch">;
   topics: {
     has(topic: string): boolean;
+    get(topic: string): TopicConfig | undefined;
+    update(config: TopicConfig): void;
     createForSendBack(topic: string, config: { queueCount: number; perm: number }): unknown;
   };
-  groups: { find(group: string): unknown };
+  groups: { find(group: string): unknown; wasDeleted(group: string): boolean };
   /** The log's end offset at the time each topic was deleted. */
   deletedTopics: { readonly ends: ReadonlyMap<string, number> };
   offsets: {
@@ -126,6 +128,10 @@ export interface ReviveSettings {
   readonly popRetryTopicV2: boolean;
   /** Drop a message once all attempts to revive it have failed. */
   readonly popSkipsAfterReputs: boolean;
+  /** Drop the unacknowledged messages of a deleted group instead of creating it again. */
+  readonly popSkipsDeletedGroups: boolean;
+  /** A retry goes to the queue with the id of the original one. */
+  readonly popKeepsRetryQueueId: boolean;
 }
 
 export class Revive {
@@ -441,7 +447,8 @@ class ReviveQueue {
     const { topics, groups } = this.#options;
     if (this.#options.storesRemotely) return this.#handOver(checkPoint);
     const { topic, group } = checkPoint;
-    const exists = topics.has(normalTopicOf(topic, group)) && groups.find(group) !== undefined;
+    const isDeleted = this.#options.settings().popSkipsDeletedGroups && groups.wasDeleted(group);
+    const exists = topics.has(normalTopicOf(topic, group)) && !isDeleted && groups.find(group) !== undefined;
     if (!exists && !this.#isRemote(checkPoint)) {
       logger.info("not reviving {topic} for {group}: the topic or group was deleted", { group, topic });
       return 0;
@@ -486,12 +493,16 @@ class ReviveQueue {
       return 0;
     }
     const retryTopic = this.#retryTopicOf(checkPoint);
-    if (!this.#ensureTopic(retryTopic, group)) {
+    const retryQueueId = this.#retryQueueIdOf(checkPoint, retryTopic);
+    if (retryQueueId === undefined) {
       return this.#retryLater(checkPoint, offset, "its retry topic can't be created");
     }
     let appended: Appended;
     try {
-      appended = this.#append(this.#copyOf(record, retryTopic, checkPoint), record);
+      appended = this.#append(
+        this.#copyOf(record, { topic: retryTopic, queueId: retryQueueId }, checkPoint),
+        record,
+      );
     } catch (error) {
       this.#options.counts.onRevived(topic, group, putStatusOf(error));
       // Other errors affect all messages.
@@ -540,24 +551,47 @@ class ReviveQueue {
       : popRetryTopicV1(topic, group);
   }
 
-  /** @returns whether the topic exists afterwards */
-  #ensureTopic(retryTopic: string, group: string): boolean {
-    const { topics, offsets } = this.#options;
-    if (topics.has(retryTopic)) return true;
+  /** Creates the retry topic, or adds queues to it. Undefined if it can't be created. */
+  #retryQueueIdOf({ topic, group, queueId }: CheckPoint, retryTopic: string): number | undefined {
+    const { topics, offsets, settings } = this.#options;
+    const isSeparate = settings().popKeepsRetryQueueId;
+    const queueCount = Math.max(
+      1,
+      isSeparate ? topics.get(normalTopicOf(topic, group))?.writeQueueNums ?? 1 : 1,
+    );
+    const before = topics.get(retryTopic);
+    if (before !== undefined && !isSeparate) return 0;
+    const countBefore = before?.readQueueNums ?? 0;
     // Saved synchronously: if a crash lost the topic, its messages would never be popped.
-    topics.createForSendBack(retryTopic, { queueCount: 1, perm: Perm.READ | Perm.WRITE });
-    if (offsets.query(group, retryTopic, 0) === NO_OFFSET) offsets.commit(group, retryTopic, 0, 0);
-    return topics.has(retryTopic);
+    if (before === undefined) {
+      topics.createForSendBack(retryTopic, { queueCount, perm: Perm.READ | Perm.WRITE });
+    } else if (countBefore < queueCount) {
+      topics.update({
+        ...before,
+        readQueueNums: queueCount,
+        writeQueueNums: queueCount,
+        attributes: new Map(),
+      });
+    }
+    for (let id = countBefore; id < queueCount; id++) {
+      if (offsets.query(group, retryTopic, id) === NO_OFFSET) offsets.commit(group, retryTopic, id, 0);
+    }
+    const after = topics.get(retryTopic);
+    return after && (isSeparate && queueId < after.readQueueNums ? queueId : 0);
   }
 
-  #copyOf(record: MessageRecord, topic: string, checkPoint: CheckPoint): MessageDraft {
+  #copyOf(
+    record: MessageRecord,
+    place: { topic: string; queueId: number },
+    checkPoint: CheckPoint,
+  ): MessageDraft {
     const propertyMap = parseProperties(record.properties);
     if (record.reconsumeTimes === 0 || !propertyMap.has(Property.FIRST_POP_TIME)) {
       propertyMap.set(Property.FIRST_POP_TIME, String(checkPoint.popTimeMs));
     }
     propertyMap.set(Property.ORIGIN_GROUP, checkPoint.group);
     const { storeHost } = this.#options;
-    const draft = draftOfRecord(record, { topic, queueId: 0 }, propertyMap);
+    const draft = draftOfRecord(record, place, propertyMap);
     const reconsumeTimes = record.reconsumeTimes + (checkPoint.isSuspended ? 0 : 1);
     return { ...draft, bornHost: storeHost, storeHost, reconsumeTimes };
   }

@@ -35,10 +35,6 @@ export function requireSupportedKind(
     );
   }
   requireNoInnerBatch(sysFlag, properties);
-  // A consumer may still resend a message that Apache has stored.
-  if (properties.has(Property.LITE_TOPIC) && reconsumeTimes === 0) {
-    throw illegal("lite topics are not supported (property __LITE_TOPIC)");
-  }
   if (Number.isNaN(delayLevel)) throw illegal("its property DELAY is not a delay level");
 }
 
@@ -56,6 +52,7 @@ export function requirePlain(properties: ReadonlyMap<string, string>): void {
   if (delayLevelOf(properties) > 0) throw illegal("a batch can't be delayed");
   const timer = TIMER_REQUESTS.find((name) => properties.has(name));
   if (timer !== undefined) throw illegal(`a batch can't be delayed (${timer})`);
+  if (properties.has(Property.LITE_TOPIC)) throw illegal("messages of a batch can't have a lite topic");
   if (isHalf(0, properties)) throw illegal("a batch can't be part of a transaction");
   if (properties.has(Property.INNER_MULTI_DISPATCH)) {
     throw illegal("messages of a batch can't be in several queues (INNER_MULTI_DISPATCH)");

@@ -24,6 +24,7 @@ import { requireTopicName } from "../../protocol/topic_name.ts";
 import { Version } from "../../protocol/version.ts";
 import type { Response } from "../../remoting/command.ts";
 import { type Handler, LATER, type Request } from "../../remoting/request.ts";
+import { QUOTA_KEY } from "../../store/dispatch/light_queues.ts";
 import type { Appended, MessageDraft, StoredHost } from "../../store/types.ts";
 import { type Call, RequestCall } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
@@ -35,6 +36,7 @@ import type { MessageKind } from "../stats/statistics.ts";
 import { isHalf, toHalf } from "../transactions/half.ts";
 import { illegal, requireCompactable, requirePlain, requireSupportedKind } from "./draft_rules.ts";
 import { hasInapplicablePriority } from "./priority.ts";
+import { withLiteDispatch } from "./lite_dispatch.ts";
 import { fittedDeadLetter } from "./property_room.ts";
 import { SendStamp, stampFields, type StampSettings } from "./send_stamp.ts";
 import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
@@ -73,6 +75,8 @@ export interface SendSettings extends TargetSettings, StampSettings {
   readonly compaction?: { readonly logBytes: number } | undefined;
   /** Whether a message may name light queues to be dispatched to. */
   readonly multiDispatch: boolean;
+  readonly maxLiteTopicLength: number;
+  readonly reportsLightQueueQuota: boolean;
 }
 
 export interface SendStatistics {
@@ -167,13 +171,16 @@ class Sender {
     }
   }
 
-  #sendOne(call: Call<SendResult>, send: SendRequest, body: Uint8Array, clientVersion: number): void {
-    const propertyMap = parseProperties(send.properties);
+  #sendOne(call: Call<SendResult>, given: SendRequest, body: Uint8Array, clientVersion: number): void {
+    const propertyMap = parseProperties(given.properties);
+    const send = withLiteDispatch(this.#options, given, propertyMap);
     const { queueId, isNewTopic, isCompacted } = this.#target.of(send, propertyMap);
     const { multiDispatch } = this.#options.settings();
     requireSupportedKind(send.sysFlag, send.reconsumeTimes, propertyMap, multiDispatch);
     const lightQueues = propertyMap.get(Property.INNER_MULTI_DISPATCH);
-    if (lightQueues !== undefined) this.#requireLightQueues(lightQueues, send.properties.length);
+    if (lightQueues !== undefined) {
+      this.#requireLightQueues(lightQueues, send.properties.length, propertyMap.has(Property.LITE_TOPIC));
+    }
     const bornHost = call.connection.remote;
     let draft = this.#draft(bornHost, send, queueId, body, propertyMap);
     if (isCompacted) requireCompactable(draft, this.#options.settings().compaction);
@@ -200,10 +207,13 @@ class Sender {
     });
   }
 
-  /** @throws ResponseError MESSAGE_ILLEGAL */
-  #requireLightQueues(names: string, propertiesLength: number): void {
+  /** @throws ResponseError MESSAGE_ILLEGAL, LMQ_QUOTA_EXCEEDED */
+  #requireLightQueues(names: string, propertiesLength: number, isLite: boolean): void {
     const problem = this.#options.store.lightQueueProblem(names, propertiesLength);
-    if (problem !== undefined) throw illegal(problem);
+    if (problem === undefined) return;
+    const isQuota = problem.endsWith(QUOTA_KEY) &&
+      (isLite || this.#options.settings().reportsLightQueueQuota);
+    throw isQuota ? new ResponseError(ResponseCode.LMQ_QUOTA_EXCEEDED, problem) : illegal(problem);
   }
 
   /** @throws ResponseError if transactions are disabled or the message is invalid */

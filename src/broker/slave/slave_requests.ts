@@ -26,6 +26,8 @@ const ANSWERS: readonly FixedAnswer[] = [
       RequestCode.BATCH_ACK_MESSAGE,
       RequestCode.CHANGE_MESSAGE_INVISIBLETIME,
       RequestCode.POP_ROLLBACK,
+      RequestCode.POP_LITE_MESSAGE,
+      RequestCode.LITE_SUBSCRIPTION_CTL,
     ],
     code: ResponseCode.SERVICE_NOT_AVAILABLE,
     remark: "this broker is a slave: only its master accepts messages",

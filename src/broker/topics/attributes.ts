@@ -3,6 +3,7 @@
  * Attributes of topics and groups. Requests use `+name` to set and `-name` to remove; tables store plain
  * names. [RMQ AttributeUtil, TopicAttributes, SubscriptionGroupAttributes]
  */
+import { LiteAttribute } from "../../protocol/lite.ts";
 import { refused } from "../../protocol/response_error.ts";
 
 /** An attribute's valid values, and whether it can change after creation. */
@@ -19,8 +20,9 @@ export const TOPIC_ATTRIBUTES: AttributeRules = new Map([
   ["cleanup.policy", { changeable: false, problem: oneOf(["DELETE", "COMPACTION"]) }],
   ["message.type", {
     changeable: true,
-    problem: oneOf(["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED"]),
+    problem: oneOf(["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LITE", "MIXED"]),
   }],
+  [LiteAttribute.EXPIRATION, { changeable: true, problem: between(-1, 43_200) }],
   ["reserve.time", {
     changeable: true,
     problem: () =>
@@ -32,6 +34,13 @@ export const GROUP_ATTRIBUTES: AttributeRules = new Map([
   ["priority.factor", { changeable: true, problem: between(0, 100) }],
   // rmq only: the definition of a durable JMS subscription.
   ["jms.subscription", { changeable: true, problem: () => undefined }],
+  [LiteAttribute.BIND_TOPIC, { changeable: true, problem: () => undefined }],
+  [LiteAttribute.MODEL, { changeable: true, problem: oneOf(["Shared", "Exclusive"]) }],
+  [LiteAttribute.RESET_WHEN_EXCLUDED, { changeable: true, problem: oneOf(["true", "false"]) }],
+  [LiteAttribute.RESET_WHEN_UNSUBSCRIBED, { changeable: true, problem: oneOf(["true", "false"]) }],
+  [LiteAttribute.CLIENT_QUOTA, { changeable: true, problem: between(-1, Infinity) }],
+  [LiteAttribute.MAX_EVENTS, { changeable: true, problem: between(10, Infinity) }],
+  [LiteAttribute.WILDCARD, { changeable: true, problem: () => undefined }],
 ]);
 
 /**

@@ -35,7 +35,10 @@ const settingOptions = {
   "read-queues": { value: "N", help: "Number of read queues per broker" },
   "write-queues": { value: "N", help: "Number of write queues per broker" },
   perm: { short: "p", value: "rw|r|w|none", help: "Client permissions (default rw)" },
-  type: { value: "TYPE", help: "Message type, checked by 5.x clients: NORMAL, FIFO, DELAY or TRANSACTION" },
+  type: {
+    value: "TYPE",
+    help: "Message type, checked by 5.x clients: NORMAL, FIFO, DELAY, TRANSACTION or LITE",
+  },
   order: {
     help: "Ordered topic: keep the queue list fixed when brokers go offline\n(requires " +
       "orderMessageEnable=true on name servers)",

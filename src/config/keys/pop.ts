@@ -43,7 +43,10 @@ export const popArea = area("POP consumption", {
     .doc("With enableRetryTopicV2, also read retry topics with V1 names."),
   enableRetryTopicV2: key(flag(), false, { live: true }).as("popRetryTopicV2")
     .doc("Name new retry topics %RETRY%group+topic instead of %RETRY%group_topic."),
-  ...ignored(`useSeparateRetryQueue=false`),
+  useSeparateRetryQueue: key(flag(), false, { live: true }).as("popKeepsRetryQueueId")
+    .doc(
+      "Give a retry topic as many queues as its topic, so that a retry keeps its queue id and its priority.",
+    ),
   popFromRetryProbability: key(int("percent"), 20, { live: true }).as("popFromRetryPercent")
     .doc("Share of POP requests that read the retry topic first."),
   popFromRetryProbabilityForPriority: key(int("percent"), 0, { live: true })
@@ -60,13 +63,10 @@ export const popArea = area("POP consumption", {
   popConsumerKVServiceInit: fixed(flag(), false, NO_ROCKSDB).doc("Open a RocksDB for POP state."),
   popConsumerKVServiceEnable: fixed(flag(), false, NO_ROCKSDB).doc("Keep POP state in RocksDB."),
   ...ignored(`popConsumerKVServiceLog=false`),
-  ...ignored(`
-    popReviveSkipIfGroupAbsent=true  useMessageFilterForNotification=true  maxMessageFilterNumForNotification=64
-    enableLmqQuota=false  enableLiteEventMode=true  liteEventCheckInterval:ms64=10000
-    liteTtlCheckInterval:ms64=120000  minLiteTTl:ms64=900000  liteSubscriptionCheckInterval:ms64=120000
-    liteSubscriptionCheckTimeoutMills:ms64=180000  maxLiteSubscriptionCount:count64=100000
-    enableLitePopLog=false  maxClientEventCount=100  liteEventFullDispatchDelayTime:ms64=10000
-    liteEventFullDispatchDelayTimeForWildcardGroup:ms64=10000  liteLagLatencyCollectEnable=false
-    liteLagLatencyMetricsEnable=false  liteLagCountMetricsEnable=false  liteLagLatencyTopK=50
-  `),
+  popReviveSkipIfGroupAbsent: key(flag(), true, { live: true }).as("popSkipsDeletedGroups")
+    .doc("Drop the unacknowledged messages of a deleted group instead of creating the group again."),
+  useMessageFilterForNotification: key(flag(), true, { live: true }).as("notificationsFilter")
+    .doc("A notification request reports only messages that may match its filter."),
+  maxMessageFilterNumForNotification: key(count(), 64, { live: true }).as("notificationMaxFiltered")
+    .doc("A backlog of this many messages in a queue is reported without filtering."),
 }, "[POP](pop.md) needs `timerWheelEnable`: checkpoints are timed messages.");

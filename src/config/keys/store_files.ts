@@ -99,6 +99,8 @@ export const queueArea = area("Consume queues", {
   enableMultiDispatch: key(flag(), false)
     .doc("Put messages into the light queues that they name; needs enableLmq."),
   maxLmqConsumeQueueNum: key(count(1), 20000).as("maxLightQueueCount").doc("Maximum number of light queues."),
+  enableLmqQuota: key(flag(), false, { live: true }).as("reportsLightQueueQuota")
+    .doc("Report that limit as LMQ_QUOTA_EXCEEDED instead of MESSAGE_ILLEGAL. It applies either way."),
 });
 
 export const indexArea = area("Key index", {

@@ -22,7 +22,12 @@ import { type DeliveredMessage, messageIdOf, writeMessage } from "./delivered_me
 import { OK, startResponse } from "./status.ts";
 import { transactionIdOf } from "./transaction.ts";
 
-const CommandField = { RECOVER_TRANSACTION: 5, PRINT_STACK_TRACE: 6, VERIFY_MESSAGE: 7 } as const;
+const CommandField = {
+  RECOVER_TRANSACTION: 5,
+  PRINT_STACK_TRACE: 6,
+  VERIFY_MESSAGE: 7,
+  UNSUBSCRIBE_LITE: 9,
+} as const;
 const CONSUME_RESULTS: ReadonlyMap<Code | undefined, string> = new Map([
   [Code.OK, "CR_SUCCESS"],
   [Code.FAILED_TO_CONSUME_MESSAGE, "CR_LATER"],
@@ -60,6 +65,9 @@ export class ClientChannel extends CallConnection {
 
   /** Rebalancing and offset notifications mean nothing to a client that pops, and are dropped. */
   override notify({ code, fields, body }: OutgoingRequest): void {
+    if (code === RequestCode.NOTIFY_UNSUBSCRIBE_LITE) {
+      return this.#command(CommandField.UNSUBSCRIBE_LITE, (writer) => writer.string(1, fields!.liteTopic));
+    }
     if (code !== RequestCode.CHECK_TRANSACTION_STATE) return;
     const message = messageOfRecord(body!);
     // A remoting producer group that is named like the client's topic may have sent to any other topic.

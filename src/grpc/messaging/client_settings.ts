@@ -5,6 +5,7 @@ import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { asArray, asInteger, asNumber, asObject } from "../../protocol/bodies/json_fields.ts";
 import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { clientQuotaOf } from "../../protocol/lite.ts";
 import { Language, type Settings, type SettingsSchema } from "../generated/definition_pb.ts";
 
 const MAX_INT32 = 0x7fffffff;
@@ -29,6 +30,8 @@ export function serverSettings(
     const value = {
       ...pubSub.value,
       fifo: group.consumeMessageOrderly,
+      liteSubscriptionQuota: Math.min(clientQuotaOf(group), MAX_INT32),
+      maxLiteTopicSize: settings.maxLiteTopicLength,
       receiveBatchSize: settings.grpcReceiveBatchSize,
       longPollingTimeout: durationFromMs(settings.grpcMaxPollingMs),
     };

@@ -6,6 +6,7 @@ import { messageOf } from "../../base/message_of.ts";
 import { RecentCache } from "../../base/recent_cache.ts";
 import { GRPC_ADDRESS, type Operations } from "../../broker/operations.ts";
 import { decodeKvTable } from "../../protocol/bodies/kv_table.ts";
+import { encodeLiteChanges, type LiteSubscriptionChange } from "../../protocol/bodies/lite_subscription.ts";
 import { type TopicConfig, topicConfigFromJson } from "../../protocol/bodies/topic_config.ts";
 import { MASTER_ID, type QueueData, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
@@ -108,6 +109,19 @@ export class Cluster {
   async endTransaction(brokerName: string, topic: string, end: EndTransactionRequest): Promise<void> {
     const fields = endTransactionRequest.encode(end);
     await this.#forward(brokerName, topic, { code: RequestCode.END_TRANSACTION, fields });
+  }
+
+  /** Tells every master of the topic. @param isAppliedHere skips this broker, and needs no name server */
+  async forwardLiteChange(change: LiteSubscriptionChange, isAppliedHere: boolean): Promise<void> {
+    const route = await this.#route(change.topic).catch((error) =>
+      isAppliedHere ? undefined : Promise.reject(error)
+    );
+    const request = { code: RequestCode.LITE_SUBSCRIPTION_CTL, body: encodeLiteChanges([change]) };
+    await Promise.all((route?.queueDatas ?? []).map(({ brokerName }) => {
+      const address = masterAddress(route!, brokerName);
+      const isSkipped = address === undefined || (isAppliedHere && this.ownMaster(brokerName) !== undefined);
+      return isSkipped ? undefined : this.#ask(address, request, FORWARD_TIMEOUT_MS);
+    }));
   }
 
   /** @param topic only locates the broker; the message may belong to any topic */

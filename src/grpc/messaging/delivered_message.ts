@@ -54,6 +54,7 @@ function writeProducerFields(writer: Writer, message: DeliveredMessage): void {
     .milliseconds(SystemField.BORN_TIMESTAMP, inRange(record.bornTimestampMs, MAX_TIMESTAMP_MS) ?? 0)
     .string(SystemField.BORN_HOST, properties.get(BORN_HOST) ?? formatHost(record.bornHost))
     .string(SystemField.MESSAGE_GROUP, properties.get(Property.SHARDING_KEY))
+    .string(SystemField.LITE_TOPIC, properties.get(Property.LITE_TOPIC))
     .string(SystemField.TRACE_CONTEXT, properties.get(TRACE_CONTEXT));
   const deliveryMs = inRange(Number(deliveryTimeOf(properties)), MAX_TIMESTAMP_MS);
   if (deliveryMs !== undefined) writer.milliseconds(SystemField.DELIVERY_TIMESTAMP, deliveryMs);
@@ -96,7 +97,8 @@ function typeOf(properties: ReadonlyMap<string, string>): MessageType {
   if (properties.get(Property.TRANSACTION_PREPARED) === "true") return MessageType.TRANSACTION;
   if (properties.has(Property.DELAY) || deliveryTimeOf(properties) !== undefined) return MessageType.DELAY;
   if (properties.has(Property.SHARDING_KEY)) return MessageType.FIFO;
-  return properties.has(Property.PRIORITY) ? MessageType.PRIORITY : MessageType.NORMAL;
+  if (properties.has(Property.PRIORITY)) return MessageType.PRIORITY;
+  return properties.has(Property.LITE_TOPIC) ? MessageType.LITE : MessageType.NORMAL;
 }
 
 /** Remoting producers can store any number, and one that a client can't parse would fail its whole batch. */

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * A lease is a group's hold on a delivered message. Clients know it by its receipt handle: a pop receipt
- * followed by the message's physical offset. [RMQ ReceiptHandle]
+ * followed by the message's physical offset, and by `$name` for a lite topic. [RMQ ReceiptHandle]
  */
 import { MalformedError } from "../../protocol/header.ts";
+import { litePlaceOf } from "../../protocol/lite.ts";
+import { parseProperties } from "../../protocol/message/properties.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
 import { encodeReceipt, type PopReceipt, topicOfFlag } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -17,6 +20,7 @@ export interface Lease extends Readonly<PopReceipt> {
   readonly topic: string;
   readonly group: string;
   readonly physicalOffset: number;
+  readonly liteTopic: string | undefined;
   readonly handle: string;
 }
 
@@ -25,7 +29,7 @@ export const RELEASE_MS = 1000;
 
 /** Apache writes an extra 0 before the physical offset of a changed handle. */
 const HANDLE =
-  /^(\d{1,15}) (\d{1,15}) (\d{1,15}) (\d{1,4}) ([012]) (\S+) (\d{1,9}) (\d{1,15})(?:(?: 0)? (-1|\d{1,16}))?$/;
+  /^(\d{1,15}) (\d{1,15}) (\d{1,15}) (\d{1,4}) ([012]) (\S+) (\d{1,9}) (\d{1,15})(?:(?: 0)? (-1|\d{1,16}))?(?: \$(\S+))?$/;
 const PERMANENT_FAILURES: readonly number[] = [
   ResponseCode.NO_MESSAGE,
   ResponseCode.MESSAGE_ILLEGAL,
@@ -34,10 +38,14 @@ const PERMANENT_FAILURES: readonly number[] = [
 ];
 
 /** Makes the handles of one checkpoint, which differ only in their last two fields. */
-export function handlesOf(receipt: PopReceipt): (queueOffset: number, physicalOffset: number) => string {
+export function handlesOf(
+  receipt: PopReceipt,
+  liteTopic?: string,
+): (queueOffset: number, physicalOffset: number) => string {
   const text = encodeReceipt(receipt);
   const prefix = text.slice(0, text.lastIndexOf(" ") + 1);
-  return (queueOffset, physicalOffset) => `${prefix}${queueOffset} ${physicalOffset}`;
+  const suffix = liteTopic === undefined ? "" : ` $${liteTopic}`;
+  return (queueOffset, physicalOffset) => `${prefix}${queueOffset} ${physicalOffset}${suffix}`;
 }
 
 /** @throws StatusError */
@@ -57,6 +65,7 @@ export function parseLease(topic: string, group: string, handle: string): Lease 
     queueId: Number(words[7]),
     queueOffset: Number(words[8]),
     physicalOffset: Number(words[9] ?? -1),
+    liteTopic: words[10],
   };
 }
 
@@ -90,6 +99,7 @@ export function targetOf(lease: Lease) {
     offset: queueOffset,
     extraInfo: handle,
     receipt: lease,
+    liteTopic: lease.liteTopic,
   };
 }
 
@@ -99,10 +109,12 @@ export async function changeLease(
   call: GrpcCall,
   lease: Lease,
   invisibleMs: number,
+  suspend?: boolean,
 ): Promise<string> {
   const result = await perform(call, queuesOf(broker, lease).changeInvisibleTime, {
     ...targetOf(lease),
     invisibleTime: invisibleMs,
+    suspend,
   });
   if (result.popTime === 0) throw invalidHandle("belongs to an acknowledged message");
   const changed = {
@@ -110,7 +122,7 @@ export async function changeLease(
     popTimeMs: result.popTime,
     invisibleMs: result.invisibleTime,
   };
-  return handlesOf({ ...lease, ...changed })(lease.queueOffset, lease.physicalOffset);
+  return handlesOf({ ...lease, ...changed }, lease.liteTopic)(lease.queueOffset, lease.physicalOffset);
 }
 
 /** Stores the dead letter first, and only then acknowledges the message. */
@@ -119,10 +131,7 @@ export async function deadLetter(broker: Backend, call: GrpcCall, lease: Lease):
   const target = targetOf(lease);
   // The offset comes from the client, who must not copy a message of another topic.
   const record = await queues.messageAt(lease.physicalOffset);
-  if (
-    record?.topic !== target.topic || record.queueId !== target.queueId ||
-    record.queueOffset !== target.offset
-  ) {
+  if (record?.topic !== target.topic || !isAt(record, lease)) {
     throw invalidHandle("does not match a stored message");
   }
   await perform(call, queues.sendBack, {
@@ -135,6 +144,12 @@ export async function deadLetter(broker: Backend, call: GrpcCall, lease: Lease):
     maxReconsumeTimes: 0,
   });
   await perform(call, queues.ack, target);
+}
+
+function isAt(record: MessageRecord, { liteTopic, queueId, queueOffset }: Lease): boolean {
+  if (liteTopic === undefined) return record.queueId === queueId && record.queueOffset === queueOffset;
+  const place = litePlaceOf(parseProperties(record.properties));
+  return place?.liteTopic === liteTopic && place.offset === queueOffset;
 }
 
 function invalidHandle(problem: string): StatusError {

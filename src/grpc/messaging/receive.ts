@@ -16,10 +16,11 @@ import { Code } from "../generated/definition_pb.ts";
 import { type ReceiveMessageRequest, ReceiveMessageRequestSchema } from "../generated/service_pb.ts";
 import { decode } from "../wire/codec.ts";
 import { CallConnection, perform } from "./broker_call.ts";
-import { authorize, clientKeyOf, consumerNeeds } from "./caller.ts";
+import { authorize, clientIdOf, clientKeyOf, consumerNeeds } from "./caller.ts";
 import type { Context } from "./context.ts";
 import { messageIdOf, writeMessage } from "./delivered_message.ts";
 import { changeLease, deadLetter, parseLease, RELEASE_MS, targetOf } from "./lease.ts";
+import { liteMessages, receivesLite } from "./lite.ts";
 import { type PoppedMessage, poppedMessages } from "./popped_messages.ts";
 import type { Receiver } from "./renewals.ts";
 import { nameOf, requireGroup, subscriptionOf, validGroup, validTopic } from "./resources.ts";
@@ -45,6 +46,7 @@ interface Query extends Receiver {
   readonly tags: readonly string[];
   readonly maxAttempts: number;
   readonly renews: boolean;
+  readonly isLite: boolean;
 }
 
 export function receiveMessage(context: Context, call: GrpcCall, bytes: Uint8Array): void | Promise<void> {
@@ -74,20 +76,47 @@ function receive(context: Context, call: GrpcCall, request: ReceiveMessageReques
     topic,
     request.filterExpression,
   );
-  const { retryMaxTimes, consumeMessageOrderly } = requireGroup(broker, group);
+  const config = requireGroup(broker, group);
+  const { retryMaxTimes, consumeMessageOrderly } = config;
+  const isLite = receivesLite(config, topic);
   // Dead letters have used up their attempts already, and must still be readable.
   const maxAttempts = isDlqTopic(topic) ? Infinity : Math.max(0, retryMaxTimes) + 1;
   const attemptId = request.attemptId?.slice(0, MAX_ATTEMPT_ID_LENGTH) || undefined;
-  const query = { call, clientKey: clientKeyOf(call), topic, group, attemptId, tags, maxAttempts, renews };
+  const query = {
+    call,
+    clientKey: clientKeyOf(call),
+    topic,
+    group,
+    attemptId,
+    tags,
+    maxAttempts,
+    renews,
+    isLite,
+  };
   if (renews) renewals.onAttempt(query);
-  const queues = broker.queuesFor(topic, request.messageQueue?.broker?.name ?? "");
+  // A lite simple consumer always names the first broker, so a proxy must choose for it.
+  const queues = broker.queuesFor(topic, isLite && !renews ? "" : request.messageQueue?.broker?.name ?? "");
+  const maxMsgNum = Math.min(request.batchSize, MAX_BATCH_SIZE);
+  const pollTime = pollingMsOf(request.longPollingTimeout, call.timeoutMs, settings);
+  if (isLite) {
+    const pop = {
+      clientId: clientIdOf(call),
+      consumerGroup: group,
+      topic,
+      maxMsgNum,
+      invisibleTime,
+      pollTime,
+      attemptId,
+    };
+    return queues.popLite({ ...pop, bornTime: 0 }, new Receive(context, query, queues));
+  }
   queues.pop({
     consumerGroup: group,
     topic,
     queueId: ALL_QUEUES,
-    maxMsgNums: Math.min(request.batchSize, MAX_BATCH_SIZE),
+    maxMsgNums: maxMsgNum,
     invisibleTime,
-    pollTime: pollingMsOf(request.longPollingTimeout, call.timeoutMs, settings),
+    pollTime,
     bornTime: 0,
     // Dead letters are usually older than the group that is created to read them.
     initMode: isDlqTopic(topic) ? PopInitMode.MIN : PopInitMode.MAX,
@@ -163,7 +192,11 @@ class Receive implements Call<PopResult> {
 
   #deliver(result: PopResult): void {
     const { renewals } = this.#context;
-    const messages = poppedMessages(this.#query.topic, this.#queues.brokerName, result);
+    const messages = (this.#query.isLite ? liteMessages : poppedMessages)(
+      this.#query.topic,
+      this.#queues.brokerName,
+      result,
+    );
     const fates = messages.map((message) => this.#fateOf(message));
     const delivered = messages.filter((_, at) => fates[at] === "deliver");
     if (delivered.length > 0) {

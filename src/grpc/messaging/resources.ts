@@ -24,7 +24,6 @@ import {
 } from "../generated/definition_pb.ts";
 import { StatusError } from "./status.ts";
 
-export const NO_LITE_TOPICS = "lite topics are not supported";
 /** The field `name` of a `Resource`. */
 export const RESOURCE_NAME = 2;
 
@@ -32,7 +31,7 @@ const MAX_EXPRESSION_LENGTH = 64 << 10;
 /** Without PRIORITY: a client from before that type rejects any route that lists it. */
 const MIXED_TYPES = [MessageType.NORMAL, MessageType.FIFO, MessageType.DELAY, MessageType.TRANSACTION];
 const ACCEPTED_TYPES = new Map(
-  [...MIXED_TYPES, MessageType.PRIORITY].map((type) => [MessageType[type], [type]]),
+  [...MIXED_TYPES, MessageType.PRIORITY, MessageType.LITE].map((type) => [MessageType[type], [type]]),
 ).set("MIXED", MIXED_TYPES);
 
 /** As in Apache since 5.2, the namespace is not part of the name. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a consumer does with a message that it has not finished: postpone it, or make it a dead letter. */
 import type { GrpcCall } from "../call.ts";
-import { Code, type Resource } from "../generated/definition_pb.ts";
+import { type Resource } from "../generated/definition_pb.ts";
 import {
   ChangeInvisibleDurationRequestSchema,
   ForwardMessageToDeadLetterQueueRequestSchema,
@@ -11,8 +11,8 @@ import { authorize, consumerNeeds } from "./caller.ts";
 import type { Context } from "./context.ts";
 import { asHandleError, changeLease, deadLetter, type Lease, parseLease, requireLive } from "./lease.ts";
 import { invisibleMsOf } from "./receive.ts";
-import { nameOf, NO_LITE_TOPICS, validGroup, validTopic } from "./resources.ts";
-import { OK, respond, startResponse, StatusError, statusOf } from "./status.ts";
+import { nameOf, validGroup, validTopic } from "./resources.ts";
+import { OK, respond, startResponse, statusOf } from "./status.ts";
 
 const RESPONSE_HANDLE = 2;
 
@@ -34,9 +34,14 @@ export async function changeInvisibleDuration(
   // Clients adopt the handle of the response even after an error.
   let handle = request.receiptHandle;
   try {
-    if (request.suspend) throw new StatusError(Code.NOT_IMPLEMENTED, `can't suspend: ${NO_LITE_TOPICS}`);
     const invisibleMs = invisibleMsOf(request.invisibleDuration, 0, broker.settings().grpcMaxInvisibleMs);
-    handle = await changeLease(broker, call, await takeLease(context, call, request), invisibleMs);
+    handle = await changeLease(
+      broker,
+      call,
+      await takeLease(context, call, request),
+      invisibleMs,
+      request.suspend,
+    );
   } catch (error) {
     status = statusOf(call, asHandleError(error));
   }

@@ -4,6 +4,7 @@ import { isIPv4, isIPv6 } from "node:net";
 import { onTopic } from "../../access/access.ts";
 import { isReadable, isWritable } from "../../protocol/bodies/topic_config.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
+import { isLiteParent } from "../../protocol/lite.ts";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import {
@@ -23,6 +24,7 @@ import { decode, encode } from "../wire/codec.ts";
 import { authorize, consumerNeeds } from "./caller.ts";
 import type { Master } from "./cluster.ts";
 import type { Context } from "./context.ts";
+import { receivesLite, withOneWriter } from "./lite.ts";
 import { acceptedTypes, nameOf, validGroup, validTopic } from "./resources.ts";
 import { OK, StatusError } from "./status.ts";
 
@@ -40,7 +42,9 @@ export async function queryRoute(
   const [masters, config] = await Promise.all([cluster.mastersOf(topic.name), cluster.configOf(topic.name)]);
   const acceptMessageTypes = acceptedTypes(broker, config);
   const asked = askedEndpoints(broker, request.endpoints);
-  const messageQueues = masters.flatMap((master) =>
+  // A proxy chooses the broker of each lite topic itself.
+  const listed = isLiteParent(config) && broker.local ? withOneWriter(topic.name, masters) : masters;
+  const messageQueues = listed.flatMap((master) =>
     queueIds(Math.max(1, master.readQueueNums, master.writeQueueNums))
       .map((id) => ({ ...queueOf(topic, master, id, asked), acceptMessageTypes }))
   );
@@ -60,7 +64,8 @@ export async function queryAssignment(
   await broker.load(topic.name, group);
   const asked = askedEndpoints(broker, request.endpoints);
   // A FIFO consumer works through each assignment serially, so it gets one per queue.
-  const isFifo = broker.groups.get(group)?.consumeMessageOrderly;
+  const config = broker.groups.get(group);
+  const isFifo = config?.consumeMessageOrderly && !receivesLite(config, topic.name);
   const assignments = (await cluster.mastersOf(topic.name))
     .filter(({ perm, readQueueNums }) => isReadable(perm) && readQueueNums > 0)
     .flatMap((master) =>

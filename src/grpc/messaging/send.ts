@@ -144,7 +144,8 @@ function requestOf(
   { topicName, writeQueueNums }: TopicConfig,
   nowMs: number,
 ): SendRequest {
-  const { group, bornMs } = message;
+  const { bornMs } = message;
+  const group = message.group || message.liteTopic;
   return {
     producerGroup: topicName,
     topic: topicName,

@@ -36,7 +36,8 @@ export class SentMessage {
     if (this.isTransactional) return MessageType.TRANSACTION;
     if (this.deliveryMs !== undefined) return MessageType.DELAY;
     if (this.group !== "") return MessageType.FIFO;
-    return this.priority === undefined ? MessageType.NORMAL : MessageType.PRIORITY;
+    if (this.priority !== undefined) return MessageType.PRIORITY;
+    return this.liteTopic === "" ? MessageType.NORMAL : MessageType.LITE;
   }
 
   get itemCount(): number {

@@ -6,8 +6,8 @@ import { messageOf } from "../../base/message_of.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { Property, propertyItem } from "../../protocol/message/properties.ts";
 import { Code } from "../generated/definition_pb.ts";
+import { requireLiteTopic } from "./lite.ts";
 import { BORN_HOST, INHERITED_PROPERTIES, RESERVED_PROPERTIES, TRACE_CONTEXT } from "./properties.ts";
-import { NO_LITE_TOPICS } from "./resources.ts";
 import type { SentMessage } from "./send_request.ts";
 import { StatusError } from "./status.ts";
 
@@ -35,7 +35,7 @@ export function storedBody({ body, isCompressed }: SentMessage, maxBytes: number
 
 export function checkMessage(message: SentMessage, settings: BrokerSettings, nowMs: number): void {
   const { tag, group, deliveryMs = 0, recoveryMs = 0, priority = 0 } = message;
-  if (message.liteTopic !== "") throw new StatusError(Code.NOT_IMPLEMENTED, NO_LITE_TOPICS);
+  if (message.liteTopic !== "") requireLiteTopic(message.liteTopic, settings);
   checkUserProperties(message, settings);
   if (tag !== "") requireText(tag, Code.ILLEGAL_MESSAGE_TAG, "the tag");
   if (tag.includes("|")) throw new StatusError(Code.ILLEGAL_MESSAGE_TAG, "the tag can't contain |");
@@ -109,6 +109,7 @@ export function storedProperties(message: SentMessage): string {
   if (bornHost !== "") text += propertyItem(BORN_HOST, bornHost);
   if (traceContext !== "") text += propertyItem(TRACE_CONTEXT, traceContext);
   if (deliveryMs !== undefined) text += propertyItem(Property.TIMER_DELIVER_MS, Math.max(0, deliveryMs));
+  if (message.liteTopic !== "") text += propertyItem(Property.LITE_TOPIC, message.liteTopic);
   if (priority !== undefined) text += propertyItem(Property.PRIORITY, priority);
   if (!message.isTransactional) return text;
   if (recoveryMs > 0) text += propertyItem(Property.CHECK_IMMUNITY_TIME, Math.ceil(recoveryMs / 1000));

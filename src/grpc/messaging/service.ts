@@ -8,10 +8,10 @@ import { GrpcError } from "../grpc_error.ts";
 import { ackMessage } from "./ack.ts";
 import { Cluster } from "./cluster.ts";
 import type { Context } from "./context.ts";
+import { syncLiteSubscription } from "./lite.ts";
 import { recallMessage } from "./recall.ts";
 import { receiveMessage } from "./receive.ts";
 import { Renewals } from "./renewals.ts";
-import { NO_LITE_TOPICS } from "./resources.ts";
 import { changeInvisibleDuration, forwardToDeadLetterQueue } from "./retry.ts";
 import { queryAssignment, queryRoute } from "./route.ts";
 import { sendMessage } from "./send.ts";
@@ -48,7 +48,7 @@ const HANDLERS: Record<MethodName, Handler> = {
   updateOffset: pullConsumer,
   getOffset: pullConsumer,
   queryOffset: pullConsumer,
-  syncLiteSubscription: unimplemented(NO_LITE_TOPICS),
+  syncLiteSubscription,
 };
 
 export function openMessaging(broker: Backend): { methods: Methods; stop(): void } {

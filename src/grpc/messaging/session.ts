@@ -15,6 +15,7 @@ import { nameOf, subscriptionOf } from "./resources.ts";
 import { OK } from "./status.ts";
 
 const MAX_SESSIONS_PER_CLIENT = 16;
+const PUSH_TYPES = [ClientType.PUSH_CONSUMER, ClientType.LITE_PUSH_CONSUMER];
 
 export class Session {
   readonly channel: ClientChannel;
@@ -35,7 +36,7 @@ export class Session {
     if (pubSub.case === "subscription") {
       this.channel.consumer = {
         groupName: nameOf(pubSub.value.group),
-        consumeType: clientType === ClientType.PUSH_CONSUMER ? "CONSUME_PASSIVELY" : "CONSUME_ACTIVELY",
+        consumeType: PUSH_TYPES.includes(clientType!) ? "CONSUME_PASSIVELY" : "CONSUME_ACTIVELY",
         messageModel: "CLUSTERING",
         consumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
         unitMode: false,

@@ -2,7 +2,7 @@
 /** Telemetry, Heartbeat and NotifyClientTermination: a client's life cycle. [RMQ ClientActivity] */
 import { type Need, onGroup, onTopic } from "../../access/access.ts";
 import type { GrpcCall } from "../call.ts";
-import { ClientType, Code, type Resource, type Settings } from "../generated/definition_pb.ts";
+import { Code, type Resource, type Settings } from "../generated/definition_pb.ts";
 import {
   HeartbeatRequestSchema,
   NotifyClientTerminationRequestSchema,
@@ -13,7 +13,8 @@ import { GrpcError } from "../grpc_error.ts";
 import { decode } from "../wire/codec.ts";
 import { authorize, clientKeyOf } from "./caller.ts";
 import type { Context } from "./context.ts";
-import { nameOf, NO_LITE_TOPICS, validGroup, validTopic } from "./resources.ts";
+import { requireMatchingGroup, unsubscribeAll } from "./lite.ts";
+import { nameOf, validGroup, validTopic } from "./resources.ts";
 import { Session } from "./session.ts";
 import { OK, respond, startResponse, StatusError, statusOf } from "./status.ts";
 
@@ -36,10 +37,11 @@ export function telemetry(context: Context, call: GrpcCall, bytes: Uint8Array): 
 }
 
 function serveCommand(
-  { broker, sessions }: Context,
+  context: Context,
   call: GrpcCall,
   request: TelemetryCommand,
 ): void | Promise<void> {
+  const { broker, sessions } = context;
   const { command } = request;
   const needs = command.case === "settings" ? needsOf(command.value) : [];
   authorize(broker, call, TelemetryCommandSchema, () => needs);
@@ -48,8 +50,10 @@ function serveCommand(
     session()?.channel.onReply(command.value.nonce, request);
   }
   if (command.case !== "settings") return;
-  const configure = () =>
+  const configure = () => {
+    requireMatchingGroup(context, command.value);
     (session() ?? sessions.add(new Session(broker, call, command.value))).configure(command.value);
+  };
   const { pubSub } = command.value;
   const consumer = pubSub.case === "subscription" ? pubSub.value : undefined;
   const loading = consumer?.subscriptions[0] &&
@@ -58,10 +62,7 @@ function serveCommand(
 }
 
 /** Also validates the settings. */
-function needsOf({ clientType, pubSub }: Settings): Need[] {
-  if (clientType === ClientType.LITE_PUSH_CONSUMER || clientType === ClientType.LITE_SIMPLE_CONSUMER) {
-    throw new GrpcError("UNIMPLEMENTED", NO_LITE_TOPICS);
-  }
+function needsOf({ pubSub }: Settings): Need[] {
   if (pubSub.case === undefined) {
     throw new StatusError(Code.BAD_REQUEST, "the settings have neither publishing nor subscription");
   }
@@ -91,14 +92,16 @@ export function heartbeat({ broker, sessions }: Context, call: GrpcCall, bytes: 
 }
 
 export function notifyClientTermination(
-  { broker, sessions, renewals }: Context,
+  context: Context,
   call: GrpcCall,
   bytes: Uint8Array,
 ): void {
+  const { broker, sessions, renewals } = context;
   const { group } = decode(NotifyClientTerminationRequestSchema, bytes);
   authorize(broker, call, NotifyClientTerminationRequestSchema, () => groupNeeds(group));
   for (const session of sessions.allOf(call)) session.terminate();
   if (nameOf(group) !== "") renewals.release(clientKeyOf(call));
+  unsubscribeAll(context, call, nameOf(group));
   respond(call, OK);
 }
 

@@ -4,7 +4,17 @@
  * CHANGE_MESSAGE_INVISIBLETIME (200053), NOTIFICATION (200054), POLLING_INFO (200055).
  * [RMQ PopMessageRequestHeader, AckMessageRequestHeader, ChangeInvisibleTimeRequestHeader, …]
  */
-import { bool, header, type HeaderOf, int, long, optional, text, withDefault } from "../header.ts";
+import {
+  bool,
+  type Fields,
+  header,
+  type HeaderOf,
+  int,
+  long,
+  optional,
+  text,
+  withDefault,
+} from "../header.ts";
 
 /** The queue id that stands for all queues of a topic. */
 export const ALL_QUEUES = -1;
@@ -47,6 +57,30 @@ export const popResponse = header({
   orderCountInfo: optional(text),
 });
 
+/** What 5.5 adds to an ack or to a change of the invisible time. */
+export interface LeaseExtras {
+  /** The message is in this child of `topic`, at `offset`. */
+  liteTopic?: string | undefined;
+  /** The next delivery does not count as an attempt. */
+  suspend?: boolean | undefined;
+}
+
+const extras = header({ liteTopic: optional(text), suspend: optional(bool) });
+
+export function withExtras<T>(base: { decode(fields: Fields | null): T; encode(values: T): Fields }) {
+  return {
+    decode(fields: Fields | null): T & LeaseExtras {
+      const values = base.decode(fields) as T & LeaseExtras;
+      const isPlain = fields?.liteTopic === undefined && fields?.suspend === undefined;
+      return isPlain ? values : Object.assign(values, extras.decode(fields));
+    },
+    encode: (values: T & LeaseExtras) => ({
+      ...base.encode(values),
+      ...extras.encode({ liteTopic: values.liteTopic, suspend: values.suspend }),
+    }),
+  };
+}
+
 export const ackRequest = header({
   consumerGroup: text,
   /** The topic that was actually read, which may be a retry topic. */
@@ -66,7 +100,7 @@ export const changeInvisibleTimeRequest = header({
   /** Milliseconds, from now on. */
   invisibleTime: long,
 });
-export type ChangeInvisibleTimeRequest = HeaderOf<typeof changeInvisibleTimeRequest>;
+export type ChangeInvisibleTimeRequest = HeaderOf<typeof changeInvisibleTimeRequest> & LeaseExtras;
 
 /** The parts of the new receipt that differ from the old one. */
 export const changeInvisibleTimeResponse = header({
@@ -83,6 +117,8 @@ export const notificationRequest = header({
   bornTime: withDefault(long, 0),
   order: bool,
   attemptId: optional(text),
+  expType: optional(text),
+  exp: optional(text),
 });
 export type NotificationRequest = HeaderOf<typeof notificationRequest>;
 

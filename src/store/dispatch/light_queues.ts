@@ -14,6 +14,8 @@ import type { MessageDraft } from "../types.ts";
 import { SCHEDULE_TOPIC } from "./queue_tags.ts";
 
 export const LIGHT_PREFIX = "%LMQ%";
+/** Ends the problem of a message that would exceed the number of light queues. */
+export const QUOTA_KEY = "(maxLmqConsumeQueueNum)";
 const SEPARATOR = ",";
 /** A queue offset and its separator. */
 const MAX_OFFSET_LENGTH = 20;
@@ -103,7 +105,7 @@ export class LightQueues {
     if (newCount === 0) return undefined;
     if (this.#count + newCount > this.#maxCount) this.#count = this.#countQueues();
     if (this.#count + newCount <= this.#maxCount) return undefined;
-    return `there are ${this.#count} light queues; ${this.#maxCount} are allowed (maxLmqConsumeQueueNum)`;
+    return `there are ${this.#count} light queues; ${this.#maxCount} are allowed ${QUOTA_KEY}`;
   }
 
   /** Returns the message to store and its light queue entries. Does not reserve their offsets. */

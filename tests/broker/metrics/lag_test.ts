@@ -17,6 +17,7 @@ function options(committed: readonly number[], pulled: readonly number[]): LagOp
     offsets: {
       query: (_group, topic, queueId) => isT(topic) ? committed[queueId] : -1,
       pulled: (_group, topic, queueId) => isT(topic) ? pulled[queueId] : -1,
+      topicsOf: () => ["T"],
     },
     store: {
       minOffset: (topic, queueId) => isT(topic) ? min[queueId] : 0,

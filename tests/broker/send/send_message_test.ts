@@ -544,10 +544,10 @@ describe("unsupported kinds of messages", () => {
     }
   });
 
-  test("a lite topic: MESSAGE_ILLEGAL", async () => {
+  test("a lite topic of an ordinary topic: MESSAGE_ILLEGAL", async () => {
     const { code, remark } = await broker.send({ topic: "T", properties: { __LITE_TOPIC: "child" } });
     assert.equal(code, ResponseCode.MESSAGE_ILLEGAL);
-    assert.match(remark!, /lite topics are not supported/);
+    assert.match(remark!, /does not have message.type=LITE/);
   });
 
   test("dispatch to several queues and inner batches: MESSAGE_ILLEGAL", async () => {

@@ -2,7 +2,7 @@
 /** Drives the official Node.js client. `driver.ts` describes the commands. */
 const { createInterface } = require("node:readline");
 const { setTimeout } = require("node:timers/promises");
-const { ConsumeResult, Producer, PushConsumer, SimpleConsumer } = require("rocketmq-client-nodejs");
+const { ConsumeResult, LitePushConsumerBuilder, Producer, PushConsumer, SimpleConsumer } = require("rocketmq-client-nodejs");
 const { TransactionResolution } = require("rocketmq-client-nodejs/proto/apache/rocketmq/v2/definition_pb");
 
 const [endpoints, accessKey, accessSecret, checkedTopic] = process.argv.slice(2);
@@ -24,6 +24,11 @@ async function consume(group, { body, deliveryAttempt, messageId, tag, keys, pro
   return text !== "bad";
 }
 
+const listenerOf = (group) => ({
+  consume: async (message) => await consume(group, message) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE,
+});
+const liteConsumers = new Map();
+
 const commands = {
   async send(topic, body, kind, value) {
     const message = {
@@ -34,6 +39,7 @@ const commands = {
       properties: new Map([["p", "值"]]),
     };
     if (kind === "group") message.messageGroup = value;
+    if (kind === "lite") message.liteTopic = value;
     if (kind === "priority") message.priority = Number(value);
     if (kind === "at" || kind === "recalled") message.deliveryTimestamp = new Date(Number(value));
     const transaction = kind === "transaction" ? producer.beginTransaction() : undefined;
@@ -43,17 +49,19 @@ const commands = {
     return receipt.messageId;
   },
   async push(topic, consumerGroup) {
-    const messageListener = {
-      consume: async (message) =>
-        await consume(consumerGroup, message) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE,
-    };
     await new PushConsumer({
       ...options,
       consumerGroup,
       subscriptions: new Map([[topic, "*"]]),
-      messageListener,
+      messageListener: listenerOf(consumerGroup),
     }).startup();
   },
+  async lite(parent, group) {
+    const builder = new LitePushConsumerBuilder().setClientConfiguration(options).bindTopic(parent);
+    liteConsumers.set(group, await builder.setConsumerGroup(group).setMessageListener(listenerOf(group)).build());
+  },
+  subscribe: (group, child) => liteConsumers.get(group).subscribeLite(child),
+  subscribed: (group) => `[${[...liteConsumers.get(group).getLiteTopicSet()]}]`,
   async simple(topic, consumerGroup, count) {
     const consumer = new SimpleConsumer({
       ...options,

@@ -5,7 +5,9 @@
  *     ID send TOPIC BODY KIND VALUE    ID push TOPIC GROUP    ID simple TOPIC GROUP COUNT
  *
  * Consumers print each delivery. They fail on the body `bad`, and take N ms for `sleepN`. The producer
- * commits an open transaction of its declared topic if the body is `orphan`.
+ * commits an open transaction of its declared topic if the body is `orphan`. For lite topics, there are also:
+ *
+ *     ID lite PARENT GROUP push|simple    ID subscribe GROUP CHILD    ID subscribed GROUP
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -37,8 +39,8 @@ export function startNode(HOME: string, ...args: string[]): Child {
   return new Child("node", args, { name: "node", cwd: prefix, env });
 }
 
-export async function installJava(): Promise<StartDriver> {
-  const jars = await fetchJars(`client-java-${JAVA_VERSION}`, join(here, "pom.xml"), JAVA_VERSION);
+export async function installJava(version = JAVA_VERSION, program = "Driver.java"): Promise<StartDriver> {
+  const jars = await fetchJars(`client-java-${version}`, join(here, "pom.xml"), version);
   return (home, endpoint, ...topic) =>
     new Driver(
       new Child("java", [
@@ -52,7 +54,7 @@ export async function installJava(): Promise<StartDriver> {
         ...[
           "-cp",
           join(jars, "*"),
-          join(here, "Driver.java"),
+          join(here, program),
           endpoint,
           ROOT.accessKey,
           ROOT.secretKey,

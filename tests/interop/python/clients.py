@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Started clients for the endpoint in the first argument. A group has the name of its topic by default."""
+import contextlib
 import queue
 import sys
 import time
 
 import rocketmq
+from rocketmq.v5.exception import LiteSubscriptionQuotaExceededException
 from rocketmq.v5.util import Misc
 
 PATIENCE_SECONDS = 120
@@ -40,7 +42,20 @@ def simple_consumer(topic, *expression, group=None):
     return started(rocketmq.SimpleConsumer(CONFIG, group or topic, subscription, await_duration=1))
 
 
-def push_consumer(topic, succeeds):
+def lite_simple_consumer(topic, group, child):
+    consumer = started(rocketmq.LiteSimpleConsumer(topic, CONFIG, group, await_duration=1))
+
+    def subscribes():
+        # This consumer starts before it has learned its quota.
+        with contextlib.suppress(LiteSubscriptionQuotaExceededException):
+            consumer.subscribe_lite(child)
+            return True
+
+    until(subscribes)
+    return consumer
+
+
+def push_consumer(topic, succeeds, child=None):
     """Returns a function that waits for the next deliveries, as (body, attempt)."""
     deliveries = queue.Queue()
 
@@ -49,7 +64,10 @@ def push_consumer(topic, succeeds):
             deliveries.put((received.body, received.delivery_attempt))
             return rocketmq.ConsumeResult.SUCCESS if succeeds(received) else rocketmq.ConsumeResult.FAILURE
 
-    started(rocketmq.PushConsumer(CONFIG, topic, Listener(), {topic: rocketmq.FilterExpression()}))
+    if child:
+        started(rocketmq.LitePushConsumer(CONFIG, topic, topic, Listener())).subscribe_lite(child)
+    else:
+        started(rocketmq.PushConsumer(CONFIG, topic, Listener(), {topic: rocketmq.FilterExpression()}))
     return lambda count: [deliveries.get(timeout=PATIENCE_SECONDS) for _ in range(count)]
 
 

@@ -6,7 +6,8 @@ import sys
 import threading
 import time
 
-from clients import PATIENCE_SECONDS, message, producer, push_consumer, receive, simple_consumer, until
+from clients import (PATIENCE_SECONDS, lite_simple_consumer, message, producer, push_consumer, receive,
+                     simple_consumer, until)
 from rocketmq import TransactionResolution
 from rocketmq.grpc_protocol import FilterType
 
@@ -99,6 +100,17 @@ def send_half(sender, topic, body):
 
 def never_resolve(_):
     threading.Event().wait()
+
+
+def lite(topic):
+    sender = producer(topic)
+    for body in ["a1", "b1", "a2", "b2"]:
+        sender.send(message(topic, body.encode(), lite_topic=body[0]))
+    same(push_consumer(topic, lambda _: True, child="a")(2), [(b"a1", 1), (b"a2", 1)])
+    consumer = lite_simple_consumer(topic, "lite-simple", "b")
+    same(bodies(receive(consumer, 2)), [b"b1", b"b2"])
+    sender.send(message(topic, b"b3", lite_topic="b"))
+    same(bodies(receive(consumer, 1)), [b"b3"])
 
 
 def transaction(topic):
