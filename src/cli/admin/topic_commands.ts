@@ -2,5 +2,11 @@
 import { topicChangeCommands } from "./topic_change.ts";
 import { topicListCommand } from "./topic_list.ts";
 import { topicShowCommands } from "./topic_show.ts";
+import { finishMoveCommand } from "./topic_static.ts";
 
-export const topicCommands = [topicListCommand, ...topicShowCommands, ...topicChangeCommands];
+export const topicCommands = [
+  topicListCommand,
+  ...topicShowCommands,
+  ...topicChangeCommands,
+  finishMoveCommand,
+];

@@ -8,6 +8,7 @@ import { decodeRecords } from "../../../src/protocol/message/records.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
+import { Rmq } from "../../cli/admin/rmq.ts";
 import { type BrokerSet, type Member, newBrokerSet } from "../../harness/broker_set.ts";
 import { bodyOf, pullCommand } from "../../harness/requests.ts";
 import { eventually } from "../../harness/until.ts";
@@ -118,6 +119,23 @@ pairTest("a move that is interrupted, with restarts, loses no message and reuses
   assert.deepEqual(await pair.read(b), ["0:a0", "1:a1", "2:a2", "10000:b0", "10001:b1"]);
   assert.equal(decodeRecords([(await set.pull(b, consumerGroup, topic, 0, 1)).body!]).length, 2);
 });
+
+for (const told of [["b"], ["b", "a"]] as const) {
+  pairTest(
+    `rmq topic finish-move completes a move of which only ${told.join(" and ")} knew`,
+    async (pair) => {
+      const rmq = new Rmq(pair.set.nameServer.address);
+      for (const name of told) await pair.map(pair[name], 2, [ON_A, TO_B]);
+      await pair.send(pair.b, "b0");
+      const { moved } = await rmq.json("topic", "finish-move", topic);
+      assert.deepEqual(moved, [{ queueId: 0, broker: "broker-b", offset: 10_000 }]);
+      assert.equal((await pair.send(pair.a, "late")).code, ResponseCode.NOT_LEADER_FOR_QUEUE);
+      assert.deepEqual(await pair.read(pair.b), ["0:a0", "1:a1", "10000:b0"]);
+      assert.match(await rmq.ok("topic", "finish-move", topic), /No queue/);
+      assert.match(await rmq.fails("topic", "finish-move", "Other"), /no broker has a static topic Other/);
+    },
+  );
+}
 
 pairTest("offsets of the queue and of a group span both brokers", async (pair) => {
   const { a, b } = pair;
