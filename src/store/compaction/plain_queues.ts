@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The ordinary queues of a compacted topic, from which its copy is made. */
-import { asBuffer } from "../../protocol/message/record.ts";
+import { asBuffer, FIXED_BYTES } from "../../protocol/message/record.ts";
 import type { BatchUnit } from "../queues/batch_unit.ts";
 import type { ReadableQueues } from "../types.ts";
 import type { CompactedQueue, Place } from "./compacted_queue.ts";
@@ -48,12 +48,16 @@ export function plainQueues(
   };
 }
 
-/** The valid records at the start of `bytes`. */
+/** The valid records in `bytes`. A damaged one is left out. */
 export function keyedRecordsIn(bytes: Uint8Array): KeyedRecord[] {
   const source = asBuffer(bytes);
   const records: KeyedRecord[] = [];
-  for (let at = 0, record; (record = keyedRecord(source, at)) !== undefined; at += record.bytes.length) {
-    records.push(record);
+  for (let at = 0; at + FIXED_BYTES <= source.length;) {
+    const record = keyedRecord(source, at);
+    if (record !== undefined) records.push(record);
+    const length = source.readInt32BE(at);
+    if (length < FIXED_BYTES) break;
+    at += length;
   }
   return records;
 }

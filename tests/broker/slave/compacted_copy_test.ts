@@ -21,7 +21,11 @@ async function bodiesAt(member: Member, topic: string): Promise<string[]> {
 }
 
 test("a new slave fetches expired keys from its master, and gives them back to a master with a new disk", async () => {
-  const set = await newBrokerSet("mappedFileSizeCommitLog=8192", "slaveReadEnable=true");
+  const set = await newBrokerSet(
+    "mappedFileSizeCommitLog=8192",
+    "slaveReadEnable=true",
+    "enablePropertyFilter=true",
+  );
   const { master, slave } = set;
   try {
     await master.start();
@@ -50,6 +54,16 @@ test("a new slave fetches expired keys from its master, and gives them back to a
     await send("Idle", "next");
     assert.deepEqual(await bodiesAt(master, "Busy"), keys);
     assert.deepEqual(await bodiesAt(master, "Idle"), ["only", "next"]);
+    const popped = await master.api.body(RequestCode.POP_MESSAGE, {
+      ...{ consumerGroup: "g", topic: "Busy", queueId: "-1", maxMsgNums: "32", initMode: "0" },
+      ...{ invisibleTime: "60000", pollTime: "0", bornTime: `${Date.now()}` },
+      ...{ expType: "SQL92", exp: "KEYS in ('key-1', 'key-3')" },
+    });
+    assert.deepEqual(
+      decodeRecords([popped!]).map(bodyOf),
+      ["key-1", "key-3"],
+      "POP and filters read the copy",
+    );
   } finally {
     await set.stop();
   }
