@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Controlled sets whose members, controllers, engine, network and clocks fail.
+ *
+ * `SEEDS=5000` sets the number of schedules; `SEED=7` repeats one and prints its steps.
+ */
+import assert from "node:assert/strict";
+import process from "node:process";
+import { test } from "node:test";
+import { EpochFile } from "../../src/broker/member/epoch_file.ts";
+import { KnownSet } from "../../src/broker/member/known_set.ts";
+import { SeededRandom } from "../harness/seeded_random.ts";
+import { eachSeed } from "./campaign.ts";
+import { SetLife } from "./set/life.ts";
+import { schedule } from "./set/schedule.ts";
+
+const timeout = 24 * 3_600_000;
+const isCampaign = process.env.SEED !== undefined || process.env.SEEDS !== undefined;
+
+test("a set keeps its invariants in every schedule, and heals", { timeout }, async () => {
+  const options = { file: "tests/fault/set_test.ts", filter: "every schedule", seeds: 40 };
+  const totals = await eachSeed(options, schedule);
+  if (isCampaign) console.log(totals);
+  else assert.ok(totals.acknowledged > 0 && totals.elections > totals.seeds && totals.cuts > 0);
+});
+
+/** Replaces a method of the real code. @returns a function that restores it */
+function plant<T, K extends keyof T>(prototype: T, name: K, defective: (original: T[K]) => T[K]): () => void {
+  const original = prototype[name];
+  prototype[name] = defective(original);
+  return () => void (prototype[name] = original);
+}
+
+const DEFECTS: Record<string, { plant: () => () => void; found: RegExp }> = {
+  "does not wait for the set that it has asked for": {
+    plant: () => plant(KnownSet.prototype, "ask", () => () => {}),
+    found: /is electable without the acknowledged/,
+  },
+  "drops a member before the controller has agreed": {
+    plant: () =>
+      plant(KnownSet.prototype, "ask", (ask) =>
+        function (this: KnownSet, wanted) {
+          ask.call(this, wanted);
+          const electable = this.electable as number[];
+          electable.splice(0, Infinity, ...wanted);
+        }),
+    found: /is electable without the acknowledged|two masters acknowledge|given twice/,
+  },
+  "believes a read that shows the old set epoch": {
+    plant: () =>
+      plant(KnownSet.prototype, "learn", (learn) =>
+        function (this: KnownSet, stated) {
+          if (stated.syncStateSetEpoch === this.setEpoch) this.onRefused();
+          return learn.call(this, stated);
+        }),
+    found: /is electable without the acknowledged/,
+  },
+  "keeps the older of two epochs with the same start": {
+    plant: () =>
+      plant(EpochFile.prototype, "begin", (begin) =>
+        function (this: EpochFile, epoch, log) {
+          if (this.entries.at(-1)?.startOffset !== log.maxPhysicalOffset) begin.call(this, epoch, log);
+        }),
+    found: /the epochs of \d and \d agree/,
+  },
+};
+
+for (const [defect, { plant, found }] of Object.entries(DEFECTS)) {
+  test(`the schedules expose a master that ${defect}`, { timeout, skip: isCampaign }, async () => {
+    const restore = plant();
+    try {
+      for (let seed = 1; seed <= 2000; seed++) {
+        const violation = await schedule(new SeededRandom(seed)).run().then(() => "", String);
+        if (violation) console.log(seed, violation.slice(0, 150));
+        if (found.test(violation)) return;
+      }
+      assert.fail("no schedule found it");
+    } finally {
+      restore();
+    }
+  });
+}
+
+/** A pair under ASYNC_FLUSH whose slave has just lost acknowledged messages in a power cut. The master is down. */
+async function afterPowerCut(run: (life: SetLife) => Promise<void>): Promise<void> {
+  for (let seed = 1;; seed++) {
+    const life = new SetLife(new SeededRandom(seed), { memberCount: 2, flushMode: "ASYNC" });
+    try {
+      for (const machine of life.machines) machine.start();
+      await life.until("complete", () => life.isComplete);
+      await life.until("acknowledging", () => (life.send(), life.counts.acknowledged >= 3));
+      const master = life.master!;
+      const slave = life.machines.find((machine) => machine !== master)!;
+      slave.cutPower();
+      master.kill();
+      if (life.invariants.acknowledged.every((message) => slave.has(message))) continue;
+      life.invariants.checkElectable = () => {};
+      slave.start();
+      return await run(life);
+    } finally {
+      life.end();
+    }
+  }
+}
+
+test("a member whose machine has crashed does not win by being back first", { timeout }, () =>
+  afterPowerCut(async (life) => {
+    const { elections } = life.counts;
+    for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
+    // A restart of the process must not make it forget the crash.
+    const slave = life.machines.find(({ process }) => process !== undefined)!;
+    slave.kill();
+    slave.start();
+    for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
+    assert.equal(life.counts.elections, elections);
+    await life.heal();
+  }));
+
+test("it is elected in the end if no other member returns", { timeout }, () =>
+  afterPowerCut(async (life) => {
+    life.invariants.acknowledged.length = 0;
+    const { elections } = life.counts;
+    await life.until("elected", () => life.counts.elections > elections);
+  }));
