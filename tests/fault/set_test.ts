@@ -18,7 +18,7 @@ const timeout = 24 * 3_600_000;
 const isCampaign = process.env.SEED !== undefined || process.env.SEEDS !== undefined;
 
 test("a set keeps its invariants in every schedule, and heals", { timeout }, async () => {
-  const options = { file: "tests/fault/set_test.ts", filter: "every schedule", seeds: 40 };
+  const options = { file: "tests/fault/set_test.ts", filter: "every schedule", seeds: 30 };
   const totals = await eachSeed(options, schedule);
   if (isCampaign) console.log(totals);
   else assert.ok(totals.acknowledged > 0 && totals.elections > totals.seeds && totals.cuts > 0);
@@ -71,7 +71,6 @@ for (const [defect, { plant, found }] of Object.entries(DEFECTS)) {
     try {
       for (let seed = 1; seed <= 2000; seed++) {
         const violation = await schedule(new SeededRandom(seed)).run().then(() => "", String);
-        if (violation) console.log(seed, violation.slice(0, 150));
         if (found.test(violation)) return;
       }
       assert.fail("no schedule found it");

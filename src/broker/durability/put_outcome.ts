@@ -60,3 +60,8 @@ export function sendAnswer(outcome: Outcome, stored: Response): Response {
   const { code, remark } = asResponseError(outcome) as ResponseError;
   return { code, remark };
 }
+
+/** Whether a flush failed only because another master has taken over, which repeats the unsaved work. */
+export function isDeposed(error: unknown): boolean {
+  return error instanceof StoreRefusedError && error.reason === "REPLACED";
+}

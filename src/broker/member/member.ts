@@ -100,7 +100,7 @@ export class Member {
       clock,
       addresses: settings.controllerAddresses,
       timeoutMs: settings.memberTimeoutMs,
-      client: newClient(),
+      newClient,
       heartbeat: () => this.#heartbeat(),
     });
     const { promise, resolve } = Promise.withResolvers<void>();

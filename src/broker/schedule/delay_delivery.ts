@@ -18,6 +18,7 @@ import {
   MessageIllegalError,
   StoreRefusedError,
 } from "../../store/types.ts";
+import { isDeposed } from "../durability/put_outcome.ts";
 import type { Outcome } from "../durability/durability.ts";
 import type { JsonFile } from "../files/json_file.ts";
 import { draftOfRecord, realPlaceOf } from "../../store/record_draft.ts";
@@ -132,7 +133,7 @@ export class DelayDelivery {
     try {
       await this.#options.store.flush();
     } catch (error) {
-      logger.error("delayed messages may be delivered again at the next start: {error}", { error });
+      if (!isDeposed(error)) logger.error("delayed messages may be delivered again at the next start: {error}", { error });
     }
     this.persist();
   }

@@ -13,6 +13,7 @@ import { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { encodeTimerCheckpoint } from "../../store/timer/timer_checkpoint.ts";
 import { WHEEL_SLOTS } from "../../store/timer/timer_wheel.ts";
 import type { MessageDraft } from "../../store/types.ts";
+import { isDeposed } from "../durability/put_outcome.ts";
 import type { UnreadablePlaces } from "../files/unreadable_places.ts";
 import { CopiedTimers } from "./copied_timers.ts";
 import { Copier, type CopierOptions } from "./copier.ts";
@@ -301,7 +302,7 @@ class RunningWheel {
     try {
       await this.pending.flushAll();
     } catch (error) {
-      logger.error("timed messages may be delivered again at the next start: {error}", { error });
+      if (!isDeposed(error)) logger.error("timed messages may be delivered again at the next start: {error}", { error });
     }
     await this.#persistMetrics();
     this.pending.close();
@@ -407,7 +408,7 @@ class RunningWheel {
       this.#flushFailure = undefined;
     } catch (error) {
       const failure = String(error);
-      if (failure !== this.#flushFailure) {
+      if (failure !== this.#flushFailure && !isDeposed(error)) {
         logger.error("can't save the progress of timed messages; duplicates are possible: {error}", {
           error,
         });

@@ -21,6 +21,7 @@ import {
   StoreRefusedError,
 } from "../../store/types.ts";
 import type { Outcome } from "../durability/durability.ts";
+import { isDeposed } from "../durability/put_outcome.ts";
 import { placeOfMessage, type PlaceWatch, type UnreadablePlaces } from "../files/unreadable_places.ts";
 import { HALF_QUEUE_ID, HALF_TOPIC, TRANSACTION_GROUP } from "./half.ts";
 import { OpLog, type OpLogSettings } from "./op_log.ts";
@@ -124,7 +125,7 @@ export class Transactions {
       await this.#options.store.flush();
       this.keepProgress();
     } catch (error) {
-      logger.error("settled transactions may be checked again after the next start: {error}", { error });
+      if (!isDeposed(error)) logger.error("settled transactions may be checked again after the next start: {error}", { error });
     }
   }
 

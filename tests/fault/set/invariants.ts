@@ -16,6 +16,8 @@ export class Invariants {
   readonly #begun = new Set<number>();
   /** The bodies that consumers could read, by queue offset. */
   readonly #seen = new Map<number, string>();
+  /** Saves reading the same records at every step. */
+  readonly #agreed = new Map<string, number>();
   #last: Stored | undefined;
 
   constructor(machines: readonly Machine[]) {
@@ -85,6 +87,9 @@ export class Invariants {
       endOffset: store.writtenOffset,
     }));
     const end = commonEnd(ours, theirs) ?? 0;
+    const pair = `${one.id} ${other.id}`;
+    if (this.#agreed.get(pair) === end) return;
+    this.#agreed.set(pair, end);
     const at = one.store.recordBefore(end)?.physicalOffset;
     if (at === undefined) return;
     const [a, b] = [one, other].map(({ store }) => store.readWrittenRecord(at) ?? new Uint8Array());

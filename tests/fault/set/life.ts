@@ -197,7 +197,7 @@ export class SetLife {
     const [one, other] = [this.pick(this.machines), this.pick(this.machines)];
     if (one.isRunning) this.invariants.checkConsumer(one);
     if (one !== other && one.seat && other.seat) this.invariants.checkEpochs(one.seat, other.seat);
-    assert.equal(this.invariants.violation, undefined, this.invariants.violation);
+    if (this.invariants.violation !== undefined) assert.fail(this.invariants.violation);
   }
 
   /** Steps until `condition` holds. @throws if it doesn't in time */

@@ -68,7 +68,7 @@ export class Machine {
   }
 
   get isRunning(): boolean {
-    return this.process !== undefined && !this.process.isPaused;
+    return this.process !== undefined && !this.process.isPaused && !this.files.isDead;
   }
 
   get problem(): string | undefined {
@@ -109,7 +109,7 @@ export class Machine {
   /** Stores a message as a send does. `settle` is not called if the broker rejects it. */
   send(body: string, settle: (stored: Stored, outcome: Outcome) => void): void {
     const { store, inSync, masterEpoch: epoch } = this.seat!;
-    const process = this.process!;
+    const { files } = this;
     try {
       inSync!.confirmation.policy.requireMembers!(inSync!.confirmation);
     } catch {
@@ -119,7 +119,7 @@ export class Machine {
       const { physicalOffset, queueOffset, endOffset } = store.append(draft(TOPIC, body));
       const bytes = Buffer.from(body);
       const stored = { body, epoch: epoch!, physicalOffset, queueOffset, bytes };
-      this.#durability!.when(endOffset, true, (outcome) => process.isDead || settle(stored, outcome));
+      this.#durability!.when(endOffset, true, (outcome) => files.isDead || settle(stored, outcome));
     } catch (error) {
       if (!(error instanceof StoreRefusedError)) throw error;
     }
@@ -130,9 +130,10 @@ export class Machine {
     const { commitLogDirectory, commitLogFileBytes } = this.#world.settings;
     const position = physicalOffset % commitLogFileBytes;
     const path = segmentPath(commitLogDirectory, physicalOffset - position);
-    if (this.files.stat(path) === undefined) return false;
+    const files = this.files.isDead ? this.files.kill() : this.files;
+    if (files.stat(path) === undefined) return false;
     const bodyAt = position + BODY_AT;
-    return bytes.equals(this.files.read(path).subarray(bodyAt, bodyAt + bytes.length));
+    return bytes.equals(files.read(path).subarray(bodyAt, bodyAt + bytes.length));
   }
 
   #die(isSilent: boolean, files: MemoryFiles): void {

@@ -110,6 +110,12 @@ export class Requests {
     near.notify = (request) => {
       if (!client.isDead) this.#deliver(client, server, 0, () => void far.tell(dispatch, request));
     };
+    near.request = (request) =>
+      new Promise((resolve) => {
+        near.notify(request);
+        const isOpen = this.#links.passes(client.host, server.host);
+        if (isOpen) server.run(() => this.#deliver(server, client, 0, () => resolve({ code: 0 } as Command)));
+      });
     near.onClose(() => {
       if (this.#streams.delete(stream)) this.#deliver(client, server, 0, () => far.close());
     });

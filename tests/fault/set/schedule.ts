@@ -10,6 +10,14 @@ type Fault = (life: SetLife, machine: Machine) => string | false | undefined;
 
 const MEMBER_FAULTS: readonly Fault[] = [
   (_, machine) => machine.process && (machine.kill(), `${machine.name} is killed`),
+  (life, machine) => {
+    if (machine.process === undefined) return undefined;
+    life.send();
+    machine.seat?.store.flush().catch(() => {});
+    machine.kill();
+    machine.start();
+    return `${machine.name} is killed with a message in flight, and restarts`;
+  },
   // Under ASYNC_FLUSH a power cut may lose acknowledged messages; `set_test.ts` has the cases where it must not.
   ({ options }, machine) => options.flushMode === "SYNC" && (machine.cutPower(), `${machine.name} loses power`),
   ({ random }, machine) => {
@@ -86,22 +94,22 @@ export function schedule(random: SeededRandom): SeededRun {
     refusesFences: pick(true, false),
   };
   const life = new SetLife(random, options);
-  const sendRate = pick(0.02, 0.1, 0.3);
-  const faultRate = pick(0.02, 0.05);
+  const sendRate = pick(0.02, 0.1, 0.5);
+  const faultRate = pick(0.04, 0.1);
   const run = async () => {
     life.tell(JSON.stringify(options));
     try {
       for (const machine of life.machines) machine.start();
       if (random.next() < 0.7) await life.until("complete", () => life.isComplete);
       life.trouble = pick(0, 0.03, 0.1);
-      for (let count = random.between(100, 300); count > 0; count--) {
+      for (let count = random.between(60, 200); count > 0; count--) {
         if (random.next() < sendRate) life.send();
         if (random.next() < faultRate) {
           const machine = random.next() < 0.5 && life.master || life.pick(life.machines);
           const fault = life.pick(random.next() < 0.8 ? MEMBER_FAULTS : OTHER_FAULTS)(life, machine);
           if (fault) life.tell(fault), life.counts.faults++;
         }
-        if (random.next() < 0.04) repair(life);
+        if (random.next() < 0.08) repair(life);
         await life.step(random.between(5, 200), pick(0, 2, 100, 100));
       }
       await life.heal();
