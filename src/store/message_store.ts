@@ -169,7 +169,13 @@ export class MessageStore {
     );
     const failures = this.#failures = new LogFailures({ ...shared, replica, flusher });
     const onWriteFailed = (error: unknown) => failures.onWriteFailed(error);
-    this.#turn = new LogTurn({ ...shared, flusher, describe: () => replica.describe(), onWriteFailed });
+    this.#turn = new LogTurn({
+      awaitsConfirmation: options.controllerMode,
+      ...shared,
+      flusher,
+      describe: () => replica.describe(),
+      onWriteFailed,
+    });
     this.#appender = new Appender({
       ...shared,
       lightQueues: multiDispatch ? new LightQueues(this.#queues, options.maxLightQueueCount) : undefined,
@@ -374,6 +380,11 @@ export class MessageStore {
   /** Lifts `fence`. */
   unfence(): void {
     this.#refusal.accept("REPLACED");
+  }
+
+  /** Call before `close`, once no consumer is served. See `LogTurn.dispatchAll`. */
+  dispatchUnconfirmed(): void {
+    if (this.#cut === undefined) this.#turn.dispatchAll();
   }
 
   /** Makes `close` remove the end of the log; see `cutLog`. */

@@ -42,6 +42,8 @@ export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, Re
   cleanIntervalMs: number;
   commitLogDeletePauseMs: number;
   maxMessageBytes: number;
+  /** Messages are dispatched only as far as `MessageStore.confirm` allows. */
+  controllerMode?: boolean;
   delayLevelsMs: readonly number[];
   /** File sizes, period and memory of compaction; undefined turns it off. */
   compaction?: { logBytes: number; queueBytes: number; intervalMs: number; keyMapBytes: number } | undefined;

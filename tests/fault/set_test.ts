@@ -102,18 +102,22 @@ async function afterPowerCut(run: (life: SetLife) => Promise<void>): Promise<voi
   }
 }
 
-test("a member whose machine has crashed does not win by being back first", { timeout }, () =>
-  afterPowerCut(async (life) => {
-    const { elections } = life.counts;
-    for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
-    // A restart of the process must not make it forget the crash.
-    const slave = life.machines.find(({ process }) => process !== undefined)!;
-    slave.kill();
-    slave.start();
-    for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
-    assert.equal(life.counts.elections, elections);
-    await life.heal();
-  }));
+test(
+  "a member whose machine has crashed does not win by being back first",
+  { timeout },
+  () =>
+    afterPowerCut(async (life) => {
+      const { elections } = life.counts;
+      for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
+      // A restart of the process must not make it forget the crash.
+      const slave = life.machines.find(({ process }) => process !== undefined)!;
+      slave.kill();
+      slave.start();
+      for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
+      assert.equal(life.counts.elections, elections);
+      await life.heal();
+    }),
+);
 
 test("it is elected in the end if no other member returns", { timeout }, () =>
   afterPowerCut(async (life) => {

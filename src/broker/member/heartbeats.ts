@@ -130,7 +130,10 @@ class Link {
     if (open === undefined) return;
     if (open.silentIntervals !== undefined) return open.connection.notify(request);
     open.silentIntervals = 0;
-    open.connection.request(request, ANSWER_TIMEOUT_MS).then(() => open.silentIntervals = undefined, () => {});
+    open.connection.request(request, ANSWER_TIMEOUT_MS).then(
+      () => open.silentIntervals = undefined,
+      () => {},
+    );
   }
 
   close(): void {

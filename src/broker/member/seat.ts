@@ -50,7 +50,6 @@ export class Seat {
   readonly inSync: InSyncSet | undefined;
   /** Slave only, once it has an id. */
   readonly following: Following | undefined;
-  #isCut = false;
 
   /** Call once the store is recovered, before anything appends to it. @throws ConfigFileError, I/O errors */
   constructor(options: SeatOptions, store: MessageStore, network: Network | undefined) {
@@ -72,13 +71,11 @@ export class Seat {
       return;
     }
     store.becomeCopy();
-    store.confirm(0);
     if (id === undefined) return;
     this.following = new Following({
       ...{ ...options, store, epochs, network },
       hello: { memberId: id, isLearner: settings.isLearner, copiesTables: options.copiesTables },
       onDiverged: (cut) => {
-        this.#isCut = true;
         store.cutOnClose(cut);
         options.onDiverged(cut);
       },
@@ -109,10 +106,10 @@ export class Seat {
     this.following?.close();
   }
 
-  /** Call when no consumer is served any more. Complete queues let the next opening skip recovery. */
+  /** Call when no consumer is served any more. */
   close(): void {
     this.leave("this broker is stopping");
-    if (!this.#isCut) this.store.confirm(Number.MAX_SAFE_INTEGER);
+    this.store.dispatchUnconfirmed();
   }
 
   #beginAsMaster(options: SeatOptions, elected: SetState): InSyncSet {

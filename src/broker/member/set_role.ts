@@ -64,6 +64,7 @@ export class SetRole implements ReplicaRole {
       this.#makeMissingTopics();
       const { slaveTimeoutMs } = parts.settings();
       const feed = this.#feed = new TableFeed({
+        store,
         clock,
         set: inSync,
         epoch: seat.masterEpoch!,

@@ -22,8 +22,8 @@ const TIMEOUT_MS = 10_000;
 const REQUIRED_TABLES = [TOPICS_STEP, "groups"];
 /** Users need credentials, and Apache 4.9 has no request modes: without them, a slave still joins the set. */
 const TABLES = [...REQUIRED_TABLES, "users", "message request modes"];
-/** These can take seconds, which no client should wait for. */
-const BULK = ["compacted messages"];
+/** These take long or block, and no client waits for them. */
+const BULK = ["compacted messages", "timer metrics"];
 
 export interface TableCopyOptions {
   clock: Clock;

@@ -25,6 +25,7 @@ const CONFIRM_MARGIN_MS = 2000;
 const CHANGES_TABLES = [
   RequestCode.UPDATE_AND_CREATE_TOPIC,
   RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
+  RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC,
   RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
   RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
   RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN,
@@ -39,7 +40,9 @@ const CHANGES_TABLES = [
 
 const CHANGES_OFFSETS = [
   RequestCode.DELETE_TOPIC_IN_BROKER,
+  RequestCode.DELETE_TOPIC_IN_BROKER_LIST,
   RequestCode.DELETE_SUBSCRIPTIONGROUP,
+  RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST,
   RequestCode.INVOKE_BROKER_TO_RESET_OFFSET,
   RequestCode.CLONE_GROUP_OFFSET,
 ];
@@ -47,6 +50,7 @@ const CHANGES_OFFSETS = [
 export interface TableFeedOptions {
   clock: Clock;
   set: InSyncSet;
+  store: { readonly maxPhysicalOffset: number };
   epoch: number;
   slaveTimeoutMs: number;
 }
@@ -84,10 +88,12 @@ export class TableFeed {
 
   /** @returns whether the in-sync slaves copied the current tables in time. Rejects if this master is deposed */
   async confirm(withOffsets: boolean, timeoutMs: number): Promise<boolean> {
-    const { clock, set: { confirmation: { tables } } } = this.#options;
+    const { clock, store, set: { confirmation: { tables, log } } } = this.#options;
     const version = this.#change(withOffsets);
-    await atMost(clock, timeoutMs, tables.reach(version));
-    return tables.value >= version;
+    // A change can refer to the end of a queue, as a deletion or a moved static queue does.
+    const endOffset = store.maxPhysicalOffset;
+    await atMost(clock, timeoutMs, Promise.all([tables.reach(version), log.reach(endOffset)]));
+    return tables.value >= version && log.value >= endOffset;
   }
 
   stop(): void {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { EventEmitter } from "node:events";
 import { atMost } from "../../base/at_most.ts";
-import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { RegisterBrokerResponse } from "../../protocol/headers/register_broker.ts";
 import { formatAddress } from "../../remoting/connection.ts";
@@ -38,7 +37,8 @@ export function openRegistration(
   const registration = new Registration({
     ...settings(),
     clock,
-    topics: masterEpoch === undefined ? topics : inEpoch(topics, masterEpoch),
+    topics,
+    masterEpoch,
     brokerAddress: ground.address,
     haAddress: () => haAddress,
     nameServers: settings().nameServerAddresses,
@@ -78,20 +78,6 @@ export function openRegistration(
       });
       onStop(() => lookup.stop());
       await lookup.start();
-    },
-  };
-}
-
-/** Of two masters, name servers keep the one with the higher state version. */
-function inEpoch(topics: RegisteredTopics, epoch: number): RegisteredTopics {
-  let source: DataVersion | undefined;
-  let version: DataVersion;
-  return {
-    table: topics.table,
-    get dataVersion() {
-      if (source === topics.dataVersion) return version;
-      source = topics.dataVersion;
-      return version = new DataVersion(epoch, source.timestampMs, source.counter);
     },
   };
 }

@@ -55,6 +55,8 @@ export interface RegistrationOptions {
   /** Register each changed topic with REGISTER_TOPIC_IN_NAMESRV. */
   singleTopicRegister: boolean;
   topics: RegisteredTopics;
+  /** Set on the master of a controlled set. */
+  masterEpoch?: number | undefined;
   /** The current `Perm` bits. */
   brokerPermission: () => number;
   /** Must time out by itself. */
@@ -194,6 +196,13 @@ export class Registration {
     await Promise.all(links.map((link) => link.stop()));
   }
 
+  /** Of two masters, name servers keep the one with the higher state version. */
+  get #dataVersion(): DataVersion {
+    const { topics: { dataVersion }, masterEpoch } = this.#options;
+    const { timestampMs, counter } = dataVersion;
+    return masterEpoch === undefined ? dataVersion : new DataVersion(masterEpoch, timestampMs, counter);
+  }
+
   #end(): void {
     this.#running = false;
     this.#period?.cancel();
@@ -230,7 +239,7 @@ export class Registration {
       ? {
         code: RequestCode.QUERY_DATA_VERSION,
         fields,
-        body: encodeJson(this.#options.topics.dataVersion.toJson()),
+        body: encodeJson(this.#dataVersion.toJson()),
       }
       : { code: RequestCode.BROKER_HEARTBEAT, fields };
     for (const { connection } of this.#links.values()) connection?.notify(request);
@@ -238,10 +247,11 @@ export class Registration {
 
   /** Encoding thousands of topics is slow, so all name servers share one body. */
   #registerAll(connection: Connection): Promise<string | undefined> {
-    const { dataVersion, table } = this.#options.topics;
+    const { table } = this.#options.topics;
+    const dataVersion = this.#dataVersion;
     const permission = this.#options.brokerPermission();
     const configs = [...table.values()];
-    if (this.#fullBody?.dataVersion !== dataVersion || this.#fullBody.permission !== permission) {
+    if (!this.#fullBody?.dataVersion.equals(dataVersion) || this.#fullBody.permission !== permission) {
       this.#fullBody = { dataVersion, permission, encoding: this.#encode(configs, dataVersion) };
     }
     return this.#register(connection, configs, dataVersion, this.#fullBody.encoding);
@@ -262,7 +272,7 @@ export class Registration {
   async #register(
     connection: Connection,
     configs: readonly TopicConfig[],
-    dataVersion: DataVersion = this.#options.topics.dataVersion,
+    dataVersion: DataVersion = this.#dataVersion,
     encoding: Promise<Uint8Array> = this.#encode(configs, dataVersion),
   ): Promise<string | undefined> {
     const { clusterName, brokerName, brokerId, brokerAddress, haAddress } = this.#options;
@@ -336,7 +346,7 @@ export class Registration {
 
   /** As in Apache, an error response counts as up to date. */
   async #isOutdated(connection: Connection): Promise<boolean> {
-    const { dataVersion } = this.#options.topics;
+    const dataVersion = this.#dataVersion;
     const answer = await connection.request({
       code: RequestCode.QUERY_DATA_VERSION,
       fields: brokerIdentityRequest.encode(this.#identity()),

@@ -133,7 +133,9 @@ export class DelayDelivery {
     try {
       await this.#options.store.flush();
     } catch (error) {
-      if (!isDeposed(error)) logger.error("delayed messages may be delivered again at the next start: {error}", { error });
+      if (!isDeposed(error)) {
+        logger.error("delayed messages may be delivered again at the next start: {error}", { error });
+      }
     }
     this.persist();
   }

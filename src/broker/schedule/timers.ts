@@ -302,7 +302,9 @@ class RunningWheel {
     try {
       await this.pending.flushAll();
     } catch (error) {
-      if (!isDeposed(error)) logger.error("timed messages may be delivered again at the next start: {error}", { error });
+      if (!isDeposed(error)) {
+        logger.error("timed messages may be delivered again at the next start: {error}", { error });
+      }
     }
     await this.#persistMetrics();
     this.pending.close();

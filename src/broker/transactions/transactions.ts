@@ -125,7 +125,9 @@ export class Transactions {
       await this.#options.store.flush();
       this.keepProgress();
     } catch (error) {
-      if (!isDeposed(error)) logger.error("settled transactions may be checked again after the next start: {error}", { error });
+      if (!isDeposed(error)) {
+        logger.error("settled transactions may be checked again after the next start: {error}", { error });
+      }
     }
   }
 

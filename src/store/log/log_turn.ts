@@ -21,6 +21,8 @@ export interface LogTurnOptions {
   dispatcher: Pick<Dispatcher, "dispatchUpTo">;
   flusher: Pick<LogFlusher, "request">;
   flushMode: "SYNC" | "ASYNC";
+  /** Nothing is confirmed until `confirm` says so. */
+  awaitsConfirmation?: boolean | undefined;
   /** Called after replication is notified and before dispatch. */
   describe: () => void;
   onWriteFailed: (error: unknown) => void;
@@ -31,7 +33,7 @@ export class LogTurn {
   readonly #log: CommitLog;
   readonly #isSync: boolean;
   #isScheduled = false;
-  #confirmedOffset = Infinity;
+  #confirmedOffset: number;
   readonly #writtenListeners: (() => void)[] = [];
   readonly #watermarkListeners: (() => void)[] = [];
 
@@ -39,17 +41,23 @@ export class LogTurn {
     this.#options = options;
     this.#log = options.log;
     this.#isSync = options.flushMode === "SYNC";
+    this.#confirmedOffset = options.awaitsConfirmation ? 0 : Infinity;
   }
 
   get confirmedOffset(): number {
     return this.#confirmedOffset;
   }
 
-  /** The first call starts to hold dispatch back; later calls can only raise the watermark. */
+  /** Raises the confirmed watermark. */
   confirm(offset: number): void {
-    if (offset <= this.#confirmedOffset && this.#confirmedOffset !== Infinity) return;
+    if (offset <= this.#confirmedOffset) return;
     this.#confirmedOffset = offset;
     this.#advance();
+  }
+
+  /** Dispatches what is written, confirmed or not. Complete queues let the next start skip recovery. */
+  dispatchAll(): void {
+    this.#options.dispatcher.dispatchUpTo(this.#log.writtenOffset);
   }
 
   /** Calls `listener` after each write, before dispatch. */

@@ -36,11 +36,17 @@ export class Invariants {
   }
 
   onMaster(machine: Machine, epoch: number): void {
-    this.require(!this.#begun.has(epoch), () => `one master per epoch: ${machine.name} begins ${epoch} again`);
+    this.require(
+      !this.#begun.has(epoch),
+      () => `one master per epoch: ${machine.name} begins ${epoch} again`,
+    );
     this.#begun.add(epoch);
     this.begunEpoch = Math.max(this.begunEpoch, epoch);
     const missing = this.acknowledged.find((message) => !machine.has(message));
-    this.require(!missing, () => `${machine.name}, master of ${epoch}, lacks the acknowledged ${name(missing!)}`);
+    this.require(
+      !missing,
+      () => `${machine.name}, master of ${epoch}, lacks the acknowledged ${name(missing!)}`,
+    );
   }
 
   /** @param begunEpoch as it was when the message was sent */
@@ -66,7 +72,9 @@ export class Invariants {
   }
 
   onCut(machine: Machine, offset: number): void {
-    const lost = this.acknowledged.find((message) => message.physicalOffset >= offset && machine.has(message));
+    const lost = this.acknowledged.find((message) =>
+      message.physicalOffset >= offset && machine.has(message)
+    );
     this.require(!lost, () => `${machine.name} cuts the acknowledged ${name(lost!)}`);
   }
 
@@ -93,7 +101,10 @@ export class Invariants {
     const at = one.store.recordBefore(end)?.physicalOffset;
     if (at === undefined) return;
     const [a, b] = [one, other].map(({ store }) => store.readWrittenRecord(at) ?? new Uint8Array());
-    this.require(Buffer.compare(a, b) === 0, () => `the epochs of ${one.id} and ${other.id} agree up to ${end}, their logs don't`);
+    this.require(
+      Buffer.compare(a, b) === 0,
+      () => `the epochs of ${one.id} and ${other.id} agree up to ${end}, their logs don't`,
+    );
   }
 
   #see(queueOffset: number, body: string, reader: string): void {

@@ -84,7 +84,10 @@ export class SetLife {
     });
     const world = {
       ...{ time, random, network: this.network, requests: this.#requests },
-      settings: settingsOf(`flushDiskType=${options.flushMode}_FLUSH`, `minInSyncReplicas=${options.minInSync ?? 1}`),
+      settings: settingsOf(
+        `flushDiskType=${options.flushMode}_FLUSH`,
+        `minInSyncReplicas=${options.minInSync ?? 1}`,
+      ),
       onOpened: (machine: Machine, { masterEpoch, store }: NonNullable<Machine["seat"]>) => {
         const role = masterEpoch === undefined ? "slave" : `master of ${masterEpoch}`;
         this.tell(`${machine.name} (${machine.id}) opens as ${role} at ${store.writtenOffset}`);
@@ -99,12 +102,17 @@ export class SetLife {
       },
       onError: (error: unknown) => this.invariants.require(false, () => String((error as Error).stack)),
     };
-    this.machines = Array.from({ length: options.memberCount }, (_, index) => new Machine(`m${index + 1}`, world));
+    this.machines = Array.from(
+      { length: options.memberCount },
+      (_, index) => new Machine(`m${index + 1}`, world),
+    );
     this.invariants = new Invariants(this.machines);
     this.engine.onSwap = (key, value) => {
       if (!key.startsWith("sets/")) return;
       const record = parseRecord(key.slice("sets/".length), value);
-      this.tell(`record: epoch ${record.epoch}, master ${record.master}, set ${record.inSync} (${record.setEpoch})`);
+      this.tell(
+        `record: epoch ${record.epoch}, master ${record.master}, set ${record.inSync} (${record.setEpoch})`,
+      );
       this.invariants.onRecord(record);
     };
     for (const host of CONTROLLERS) this.startController(host);
@@ -143,7 +151,9 @@ export class SetLife {
       requestMs: process.isDead || this.blocked.has(`${host} ${ENGINE}`) ? Infinity : this.#delayMs(0.3),
       answerMs: this.blocked.has(`${ENGINE} ${host}`) ? Infinity : this.#delayMs(0.3),
     }));
-    const notifier = { notify: async (...call: [string, { code: number }]) => void await client.request(...call, 1000) };
+    const notifier = {
+      notify: async (...call: [string, { code: number }]) => void await client.request(...call, 1000),
+    };
     const address = `${host}:${PORT}`;
     const controller = new Controller({ engine, clock: process, address, group: "rmq", notifier });
     this.#requests.listen(address, process, new Dispatch(controller.handlers));
@@ -164,7 +174,8 @@ export class SetLife {
     const client = this.#requests.clientOf(new Process("operator", this.#time));
     const address = `${this.pick(CONTROLLERS)}:${PORT}`;
     const api = new ControllerApi({ request: (...call) => client.request(address, ...call) });
-    api.elect({ clusterName: "DefaultCluster", brokerName: "broker-a", brokerId, designateElect: true }).catch(() => {});
+    api.elect({ clusterName: "DefaultCluster", brokerName: "broker-a", brokerId, designateElect: true })
+      .catch(() => {});
   }
 
   /** Sends to every broker that considers itself master. */
@@ -188,7 +199,9 @@ export class SetLife {
     this.network.join();
     for (const one of this.machines) {
       for (const { name } of this.machines) {
-        if (one.process?.isPaused || this.blocked.has(`${one.name} ${name}`)) this.network.separate(one.name, name);
+        if (one.process?.isPaused || this.blocked.has(`${one.name} ${name}`)) {
+          this.network.separate(one.name, name);
+        }
       }
     }
     while (moveCount-- > 0 && this.network.step());
@@ -229,7 +242,9 @@ export class SetLife {
     await this.until("equal", () => this.isComplete);
     const lists = await Promise.all(this.machines.map(({ seat }) => bodiesOf(seat!.store, TOPIC)));
     for (const list of lists) assert.deepEqual(list, lists[0]);
-    for (const { queueOffset, body } of this.invariants.acknowledged) assert.equal(lists[0][queueOffset], body);
+    for (const { queueOffset, body } of this.invariants.acknowledged) {
+      assert.equal(lists[0][queueOffset], body);
+    }
   }
 
   /** Every member is in sync and shows the master's whole log. */

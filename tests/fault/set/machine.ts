@@ -64,7 +64,10 @@ export class Machine {
   constructor(name: string, world: World) {
     this.name = name;
     this.#world = world;
-    this.files = new MemoryFiles({ nowMs: () => world.time.nowMs(), syncTurns: () => world.random.between(1, 2) });
+    this.files = new MemoryFiles({
+      nowMs: () => world.time.nowMs(),
+      syncTurns: () => world.random.between(1, 2),
+    });
   }
 
   get isRunning(): boolean {
@@ -151,7 +154,13 @@ export class Machine {
   async #open({ takeSeat }: Opening, clock: Process, files: MemoryFiles): Promise<OpenedBroker> {
     const world = this.#world;
     const { settings } = world;
-    const store = await MessageStore.open({ ...settings, files, clock, maxOpenFiles: 64, inMemoryBytes: 1 << 30 });
+    const store = await MessageStore.open({
+      ...settings,
+      files,
+      clock,
+      maxOpenFiles: 64,
+      inMemoryBytes: 1 << 30,
+    });
     const cutOnClose = store.cutOnClose.bind(store);
     store.cutOnClose = (cut) => (world.onCut(this, cut), cutOnClose(cut));
     const network = world.network.of(this.name, () => !clock.isDead);
@@ -183,7 +192,10 @@ export class Machine {
   #dispatch({ store, inSync }: Seat): Dispatch {
     const { haListenPort } = this.#world.settings;
     const extent = () =>
-      new Map([["commitLogMinOffset", `${store.minPhysicalOffset}`], ["commitLogMaxOffset", `${store.maxPhysicalOffset}`]]);
+      new Map([["commitLogMinOffset", `${store.minPhysicalOffset}`], [
+        "commitLogMaxOffset",
+        `${store.maxPhysicalOffset}`,
+      ]]);
     return new Dispatch(
       new Map<number, Handler>([
         ...queryMessageHandlers({ store, queryMaxCount: 1, indexQueryMaxCount: 1 }),

@@ -70,12 +70,18 @@ export class Requests {
           const timer = process.after(timeoutMs, () => fail("no answer"));
           failures.add(fail);
           if (isClosed) fail("the client is closed");
-          else this.#ask(process, address, request, (answer) => answer ? (end(), resolve(answer)) : fail("refused"));
+          else {this.#ask(
+              process,
+              address,
+              request,
+              (answer) => answer ? (end(), resolve(answer)) : fail("refused"),
+            );}
         }),
       connection: async (address) => {
         const server = this.#servers.get(address);
         const isOpen = server !== undefined && !server.process.isDead && !isClosed &&
-          this.#links.passes(process.host, server.process.host) && this.#links.passes(server.process.host, process.host);
+          this.#links.passes(process.host, server.process.host) &&
+          this.#links.passes(server.process.host, process.host);
         if (!isOpen) throw new RemotingIoError("no connection");
         return this.#connect(process, server);
       },
@@ -97,7 +103,12 @@ export class Requests {
       server.process.run(async () => {
         const response = await new MemoryConnection().ask(server.dispatch, this.#links.edit(request));
         const body = bodyBytes(response);
-        const answer = { fields: null, remark: null, ...response, body: body.length > 0 ? body : null } as Command;
+        const answer = {
+          fields: null,
+          remark: null,
+          ...response,
+          body: body.length > 0 ? body : null,
+        } as Command;
         if (server.process.isDead) return;
         this.#deliver(server.process, from, this.#links.delayMs(request.code), () => done(answer));
       });
@@ -125,6 +136,8 @@ export class Requests {
   }
 
   #deliver(from: Process, to: Process, delayMs: number, event: () => void): void {
-    if (delayMs < Infinity && this.#links.passes(from.host, to.host)) this.#time.after(delayMs, () => to.run(event));
+    if (delayMs < Infinity && this.#links.passes(from.host, to.host)) {
+      this.#time.after(delayMs, () => to.run(event));
+    }
   }
 }

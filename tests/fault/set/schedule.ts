@@ -19,7 +19,8 @@ const MEMBER_FAULTS: readonly Fault[] = [
     return `${machine.name} is killed with a message in flight, and restarts`;
   },
   // Under ASYNC_FLUSH a power cut may lose acknowledged messages; `set_test.ts` has the cases where it must not.
-  ({ options }, machine) => options.flushMode === "SYNC" && (machine.cutPower(), `${machine.name} loses power`),
+  ({ options }, machine) =>
+    options.flushMode === "SYNC" && (machine.cutPower(), `${machine.name} loses power`),
   ({ random }, machine) => {
     if (machine.process === undefined) return undefined;
     machine.files.dieAt(machine.files.changeCount + random.between(0, 40));
@@ -37,7 +38,9 @@ const MEMBER_FAULTS: readonly Fault[] = [
   },
   (life, { name }) => {
     const isOutgoing = life.random.next() < 0.5;
-    for (const host of life.controllerHosts) life.blocked.add(isOutgoing ? `${name} ${host}` : `${host} ${name}`);
+    for (const host of life.controllerHosts) {
+      life.blocked.add(isOutgoing ? `${name} ${host}` : `${host} ${name}`);
+    }
     return `${name} ${isOutgoing ? "reaches" : "hears"} no controller`;
   },
   (life, { id, name }) => id !== undefined && (life.order(id), `${name} is ordered to be master`),
