@@ -23,6 +23,7 @@ import {
 import { type OffsetsContent, OffsetsFile } from "./offsets_file.ts";
 import { LIGHT_OFFSETS_NAME, OFFSETS_NAME } from "./offsets_journal.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
+import { type RowKey, RowWatchers } from "./changed_rows.ts";
 import { SlaveCommits } from "./slave_commits.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -54,6 +55,8 @@ const COMMITS_PER_VERSION = 500;
 const NO_CONNECTION = 0;
 
 export class ConsumerOffsets {
+  /** For the copies between master and slave. */
+  readonly watchers = new RowWatchers();
   readonly #file: OffsetsFile;
   /** Read if `#file` does not exist yet. */
   readonly #fallbackFile: OffsetsFile | undefined;
@@ -156,7 +159,7 @@ export class ConsumerOffsets {
     const moved = this.#keysOf(toGroup, topic);
     const known = new Set(moved.map(({ queueId }) => queueId));
     this.#committed.removeTopicOf(toGroup, topic);
-    this.#file.noteRow(toGroup, topic);
+    this.#noteRow(toGroup, topic);
     this.#resets.removeTopicOf(toGroup, topic);
     for (const [queueId, offset] of copy) {
       this.#set(toGroup, topic, queueId, offset);
@@ -258,7 +261,7 @@ export class ConsumerOffsets {
 
   removeTopic(topic: string): void {
     const gone = this.groupsOf(topic).flatMap((group) => this.#keysOf(group, topic));
-    for (const { group } of gone) this.#file.noteRow(group, topic);
+    for (const { group } of gone) this.#noteRow(group, topic);
     for (const table of this.#tables()) table.removeTopic(topic);
     this.#slaveCommits?.removeTopic(topic);
     this.#changed();
@@ -267,7 +270,7 @@ export class ConsumerOffsets {
 
   removeGroup(group: string): void {
     const gone = this.topicsOf(group).flatMap((topic) => this.#keysOf(group, topic));
-    for (const { topic } of gone) this.#file.noteRow(group, topic);
+    for (const { topic } of gone) this.#noteRow(group, topic);
     for (const table of this.#tables()) table.removeGroup(group);
     this.#slaveCommits?.removeGroup(group);
     this.#changed();
@@ -316,22 +319,50 @@ export class ConsumerOffsets {
   adopt(table: readonly CommittedOffset[], version: DataVersion): CommittedOffset[] {
     const masters = tableOf(table);
     const kept = this.#slaveCommits?.ahead(masters, version) ?? [];
-    // Drop pending resets that the group has moved on from at the master.
+    this.#dropFollowedResets(masters);
+    masters.setAll(kept);
+    for (const [group, topic] of this.#committed.entries()) {
+      if (masters.queuesOf(group, topic) === undefined) this.#adoptRow(group, topic, new Map(), version);
+    }
+    for (const [group, topic, queues] of masters.entries()) this.#adoptRow(group, topic, queues, version);
+    if (kept.length === 0 && !version.equals(this.#dataVersion)) this.#setVersion(version);
+    return kept;
+  }
+
+  /** Slave only: whether there are local commits that the master may not have. */
+  get hasOwnCommits(): boolean {
+    return this.#slaveCommits?.isEmpty === false;
+  }
+
+  /** Slave only: like `adopt`, if there are no own commits and all other rows equal the master's. */
+  adoptRows(
+    rows: Iterable<RowKey>,
+    mastersOf: (group: string, topic: string) => readonly CommittedOffset[],
+    version: DataVersion,
+  ): void {
+    for (const [group, topic] of rows) {
+      const queues = new Map(mastersOf(group, topic).map(({ queueId, offset }) => [queueId, offset]));
+      this.#adoptRow(group, topic, queues, version);
+    }
+    this.#dropFollowedResets(this.#committed);
+    if (!version.equals(this.#dataVersion)) this.#setVersion(version);
+  }
+
+  #adoptRow(group: string, topic: string, masters: ReadonlyMap<number, number>, version: DataVersion): void {
+    for (const [queueId, offset] of this.#committed.queuesOf(group, topic) ?? []) {
+      const adopted = masters.get(queueId);
+      // Record rewinds: if this broker is promoted, another slave may not know of them.
+      if ((adopted ?? NO_OFFSET) < offset) this.#onReset?.(group, topic, queueId, version);
+      if (adopted === undefined) this.#remove(group, topic, queueId);
+    }
+    for (const [queueId, offset] of masters) this.#set(group, topic, queueId, offset);
+  }
+
+  /** Drops pending resets that the group has moved on from at the master. */
+  #dropFollowedResets(masters: OffsetTable): void {
     for (const { group, topic, queueId, offset } of positionsOf(this.#resets)) {
       if (masters.get(group, topic, queueId) !== offset) this.#resets.remove(group, topic, queueId);
     }
-    masters.setAll(kept);
-    for (const { group, topic, queueId, offset } of positionsOf(this.#committed)) {
-      const adopted = masters.get(group, topic, queueId);
-      // Record rewinds: if this broker is promoted, another slave may not know of them.
-      if (adopted < offset) this.#onReset?.(group, topic, queueId, version);
-      if (adopted === NO_OFFSET) this.#remove(group, topic, queueId);
-    }
-    for (const [group, topic, queues] of masters.entries()) {
-      for (const [queueId, offset] of queues) this.#set(group, topic, queueId, offset);
-    }
-    if (kept.length === 0 && !version.equals(this.#dataVersion)) this.#setVersion(version);
-    return kept;
   }
 
   /**
@@ -426,12 +457,17 @@ export class ConsumerOffsets {
   }
 
   #set(group: string, topic: string, queueId: number, offset: number): void {
-    if (this.#committed.set(group, topic, queueId, offset)) this.#file.noteRow(group, topic);
+    if (this.#committed.set(group, topic, queueId, offset)) this.#noteRow(group, topic);
+  }
+
+  #noteRow(group: string, topic: string): void {
+    this.#file.noteRow(group, topic);
+    this.watchers.note(group, topic, this.#committed.rowCount);
   }
 
   #remove(group: string, topic: string, queueId: number): void {
     this.#committed.remove(group, topic, queueId);
-    this.#file.noteRow(group, topic);
+    this.#noteRow(group, topic);
   }
 
   #setReset(group: string, topic: string, queueId: number, offset: number): void {

@@ -15,6 +15,7 @@ import { jsonPieces } from "../../protocol/java_json.ts";
 import type { TablePlace } from "../files/journaled_file.ts";
 import { type Digest, JsonFile } from "../files/json_file.ts";
 import { TableJournal } from "../files/table_journal.ts";
+import { ChangedRows, type RowKey } from "./changed_rows.ts";
 import { OffsetTable } from "./offset_table.ts";
 import { offsetEntries, replayOffsets, type StoredOffsets, storedOffsets } from "./offsets_journal.ts";
 
@@ -40,9 +41,8 @@ export class OffsetsFile {
   readonly #file: JsonFile;
   readonly #journal: TableJournal;
   readonly #content: OffsetsContent;
-  /** Group to topics: the rows changed since the last flush began. */
-  #changed = new Map<string, Set<string>>();
-  #changedRowCount = 0;
+  /** Since the last flush began. */
+  readonly #changed = new ChangedRows();
   #isVersionChanged = false;
   /** The journal may be incomplete, or `#changed` is. */
   #mustWriteAll = false;
@@ -84,11 +84,7 @@ export class OffsetsFile {
 
   /** Records that a row was changed or deleted. */
   noteRow(group: string, topic: string): void {
-    if (this.#mustWriteAll) return;
-    let topics = this.#changed.get(group);
-    if (topics === undefined) this.#changed.set(group, topics = new Set());
-    const { size } = topics;
-    this.#changedRowCount += topics.add(topic).size - size;
+    if (!this.#mustWriteAll) this.#changed.add(group, topic);
   }
 
   noteVersion(): void {
@@ -97,7 +93,7 @@ export class OffsetsFile {
 
   /** Whether `flush` has anything to make durable. */
   get isChanged(): boolean {
-    return this.#mustWriteAll || this.#isVersionChanged || this.#changedRowCount > 0;
+    return this.#mustWriteAll || this.#isVersionChanged || this.#changed.size > 0;
   }
 
   /** Whether the journal is large or old enough for the table to be rewritten. */
@@ -118,7 +114,7 @@ export class OffsetsFile {
     const { maxPlainBytes = MAX_PLAIN_BYTES } = this.#content;
     const base = this.#file.digest;
     const appends = !compacts && !this.#mustWriteAll && base !== undefined && base.bytes > maxPlainBytes &&
-      this.#changedRowCount * 2 <= this.#content.current().table.rowCount;
+      this.#changed.size * 2 <= this.#content.current().table.rowCount;
     try {
       if (!appends || !await this.#append(base)) await this.#writeAll();
     } catch (error) {
@@ -174,11 +170,8 @@ export class OffsetsFile {
     this.#journal.forget(this.#journal.startNext());
   }
 
-  #takeChanged(): ReadonlyMap<string, ReadonlySet<string>> {
-    const changed = this.#changed;
-    this.#changed = new Map();
-    this.#changedRowCount = 0;
+  #takeChanged(): Iterable<RowKey> {
     this.#isVersionChanged = this.#mustWriteAll = false;
-    return changed;
+    return this.#changed.take();
   }
 }

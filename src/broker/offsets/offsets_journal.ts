@@ -11,6 +11,7 @@ import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { asObject, type JsonObject } from "../../protocol/bodies/json_fields.ts";
 import { parseJsonObject, stringifyJson } from "../../protocol/java_json.ts";
 import type { Digest } from "../files/json_file.ts";
+import type { RowKey } from "./changed_rows.ts";
 import { iterateOffsets, type OffsetTable, partsOf, SEPARATOR } from "./offset_table.ts";
 
 /** The names in `config/<name>.json` and `rmq/<name>.N.journal`, without and with light queues. */
@@ -34,24 +35,21 @@ export function storedOffsets(object: JsonObject, table: OffsetTable): StoredOff
 /**
  * Encodes the current content of some rows. Only the last entry has the version, so that a torn journal never
  * claims a reset that its rows lack.
- * @param changed group to topics
  */
 export function* offsetEntries(
   base: Digest,
   { table, dataVersion }: StoredOffsets,
-  changed: ReadonlyMap<string, ReadonlySet<string>>,
+  changed: Iterable<RowKey>,
 ): Iterable<string> {
   const start = `{"base":${stringifyJson(baseOf(base))},"offsetTable":{`;
   let rows = "";
-  for (const [group, topics] of changed) {
-    for (const topic of topics) {
-      if (rows.length >= ENTRY_CHARACTERS) {
-        yield `${start}${rows}}}`;
-        rows = "";
-      }
-      const key = JSON.stringify(topic + SEPARATOR + group);
-      rows += `${rows && ","}${key}:${stringifyJson(table.queuesOf(group, topic) ?? {})}`;
+  for (const [group, topic] of changed) {
+    if (rows.length >= ENTRY_CHARACTERS) {
+      yield `${start}${rows}}}`;
+      rows = "";
     }
+    const key = JSON.stringify(topic + SEPARATOR + group);
+    rows += `${rows && ","}${key}:${stringifyJson(table.queuesOf(group, topic) ?? {})}`;
   }
   yield `${start}${rows}},"dataVersion":${stringifyJson(dataVersion.toJson())}}`;
 }

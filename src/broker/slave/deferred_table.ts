@@ -45,6 +45,18 @@ export class DeferredTable<T> {
     return held.value;
   }
 
+  /**
+   * For a caller that applies the newest value itself if the flushed log covers it. The deferred value is then
+   * dropped. @throws on an I/O error
+   */
+  async skipIfCaughtUp(endOffset: number): Promise<boolean> {
+    await this.#waitForLog(endOffset);
+    if (endOffset > this.#log.writtenOffset) return false;
+    this.#waiting = undefined;
+    await this.#log.flush();
+    return true;
+  }
+
   /** Drops the deferred value, which would undo progress that this broker makes on its own. */
   forget(): void {
     this.#waiting = undefined;

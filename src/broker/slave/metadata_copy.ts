@@ -18,7 +18,8 @@ import { isPeerError } from "./peer_error.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { type CommittedOffset, NO_OFFSET, tableOf } from "../offsets/offset_table.ts";
 import { compactedQueues, type CompactingStore, fetchCompacted } from "./compacted_copy.ts";
-import { OffsetReader, type PeerOffsets } from "./offset_reader.ts";
+import { OffsetFollower } from "./offset_follower.ts";
+import type { PeerOffsets } from "./offset_reader.ts";
 import { type DelayDelivery, levelOffsets } from "../schedule/delay_delivery.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import { Groups } from "../groups/groups.ts";
@@ -162,7 +163,7 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
   const { trustsMaster = false } = tables;
   const delays = new DeferredTable<JsonObject>(log, clock);
   const positions = new DeferredTable<OffsetSnapshot>(log, clock);
-  const reader = new OffsetReader(clock);
+  const follower = new OffsetFollower(clock, offsets, positions);
   const checkpoints = new DeferredTable<Uint8Array>(log, clock);
   return [
     {
@@ -197,10 +198,10 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
     },
     {
       what: OFFSETS_STEP,
-      copy: async (master) => copyOffsets(await reader.read(master), master, tables, positions),
+      copy: (master) => follower.copy(master, (all) => copyOffsets(all, master, tables, positions)),
       forget() {
         positions.forget();
-        reader.forget();
+        follower.forget();
       },
     },
     queueStartsStep(tables),

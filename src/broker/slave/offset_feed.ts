@@ -3,7 +3,7 @@
  * Serves GET_ALL_CONSUMER_OFFSET. A request with a cursor (rmq only) gets the table in parts, and after that
  * only the `topic@group` rows that changed. Other requests get Apache's response: the whole table.
  *
- * Changes are found by comparing the table with a copy of what the reader has, so commits do no extra work.
+ * Each reader has a watcher that collects the changed rows. Pending resets are few, and are compared instead.
  * A cursor is valid once. After a lost response, a reconnect or a restart, the reader gets everything again.
  */
 import { randomUUID } from "node:crypto";
@@ -14,6 +14,7 @@ import type { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { allOffsetsRequest } from "../../protocol/headers/offset.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import type { Request } from "../../remoting/request.ts";
+import type { ChangedRows, RowKey } from "../offsets/changed_rows.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { OffsetTable, SEPARATOR } from "../offsets/offset_table.ts";
 
@@ -21,7 +22,7 @@ import { OffsetTable, SEPARATOR } from "../offsets/offset_table.ts";
 const PART_BYTES = 1 << 20;
 /** Upper bound for a queue id and its offset in JSON. */
 const QUEUE_BYTES = 36;
-/** Each reader costs a copy of the table. The least recent one is dropped, and starts over. */
+/** Each reader adds work to every commit. The least recent one is dropped, and starts over. */
 const MAX_READERS = 8;
 
 type Section = "offsetTable" | "pendingResets";
@@ -43,7 +44,8 @@ interface Pass {
 
 interface Reader {
   readonly cursor: string;
-  readonly sent: Record<Section, OffsetTable>;
+  readonly changed: ChangedRows;
+  readonly sentResets: OffsetTable;
   readonly unfinished: Pass | undefined;
 }
 
@@ -64,34 +66,53 @@ export class OffsetFeed {
     const { offsetCursor, readsOnce } = allOffsetsRequest.decode(fields);
     if (offsetCursor === undefined) return this.#offsets.forSlaves();
     const reader = this.#take(connection, offsetCursor);
-    const sent = reader?.sent ?? { offsetTable: new OffsetTable(), pendingResets: new OffsetTable() };
-    const pass = reader?.unfinished ?? { version: this.#offsets.dataVersion, changes: this.#changes(sent) };
+    const changed = reader?.changed ?? this.#offsets.watchers.watch();
+    const sentResets = reader?.sentResets ?? new OffsetTable();
+    const pass = reader?.unfinished ?? {
+      version: this.#offsets.dataVersion,
+      changes: this.#changes(reader?.changed.take(), sentResets),
+    };
     const part = await nextPart(this.#clock, pass);
     const cursor = randomUUID();
-    if (part.hasMore) this.#keep(connection, { cursor, sent, unfinished: pass });
-    else if (!readsOnce) this.#keep(connection, { cursor, sent, unfinished: undefined });
+    if (connection.closed || (readsOnce && !part.hasMore)) this.#offsets.watchers.unwatch(changed);
+    else this.#keep(connection, { cursor, changed, sentResets, unfinished: part.hasMore ? pass : undefined });
     return { cursor, startsOver: reader === undefined, dataVersion: pass.version.toJson(), ...part };
   };
 
-  *#changes(sent: Reader["sent"]): Iterator<Change | undefined> {
+  /** @param rows undefined for all. A row that changes during the pass is sent again in the next. */
+  *#changes(rows: Iterable<RowKey> | undefined, sentResets: OffsetTable): Iterator<Change | undefined> {
     const { committed, resets } = this.#offsets.replicatedTables;
-    yield* changesOf("offsetTable", committed, sent.offsetTable);
-    yield* changesOf("pendingResets", resets, sent.pendingResets);
+    for (const [group, topic] of rows ?? committed.entries()) {
+      const queues = committed.queuesOf(group, topic) ?? new Map();
+      yield { section: "offsetTable", key: topic + SEPARATOR + group, queues };
+    }
+    yield* changesOf("pendingResets", resets, sentResets);
   }
 
   #take(connection: Connection, cursor: string): Reader | undefined {
     const reader = this.#readers.get(connection);
-    this.#readers.delete(connection);
-    return reader?.cursor === cursor ? reader : undefined;
+    if (reader?.cursor === cursor && this.#offsets.watchers.isWatching(reader.changed)) {
+      this.#readers.delete(connection);
+      return reader;
+    }
+    this.#drop(connection);
+    return undefined;
   }
 
   #keep(connection: Connection, reader: Reader): void {
-    if (connection.closed) return;
+    // Requests of one connection may overlap.
+    this.#drop(connection);
     this.#readers.set(connection, reader);
-    if (this.#readers.size > MAX_READERS) this.#readers.delete(this.#readers.keys().next().value!);
+    if (this.#readers.size > MAX_READERS) this.#drop(this.#readers.keys().next().value!);
     if (this.#watched.has(connection)) return;
     this.#watched.add(connection);
-    connection.onClose(() => this.#readers.delete(connection));
+    connection.onClose(() => this.#drop(connection));
+  }
+
+  #drop(connection: Connection): void {
+    const reader = this.#readers.get(connection);
+    if (reader !== undefined) this.#offsets.watchers.unwatch(reader.changed);
+    this.#readers.delete(connection);
   }
 }
 

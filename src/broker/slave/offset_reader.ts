@@ -6,7 +6,7 @@ import type { MasterApi } from "../../client/master_api.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { asObject, type JsonObject } from "../../protocol/bodies/json_fields.ts";
 import { MalformedError } from "../../protocol/header.ts";
-import { type CommittedOffset, iterateOffsets, parseOffsets, SEPARATOR } from "../offsets/offset_table.ts";
+import { type CommittedOffset, iterateOffsets, partsOf, SEPARATOR } from "../offsets/offset_table.ts";
 
 export interface PeerOffsets {
   readonly table: readonly CommittedOffset[];
@@ -17,6 +17,20 @@ export interface PeerOffsets {
 type Peer = Pick<MasterApi, "consumerOffsets">;
 /** By `topic@group`. */
 type Rows = Map<string, CommittedOffset[]>;
+
+/** The peer's table as the reader holds it; valid until the next read. */
+export interface PeerTable extends Omit<PeerOffsets, "table"> {
+  /** Whether the table was read from the start, and not as changes of the previous one. */
+  readonly isNew: boolean;
+  /** Whether the peer can send changes. */
+  readonly hasCursor: boolean;
+  readonly rows: ReadonlyMap<string, readonly CommittedOffset[]>;
+  readonly queuesOf: (group: string, topic: string) => readonly CommittedOffset[];
+  /** A snapshot, which stays valid. */
+  whole(): Promise<PeerOffsets>;
+}
+
+type RowListener = (group: string, topic: string) => void;
 
 /** The peer's tables as of `cursor`. */
 interface Copy {
@@ -39,13 +53,16 @@ export class OffsetReader {
   }
 
   /** Reads the whole table; the peer keeps no state afterwards. */
-  static readOnce(clock: Clock, peer: Peer): Promise<PeerOffsets> {
-    return new OffsetReader(clock).#read(peer, true);
+  static async readOnce(clock: Clock, peer: Peer): Promise<PeerOffsets> {
+    return (await new OffsetReader(clock).#read(peer, true)).whole();
   }
 
-  /** Returns the whole table, but transfers only the changes since the last call if the peer can. */
-  read(peer: Peer): Promise<PeerOffsets> {
-    return this.#read(peer, false);
+  /**
+   * Transfers only the changes since the last call, if the peer can.
+   * @param onChanged gets each changed or deleted row, unless the result `isNew`
+   */
+  read(peer: Peer, onChanged?: RowListener): Promise<PeerTable> {
+    return this.#read(peer, false, onChanged);
   }
 
   /** Frees the copy; the next read transfers everything. */
@@ -53,43 +70,43 @@ export class OffsetReader {
     this.#copy = undefined;
   }
 
-  async #read(peer: Peer, readsOnce: boolean): Promise<PeerOffsets> {
-    let copy = this.#copy ?? emptyCopy();
+  async #read(peer: Peer, readsOnce: boolean, onChanged?: RowListener): Promise<PeerTable> {
+    const previous = this.#copy;
+    let copy = previous ?? emptyCopy();
     // A failed read leaves the copy partly updated.
     this.forget();
     for (let startCount = 0; startCount <= MAX_STARTS;) {
       const part = await peer.consumerOffsets({ offsetCursor: copy.cursor, readsOnce });
-      if (typeof part.cursor !== "string") return this.#whole(part);
-      if (part.startsOver) {
+      const { cursor } = part;
+      const hasCursor = typeof cursor === "string";
+      if (!hasCursor || part.startsOver) {
         copy = emptyCopy();
         startCount++;
       }
-      copy.cursor = part.cursor;
-      await this.#update(copy.table, part);
+      if (hasCursor) copy.cursor = cursor;
+      await this.#update(copy.table, part, copy === previous ? onChanged : undefined);
       await this.#update(copy.pendingResets, resetsOf(part));
-      if (part.hasMore) continue;
-      this.#copy = copy;
+      if (hasCursor && part.hasMore) continue;
+      if (hasCursor) this.#copy = copy;
+      const rows = copy.table;
+      const version = DataVersion.fromJson(part.dataVersion);
+      const pendingResets = await this.#listOf(copy.pendingResets);
       return {
-        table: await this.#listOf(copy.table),
-        pendingResets: await this.#listOf(copy.pendingResets),
-        version: DataVersion.fromJson(part.dataVersion),
+        ...{ isNew: copy !== previous, hasCursor, rows, version, pendingResets },
+        queuesOf: (group, topic) => rows.get(topic + SEPARATOR + group) ?? [],
+        whole: async () => ({ table: await this.#listOf(rows), pendingResets, version }),
       };
     }
     throw new MalformedError(`the transfer of consumer offsets started over ${MAX_STARTS} times`);
   }
 
-  async #whole(body: JsonObject): Promise<PeerOffsets> {
-    const table: CommittedOffset[] = [];
-    await eachSliced(this.#clock, iterateOffsets(body), (position) => table.push(position));
-    return {
-      table,
-      pendingResets: parseOffsets(resetsOf(body)),
-      version: DataVersion.fromJson(body.dataVersion),
-    };
-  }
-
-  async #update(rows: Rows, part: JsonObject): Promise<void> {
-    for (const key of Object.keys(asObject(part.offsetTable))) rows.delete(key);
+  async #update(rows: Rows, part: JsonObject, onChanged?: RowListener): Promise<void> {
+    for (const key of Object.keys(asObject(part.offsetTable))) {
+      rows.delete(key);
+      if (onChanged === undefined) continue;
+      const { group, topic } = partsOf(key);
+      onChanged(group, topic);
+    }
     await eachSliced(this.#clock, iterateOffsets(part), (position) => {
       const key = position.topic + SEPARATOR + position.group;
       const row = rows.get(key);

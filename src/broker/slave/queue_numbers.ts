@@ -3,6 +3,7 @@
  * If all messages of a queue expired before the log was replicated, only the source broker knows the queue's
  * next offset. Restarting such a queue at 0 would make its consumer groups skip new messages.
  */
+import { nextTurn } from "../../base/slices.ts";
 import type { MasterApi } from "../../client/master_api.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { MessageStore } from "../../store/message_store.ts";
@@ -19,6 +20,8 @@ export interface QueueStart {
   readonly nextOffset: number;
 }
 
+const OFFSETS_PER_TURN = 10_000;
+
 /** Asks the other broker for the next offset of each queue that is empty here, but has consumer offsets or tiered messages. */
 export async function missingQueueStarts(
   other: Pick<MasterApi, "maxOffset">,
@@ -30,7 +33,9 @@ export async function missingQueueStarts(
   if (store.minPhysicalOffset === 0) return [];
   const numbers = new Map<string, QueueStart>();
   const tiered = Array.from(store.tiers?.queueEnds() ?? [], (end) => ({ ...end, group: "" }));
-  for (const { group, topic, queueId, offset } of [...positions, ...tiered]) {
+  let count = 0;
+  for (const { group, topic, queueId, offset } of [positions, tiered].values().flatMap((list) => list)) {
+    if (++count % OFFSETS_PER_TURN === 0) await nextTurn();
     const isKnown = offset <= 0 || store.maxOffset(topic, queueId) > 0 || numbers.has(`${queueId}@${topic}`);
     if (isKnown || isBrokerGroup(group) || !topics.has(topic)) continue;
     const nextOffset = await other.maxOffset(topic, queueId).catch((error) => {

@@ -47,7 +47,7 @@ function newMaster(groupCount: number) {
     /** Checks that a read yields the master's table, and returns the number of rows transferred. */
     async function copy(): Promise<number> {
       link.rowCount = 0;
-      const { table, version } = await reader.read(api);
+      const { table, version } = await (await reader.read(api)).whole();
       assert.deepEqual(new Map(jsonOf(tableOf(table))), new Map(jsonOf(tableOf(offsets.all()))));
       assert.deepEqual(version, offsets.dataVersion);
       return link.rowCount;
@@ -118,6 +118,16 @@ test("the master keeps state for eight readers, and none for one that reads once
   assert.equal(await copy(), 0);
   for (let i = 0; i < 8; i++) await newSlave().copy();
   assert.equal(await copy(), 3);
+});
+
+test("a reader that stays away while many rows come and go starts over", async () => {
+  const { offsets, copy } = newMaster(3);
+  await copy();
+  for (let i = 0; i < 10_100; i++) {
+    offsets.commit(`short-lived-${i}`, "T", 0, 1);
+    offsets.removeGroup(`short-lived-${i}`);
+  }
+  assert.deepEqual([await copy(), await copy()], [3, 0]);
 });
 
 test("a request without a cursor gets Apache's response", async () => {
