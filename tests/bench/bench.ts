@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Runs rmq, Apache RocketMQ and NATS JetStream in turn, under the same load and on the same disk.
+ * Runs rmq, Apache RocketMQ, NATS JetStream and Kafka in turn, under the same load and on the same disk.
  *
  * Servers run as in production: the compiled executable, and a warmed-up JVM. The generator shares the
  * machine, so with few cores CPU time per message is the fairer comparison.
@@ -19,19 +19,30 @@ import {
   workloadTable,
 } from "./figures.ts";
 import { generator, generatorLimit } from "./generator.ts";
+import { findKafka, KAFKA_VERSION, suitsKafka } from "./kafka.ts";
 import { loadAverage, machineFacts } from "./machine.ts";
-import { findNats, type Nats } from "./nats.ts";
+import { findNats } from "./nats.ts";
 import { apachePeer, type Peer, rmqPeer, type RunningPeer } from "./peers.ts";
 import { chooseScenarios, type Scenario, SCENARIOS } from "./scenarios.ts";
-import { inDirectory, inWorkshop, measureAll, note, orNote, type Session, warmUp } from "./session.ts";
-import { chooseWorkloads, hasLimit, NATS_WORKLOADS, WORKLOADS } from "./workloads.ts";
+import {
+  inDirectory,
+  inWorkshop,
+  measureAll,
+  measureAllOfKafka,
+  note,
+  orNote,
+  type Session,
+  warmUp,
+} from "./session.ts";
+import { chooseWorkloads, hasLimit, KAFKA_WORKLOADS, NATS_WORKLOADS, WORKLOADS } from "./workloads.ts";
 
 const HELP = `deno task bench [options]
 
   --only NAME,…     Only these workloads: ${WORKLOADS.map((workload) => workload.name).join(" ")}
                     and scenarios: ${SCENARIOS.map((scenario) => scenario.name).join(" ")}
-  --peers NAME,…    Servers to measure: rmq apache nats (default: all; NATS needs Go)
+  --peers NAME,…    Servers to measure: rmq apache nats kafka (default: all; NATS needs Go)
   --nats            Compare only rmq and NATS JetStream, at ${NATS_WORKLOADS.join(" ")}
+  --kafka           Compare only rmq and Kafka, at ${KAFKA_WORKLOADS.join(" ")}
   --no-nats         Skip NATS
   --seconds N       Measured time of each workload (6)
   --warm-up N       Seconds of load on a fresh server before measuring (15)
@@ -55,6 +66,7 @@ async function main(): Promise<void> {
       only: { type: "string" },
       peers: { type: "string" },
       nats: { type: "boolean", default: false },
+      kafka: { type: "boolean", default: false },
       "no-nats": { type: "boolean", default: false },
       seconds: { type: "string", default: "6" },
       "warm-up": { type: "string", default: "15" },
@@ -70,8 +82,13 @@ async function main(): Promise<void> {
     },
   });
   if (options.help) return console.log(HELP);
-  const chosen = (options.peers ?? (options.nats ? "rmq,nats" : "rmq,apache,nats")).split(",");
-  const { workloads, scenarios } = choose(options.only ?? (options.nats ? NATS_WORKLOADS.join() : undefined));
+  const duel = options.nats
+    ? { peers: "rmq,nats", only: NATS_WORKLOADS.join() }
+    : options.kafka
+    ? { peers: "rmq,kafka", only: KAFKA_WORKLOADS.join() }
+    : undefined;
+  const chosen = (options.peers ?? duel?.peers ?? "rmq,apache,nats,kafka").split(",");
+  const { workloads, scenarios } = choose(options.only ?? duel?.only);
   const sizes = {
     connections: positive("--connections", options.connections),
     piled: positive("--piled", options.piled),
@@ -84,7 +101,9 @@ async function main(): Promise<void> {
   const notes: string[] = [];
   const wantsNats = chosen.includes("nats") && !options["no-nats"] &&
     workloads.some(({ name }) => NATS_WORKLOADS.includes(name));
-  const nats = wantsNats ? await natsOrWhy(options.nats, notes) : undefined;
+  const nats = wantsNats ? await foundOrWhy(findNats, options.nats, notes) : undefined;
+  const wantsKafka = chosen.includes("kafka") && workloads.some(suitsKafka);
+  const kafka = wantsKafka ? await foundOrWhy(findKafka, options.kafka, notes) : undefined;
   const peers: Peer[] = [];
   if (chosen.includes("rmq")) {
     peers.push(await rmqPeer(root, options.executable && resolve(options.executable)));
@@ -99,16 +118,20 @@ async function main(): Promise<void> {
   await inWorkshop(options.directory, async (directory) => {
     const session: Session = { generator: program, workloads, directory, seconds, warmUpSeconds, notes };
     const [results, natsResults] = await measureAll(session, peers, nats, rounds);
+    const kafkaResults = kafka === undefined ? undefined : await measureAllOfKafka(session, kafka, rounds);
     const found = await runScenarios(session, peers, scenarios, sizes);
     const limits = await findLimits(session, results[0]);
     const versions = [...peers.map((peer) => peer.version), ...(nats ? [nats.version] : [])];
-    const beside = natsResults && comparisonTable(workloads, results[0], natsResults);
+    if (kafkaResults) versions.push(`Apache Kafka ${KAFKA_VERSION}, one KRaft node, heap 1 GB, acks=1`);
+    const beside = [natsResults, kafkaResults].flatMap((other) =>
+      (other && comparisonTable(workloads, results[0], other)) ?? []
+    );
     const text = [
       [...machineFacts(directory), heading, ...versions].map((line) => `- ${line}`).join("\n"),
       ...(workloads.length > 0
         ? [workloadTable(workloads, results[0], results[1], limits), lifeTable(results)]
         : []),
-      ...(beside ? [beside] : []),
+      ...beside,
       ...(found.some(({ rows }) => rows.length > 0) ? [scenarioTable(found)] : []),
       ...(notes.length > 0 ? [notes.map((line) => `- ${line}`).join("\n")] : []),
     ].join("\n\n");
@@ -127,10 +150,14 @@ function choose(only: string | undefined) {
   };
 }
 
-/** Finds NATS, or notes why it is missing. A run that compares only with NATS fails instead. */
-async function natsOrWhy(isRequired: boolean, notes: string[]): Promise<Nats | undefined> {
+/** Finds a server, or notes why it is missing. A run that compares only with that server fails instead. */
+async function foundOrWhy<T>(
+  find: () => Promise<T>,
+  isRequired: boolean,
+  notes: string[],
+): Promise<T | undefined> {
   try {
-    return await findNats();
+    return await find();
   } catch (error) {
     if (isRequired) throw error;
     note({ notes }, (error as Error).message);

@@ -77,7 +77,7 @@ export function workloadTable(
       // At a fixed rate, only cost and latency can differ.
       row.push(workload.rate === undefined ? ratio(ours?.messagesPerSecond, theirs?.messagesPerSecond) : "");
     }
-    row.push(...all.map((f) => f?.cpuMicrosPerMessage?.toFixed(1) ?? ""));
+    row.push(...all.map((f) => cpuMicros(f)));
     if (reference) row.push(ratio(theirs?.cpuMicrosPerMessage, ours?.cpuMicrosPerMessage));
     const two = all.slice(0, timed.length);
     row.push(...two.map((f) => pair(f?.p50Micros, f?.p99Micros)));
@@ -105,7 +105,7 @@ export function comparisonTable(
       describe(workload),
       ...[count(ours.messagesPerSecond), count(theirs.messagesPerSecond)],
       ratio(ours.messagesPerSecond, theirs.messagesPerSecond),
-      ...[ours, theirs].map((figures) => figures.cpuMicrosPerMessage?.toFixed(1) ?? ""),
+      ...[ours, theirs].map((figures) => cpuMicros(figures)),
       ratio(theirs.cpuMicrosPerMessage, ours.cpuMicrosPerMessage),
       ...[ours, theirs].map((figures) => megabytes(figures.residentBytes)),
     ];
@@ -166,6 +166,11 @@ function figuresOf(peer: PeerResults, workload: Workload): Figures | undefined {
 function column(title: string, peers: readonly PeerResults[], reference: PeerResults | undefined): string[] {
   const names = peers.map((peer) => `${title} ${peer.name}`);
   return reference ? [...names, `ratio`] : names;
+}
+
+function cpuMicros(figures: Figures | undefined): string {
+  const micros = figures?.cpuMicrosPerMessage;
+  return micros?.toFixed(micros < 1 ? 2 : 1) ?? "";
 }
 
 function pair(first: number | undefined, second: number | undefined): string {

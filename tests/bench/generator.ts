@@ -83,6 +83,7 @@ export interface Target {
 const WARM_UP_S = 4;
 /** Backlog size in messages per measured second. */
 const BACKLOG_PER_SECOND = 150_000;
+const BATCHED_BACKLOG_PER_SECOND = 500_000;
 const QUEUES = 8;
 
 /** Runs one workload on a new `topic`. The last report is the measurement; an earlier one is the setup. */
@@ -114,23 +115,35 @@ export async function runWorkload(
 /** Sends what `readBacklog` reads. */
 export function fillBacklog(
   program: string,
-  { bodyBytes }: Workload,
+  { bodyBytes, batch }: Workload,
   target: Target,
   topic: string,
   seconds: number,
 ): Promise<LoadReport> {
-  const fill = ["--conns", "8", "--window", "64", "--size", `${bodyBytes}`];
-  const count = ["--count", `${Math.round(seconds * BACKLOG_PER_SECOND)}`];
+  const fill = [
+    "--conns",
+    "8",
+    "--window",
+    batch > 1 ? "4" : "64",
+    "--size",
+    `${bodyBytes}`,
+    "--batch",
+    `${batch}`,
+  ];
+  const count = [
+    "--count",
+    `${Math.round(seconds * (batch > 1 ? BATCHED_BACKLOG_PER_SECOND : BACKLOG_PER_SECOND))}`,
+  ];
   return runLoad(program, ["send", ...aim(target, topic), ...fill, ...count]);
 }
 
 export function readBacklog(
   program: string,
-  { connections }: Workload,
+  { connections, pullBatch = 32 }: Workload,
   target: Target,
   topic: string,
 ): Promise<LoadReport> {
-  const read = ["--conns", `${connections}`, "--until-idle", "1"];
+  const read = ["--conns", `${connections}`, "--batch-size", `${pullBatch}`, "--until-idle", "1"];
   return runLoad(program, ["consume", ...aim(target, topic), ...read]);
 }
 
@@ -170,10 +183,13 @@ function aim({ address, pid }: Target, topic: string): string[] {
   return ["--addr", address, "--pid", `${pid}`, "--topic", topic, "--queues", `${QUEUES}`];
 }
 
-function shape({ connections, window, bodyBytes, batch, rate, properties = {} }: Workload): string[] {
+function shape(
+  { connections, window, bodyBytes, batch, wholeBatches, rate, properties = {} }: Workload,
+): string[] {
   return [
     ...["--conns", `${connections}`, "--window", `${window}`],
     ...["--size", `${bodyBytes}`, "--batch", `${batch}`],
+    ...(wholeBatches ? ["--whole-batches"] : []),
     ...(rate === undefined ? [] : ["--rate", `${rate}`]),
     ...Object.entries(properties).flatMap(([name, value]) => ["--property", `${name}=${value}`]),
   ];

@@ -117,6 +117,7 @@ export async function writeBrokerFile(
     storePathCommitLog: join(store, "commitlog"),
     flushDiskType: flush,
     enablePropertyFilter: true, // for client-read-sql
+    maxTransferCountOnMessageInMemory: 512, // for backlog-batches; other workloads ask for 32
     ...keys,
   };
   const file = join(directory, "broker.conf");

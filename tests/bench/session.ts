@@ -8,6 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { runAct } from "./client_acts.ts";
 import type { Figures, PeerResults } from "./figures.ts";
 import { fillBacklog, type LoadReport, readBacklog, runLoad, runWorkload } from "./generator.ts";
+import { measureKafka } from "./kafka.ts";
 import type { LoopDelay } from "./loop_delay.ts";
 import { processCpuSeconds, processMemory, timeOfOthers } from "./machine.ts";
 import { measureNats, type Nats, suitsNats } from "./nats.ts";
@@ -61,6 +62,29 @@ export async function measureAll(
     });
   }
   return [results, natsResults.runs.size > 0 ? natsResults : undefined];
+}
+
+/** Kafka's results; undefined if it failed. */
+export async function measureAllOfKafka(
+  session: Session,
+  classPath: string,
+  rounds: number,
+): Promise<PeerResults | undefined> {
+  const results: PeerResults = { name: "Kafka", runs: new Map(), lives: [] };
+  const take = (workload: Workload, figures: Figures) => keep(results, workload, figures);
+  for (let round = 0; round < rounds; round++) {
+    await orNote(
+      session,
+      "Kafka",
+      () =>
+        inDirectory(
+          session,
+          "kafka",
+          (directory) => measureKafka(classPath, session.workloads, directory, session.seconds, take),
+        ),
+    );
+  }
+  return results.runs.size > 0 ? results : undefined;
 }
 
 /** All workloads of one peer: one start with ASYNC_FLUSH and one with SYNC_FLUSH. */
@@ -244,7 +268,7 @@ function keep(results: PeerResults, workload: Workload, figures: Figures): void 
   const { messagesPerSecond, cpuMicrosPerMessage } = figures;
   const cost = cpuMicrosPerMessage === undefined
     ? ""
-    : `, ${cpuMicrosPerMessage.toFixed(1)} µs CPU per message`;
+    : `, ${cpuMicrosPerMessage.toFixed(2)} µs CPU per message`;
   console.log(
     `${results.name.padEnd(8)}${workload.name.padEnd(20)}${messagesPerSecond.toFixed(0)} msgs/s${cost}`,
   );

@@ -20,8 +20,12 @@ export interface Workload {
   /** Requests in flight per connection. */
   readonly window: number;
   readonly bodyBytes: number;
-  /** Messages per request. */
+  /** Messages per send request; for the kind `consume`, while the backlog is written. */
   readonly batch: number;
+  /** Whether the topic keeps a batch as one record. */
+  readonly wholeBatches?: boolean;
+  /** For the kind `consume`: messages per pull, if not 32. */
+  readonly pullBatch?: number;
   /** Extra properties on every message, such as a delay. */
   readonly properties?: Readonly<Record<string, string>>;
   /** Messages per second; unlimited if undefined. */
@@ -43,11 +47,13 @@ export const WORKLOADS: readonly Workload[] = [
   { ...send("8x64-1KiB", 8, 64), bodyBytes: 1024 },
   { ...send("8x8-64KiB", 8, 8), bodyBytes: 64 * 1024 },
   { ...send("batch-32", 8, 4), batch: 32 },
+  { ...send("batch-32-whole", 8, 4), batch: 32, wholeBatches: true },
   // Both brokers can deliver at this rate, so the CPU time covers storing and delivering.
   { ...send("plain-5000", 1, 1024), rate: 5000 },
   { ...send("delay-level-5000", 1, 1024), rate: 5000, properties: { DELAY: "1" } },
   { ...send("timer-5000", 1, 1024), rate: 5000, properties: { TIMER_DELAY_MS: "1000" } },
   { ...send("backlog", 8, 1), kind: "consume" },
+  { ...send("backlog-batches", 8, 1), kind: "consume", batch: 32, pullBatch: 512 },
   { ...send("e2e-5000", 1, 1024), kind: "e2e", rate: 5000 },
   client("client-send", "send"),
   client("client-transaction", "transaction"),
@@ -72,6 +78,15 @@ function client(name: string, act: ClientAct): Workload {
 /** The workloads used in the NATS comparison. */
 export const NATS_WORKLOADS: readonly string[] = ["1x1", "1x64", "8x64", "64x1"];
 
+/** The workloads used in the Kafka comparison. */
+export const KAFKA_WORKLOADS: readonly string[] = [
+  "8x64",
+  "batch-32",
+  "batch-32-whole",
+  "backlog",
+  "backlog-batches",
+];
+
 /** Selects workloads by name, in table order, or all if none are given. @throws on an unknown name */
 export function chooseWorkloads(names: readonly string[] | undefined): readonly Workload[] {
   for (const name of names ?? []) {
@@ -82,8 +97,9 @@ export function chooseWorkloads(names: readonly string[] | undefined): readonly 
 }
 
 /** Whether the generator's limit can be measured. The sink server accepts only a few connections. */
-export function hasLimit({ kind, rate, flush, connections }: Workload): boolean {
-  return kind === "send" && rate === undefined && flush === "ASYNC_FLUSH" && connections <= 100;
+export function hasLimit({ kind, rate, flush, connections, wholeBatches }: Workload): boolean {
+  return kind === "send" && !wholeBatches && rate === undefined && flush === "ASYNC_FLUSH" &&
+    connections <= 100;
 }
 
 const ACTS: Readonly<Record<ClientAct, string>> = {
@@ -99,6 +115,9 @@ export function describe(workload: Workload): string {
   const { kind, connections, window, bodyBytes, batch, rate, flush, properties = {} } = workload;
   const size = bodyBytes % 1024 === 0 ? `${bodyBytes / 1024} KiB` : `${bodyBytes} B`;
   if (kind === "client") return `own client: ${ACTS[workload.act!]}, ${size}`;
+  if (workload.pullBatch !== undefined) {
+    return `read batches of ${batch} in pulls of ${workload.pullBatch}, ${connections} connections, ${size}`;
+  }
   if (kind === "consume") {
     return `read a backlog${
       workload.cold ? " that is only on the disk" : ""
@@ -109,6 +128,8 @@ export function describe(workload: Workload): string {
     const asked = Object.entries(properties).map(([name, value]) => `${name}=${value}`).join(", ");
     return `${asked === "" ? "plain" : asked}, at ${rate} msgs/s, ${size}`;
   }
-  const messages = batch === 1 ? size : `batches of ${batch} × ${size}`;
+  const messages = batch === 1
+    ? size
+    : `batches of ${batch} × ${size}${workload.wholeBatches ? " kept whole" : ""}`;
   return `${connections} × ${window}, ${messages}${flush === "SYNC_FLUSH" ? ", SYNC_FLUSH" : ""}`;
 }
