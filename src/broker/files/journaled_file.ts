@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Persists topics or groups in `config/<name>.json`, plus a journal if the table is large.
+ * Persists a table, such as topics or groups, in `<name>.json`, plus a journal if the table is large.
  *
  * Rewriting the table for each new row is slow: 10 ms for 1,000 topics, 40 ms for 10,000. For a large table,
  * each change is synced to a journal, and the table is rewritten in the background soon afterwards. Batching
@@ -38,7 +38,7 @@ const RETRY_MS = 5000;
 export interface TablePlace {
   readonly files: Files;
   readonly clock: Clock;
-  /** The store's `config` directory. */
+  /** The store's `config` or `rmq` directory. */
   readonly directory: string;
 }
 
@@ -96,11 +96,7 @@ export class JournaledFile<Row> {
     const { maxPlainRows = MAX_PLAIN_ROWS } = this.#content;
     const isPlain = this.#content.rowCount() <= maxPlainRows && this.#journal.isEmpty && !this.#isCompacting;
     if (isPlain && soon) return this.#file.writeSoon(() => this.#content.toJson());
-    if (isPlain || this.#mustWriteAll || this.#file.isPending) {
-      if (!soon) return this.writeAll();
-      this.#mustWriteAll = true;
-      return this.#compactSoon();
-    }
+    if (isPlain || this.#mustWriteAll || this.#file.isPending) return this.keepAll(soon);
     try {
       this.#journal.append(encodeChange(this.#format, change, this.#content.dataVersion()), !soon);
       this.#compactSoon();
@@ -109,10 +105,17 @@ export class JournaledFile<Row> {
         path: this.#path,
         error,
       });
-      this.#mustWriteAll = true;
-      if (soon) this.#compactSoon();
-      else this.writeAll();
+      this.keepAll(soon);
     }
+  }
+
+  /** Like `keep`, for changes that the journal does not get. */
+  keepAll(soon: boolean): void {
+    // Also if the write fails: the journal can't continue after a change that it lacks.
+    this.#mustWriteAll = true;
+    if (this.#isCompacting) this.#compactsAgain = true;
+    if (soon) this.#compactSoon();
+    else this.writeAll();
   }
 
   /** Writes the whole table; durable on return. @throws ResponseError if the write fails */

@@ -20,7 +20,7 @@ export function openReplicaNotes(
   store: MessageStore,
 ): ReplicaNotes {
   const notes = openReplicaFiles(files, clock, settings(), store);
-  onStop(() => notes.resets.flush());
+  onStop(() => notes.resets.close());
   onStop(() => notes.deletedTopics.flush());
   return notes;
 }

@@ -47,7 +47,7 @@ export function openReplicaFiles(
     isSlave ? undefined : `${brokerName}@${clusterName}`,
   );
   return {
-    resets: new OffsetResets(file("offset_resets.json"), clock),
+    resets: new OffsetResets({ files, clock, directory }),
     deletedTopics: new DeletedTopics(file("deleted_topics.json"), store),
     knownSlaves: new KnownSlaves(file("slaves.json"), bootId()),
     lacking,

@@ -87,9 +87,8 @@ export class Site {
       address,
       timeoutMs: Infinity,
       peer: {
-        request: async (request) => {
-          const body = request.body as Uint8Array | undefined;
-          const response = await connection.ask(dispatch, { ...request, body: body ?? null });
+        request: async ({ code, fields = null, body = null }) => {
+          const response = await connection.ask(dispatch, { code, fields, body });
           connection.responses.length = 0;
           const bytes = response.body instanceof Uint8Array ? response.body : bodyBytes(response);
           if (!this.#encoded.has(bytes)) this.counts.encodedBytes += bytes.length;

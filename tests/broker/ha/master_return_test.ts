@@ -58,7 +58,7 @@ function master(ownEnd: number, given: Partial<MasterReturnOptions> = {}) {
   });
   topics.update(topicConfig("T", { readQueueNums: 4, writeQueueNums: 4 }));
   const groups = Groups.open({ ...common, settings });
-  const resets = new OffsetResets(new JsonFile(files, clock, "/config/resets.json"), clock);
+  const resets = new OffsetResets({ files, clock, directory: "/config" });
   const offsets = ConsumerOffsets.open({
     ...{ ...common, flushIntervalMs: 5000 },
     onReset: (...moved) => resets.note(...moved),

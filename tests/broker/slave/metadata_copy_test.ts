@@ -54,7 +54,7 @@ function newSlave(answers: Record<number, string>) {
   files.makeDirectory("/config");
   const common = { files, clock, directory: "/config" };
   const settings = () => ({ autoCreateTopic: true, autoCreateGroup: true, createSystemGroups: true });
-  const resets = new OffsetResets(new JsonFile(files, clock, "/config/resets.json"), clock);
+  const resets = new OffsetResets({ files, clock, directory: "/config" });
   const open = () => ({
     topics: Topics.open({ ...common, settings, ...SYSTEM_TOPICS }),
     groups: Groups.open({ ...common, settings }),
