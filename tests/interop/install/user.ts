@@ -6,6 +6,7 @@ import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
+import { Client } from "../../amqp/world.ts";
 import { TestClient } from "../../grpc/client.ts";
 import { eventually } from "../../harness/until.ts";
 import { Child } from "../child.ts";
@@ -79,8 +80,11 @@ export function quickStart(rmq: readonly string[], cwd: string, admin = rmq): Pr
     await run("message", "send", "hello", body);
     const client = new TestClient(`http://${row("gRPC")}`);
     await client.send("hello", "over-grpc").finally(() => client.close());
+    // AMQP runs in a worker thread, which every kind of installation must be able to start.
+    const jms = new Client(new URL(row("JMS")).host, {});
+    await jms.send("hello", { body: "over-amqp" }).finally(() => jms.drop());
     const tail = await run("message", "tail", "hello");
-    assert.ok(tail.includes(body) && tail.includes("over-grpc"), tail);
+    assert.ok([body, "over-grpc", "over-amqp"].every((text) => tail.includes(text)), tail);
     const get = async (path: string) => await (await fetch(row("Console") + path)).text();
     await eventually(async () => (await get("/topics/hello")).includes(body));
     assert.match(await get(/src="([^"]+)"/.exec(await get("/"))![1]), /new EventSource/);
