@@ -82,6 +82,8 @@ export type ToWorker =
   | { kind: "stop" };
 
 export type ToBroker =
+  | { kind: "ready" }
+  | { kind: "taken"; byteCount: number }
   | { kind: "write"; id: number; bytes: Uint8Array }
   | { kind: "consumed"; id: number; byteCount: number }
   | { kind: "close"; id: number }

@@ -2,7 +2,14 @@
 /** The AMQP worker thread of one broker. It runs until the broker's thread terminates it. */
 import { parentPort } from "node:worker_threads";
 import { systemClock } from "../base/system_clock.ts";
-import { type Ask, batching, type ToBroker, type ToWorker, type WorkerSettings } from "./channel.ts";
+import {
+  type Ask,
+  batching,
+  type LocalResponse,
+  type ToBroker,
+  type ToWorker,
+  type WorkerSettings,
+} from "./channel.ts";
 import { Cluster } from "./cluster/cluster.ts";
 import type { Context } from "./context.ts";
 import { noCounts } from "./counts.ts";
@@ -21,6 +28,7 @@ export function runAmqpWorker(): void {
   const connections = new Map<number, Connection>();
   let lastCall = 0;
   let lineCount = 0;
+  let untakenBytes = 0;
   let current: WorkerSettings;
   const settings = () => current;
   const ask: Ask = (service, question) =>
@@ -36,10 +44,18 @@ export function runAmqpWorker(): void {
   };
   const endpoints: Endpoints = { context, feeds: new Feeds(context), ask, soleClientIds: new Set() };
 
+  /** While memory is full, the broker sees a congested connection and holds back the polls in flight. */
+  function reportTaken(): void {
+    if (untakenBytes === 0 || context.counts.bufferedBytes.out >= current.amqpMaxBufferedBytes) return;
+    post({ kind: "taken", byteCount: untakenBytes });
+    untakenBytes = 0;
+  }
+
   let postedCounts = "";
   const timer = systemClock.every(TICK_MS, () => {
     for (const connection of connections.values()) connection.tick();
     endpoints.feeds.tick();
+    reportTaken();
     const counts = JSON.stringify(context.counts);
     if (counts !== postedCounts) post({ kind: "counts", counts: context.counts });
     postedCounts = counts;
@@ -63,6 +79,8 @@ export function runAmqpWorker(): void {
         return void stop();
       case "answer":
         calls.get(event.call)!(event.answer);
+        untakenBytes += (event.answer as Partial<LocalResponse> | undefined)?.body?.length ?? 0;
+        reportTaken();
         return void calls.delete(event.call);
       case "opened":
         return void connections.set(
@@ -82,4 +100,5 @@ export function runAmqpWorker(): void {
   }
 
   parentPort!.on("message", (events: ToWorker[]) => events.forEach(onEvent));
+  post({ kind: "ready" });
 }

@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { setTimeout } from "node:timers/promises";
+import rhea from "rhea";
 import { deleteGroup, groupConfigs, putGroup } from "../../src/client/admin/groups.ts";
 import { PopConsumer, Producer } from "../../src/client/mod.ts";
 import { createGroup, createTopic } from "../grpc/world.ts";
-import { eventually, until } from "../harness/until.ts";
+import { eventually, settled, until } from "../harness/until.ts";
 import { WINDOWS } from "./raw_client.ts";
 import { amqpTest, withBodies } from "./world.ts";
 
@@ -127,6 +128,41 @@ amqpTest(
     await stuck.bodies(200);
   },
 );
+
+amqpTest(
+  "a large message for many subscribers is not held for all at once",
+  ["amqpMaxBufferedBytes=1048576"],
+  async (world) => {
+    const client = world.connect();
+    const subscribers = await Promise.all(
+      Array.from({ length: 20 }, () => client.receive({ address: "news", capabilities: ["topic"] })),
+    );
+    await client.send("news", { body: "x".repeat(400_000) });
+    const served = () => subscribers.flatMap(({ got }) => got);
+    await until(() => served().length >= 3);
+    await settled(() => served().length, 500);
+    assert.equal(served().length, 3);
+    for (const { link } of subscribers) link.on("message", ({ delivery }: any) => delivery.accept());
+    for (const { delivery } of served()) delivery.accept();
+    await Promise.all(subscribers.map(({ bodies }) => bodies(1)));
+  },
+);
+
+amqpTest("a changed subscription starts anew and keeps its group's settings", [
+  "autoCreateSubscriptionGroup=false",
+], async (world) => {
+  await createGroup(world.admin, "JMS|app|all", { retryMaxTimes: 3 });
+  const client = world.connect({ container_id: "app" });
+  const { link } = await client.receive(DURABLE, { name: "all", credit_window: 0 });
+  link.detach();
+  await once(link, "receiver_close");
+  link.remove();
+  await client.send("news", { body: "for the old selector" });
+  const changed = await client.receive({ ...DURABLE, filter: rhea.filter.selector("TRUE") }, { name: "all" });
+  await client.send("news", { body: "new" });
+  assert.deepEqual(await changed.bodies(1), ["new"]);
+  assert.equal((await groupConfigs(world.admin)).get("JMS|app|all")!.retryMaxTimes, 3);
+});
 
 amqpTest("transfers keep to the client's frame size and session window", [], async ({ connect, raw }) => {
   await connect().send("q", { body: "x".repeat(2000) });

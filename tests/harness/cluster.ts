@@ -14,7 +14,7 @@ import { sourceOfPairs } from "../../src/config/sources.ts";
 import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
 import { freePort } from "../interop/ports.ts";
 
-const PROGRAM = new URL("../../src/main.ts", import.meta.url).href;
+const PROGRAM = new URL("../amqp/worker_main.ts", import.meta.url).href;
 
 /** A name server and a broker in this process, on free ports. Stopping them removes the store. */
 export interface TestCluster {

@@ -36,7 +36,7 @@ export interface Pull {
 export async function pull(
   { peer, timeoutMs }: AdminPeer,
   { topic, queueId, offset, maxCount, waitMs, tag }: Pull,
-): Promise<{ messages: ReceivedMessage[]; nextOffset: number }> {
+): Promise<{ messages: ReceivedMessage[]; nextOffset: number; isAtEnd: boolean }> {
   const fields = pullRequest.encode({
     consumerGroup: READER_GROUP,
     topic,
@@ -57,6 +57,7 @@ export async function pull(
     // Brokers compare only the hashes of tags.
     messages: tag === undefined ? messages : messages.filter(({ tags }) => tags === tag),
     nextOffset: pullResponse.decode(response.fields).nextBeginOffset,
+    isAtEnd: response.code === ResponseCode.PULL_NOT_FOUND,
   };
 }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The feed of a queue browser: the messages that no consumer has, without taking them. */
+import { setTimeout } from "node:timers/promises";
 import { messageOf } from "../../base/message_of.ts";
 import { maxOffset } from "../../client/admin/offsets.ts";
 import type { ReceivedMessage } from "../../client/received_message.ts";
@@ -12,6 +13,7 @@ import { Feed } from "./feed.ts";
 import type { GroupFeed } from "./group_feed.ts";
 
 const BATCH_COUNT = 32;
+const RETRY_MS = 100;
 
 /** A part of a queue. */
 interface Range {
@@ -88,8 +90,14 @@ export class BrowseFeed extends Feed {
     if (range === undefined || this.isClosed) return undefined;
     try {
       const peer = this.context.cluster.peer(range.master.address);
-      const { messages, nextOffset } = await pull(peer, { ...range, maxCount: BATCH_COUNT, waitMs: 0 });
-      range.offset = nextOffset > range.offset ? nextOffset : range.endOffset;
+      const { messages, nextOffset, isAtEnd } = await pull(peer, {
+        ...range,
+        maxCount: BATCH_COUNT,
+        waitMs: 0,
+      });
+      // A congested connection gets no messages, and must ask again.
+      if (nextOffset === range.offset && !isAtEnd) await setTimeout(RETRY_MS);
+      range.offset = isAtEnd || nextOffset < range.offset ? range.endOffset : nextOffset;
       return messages.filter(({ queueOffset }) => queueOffset < range.endOffset);
     } catch (error) {
       this.#ranges = [];

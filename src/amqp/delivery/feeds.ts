@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { type Need, onGroup, onTopic } from "../../access/access.ts";
 import { systemClock } from "../../base/system_clock.ts";
 import { deleteGroup } from "../../client/admin/groups.ts";
+import type { Master } from "../channel.ts";
 import { findDefinition, isSameSubscription } from "../cluster/durable.ts";
 import {
   isTemporary,
@@ -168,15 +169,16 @@ export class Feeds {
       if (feed?.consumerCount && !source.isShared) throw inUse(name);
       const stored = await findDefinition(await this.#peers(topic), group);
       const isNew = stored === undefined || !isSameSubscription(stored, source);
-      if (isNew && stored !== undefined) await this.#unsubscribe(group, name, topic);
+      // On the topic's masters the new subscription replaces the old one, which keeps the group's settings.
+      if (isNew && stored !== undefined) await this.#unsubscribe(group, name, topic, masters);
       const { address, selector, noLocal } = source;
       const definition = isNew ? { address, selector, noLocal, sinceMs: systemClock.nowMs() } : stored;
       feed = this.#groups.get(group);
       // Another broker, or an operator, may have deleted or changed the subscription.
-      if (
-        feed !== undefined && (isNew || !isSameSubscription(feed.options.durable!.definition, definition))
-      ) {
-        if (feed.isInUse) throw inUse(name);
+      const known = feed?.options.durable?.definition ?? definition;
+      if (feed?.isInUse) {
+        if (isNew || !isSameSubscription(known, definition)) throw inUse(name);
+      } else if (isNew || known.sinceMs !== definition.sinceMs) {
         feed = void await this.#discard(group);
       }
       if (feed === undefined) {
@@ -189,13 +191,19 @@ export class Feeds {
     });
   }
 
-  async #unsubscribe(group: string, name: string, topic: string): Promise<void> {
+  async #unsubscribe(
+    group: string,
+    name: string,
+    topic: string,
+    except: readonly Master[] = [],
+  ): Promise<void> {
     const peers = await this.#peers(topic);
     if (this.#groups.get(group)?.isInUse || await hasOtherMembers(peers, group, memberIdOf(this.#context))) {
       throw inUse(name);
     }
     await this.#discard(group);
-    await Promise.all(peers.map((peer) => deleteGroup(peer, group, true)));
+    const others = peers.filter((peer) => !except.some(({ address }) => address === peer.address));
+    await Promise.all(others.map((peer) => deleteGroup(peer, group, true)));
   }
 
   async #discard(group: string): Promise<void> {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A lease is a group's hold on a popped message. One that is neither renewed nor ended expires. */
+import { messageOf } from "../../base/message_of.ts";
 import { systemClock } from "../../base/system_clock.ts";
 import { ask } from "../../client/admin/ask.ts";
 import { successful } from "../../client/answer.ts";
@@ -169,7 +170,11 @@ export class Leases {
       offsets: same.map(({ queueOffset }) => queueOffset).sort((a, b) => a - b),
     }));
     const body = encodeBatchAckRequest({ brokerName: lane.master.name, acks });
-    await this.#call(lane, RequestCode.BATCH_ACK_MESSAGE, undefined, body);
+    await this.#call(lane, RequestCode.BATCH_ACK_MESSAGE, undefined, body).catch((error) => {
+      const problem = `${lane.master.name} may redeliver messages that ${this.#group} has acknowledged`;
+      this.#context.log("warn", `${problem}: ${messageOf(error)}`);
+      throw error;
+    });
   }
 
   /** An acknowledgement has the same fields, and ignores the invisible time. */

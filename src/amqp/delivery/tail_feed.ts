@@ -67,6 +67,8 @@ export class TailFeed extends Feed {
     const { messages, nextOffset } = await pull(this.context.cluster.peer(lane.master.address), query);
     // A refresh runs beside the long poll, and both may return the same messages.
     if (this.#offsets.get(lane) !== offset) return true;
+    // One message wakes the polls of all subscribers. Those without room read it again later.
+    if (messages.length > 0 && this.wantedCount() === 0) return false;
     this.#offsets.set(lane, nextOffset);
     this.offer(messages.map((message) => this.hold(message)));
     return nextOffset !== offset;

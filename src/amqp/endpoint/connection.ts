@@ -26,7 +26,7 @@ import { Numbers } from "./numbers.ts";
 import { Session } from "./session.ts";
 import type { Transport } from "./transport.ts";
 
-/** Time for SASL and the open frame. Qpid JMS sends the latter only when the connection is first used. */
+/** The open frame has no deadline after SASL: Qpid JMS sends it only when the connection is first used. */
 const LOGIN_TIMEOUT_MS = 10_000;
 const MAX_SESSIONS = 4096;
 const MAX_RIGHTS = 10_000;
@@ -97,7 +97,10 @@ export class Connection implements Client {
     const { amqpIdleTimeoutMs } = this.context.settings();
     if (!this.#isAuthenticated && systemClock.monotonicMs() - this.#startMs > LOGIN_TIMEOUT_MS) {
       this.fail(new AmqpError(Condition.LIMIT, `no login within ${LOGIN_TIMEOUT_MS} ms`));
-    } else if (amqpIdleTimeoutMs > 0 && this.transport.silentMs > amqpIdleTimeoutMs && !this.intake.isBusy) {
+    } else if (
+      this.#state === "open" && amqpIdleTimeoutMs > 0 && this.transport.silentMs > amqpIdleTimeoutMs &&
+      !this.intake.isBusy
+    ) {
       this.fail(
         new AmqpError(Condition.LIMIT, `no frame within ${amqpIdleTimeoutMs} ms (amqpIdleTimeoutMs)`),
       );

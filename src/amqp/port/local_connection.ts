@@ -22,7 +22,8 @@ interface LocalCommand extends Command {
 export class LocalConnection implements Connection {
   readonly id = ++lastId;
   readonly protocol = "amqp";
-  readonly unsentBytes = 0;
+  /** Bodies that the worker has not taken. Beyond a limit, pulls and pops return no messages. */
+  unsentBytes = 0;
   readonly remote: HostAddress;
   readonly local: HostAddress;
   closed = false;
@@ -53,6 +54,7 @@ export class LocalConnection implements Connection {
   respond(command: Command, { code, remark, fields, body, onBodyCopied }: Response): void {
     const copy = body === undefined ? null : postable(body instanceof Uint8Array ? [body] : body);
     onBodyCopied?.();
+    this.unsentBytes += copy?.length ?? 0;
     (command as LocalCommand).respond({ code, remark: remark ?? null, fields: fields ?? null, body: copy });
   }
 

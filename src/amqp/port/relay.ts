@@ -37,6 +37,7 @@ const REVIEW_MS = 2000;
 const DRAIN_MS = 5000;
 /** How long a closed connection waits for its peer to read the last bytes. */
 const LINGER_MS = 5000;
+const KEEP_ALIVE_MS = 60_000;
 
 interface Client {
   readonly socket: Socket;
@@ -46,6 +47,8 @@ interface Client {
 
 interface Running {
   readonly worker: Worker;
+  /** Events that wait until the worker listens. */
+  early: ToWorker[][] | undefined;
   readonly post: (event: ToWorker) => void;
   readonly local: LocalConnection;
   readonly review: Timer;
@@ -79,6 +82,8 @@ export class Relay {
       post({ kind: "received", id, bytes: postable([chunk]) });
       if ((client.unconsumedBytes += chunk.length) > MAX_UNCONSUMED_BYTES) socket.pause();
     };
+    // Until its open frame a client has no idle timeout.
+    socket.setKeepAlive(true, KEEP_ALIVE_MS);
     post({ kind: "opened", id, host: remote.host });
     if (first.length > 0) onData(first);
     socket.on("data", onData).on("end", () => socket.destroy()).on("close", () => {
@@ -100,8 +105,12 @@ export class Relay {
     const worker = new Worker(new URL(this.#program), { workerData: { isAmqp: true } });
     const running: Running = {
       worker,
+      early: [],
       post: batching<ToWorker>({
-        postMessage: (events) => this.#running === running && worker.postMessage(events),
+        postMessage: (events) => {
+          if (running.early !== undefined) running.early.push(events);
+          else if (this.#running === running) worker.postMessage(events);
+        },
       }),
       local: new LocalConnection(this.#dispatch, this.#broker.storeHost),
       review: this.#broker.clock.every(REVIEW_MS, () => this.#review(running)),
@@ -135,6 +144,11 @@ export class Relay {
 
   #onEvent(running: Running, event: ToBroker): void {
     if (event.kind === "ask") return this.#answer(running, event);
+    if (event.kind === "ready") {
+      running.worker.postMessage(running.early!.flat());
+      return running.early = undefined;
+    }
+    if (event.kind === "taken") return void (running.local.unsentBytes -= event.byteCount);
     if (event.kind === "log") return logger[event.level]("{text}", { text: printable(event.text) });
     if (event.kind === "counts") return void (this.#counts.worker = event.counts);
     if (event.kind === "stopped") return running.stopped.resolve();
