@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs a controller in a name server, on a port of its own: both serve BROKER_HEARTBEAT, with other meanings. */
 import { getLogger } from "@logtape/logtape";
-import { hostname } from "node:os";
 import type { Clock } from "../base/clock.ts";
 import { listenProblem } from "../base/listen_problem.ts";
 import type { NameServerSettings } from "../config/name_server_settings.ts";
@@ -56,7 +55,7 @@ export async function startController(
   });
   const server = await orProblem(listening, `${host}:${own.listenPort}`);
   const address = own.advertisedAddress ??
-    formatAddress({ host: ["0.0.0.0", "::"].includes(host) ? hostname() : host, port: server.port });
+    formatAddress({ host: own.host, port: server.port });
   const controller = new Controller({
     engine: new EtcdEngine(etcd, own.group),
     clock,

@@ -2,6 +2,7 @@
 import { splitAddresses } from "../../base/addresses.ts";
 import { area, ignored, key, type ValuesOf } from "../key.ts";
 import { flag, isHostAndPort, kind, port, text } from "../kinds.ts";
+import { chooseLocalAddress } from "../local_address.ts";
 
 const endpoints = () => ({
   ...kind("URLs", "URLs separated by ;, such as http://10.0.0.1:2379;http://10.0.0.2:2379", (value) => {
@@ -55,13 +56,18 @@ export const controllerArea = area("Controller", {
   `),
 }, "See [automatic failover](failover.md). These keys can't be changed over the network.");
 
-type Values = ValuesOf<typeof controllerArea.keys> & { readonly listenPort: number };
+type Values = ValuesOf<typeof controllerArea.keys> & {
+  readonly listenPort: number;
+  readonly bindAddress: string;
+};
 
 /** Undefined unless the name server runs a controller. */
 export function controllerSettings(values: Values) {
   if (!values.enableControllerInNamesrv) return undefined;
   const { controllerEtcdUser: name, controllerEtcdPassword: password = "" } = values;
   return {
+    /** Names this controller to the others. */
+    host: ["0.0.0.0", "::"].includes(values.bindAddress) ? chooseLocalAddress().address : values.bindAddress,
     listenPort: values.controllerListenPort,
     advertisedAddress: values.controllerAdvertisedAddress || undefined,
     group: values.controllerGroup,
