@@ -9,6 +9,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import type { Response } from "../remoting/command.ts";
 import { memberOf, newRecord, type SetRecord, stateOf, withMember } from "./record.ts";
 import {
+  CONNECTION_ENDED,
   type Decision,
   isAlive,
   type KnownView,
@@ -47,10 +48,13 @@ export function nextEpoch(view: KnownView, master: number | undefined, reason: s
  */
 export function successor(view: KnownView, requester?: number): number | undefined {
   const { inSync, master } = view.record;
+  // If slaves were silent together with the master, the cause may be common, and the master may be back next.
+  const losses = sightingOf(view, master)?.losses ?? [];
+  const mayBePaused = losses.length > 0 && !losses.includes(CONNECTION_ENDED);
   const candidates = inSync.flatMap((id) => {
     const sighting = sightingOf(view, id);
     const isFit = id !== master && sighting?.own?.isFresh && (isAlive(sighting) || id === requester);
-    return isFit ? [{ id, ...sighting.own! }] : [];
+    return isFit && (sighting.own!.isSteady || !mayBePaused) ? [{ id, ...sighting.own! }] : [];
   });
   candidates.sort((a, b) => b.epoch - a.epoch || b.maxOffset - a.maxOffset || a.priority - b.priority);
   return candidates[0]?.id;

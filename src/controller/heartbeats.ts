@@ -5,7 +5,7 @@ import type { MemberHeartbeat } from "../protocol/headers/controller.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import type { Connection } from "../remoting/connection.ts";
-import type { Identity, LastHeartbeat } from "./view.ts";
+import { CONNECTION_ENDED, type Identity, type LastHeartbeat } from "./view.ts";
 
 const logger = getLogger(["rmq", "controller"]);
 
@@ -27,6 +27,7 @@ interface Broker {
   connection: Connection;
   /** On the clock of `awakeMs`. */
   heardMs: number;
+  freshSinceMs: number;
   loss?: string | undefined;
 }
 
@@ -67,7 +68,9 @@ export class Heartbeats {
     }
     // After a partition, the kernel of a killed predecessor can still deliver heartbeats, and then close.
     if (former !== undefined && former.loss === undefined && connection.id < former.connection.id) return;
-    this.#brokers.set(key, { identity, heartbeat, connection, heardMs: this.awakeMs });
+    const heardMs = this.awakeMs;
+    const freshSinceMs = former !== undefined && this.last(identity)?.isFresh ? former.freshSinceMs : heardMs;
+    this.#brokers.set(key, { identity, heartbeat, connection, heardMs, freshSinceMs });
     if (former === undefined || former.loss !== undefined) {
       logger.info("broker {id} of {brokerName} at {address} sends heartbeats", { ...identity });
       this.#onChange();
@@ -99,7 +102,14 @@ export class Heartbeats {
     const broker = this.#brokers.get(keyOf(identity));
     if (broker === undefined || broker.loss !== undefined) return undefined;
     const { epoch, maxOffset, electionPriority: priority, heartbeatTimeoutMills } = broker.heartbeat;
-    return { epoch, maxOffset, priority, isFresh: this.awakeMs - broker.heardMs < heartbeatTimeoutMills / 2 };
+    const isRecent = (timeMs: number) => this.awakeMs - timeMs < heartbeatTimeoutMills / 2;
+    return {
+      epoch,
+      maxOffset,
+      priority,
+      isFresh: isRecent(broker.heardMs),
+      isSteady: !isRecent(broker.freshSinceMs),
+    };
   }
 
   /** Call it before closing connections, which would otherwise count as deaths. */
@@ -111,7 +121,7 @@ export class Heartbeats {
     this.#watched.add(connection);
     connection.onClose(() => {
       for (const broker of this.#brokers.values()) {
-        if (broker.connection === connection) this.#lose(broker, "connection ended");
+        if (broker.connection === connection) this.#lose(broker, CONNECTION_ENDED);
       }
     });
   }

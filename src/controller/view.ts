@@ -17,7 +17,12 @@ export interface LastHeartbeat {
   readonly priority: number;
   /** False once half of the broker's timeout has passed. */
   readonly isFresh: boolean;
+  /** It has been fresh without interruption for half of its timeout. */
+  readonly isSteady: boolean;
 }
+
+/** The loss that proves a death; silence may be a pause. */
+export const CONNECTION_ENDED = "connection ended";
 
 /** What all controllers know of one broker. A controller that has not met it lately is in neither list. */
 export interface Sighting extends Identity {

@@ -131,9 +131,19 @@ describe("no election follows from", () => {
       former.beat();
       former.kill();
     },
-    "a stall of all controllers": (
-      group,
-    ) => (group.clock.holdUp(20_000), group.clock.advance(0), group.pass(0)),
+    "a stall of all controllers, who then read the master's heartbeats last": async (group) => {
+      group.brokers[0].freeze();
+      group.clock.holdUp(20_000);
+      await group.pass(2250);
+      group.brokers[0].resume();
+    },
+    "a pause of all brokers, from which a slave wakes first": async (group) => {
+      for (const broker of group.brokers) broker.freeze();
+      await group.pass(5000);
+      group.brokers[1].resume();
+      await group.pass(1000);
+      for (const broker of group.brokers) broker.resume();
+    },
     "all brokers falling silent for a while": async (group) => {
       for (const broker of group.brokers) broker.freeze(), await group.pass(250);
       await group.pass(8000);
@@ -164,6 +174,12 @@ describe("no election follows from", () => {
       assert.deepEqual(group.state, [1, 1, [1, 2, 3]]);
     });
   }
+});
+
+test("a controller does not take its own stall for the silence of brokers", async () => {
+  const group = await Group.running();
+  group.clock.holdUp(20_000);
+  assert.deepEqual(await logged(() => group.pass(2000)), []);
 });
 
 test("a master that died while no controller ran is replaced", async () => {
