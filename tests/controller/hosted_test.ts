@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parse } from "yaml";
+import { exposure } from "../../src/cli/admin/doctor_exposure.ts";
 import { openConsole } from "../../src/cli/server/console.ts";
 import { liveConfig } from "../../src/cli/server/live_config.ts";
 import { ControllerApi, heartbeatRequest } from "../../src/client/controller_api.ts";
@@ -83,6 +84,19 @@ test("settings that can't work are rejected with their cause", () => {
     [[WITHOUT_ETCD, "controllerGroup=a/b"], /letters, digits/],
   ];
   for (const [pairs, reason] of cases) assert.throws(() => load(...pairs), reason);
+});
+
+test("doctor knows the controller's ports", () => {
+  const entries = new Map(
+    load(WITHOUT_ETCD, "controllerMetricsPort=5558", "tls.server.mode=enforcing").publicEntries(),
+  );
+  const found = new Map(
+    [...exposure({ server: "n", isBroker: false, entries })].map(({ code, values }) => [code, values]),
+  );
+  assert.deepEqual([found.get("portOpen")?.ports, found.get("controllerMetricsOpen")?.port], [
+    "9876, 9878",
+    5558,
+  ]);
 });
 
 test("without etcd the name server serves, and its controller says why it can't", () =>
@@ -199,6 +213,16 @@ etcdTest("commands, doctor, console and metrics show a set and steer it", () =>
     await eventually(async () =>
       /not in sync: 3/.test(await (await fetch(new URL("/brokers", console.url))).text())
     );
+
+    let streamed = "";
+    for await (
+      const text of (await fetch(new URL("/live/brokers", console.url))).body!.pipeThrough(
+        new TextDecoderStream(),
+      )
+    ) {
+      if (/Broker set broker-a.*is catching up/s.test(streamed += text)) break;
+    }
+    assert.match(streamed, /is catching up/);
 
     assert.match(await rmq.fails("broker", "elect", "broker-a", "3"), /may lack acknowledged messages/);
     assert.match(await rmq.fails("broker", "elect", "broker-a", "9"), /no member 9; available: 1, 2, 3/);

@@ -40,6 +40,10 @@ export function* exposure(config: ServerConfig): Generator<SecurityFinding> {
   }
   // While the main port is open, the others give nothing more away.
   if (isBroker && (hasUsers || isEnforcing)) yield* sidePorts(config);
+  const port = isOn(config, "enableControllerInNamesrv")
+    ? Number(textOf(config, "controllerMetricsPort"))
+    : 0;
+  if (port > 0 && (hasUsers || isEnforcing)) yield securityFinding("controllerMetricsOpen", { server, port });
 }
 
 /** The port keys of further protocols, and the keys of their addresses in a broker's runtime table. */

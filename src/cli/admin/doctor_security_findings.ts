@@ -82,6 +82,15 @@ const KINDS = {
       "请设置 haSecretFile 或 haTlsEnable 并去掉 haAllowUnprotected（仅限 rmq），或使用防火墙。",
     ],
   },
+  controllerMetricsOpen: {
+    state: "warning",
+    subject,
+    finding: [
+      "anyone who reaches the metrics port {port} can see the names and states of broker sets",
+      "任何能访问指标端口 {port} 的人都能看到副本组的名称和状态",
+    ],
+    advice: ["Restrict it with a firewall.", "请用防火墙限制访问。"],
+  },
   metricsOpen: {
     state: "warning",
     subject,

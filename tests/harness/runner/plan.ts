@@ -39,7 +39,7 @@ function kindOf(file: string, source: string): Kind {
 
 /** Whether a file kills or takes down brokers, and so waits for recoveries and failovers. */
 function killsBrokers(file: string): boolean {
-  return /^tests\/fault\/|power_cut/.test(file) ||
+  return /^tests\/(fault|failover)\/|power_cut/.test(file) ||
     /from ".*\/(set_steps|two_sets)\.ts"/.test(readFileSync(file, "utf8"));
 }
 
