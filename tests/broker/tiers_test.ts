@@ -6,10 +6,11 @@ import { mkdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { run } from "../../src/cli/run.ts";
-import { Consumer, PopConsumer, type ReceivedMessage } from "../../src/client/mod.ts";
+import { AdminApi, Consumer, PopConsumer, type ReceivedMessage } from "../../src/client/mod.ts";
 import { offsetMessageId } from "../../src/protocol/message/message_id.ts";
 import { decodeRecords } from "../../src/protocol/message/records.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
+import { RemotingClient } from "../../src/remoting/client.ts";
 import { type BrokerSet, type Member, newBrokerSet, positionAt } from "../harness/broker_set.ts";
 import { temporaryDirectory } from "../harness/store.ts";
 import { eventually, until } from "../harness/until.ts";
@@ -161,4 +162,29 @@ test("a new slave serves the history, and continues it as master", () =>
     assert.deepEqual([await pulled(set, slave, 0), await pulled(set, slave, COUNT)], [SENT.slice(0, 32), [
       "later",
     ]]);
+  }));
+
+test("with access control, a message is shown by id only once the gate has seen its topic", () =>
+  withHistory(async (set) => {
+    const { master } = set;
+    const [{ physicalOffset, storeHost }] = await master.admin.queryByKey("Old", "m20");
+    await master.stop();
+    const user = { username: "root", password: "a long test password" };
+    await master.start(
+      {},
+      "authenticationEnabled=true",
+      "authorizationEnabled=true",
+      `initAuthenticationUser=${JSON.stringify(user)}`,
+    );
+    const client = new RemotingClient({
+      credentials: { accessKey: user.username, secretKey: user.password },
+    });
+    const view = () =>
+      new AdminApi(master.address, client).viewMessage(offsetMessageId(storeHost, physicalOffset));
+    try {
+      await assert.rejects(view(), /fetched from tiered storage, ask again/);
+      assert.equal(textOf(await view()), "m20");
+    } finally {
+      client.close();
+    }
   }));

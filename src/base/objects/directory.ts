@@ -15,6 +15,7 @@ export class DirectoryObjects implements ObjectStore {
   readonly name: string;
   readonly #root: string;
   #isSwept = false;
+  #isClosed = false;
 
   constructor(root: string, folder: string) {
     this.#root = root;
@@ -23,6 +24,7 @@ export class DirectoryObjects implements ObjectStore {
 
   async put(key: string, content: Uint8Array): Promise<void> {
     const path = join(this.name, key);
+    if (this.#isClosed) throw new Error(`${this.name} is closed`);
     const staged = join(this.name, STAGING, randomUUID());
     await this.#requireRoot();
     await makeDurably(dirname(staged), this.#root);
@@ -68,7 +70,9 @@ export class DirectoryObjects implements ObjectStore {
     if (key.split("/").length > 2) await rmdir(dirname(path)).catch(() => {});
   }
 
-  close(): void {}
+  close(): void {
+    this.#isClosed = true;
+  }
 
   async #requireRoot(): Promise<void> {
     if (await stat(this.#root).then((found) => found.isDirectory(), () => false)) return;

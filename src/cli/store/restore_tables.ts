@@ -10,6 +10,7 @@ import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
 import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import { diskFiles as files } from "../../store/files/disk_files.ts";
+import { makeDurableDirectory } from "../../store/files/make_directory.ts";
 import { diskReader } from "../../store/inspect/reader.ts";
 import { readJournaled, readTables } from "./tables.ts";
 
@@ -19,6 +20,7 @@ import { readJournaled, readTables } from "./tables.ts";
  * @param later a directory with the later backup's `config` and `rmq`
  */
 export function advanceTables(directory: string, later: string, logEnd: number): void {
+  makeDurableDirectory(files, join(directory, "config"));
   const [ours, theirs] = [directory, later].map((path) => readTables(diskReader(), path));
   const ends = new Map(ours.deletedUpTo);
   const deleted = [...theirs.deletedUpTo ?? []].filter(([topic, end]) =>

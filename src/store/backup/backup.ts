@@ -8,6 +8,7 @@
 import { Buffer } from "node:buffer";
 import { hostname } from "node:os";
 import { dirname, join } from "node:path";
+import { openView } from "../inspect/batch_queue_view.ts";
 import { readLayout, type Segment, type StoreLayout } from "../inspect/layout.ts";
 import { firstTimestampOf } from "../inspect/log_facts.ts";
 import { type Overview, readOverview } from "../inspect/overview.ts";
@@ -18,6 +19,8 @@ import type { Repository } from "./repository.ts";
 import { deletionMark, filesBelow, readDefinitions, readProgress } from "./state_files.ts";
 
 const TRIES = 20;
+/** A file that was unchanged for this long gets a new time with its next change, even if it is memory-mapped. */
+const SETTLED_MS = 60_000;
 
 export interface BackupOptions {
   readonly reader: StoreReader;
@@ -63,7 +66,9 @@ class Backup {
     for (const file of previous?.log ?? []) {
       if (file.nextLink) this.#known.set(file.link + file.nextLink, file);
     }
-    for (const file of previous?.files ?? []) this.#known.set(keyOf(file), file);
+    for (const file of previous?.files ?? []) {
+      if (file.modifiedMs < previous!.timeMs - SETTLED_MS) this.#known.set(keyOf(file), file);
+    }
   }
 
   async take(): Promise<Manifest> {
@@ -78,6 +83,7 @@ class Backup {
     const segments = layout.log.files.filter(({ start }) => start < logEnd);
     const lastLink = () => newest && this.#linkAt(segments, newest.physicalOffset);
     const linkBefore = lastLink();
+    const idleQueues = idleQueuesOf(reader, layout, overview, this.#previous?.logEnd);
     const definitions = await readDefinitions(reader, directory);
     // Offsets of a deleted topic would make consumers skip messages of its successor.
     if (deletionMark(reader, directory) !== deletions) throw new Changed("topics keep being deleted");
@@ -96,7 +102,7 @@ class Backup {
       ...{ format: 1, id: backupId(timeMs), timeMs, source: `${hostname()}:${directory}` },
       ...{ logFileBytes: layout.log.fileBytes, logEnd, lastMs: newest?.storeTimestampMs ?? 0, log, files },
       lastRecord: newest && { offset: newest.physicalOffset, link: linkBefore! },
-      idleQueues: idleQueuesOf(layout, overview),
+      idleQueues,
     };
   }
 
@@ -190,7 +196,7 @@ class Backup {
     const before = look();
     const saved: SavedFile[] = [];
     for (const file of before.files) {
-      const key = before.closed.has(keyOf(file)) ? keyOf(file) : undefined;
+      const key = file.modifiedMs < Date.now() - SETTLED_MS ? keyOf(file) : undefined;
       const content = await this.#saveOnce(key, file.bytes, (at, bytes) => {
         onProgress(0, 0);
         return this.#read(join(directory, file.path), at, bytes);
@@ -211,10 +217,21 @@ function keyOf({ path, bytes, modifiedMs }: Pick<SavedFile, "path" | "bytes" | "
   return `${path} ${bytes} ${modifiedMs}`;
 }
 
-function idleQueuesOf(layout: StoreLayout, { queues, logStart }: Overview): Manifest["idleQueues"] {
+/** A restore to a moment cuts the log after `previousEnd`, so a queue that begins there may end up idle too. */
+function idleQueuesOf(
+  reader: StoreReader,
+  layout: StoreLayout,
+  { queues, logStart }: Overview,
+  previousEnd = Infinity,
+): Manifest["idleQueues"] {
   return queues.flatMap(({ topic, queueId, minOffset, maxOffset }, index) => {
+    if (logStart === 0 || minOffset === 0) return [];
     const { isBatched, segments: { fileBytes } } = layout.queues[index];
-    const isIdle = logStart > 0 && maxOffset > 0 && minOffset === maxOffset;
-    return isIdle ? [{ topic, queueId, nextOffset: maxOffset, isBatched, fileBytes }] : [];
+    const queue = { topic, queueId, nextOffset: minOffset, isBatched, fileBytes };
+    if (minOffset === maxOffset) return [queue];
+    const view = openView(reader, layout.queues[index], 1);
+    return view.seek(minOffset) && view.physicalOffset >= previousEnd
+      ? [{ ...queue, resumesAt: view.physicalOffset }]
+      : [];
   });
 }

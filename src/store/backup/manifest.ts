@@ -50,6 +50,8 @@ const manifest = v.object({
     topic: v.pipe(v.string(), v.check(isComponent)),
     queueId: natural,
     nextOffset: natural,
+    /** If set, the queue is idle only in a log that is cut at or before this offset. */
+    resumesAt: v.optional(natural),
     isBatched: v.boolean(),
     fileBytes: natural,
   })),

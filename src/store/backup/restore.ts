@@ -191,7 +191,10 @@ export async function finishRestore(
   backup: Manifest,
   log: RestoredLog,
 ): Promise<void> {
-  for (const { topic, queueId, nextOffset, isBatched, fileBytes } of backup.idleQueues) {
+  for (
+    const { topic, queueId, nextOffset, isBatched, fileBytes, resumesAt = Infinity } of backup.idleQueues
+  ) {
+    if (resumesAt < log.logEnd) continue;
     const path = join(directory, queueRoot(isBatched), topic, String(queueId));
     const writer = new (isBatched ? BatchQueueWriter : QueueWriter)(files, path, fileBytes);
     // An entry for an expired message, as `MessageStore.startQueueAt` writes.

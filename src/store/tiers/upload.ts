@@ -78,6 +78,8 @@ class Upload {
   readonly #topics = new Map<string, Map<number, PackedQueue> | undefined>();
   readonly #inPart = new Set<PackedQueue>();
   readonly #keys = new KeyTable();
+  /** One part is packed while the previous one is sent. Reused, because fresh memory costs more than the copy. */
+  readonly #targets: Buffer[] = [];
   #blockCount = 0;
   #damagedAt: number | undefined;
 
@@ -184,7 +186,8 @@ class Upload {
 
   /** Copies the noted records into blocks. */
   async #pack(source: Buffer, part: number): Promise<Buffer> {
-    const target = Buffer.allocUnsafeSlow(source.length);
+    if ((this.#targets[part % 2]?.length ?? 0) < source.length) this.#targets[part % 2] = Buffer.allocUnsafeSlow(source.length);
+    const target = this.#targets[part % 2];
     let filled = 0;
     for (const queue of this.#inPart) {
       const { records, topicHash } = queue;

@@ -226,7 +226,16 @@ test("a queue whose messages have all expired keeps its next offset", () =>
     await grow(path, 20, given);
     rmSync(join(path, "commitlog", "0".repeat(20)));
     await facts("backup", path, backups);
-    await facts("restore", backups, target);
+    const momentMs = Date.now();
+    await until(() => Date.now() > momentMs);
+    store = await openStore(path, given);
+    store.append(draft("Idle", "after the moment"));
+    await store.close();
+    await facts("backup", path, backups);
+    await facts("restore", backups, `${target}-latest`);
+    store = await openStore(`${target}-latest`, given);
+    assert.deepEqual(await bodiesOf(store, "Idle", 0, 7).finally(() => store.close()), ["after the moment"]);
+    await facts("restore", backups, target, "--to", `@${momentMs}`);
     store = await openStore(target, given);
     const bounds = ["Idle", "Batches", "T"].map((
       topic,
@@ -305,3 +314,31 @@ test("mistakes are rejected before they cost a backup", () =>
     writeFileSync(path, gzipSync(JSON.stringify(manifest)));
     await fails(/can't be read: invalid files\.\d+\.path/, "restore", backups, target, "--backup", id);
   }));
+
+test("a compacted topic keeps the messages that have left the log", () =>
+  withSet(
+    async (set, backups) => {
+      const { master } = set;
+      await master.admin.createTopic("Table", 1, 6, new Map([["+cleanup.policy", "COMPACTION"]]));
+      const send = (body: string) => set.send(master, "Table", { body, properties: { KEYS: body } });
+      await send("old");
+      for (let count = 0; count < 3; count++) await set.send(master, "T", { body: "x".repeat(400_000) });
+      await master.stop();
+      await master.start(
+        {},
+        "fileReservedTime=0",
+        "cleanResourceInterval=50",
+        `deleteWhen=${[...Array(24).keys()].join(";")}`,
+      );
+      await eventually(async () => (await master.api.log()).minOffset > 0);
+      await send("new");
+      await facts("backup", master.store, backups);
+      await master.stop();
+      master.loseStore();
+      await facts("restore", backups, master.store);
+      await master.start();
+      assert.deepEqual(await messagesAt(set, master, "Table"), ["old", "new"]);
+    },
+    "compactionMappedFileSize=1048576",
+    "compactionCqMappedFileSize=46000",
+  ));
