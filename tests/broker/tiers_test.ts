@@ -6,31 +6,40 @@ import { mkdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { run } from "../../src/cli/run.ts";
+import { grpcServers } from "../../src/cli/server/grpc.ts";
+import type { BrokerSettings } from "../../src/config/broker_settings.ts";
 import { AdminApi, Consumer, PopConsumer, type ReceivedMessage } from "../../src/client/mod.ts";
 import { offsetMessageId } from "../../src/protocol/message/message_id.ts";
 import { decodeRecords } from "../../src/protocol/message/records.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
+import { bodyOf, leaseOf, TestClient } from "../grpc/client.ts";
 import { type BrokerSet, type Member, newBrokerSet, positionAt } from "../harness/broker_set.ts";
 import { temporaryDirectory } from "../harness/store.ts";
 import { eventually, until } from "../harness/until.ts";
+import { withSet } from "./member/set_steps.ts";
 
 const COUNT = 40;
 const textOf = ({ body }: { body: Uint8Array }) => Buffer.from(body).toString();
 const SENT = Array.from({ length: COUNT }, (_, index) => `m${index}`);
+
+/** Keys under which log files leave the disk as soon as they are uploaded. */
+function expiringInto(bucket: string): string[] {
+  return [
+    `tieredStoreUrl=${bucket}`,
+    `deleteWhen=${Array.from({ length: 24 }, (_, hour) => hour).join(";")}`,
+    ...["fileReservedTime=0", "cleanResourceInterval=50", "deleteCommitLogFilesInterval=0"],
+    ...["flushIntervalConsumeQueue=20", "flushConsumeQueueThoroughInterval=20", "flushDiskType=SYNC_FLUSH"],
+    ...["messageDelayLevel=1s", "cleanFileForciblyEnable=false"],
+  ];
+}
 
 /** Runs a master whose topic `Old` has all its messages in tiered storage only. */
 async function withHistory(check: (set: BrokerSet, bucket: string) => Promise<void>): Promise<void> {
   const directory = temporaryDirectory();
   const bucket = join(directory.path, "bucket");
   mkdirSync(bucket);
-  const set = await newBrokerSet(
-    `tieredStoreUrl=${bucket}`,
-    `deleteWhen=${Array.from({ length: 24 }, (_, hour) => hour).join(";")}`,
-    ...["fileReservedTime=0", "cleanResourceInterval=50", "deleteCommitLogFilesInterval=0"],
-    ...["flushIntervalConsumeQueue=20", "flushConsumeQueueThoroughInterval=20", "flushDiskType=SYNC_FLUSH"],
-    ...["messageDelayLevel=1s", "cleanFileForciblyEnable=false"],
-  );
+  const set = await newBrokerSet(...expiringInto(bucket));
   try {
     await set.master.start();
     for (const topic of ["Old", "Filler"]) await set.master.admin.createTopic(topic, 1);
@@ -188,3 +197,39 @@ test("with access control, a message is shown by id only once the gate has seen 
       client.close();
     }
   }));
+
+test("a gRPC consumer receives, acknowledges and dead-letters tiered messages", () =>
+  withHistory(async ({ master }) => {
+    await master.stop();
+    const options = { givesUpSlaveLog: false, servers: grpcServers({ grpcPort: 0 } as BrokerSettings) };
+    await master.start(options);
+    const client = new TestClient(`http://${master.broker!.grpcAddress}`);
+    try {
+      // A new group starts at the last message.
+      const [last] = await client.next("Old", "g");
+      assert.equal(await client.code("forwardMessageToDeadLetterQueue", leaseOf("g", last)), "OK");
+      assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), [SENT.at(-1)]);
+      assert.equal(await client.ack("h", (await client.next("Old", "h"))[0]), "OK");
+    } finally {
+      client.close();
+    }
+  }));
+
+test("the history continues through an automatic failover and back", async () => {
+  const bucket = temporaryDirectory();
+  await withSet({ pairs: expiringInto(bucket.path) }, async ({ set, members: [one, two], ...steps }) => {
+    await steps.startAll();
+    await steps.send(one, "first");
+    await expire(set, one.member);
+    await steps.elect(2);
+    await steps.settled(2, [1, 2]);
+    await steps.send(two, "second");
+    await expire(set, two.member);
+    assert.deepEqual(await steps.bodiesAt(two), ["first"]);
+    await steps.elect(1);
+    await steps.settled(1, [1, 2]);
+    await expire(set, one.member);
+    const { body } = await set.pull(one.member, "reader", "T", 1);
+    assert.deepEqual(decodeRecords([body!]).map(textOf), ["second"]);
+  })().finally(bucket.remove);
+});

@@ -186,7 +186,9 @@ class Upload {
 
   /** Copies the noted records into blocks. */
   async #pack(source: Buffer, part: number): Promise<Buffer> {
-    if ((this.#targets[part % 2]?.length ?? 0) < source.length) this.#targets[part % 2] = Buffer.allocUnsafeSlow(source.length);
+    if ((this.#targets[part % 2]?.length ?? 0) < source.length) {
+      this.#targets[part % 2] = Buffer.allocUnsafeSlow(source.length);
+    }
     const target = this.#targets[part % 2];
     let filled = 0;
     for (const queue of this.#inPart) {

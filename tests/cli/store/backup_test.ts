@@ -14,6 +14,7 @@ import { updateOffsetRequest } from "../../../src/protocol/headers/offset.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
 import { decodeRecords } from "../../../src/protocol/message/records.ts";
+import { withSet as withControlledSet } from "../../broker/member/set_steps.ts";
 import { type BrokerSet, type Member, newBrokerSet, positionAt } from "../../harness/broker_set.ts";
 import { bodiesOf, draft, openStore, temporaryDirectory } from "../../harness/store.ts";
 import { eventually, until } from "../../harness/until.ts";
@@ -342,3 +343,20 @@ test("a compacted topic keeps the messages that have left the log", () =>
     "compactionMappedFileSize=1048576",
     "compactionCqMappedFileSize=46000",
   ));
+
+test("the backup of a set with automatic failover starts a new set", () =>
+  withDirectories(async (_, backups) => {
+    await withControlledSet({}, async ({ members: [one], ...steps }) => {
+      await steps.startAll();
+      await steps.send(one, "before");
+      await facts("backup", one.member.store, backups);
+    })();
+    await withControlledSet({}, async ({ members: [one, two], ...steps }) => {
+      await facts("restore", backups, one.member.store);
+      await steps.startAll();
+      await steps.send(one, "after");
+      await one.member.stop();
+      await steps.settled(2, [2]);
+      assert.deepEqual(await steps.bodiesAt(two), ["before", "after"]);
+    })();
+  }));
