@@ -30,7 +30,7 @@ function expiringInto(bucket: string): string[] {
     `deleteWhen=${Array.from({ length: 24 }, (_, hour) => hour).join(";")}`,
     ...["fileReservedTime=0", "cleanResourceInterval=50", "deleteCommitLogFilesInterval=0"],
     ...["flushIntervalConsumeQueue=20", "flushConsumeQueueThoroughInterval=20", "flushDiskType=SYNC_FLUSH"],
-    ...["messageDelayLevel=1s", "cleanFileForciblyEnable=false"],
+    ...["messageDelayLevel=1s", "cleanFileForciblyEnable=false", "enablePropertyFilter=true"],
   ];
 }
 
@@ -71,7 +71,14 @@ test("late push and POP consumers get every message, and retry one that failed",
       seen.push(...messages.map(textOf));
       if (messages.some((one) => textOf(one) === "m3" && one.reconsumeTimes === 0)) throw new Error("later");
     };
+    const filtered: string[] = [];
     const consumers = [
+      new Consumer({
+        ...common,
+        group: "sql",
+        subscriptions: { Old: { sql: "KEYS IN ('m7', 'm39')" } },
+        onMessages: (all) => void filtered.push(...all.map(textOf)),
+      }),
       new Consumer({
         ...common,
         group: "push",
@@ -87,9 +94,10 @@ test("late push and POP consumers get every message, and retry one that failed",
       }),
     ];
     for (const consumer of consumers) await consumer.start();
-    await until(() => received.every((seen) => seen.length > COUNT)).finally(() =>
+    await until(() => filtered.includes("m39") && received.every((seen) => seen.length > COUNT)).finally(() =>
       Promise.all(consumers.map((consumer) => consumer.stop()))
     );
+    assert.deepEqual(filtered, ["m7", "m39"]);
     for (const seen of received) assert.deepEqual(seen.toSorted(), [...SENT, "m3"].sort());
   }));
 

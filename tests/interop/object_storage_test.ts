@@ -16,12 +16,13 @@ import { Driver } from "./driver.ts";
 import { rmqCommand } from "./rmq.ts";
 import { BUCKET, hasS3Server, startS3Server } from "./s3_server.ts";
 import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
-import { interopTest, lazily } from "./suite.ts";
+import { interopTest, lazily, runsAll } from "./suite.ts";
 
 const server = lazily(startS3Server);
 after(async () => await (await server.started())?.stop());
 
 const needsServer = hasS3Server ? { timeout: 600_000 } : { skip: "weed (SeaweedFS) is not on the PATH" };
+const isLong = hasS3Server && !runsAll ? { skip: "it takes long: RMQ_INTEROP=all runs it" } : needsServer;
 
 async function objectsAt(prefix: string, given: Partial<S3Access> = {}, bucket = BUCKET) {
   return await openObjectStore({ bucket, prefix }, { ...(await server.get()).access, ...given });
@@ -58,7 +59,7 @@ test("S3: objects, ranges and folders; a missing object is told from a failure",
   );
 });
 
-test("S3: a long listing is complete", needsServer, async () => {
+test("S3: a long listing is complete", isLong, async () => {
   const objects = await objectsAt("many");
   const names = Array.from({ length: 1010 }, (_, index) => String(index).padStart(4, "0"));
   for (let at = 0; at < names.length; at += 10) {

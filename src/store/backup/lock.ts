@@ -5,6 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
+import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
 import process from "node:process";
 import { MissingObjectError, type ObjectStore } from "../../base/objects/object_store.ts";
@@ -15,6 +16,8 @@ const STALE_MS = 600_000;
 
 interface Holder {
   host: string;
+  /** Containers may share a host name, but not see each other's processes. */
+  namespace?: string | undefined;
   pid: number;
   timeMs: number;
 }
@@ -32,7 +35,12 @@ export async function withLock<T>(
   let isLost = false;
   const isLate = () => Date.now() - renewedMs > STALE_MS / 2;
   const renew = async () => {
-    const holder: Holder = { host: hostname(), pid: process.pid, timeMs: Date.now() };
+    const holder: Holder = {
+      host: hostname(),
+      namespace: pidNamespace(),
+      pid: process.pid,
+      timeMs: Date.now(),
+    };
     await objects.put(`locks/${own}`, Buffer.from(JSON.stringify(holder)));
     isLost ||= isLate();
     renewedMs = holder.timeMs;
@@ -62,7 +70,8 @@ async function requireStale(objects: ObjectStore, key: string): Promise<void> {
     if (!(error instanceof MissingObjectError || error instanceof SyntaxError)) throw error;
   }
   if (
-    holder && Date.now() - holder.timeMs < STALE_MS && (holder.host !== hostname() || isAlive(holder.pid))
+    holder && Date.now() - holder.timeMs < STALE_MS &&
+    (holder.host !== hostname() || holder.namespace !== pidNamespace() || isAlive(holder.pid))
   ) {
     throw new Error(
       `another backup is writing to ${objects.name}: process ${holder.pid} on ${holder.host}. ` +
@@ -70,6 +79,14 @@ async function requireStale(objects: ObjectStore, key: string): Promise<void> {
     );
   }
   await objects.remove(key);
+}
+
+function pidNamespace(): string | undefined {
+  try {
+    return readlinkSync("/proc/self/ns/pid");
+  } catch {
+    return undefined;
+  }
 }
 
 function isAlive(pid: number): boolean {

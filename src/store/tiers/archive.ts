@@ -17,7 +17,7 @@ import { UnreachableError } from "../../base/unreachable_error.ts";
 import { readLong } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { tiersNotePath } from "../checkpoint/store_contents.ts";
-import type { Files } from "../files/files.ts";
+import { type Files, isMediumError } from "../files/files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import { LINK_BYTES, linkOf } from "../log/log_link.ts";
 import { type Anchor, Catalog, chainBefore } from "./catalog.ts";
@@ -35,6 +35,8 @@ const RELIST_MS = 600_000;
 const GAP_RELIST_MS = 5000;
 /** Segments are deleted this long after they expire, when no replica reads them any more. */
 const DELETE_GRACE_MS = 60_000;
+/** Each attempt to upload a file with a bad sector reads it again. */
+const BAD_SECTOR_PAUSE_MS = 300_000;
 const DELETES_PER_ROUND = 10;
 
 export interface ArchiveOptions {
@@ -70,6 +72,7 @@ export class Archive {
   #round: Promise<void> | undefined;
   readonly #timers: Timer[];
   #isStopped = false;
+  #pausedUntilMs = -Infinity;
 
   constructor(options: ArchiveOptions) {
     this.#options = options;
@@ -132,6 +135,8 @@ export class Archive {
   }
 
   #startRound(): void {
+    const { clock } = this.#options;
+    if (clock.monotonicMs() < this.#pausedUntilMs) return;
     this.#round ??= this.#runRound().then(() => {
       if (this.#failure !== undefined) logger.info("uploads to tiered storage work again");
       this.#failure = undefined;
@@ -142,6 +147,7 @@ export class Archive {
         });
       }
       this.#failure = messageOf(error);
+      if (isMediumError(error)) this.#pausedUntilMs = clock.monotonicMs() + BAD_SECTOR_PAUSE_MS;
     }).finally(() => this.#round = undefined);
   }
 

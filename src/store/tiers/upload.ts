@@ -20,6 +20,7 @@ import {
   BLOCK_BYTES,
   type Contents,
   contentsKey,
+  dataFolder,
   dataKey,
   isTiered,
   keyHash,
@@ -95,6 +96,12 @@ class Upload {
     const { name, start } = this.#name;
     const parts: Contents["parts"][number][] = [];
     const room = Buffer.allocUnsafeSlow(Math.min(PART_BYTES, log.fileBytes));
+    // Keys end with a checksum, so what an interrupted upload stored is still good.
+    const folder = dataFolder(name);
+    const stored = new Set((await objects.list(folder)).map((object) => `${folder}/${object}`));
+    const put = async (key: string, content: Buffer) => {
+      if (content.length > 0 && !stored.has(key)) await objects.put(key, content);
+    };
     let sending = Promise.resolve();
     for (let offset = start; offset < this.#fileEnd;) {
       const { bytes, end } = await this.#scan(room, offset);
@@ -102,14 +109,14 @@ class Upload {
       const crc = await this.#crcOf(part);
       // The next part is prepared while this one is sent.
       await sending;
-      if (part.length > 0) (sending = objects.put(dataKey(name, parts.length, crc), part)).catch(() => {});
+      (sending = put(dataKey(name, parts.length, crc), part)).catch(() => {});
       parts.push({ end, bytes: part.length, crc });
       offset = end;
     }
     await sending;
     const { index, buckets, queues } = await this.#index();
     const indexCrc = await this.#crcOf(index);
-    if (index.length > 0) await objects.put(dataKey(name, "index", indexCrc), index);
+    await put(dataKey(name, "index", indexCrc), index);
     const contents: Contents = { parts, indexCrc, buckets, queues };
     await objects.put(contentsKey(name), await promisify(gzip)(JSON.stringify(contents)));
     if (this.#damagedAt === undefined) return;

@@ -1,8 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  unlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { UnreachableError } from "../../../src/base/unreachable_error.ts";
 import { tagsCodeOf } from "../../../src/protocol/message/java_string.ts";
@@ -275,4 +284,27 @@ test("a file of several parts, with a record larger than a part, is read back wh
       );
     }
     assert.deepEqual(await byKey(store, "T", "k62"), ["22222"]);
+  }));
+
+test("an upload that was cut off before its end keeps the file, and resumes", () =>
+  Site.with(async (site) => {
+    const blocked = join(site.bucket, "b", "v1", "segments");
+    let store = await site.open();
+    await site.until(() => store.tiers!.status().isUp);
+    // A dangling link can be listed as missing, but not written to.
+    mkdirSync(dirname(blocked), { recursive: true });
+    symlinkSync("nowhere", blocked);
+    const sent = await site.send(store, "T", "m", 20);
+    await site.roll(store);
+    await site.until(() => !store.tiers!.status().isUp);
+    await site.close(store);
+    assert.equal(store.minPhysicalOffset, 0);
+    const data = join(site.bucket, "b", "v1", "data");
+    const folder = join(data, readdirSync(data)[0]);
+    const inodes = () => readdirSync(folder).sort().map((name) => statSync(join(folder, name)).ino);
+    const before = inodes();
+    unlinkSync(blocked);
+    store = await site.open();
+    await site.expire(store);
+    assert.deepEqual([before.length, inodes(), await bodiesOf(store, "T")], [2, before, sent]);
   }));
