@@ -177,7 +177,10 @@ export class InSyncSet {
 
   #onChange(isSetChanged = false): void {
     this.#advance(isSetChanged || !this.#options.settings.waitsForWholeSet);
-    this.#review();
+    const { members, electable } = this.known;
+    // In a complete set, lag is left to the next tick: reports come by the thousand.
+    const isSteady = this.stream.followers.size === members.length - 1 && electable.length === members.length;
+    if (!isSteady || isSetChanged || this.#isFrozen) this.#review();
   }
 
   /** Consumers see a message before its sender is answered. */

@@ -8,7 +8,7 @@ import type { BytePipe } from "../pipe.ts";
 import { type Epoch, epochAt } from "./epochs.ts";
 import { encodeHistory, type Hello, SET_HEAD_BYTES, SlaveReader, writeSetHead } from "./wire.ts";
 
-/** Under load, the next frame carries the confirmed offset before this delay is over. */
+/** Every frame carries the confirmed offset. A heartbeat follows this long after it moved, in case none does. */
 const ANNOUNCE_MS = 20;
 /** Slaves ignore it. */
 const NO_EPOCH: Epoch = { epoch: -1, startOffset: 0 };
