@@ -28,6 +28,11 @@ interopTest(
         await master.start();
       }
       await site.inSync();
+      for (const brokerId of [2, 1]) {
+        await site.api.elect({ ...SET, brokerId, designateElect: true });
+        await site.inSync();
+        await load.served();
+      }
       assertSafe(await load.verdict());
       const driver = await Driver.start("5.4.0", site.workspace);
       try {

@@ -2,7 +2,6 @@
 /** Decides whether a member may be elected. One that may not sends no heartbeats, so no controller considers it. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
-import type { SetState } from "../../protocol/bodies/sync_state.ts";
 import type { Seat } from "./seat.ts";
 
 const logger = getLogger(["rmq", "member"]);
@@ -18,15 +17,19 @@ export class Candidacy {
     this.#clock = clock;
   }
 
-  /** Why the member must not be elected now; undefined if it may. @throws ResponseError if a write fails */
-  obstacle(seat: Seat, id: number, { syncStateSet }: SetState): string | undefined {
+  /**
+   * Why the member must not be elected now; undefined if it may.
+   * @param inSync undefined if the controller has no usable record
+   * @throws ResponseError if a write fails
+   */
+  obstacle(seat: Seat, id: number, inSync: readonly number[] | undefined): string | undefined {
     const { store, note, epochs, following } = seat;
-    const hasOthers = syncStateSet.some((member) => member !== id);
+    const hasOthers = inSync?.some((member) => member !== id) ?? true;
     if (store.refusal?.reason === "SYNC_FAILED" && hasOthers) return store.refusal.message;
     if (!note.mayLackEnd) return undefined;
     if (epochs.entries.length === 0) {
       // Outside the set it is a new member.
-      if (hasOthers && syncStateSet.includes(id)) {
+      if (hasOthers && (inSync?.includes(id) ?? true)) {
         return "this broker has lost its log, and waits for another member";
       }
     } else if (hasOthers) {

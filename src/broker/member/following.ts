@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A slave's log in a controlled set: it follows the master that the controller names. */
+import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { MasterApi } from "../../client/master_api.ts";
 import { haInfo } from "../../protocol/headers/register_broker.ts";
@@ -14,6 +15,8 @@ import type { MessageStore } from "../../store/message_store.ts";
 import type { LogCut } from "../../store/recovery/log_cut.ts";
 import { probeOf } from "../slave/slave.ts";
 
+const logger = getLogger(["rmq", "member"]);
+
 const TIMEOUT_MS = 3000;
 /** Three of an rmq master's heartbeats. */
 const QUIET_MS = 1500;
@@ -21,6 +24,7 @@ const QUIET_MS = 1500;
 export type PeerClient = Pick<RemotingClient, "request" | "close">;
 
 export interface FollowedMaster {
+  readonly id: number;
   readonly address: string;
   readonly epoch: number;
   /** Closed when another master is followed, so that no request waits for one that is gone. */
@@ -95,17 +99,16 @@ export class Following {
     return this.isFollowing && this.#stream.hasCaughtUp;
   }
 
-  /** @returns whether that is a change */
-  follow(master: { readonly address: string; readonly epoch: number } | undefined): boolean {
+  follow(master: Omit<FollowedMaster, "client"> | undefined): void {
     const isSame = master?.address === this.#master?.address && master?.epoch === this.#master?.epoch;
-    if (isSame || this.#isClosed) return false;
+    if (isSame || this.#isClosed) return;
     this.#log.follow(undefined);
     this.#master?.client.close();
     this.#master = this.#haAddress = undefined;
-    if (master === undefined) return true;
+    if (master === undefined) return;
+    logger.info("epoch {epoch}: the master is member {id} at {address}", { ...master });
     const { address, client } = this.#master = { ...master, client: this.#options.newClient() };
     this.#log.follow({ haAddress: address, probe: probeOf(() => MasterApi.at(client, address)) });
-    return true;
   }
 
   /** No report is sent after this call. */

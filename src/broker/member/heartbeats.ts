@@ -73,6 +73,7 @@ export class Heartbeats {
 
   /** Appears and dies. Nothing else makes Apache's controller end the epoch of a master that is still there. */
   vanish(): void {
+    if (this.#isStopped) return;
     this.start();
     this.#vanishing = this.#options.clock.after(VANISH_MS, () => {
       this.#vanishing = undefined;

@@ -2,13 +2,16 @@
 /** Connects a seat with the other parts of its broker, in place of the classic `ReplicaSet`. */
 import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../../base/clock.ts";
+import { MasterApi } from "../../client/master_api.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
+import type { Response } from "../../remoting/command.ts";
 import type { Dispatch } from "../../remoting/dispatch.ts";
 import type { ReplicationMaster } from "../../replication/mod.ts";
 import type { Ground } from "../ground.ts";
+import { memberAddresses } from "../ha/cluster_members.ts";
 import { haStatus } from "../ha/ha_status.ts";
 import {
   makeProvisionalTopic,
@@ -35,7 +38,7 @@ const REGISTER_AGAIN_MS = 1000;
 export type SetParts =
   & Ground
   & Schedule
-  & Pick<NameServers, "registration">
+  & Pick<NameServers, "registration" | "nameServers" | "haAddress">
   & Pick<
     ReplicaSetOptions,
     "topics" | "groups" | "offsets" | "resets" | "deletedTopics" | "modes" | "accessCopySteps"
@@ -53,6 +56,7 @@ export class SetRole implements ReplicaRole {
   readonly #feed: TableFeed | undefined;
   readonly #copy: TableCopy | undefined;
   #registering: Timer | undefined;
+  #dispatch: Dispatch | undefined;
 
   constructor(member: Member, seat: Seat, parts: SetParts) {
     this.#member = member;
@@ -120,15 +124,23 @@ export class SetRole implements ReplicaRole {
   start(): void {
     this.#copy?.start();
     const { clock, registration } = this.#parts;
-    this.#registering = clock.after(REGISTER_AGAIN_MS, () => registration.registerAll());
+    this.#registering = clock.after(REGISTER_AGAIN_MS, () => {
+      registration.registerAll();
+      if (this.isActive) void this.#announce();
+    });
   }
 
   /** Call after access control has added its handlers. */
   serve(dispatch: Dispatch): void {
+    this.#dispatch = dispatch;
     this.#feed?.serve(dispatch);
+    dispatch.wrap(
+      [RequestCode.EXCHANGE_BROKER_HA_INFO],
+      (handler) => (request) => request.fields?.masterHaAddress ? this.#onHint() : handler(request),
+    );
     dispatch.override([
       [RequestCode.GET_BROKER_EPOCH_CACHE, () => ({ code: ResponseCode.SUCCESS, body: this.#epochCache() })],
-      [RequestCode.NOTIFY_BROKER_ROLE_CHANGED, () => (this.#member.wake(), { code: ResponseCode.SUCCESS })],
+      [RequestCode.NOTIFY_BROKER_ROLE_CHANGED, () => this.#onHint()],
     ]);
   }
 
@@ -146,9 +158,35 @@ export class SetRole implements ReplicaRole {
 
   async stop(): Promise<void> {
     this.#registering?.cancel();
+    // A server of another protocol may still be closing, and must not reach the tables of the next opening.
+    const refusal = {
+      code: ResponseCode.SERVICE_NOT_AVAILABLE,
+      remark: "this broker is stopping or changing its role",
+    };
+    this.#dispatch?.wrap(this.#dispatch.codes, () => () => refusal);
     this.#feed?.stop();
     this.#seat.following?.close();
     await this.#copy?.stop();
+  }
+
+  #onHint(): Response {
+    this.#member.wake();
+    return { code: ResponseCode.SUCCESS };
+  }
+
+  /**
+   * An Apache slave learns the replication address only from name servers. If it asked them before this master
+   * had registered, it would not ask again for 30 s.
+   */
+  async #announce(): Promise<void> {
+    const { client, nameServers, settings, address, haAddress: masterHaAddress } = this.#parts;
+    const { brokerName } = settings();
+    const { slaves, masters } = await memberAddresses({ client, nameServers: nameServers(), brokerName });
+    const { stream, confirmation } = this.#seat.inSync!;
+    const isMaster = masters.join() === address() && !confirmation.isOver;
+    if (!isMaster || stream.followers.size >= slaves.length) return;
+    const announcement = { brokerName, masterHaAddress, masterAddress: address(), masterFlushOffset: 0 };
+    await Promise.allSettled(slaves.map((slave) => MasterApi.at(client, slave).announceMaster(announcement)));
   }
 
   /** The fields from `memberId` on are rmq's. [RMQ EpochEntryCache] */

@@ -7,7 +7,9 @@ import { NameServerApi } from "../../../src/client/name_server_api.ts";
 import { decodeRecords } from "../../../src/protocol/message/records.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
+import type { TestCluster } from "../../harness/cluster.ts";
 import { bodyOf } from "../../harness/requests.ts";
+import { page, sample } from "../../harness/metrics.ts";
 import { eventually } from "../../harness/until.ts";
 import { type ControlledSet, TIMEOUT_MS, unlessReopening, withSet } from "./set_steps.ts";
 
@@ -147,4 +149,33 @@ test(
     assert.deepEqual(await bodiesAt(two), bodies);
     assert.ok(await stranger.member.logEnd() > 0);
   }),
+);
+
+test(
+  "a restarted slave shows its log only once a master has confirmed it, and metrics say so",
+  { timeout },
+  withSet(
+    { pairs: ["slaveReadEnable=true", "metricsExporterType=PROM", "metricsPromExporterPort=0"] },
+    async (steps) => {
+      const { members: [one, two], send, settled, bodiesAt, set } = steps;
+      const metrics = async () => {
+        const all = await page({ broker: two.member.broker } as TestCluster);
+        return ["is_master", "has_master", "in_sync", "controller_reachable", "role_changes_total"]
+          .map((name) => sample(all, `rmq_member_${name}`).value).join();
+      };
+      await steps.startAll();
+      await send(one, "first");
+      await two.member.stop();
+      two.cutController();
+      await two.start();
+      assert.match((await set.pull(two.member, "reader", "T", 0)).remark!, /until a master has confirmed/);
+      assert.equal(await metrics(), "0,0,0,0,0");
+      two.heal();
+      await settled(1, [1, 2]);
+      await eventually(async () => (await bodiesAt(two)).join() === "first");
+      await steps.elect(2);
+      await settled(2, [1, 2]);
+      await eventually(async () => await metrics().catch(String) === "1,1,1,1,1");
+    },
+  ),
 );
