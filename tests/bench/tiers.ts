@@ -3,7 +3,7 @@
  * The processor time that tiered storage costs per message, next to what the store spends on the same
  * messages on its disk. It uses SeaweedFS if `weed` is on the PATH, and otherwise a directory.
  *
- *     bun tests/bench/tiers.ts [MIB_PER_FILE=1024] [BODY_BYTES=1024] [QUEUES=16]
+ *     bun tests/bench/tiers.ts [MIB_PER_FILE=512] [BODY_BYTES=1024] [QUEUES=16]
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ import type { MessageStore } from "../../src/store/message_store.ts";
 import { draft, openStore, temporaryDirectory } from "../harness/store.ts";
 import { BUCKET, hasS3Server, startS3Server } from "../interop/s3_server.ts";
 
-const [fileMib = 1024, bodyBytes = 1024, queueCount = 16] = process.argv.slice(2).map(Number);
+const [fileMib = 512, bodyBytes = 1024, queueCount = 16] = process.argv.slice(2).map(Number);
 const directory = temporaryDirectory();
 const server = hasS3Server ? await startS3Server() : undefined;
 const path = join(directory.path, "store");

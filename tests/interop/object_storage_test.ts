@@ -84,7 +84,7 @@ test("S3: a silent server times out, and closing cancels at once", needsServer, 
 
 test(
   "a backup to S3 and its restore are killed half-way, and finish when run again",
-  needsServer,
+  isLong,
   async () => {
     const workspace = await Workspace.create();
     const { proxy, endpoint } = await proxied();
