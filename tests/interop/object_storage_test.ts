@@ -5,7 +5,7 @@ import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { test } from "node:test";
 import { MissingObjectError, openObjectStore, type S3Access } from "../../src/base/objects/object_store.ts";
 import { AdminApi, Producer } from "../../src/client/mod.ts";
 import { bodiesOf, draft, openStore } from "../harness/store.ts";
@@ -19,7 +19,6 @@ import { newBrokerSite, startBroker, startNameServer, Workspace } from "./server
 import { interopTest, lazily, runsAll } from "./suite.ts";
 
 const server = lazily(startS3Server);
-after(async () => await (await server.started())?.stop());
 
 const needsServer = hasS3Server ? { timeout: 600_000 } : { skip: "weed (SeaweedFS) is not on the PATH" };
 const isLong = hasS3Server && !runsAll ? { skip: "it takes long: RMQ_INTEROP=all runs it" } : needsServer;
@@ -199,3 +198,6 @@ else {
     }
   });
 }
+
+// A test, because Deno does not finish an asynchronous `after` hook.
+test("the S3 server stops", needsServer, async () => await (await server.started())?.stop());
