@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * What the broker's thread and the AMQP worker tell each other. The broker's thread owns the sockets, users and
- * store; the worker speaks the protocol, which costs ten times as much as storing a message.
+ * store; the worker speaks the protocol, which costs much more than storing a message.
  */
 import type { Need } from "../access/access.ts";
 import { atEndOfTurn } from "../base/turn.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { AMQP_HEADER, encodeFrame, performatives } from "../../src/amqp/wire/frames.ts";
+import { AMQP_HEADER, encodeFrame, performatives, SASL_HEADER } from "../../src/amqp/wire/frames.ts";
 import { encodeSource, encodeTarget } from "../../src/amqp/wire/terminus.ts";
 import { Producer } from "../../src/client/mod.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
@@ -20,6 +20,10 @@ amqpTest(
   "malformed input gets an error that names the cause",
   ["amqpIdleTimeoutMs=3000"],
   async ({ raw, connect, cluster, defer }) => {
+    // Qpid JMS logs in at once, and opens the connection when it is first used.
+    const unused = raw();
+    unused.socket.write(SASL_HEADER);
+    await unused.write("sasl_init", { mechanism: "ANONYMOUS" }).next("sasl_outcome");
     const silent = raw().begin();
     const older = raw();
     older.socket.write("AMQP\0\0\x09\x01");
@@ -78,6 +82,7 @@ amqpTest(
       { n: "1000" },
     ]);
     assert.match(await silent.closeError(), /no frame within 3000 ms/);
+    await assert.rejects(until(() => unused.isClosed, 500));
   },
 );
 

@@ -4,6 +4,8 @@ import { randomUUID } from "node:crypto";
 import { type Need, onGroup, onTopic } from "../../access/access.ts";
 import { systemClock } from "../../base/system_clock.ts";
 import { deleteGroup } from "../../client/admin/groups.ts";
+import { deleteTopic } from "../../client/admin/topics.ts";
+import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import type { Master } from "../channel.ts";
 import { findDefinition, isSameSubscription } from "../cluster/durable.ts";
 import {
@@ -203,7 +205,11 @@ export class Feeds {
     }
     await this.#discard(group);
     const others = peers.filter((peer) => !except.some(({ address }) => address === peer.address));
-    await Promise.all(others.map((peer) => deleteGroup(peer, group, true)));
+    await Promise.all(others.map(async (peer) => {
+      await deleteGroup(peer, group, true);
+      // The feed's heartbeats have created it.
+      await deleteTopic(peer, retryTopicOf(group));
+    }));
   }
 
   async #discard(group: string): Promise<void> {
