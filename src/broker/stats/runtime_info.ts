@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import process from "node:process";
 import { VERSION } from "../../base/version.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
@@ -66,6 +67,9 @@ export function runtimeInfo(options: RuntimeInfoOptions): Map<string, string> {
   set("brokerVersion", CURRENT_VERSION);
   set("brokerVersionDesc", versionName(CURRENT_VERSION));
   set("rmqVersion", VERSION);
+  const { user, system } = process.cpuUsage();
+  set("processCpuTimeUs", user + system);
+  set("residentMemoryBytes", process.memoryUsage.rss());
   set("bootTimestamp", statistics.startedAtMs);
   set("runtime", durationText(options.clock.nowMs() - statistics.startedAtMs));
   set("startAcceptSendRequestTimeStamp", options.acceptSendsFromMs());

@@ -80,6 +80,11 @@ export const FAMILIES: readonly Family[] = [
     load: async () => [(await import("./top.ts")).topCommand],
   },
   {
+    name: "bench",
+    summary: "Measure throughput, latency and the brokers' processor time",
+    load: async () => (await import("./bench_commands.ts")).benchCommands,
+  },
+  {
     name: "doctor",
     summary: "Check this machine and its cluster for problems",
     isSingle: true,
