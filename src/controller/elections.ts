@@ -65,7 +65,9 @@ function vacancy(view: KnownView): string | undefined {
   const { master } = view.record;
   if (master === undefined) return "the set had no master";
   const sighting = sightingOf(view, master);
-  if (isAlive(sighting) || sighting?.own !== undefined || !view.isSettled) return undefined;
+  if (isAlive(sighting) || sighting?.own !== undefined) return undefined;
+  // Reports may still be missing, but two that agree are enough for a group of three.
+  if (!view.isSettled && (sighting?.losses.length ?? 0) < 2) return undefined;
   const loss = sighting?.losses[0] ?? (view.isWarm ? "no heartbeat" : undefined);
   return loss && `master ${master}: ${loss}`;
 }

@@ -36,6 +36,15 @@ test("a killed master is replaced at once, by exactly one election, and the memb
   assert.ok(group.notices.every(({ state }) => state.master?.id === 2 && state.masterEpoch === 2));
 });
 
+test("controllers with new leases elect at once if two of them have lost the master", async () => {
+  const group = await Group.running();
+  group.engine.endLeases();
+  await group.pass(1000);
+  group.brokers[0].kill();
+  await group.pass(0);
+  assert.equal(group.record.master, 2);
+});
+
 test("a silent master is replaced after its own timeout", async () => {
   for (const timeoutMs of [3000, 10_000]) {
     const group = await Group.running();
