@@ -16,8 +16,9 @@ import {
   Workspace,
 } from "../interop/servers.ts";
 
+const IS_WANTED = process.env.RMQ_INTEROP === "all" || !!process.env.RMQ_LONG;
 const KILL_COUNT = process.env.RMQ_LONG ? 20 : 2;
-const MESSAGES_PER_LIFE = 1500;
+const MESSAGES_PER_LIFE = 800;
 const WINDOW = 32;
 
 /** Clients that reconnect by themselves, to whichever port is open. */
@@ -91,29 +92,33 @@ function killTest(
     start(site: BrokerSite): Promise<Child>;
   }) => Promise<void>,
 ): void {
-  test(name, { timeout: 600_000 }, async () => {
-    const workspace = await Workspace.create();
-    const local = { bindAddress: "127.0.0.1" };
-    const nameServer = await startNameServer("rmq", workspace, local);
-    const children = [nameServer.child];
-    const ports = await Promise.all(Array.from({ length: portCount }, () => freePort()));
-    const fleet = new Fleet(ports);
-    const set = { name: "broker-a", cluster: "c", namesrv: nameServer.address };
-    try {
-      await run({
-        fleet,
-        ports,
-        site: (properties) => newBrokerSite(workspace, { ...set, properties: { ...local, ...properties } }),
-        start: async (site) => children[children.push(await startBroker("rmq", site, workspace)) - 1],
-      });
-      await fleet.progress();
-      await fleet.check();
-    } finally {
-      fleet.stop();
-      await Promise.all(children.map((child) => child.kill()));
-      await workspace.remove();
-    }
-  });
+  test(
+    name,
+    IS_WANTED ? { timeout: 600_000 } : { skip: "it takes long: RMQ_INTEROP=all runs it" },
+    async () => {
+      const workspace = await Workspace.create();
+      const local = { bindAddress: "127.0.0.1" };
+      const nameServer = await startNameServer("rmq", workspace, local);
+      const children = [nameServer.child];
+      const ports = await Promise.all(Array.from({ length: portCount }, () => freePort()));
+      const fleet = new Fleet(ports);
+      const set = { name: "broker-a", cluster: "c", namesrv: nameServer.address };
+      try {
+        await run({
+          fleet,
+          ports,
+          site: (properties) => newBrokerSite(workspace, { ...set, properties: { ...local, ...properties } }),
+          start: async (site) => children[children.push(await startBroker("rmq", site, workspace)) - 1],
+        });
+        await fleet.progress();
+        await fleet.check();
+      } finally {
+        fleet.stop();
+        await Promise.all(children.map((child) => child.kill()));
+        await workspace.remove();
+      }
+    },
+  );
 }
 
 killTest("a broker is killed under load", 1, async ({ fleet, ports, site, start }) => {

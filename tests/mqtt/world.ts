@@ -16,7 +16,7 @@ import { type IncomingRequest, MemoryConnection } from "../harness/memory_connec
 import { MemoryFiles } from "../harness/memory_files.ts";
 import { type Sending, sendRequest } from "../harness/requests.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
-import { eventually, turns } from "../harness/until.ts";
+import { eventually, turns, until } from "../harness/until.ts";
 import { Client, type ConnectOptions } from "./client.ts";
 
 export class World {
@@ -56,7 +56,11 @@ export class World {
       await turns(1);
       this.clock.advance(10);
     }
-    for (const client of this.#clients.splice(0)) client.socket.destroy();
+    const clients = this.#clients.splice(0);
+    if (!this.files.isDead) {
+      await until(() => clients.every(({ socket, isClosed }) => isClosed || socket.isPaused()));
+    }
+    for (const { socket } of clients) socket.destroy();
     if (hasEnded) await stopping;
   }
 

@@ -8,6 +8,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { startTestBroker } from "../../../src/testing/mod.ts";
+import { Client } from "../../mqtt/client.ts";
 
 /** The tests mostly sleep. */
 const AT_ONCE = 6;
@@ -38,6 +39,8 @@ const tests = ["client_test", "client_test5"].flatMap((suite) =>
 
 async function run(suite: string, name: string): Promise<string> {
   const broker = await startTestBroker();
+  // The suite waits half a second for a CONNACK, and the first one loads the server.
+  await (await Client.to(broker.mqttAddress!).connect("first")).disconnect();
   const args = ["-c", RUN_ONE, suite, name, broker.mqttAddress!.split(":")[1]];
   return await new Promise<string>((resolve) => {
     execFile("python3", args, { cwd, timeout: TIMEOUT_MS }, (error, _, stderr) => {
