@@ -49,7 +49,10 @@ export function connect(
   if (will !== undefined) requireTopic(will.topic);
   const willRow = will &&
     willRowOf(draftOf(will, clientId, state.mapping, rights), will.properties?.willDelaySeconds);
-  const { session, isResumed, needsConfirmation } = state.sessions.open(request, willRow);
+  const { session, isResumed, needsConfirmation } = state.sessions.open({
+    ...request,
+    username: rights.provenUser,
+  }, willRow);
   const { maxPacketBytes, maxTopicAlias } = request;
   const receiveMaximum = Math.min(request.receiveMaximum, settings.mqttMaxInflight);
   const options = { version, output, rights, connection, receiveMaximum, maxPacketBytes, maxTopicAlias };

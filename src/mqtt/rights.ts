@@ -41,6 +41,11 @@ export class Rights implements Caller {
     return "mqtt";
   }
 
+  /** Undefined unless the password was checked, and right. */
+  get provenUser(): string | undefined {
+    return this.#provenSecret === undefined ? undefined : this.username;
+  }
+
   isSignedWith(secret: string): boolean {
     if (secret === this.#provenSecret) return true;
     const isRight = timingSafeEqual(digestOf(secret), digestOf(this.#password));

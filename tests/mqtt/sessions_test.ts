@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { ACCESS_CONTROL, ROOT } from "../grpc/world.ts";
 import { bodyOf } from "../harness/requests.ts";
 import { KEPT, numbered, will } from "./client.ts";
 import { mqttTest, type World } from "./world.ts";
@@ -175,5 +177,21 @@ mqttTest(
     store.unfence();
     await world.pass(31_000, 1000);
     assert.deepEqual([await world.sessions(), await willsIn(world)], [[], ["gone"]]);
+  },
+);
+
+mqttTest(
+  "a user name that was never checked does not own a session once access control is on",
+  [],
+  async (world) => {
+    await (await world.connect("device", { ...KEPT, username: "anything" })).disconnect();
+    world.pairs = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
+    await world.restart("stop");
+    const back = await world.connect("device", {
+      ...KEPT,
+      username: ROOT.accessKey,
+      password: Buffer.from(ROOT.secretKey),
+    });
+    assert.equal(back.connack.sessionPresent, true);
   },
 );
