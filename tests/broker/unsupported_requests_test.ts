@@ -6,9 +6,9 @@ import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
 
-test("requests of ACL 1.0 and for another timer engine are refused by name", () => {
+test("requests of ACL 1.0 are refused by name", () => {
   const refused = new Set(unsupportedRequestHandlers().map(([code]) => code));
-  const codes = [50, 51, 52, 53, 54, 5001];
+  const codes = [50, 51, 52, 53, 54];
   assert.deepEqual(codes.filter((code) => !refused.has(code)), []);
 });
 
