@@ -120,11 +120,18 @@ export class CompactedTopics {
     const copy = this.#readable(topic, queueId);
     const minOffset = copy?.minOffset;
     if (copy === undefined || minOffset === undefined) return undefined;
-    const plainFrom = Math.max(this.#plain.minOffset(topic, queueId), this.#layout.compactedEnd(copy));
+    const plainMin = this.#plain.minOffset(topic, queueId);
+    const plainFrom = Math.max(plainMin, this.#layout.compactedEnd(copy));
     if (offset < Math.min(plainFrom, copy.nextOffset)) return readCopy(this.#parts, copy, offset, limits);
     const result = this.#plain.getMessages(topic, queueId, offset, limits);
     const withMin = (result: GetResult) => ({ ...result, minOffset });
-    return result instanceof Promise ? result.then(withMin) : withMin(result);
+    if (!(result instanceof Promise)) return withMin(result);
+    // If the log file expired during the read, its messages are in the copy.
+    const again = () =>
+      this.#plain.minOffset(topic, queueId) > plainMin
+        ? this.getMessages(topic, queueId, offset, limits)
+        : undefined;
+    return result.then((read) => again() ?? withMin(read), (error) => again() ?? Promise.reject(error));
   }
 
   /** The store time of an expired message, or of the next one that the copy has. */

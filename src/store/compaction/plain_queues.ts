@@ -30,10 +30,21 @@ export function plainQueues(
   { log, queues, lookup }: { log: CommitLog; queues: QueueTable; lookup: MessageLookup },
   store: Pick<PlainQueues, "getMessages" | "startQueueAt" | "settledOffset">,
 ): PlainQueues {
+  /** The start of the log to which each queue was last trimmed here. */
+  const trimmedTo = new WeakMap<object, number>();
   return {
     ...store,
     queueIdsOf: (topic) => queues.queueIdsOf(topic),
-    minOffset: (topic, queueId) => queues.minOffset(topic, queueId, log.minOffset),
+    minOffset(topic, queueId) {
+      const queue = queues.get(topic, queueId);
+      if (queue === undefined) return 0;
+      // Expiry trims queues only after a batch of files. Until then, reads would skip messages that the copy has.
+      if (log.minOffset !== (trimmedTo.get(queue) ?? 0)) {
+        queue.correctMinOffset(log.minOffset);
+        trimmedTo.set(queue, log.minOffset);
+      }
+      return queue.minOffset;
+    },
     maxOffset: (topic, queueId) => queues.maxOffset(topic, queueId),
     physicalOffsetOf(topic, queueId, queueOffset) {
       const physicalOffset = lookup.placeInOrder(topic, queueId, queueOffset)?.physicalOffset ?? -1;

@@ -102,6 +102,20 @@ test("a log file stays until its messages are copied, even on a full disk", asyn
   assert.equal((await opened.bodies()).length, KEYS.length);
 });
 
+test("a read while log files are being deleted skips no key", async () => {
+  const opened = await CompactedStore.open(undefined, undefined, {
+    ...{ diskCleanForciblyPercent: -1, cleanIntervalMs: 10, commitLogDeletePauseMs: 1000 },
+    ...{ consumeQueueFlushIntervalMs: 10, consumeQueueFlushThoroughIntervalMs: 10 },
+  });
+  await opened.send(KEYS + KEYS + KEYS);
+  await opened.store.compacted.copyAll();
+  while (opened.store.minPhysicalOffset === 0) {
+    opened.clock.advance(10);
+    await turns(10);
+  }
+  assert.equal((await opened.bodies()).length, 3 * KEYS.length);
+});
+
 test("unflushed messages are read, but not copied", async () => {
   const opened = await CompactedStore.open();
   await opened.send("a");
