@@ -21,6 +21,7 @@ import {
 } from "../ha/replica_set.ts";
 import type { NameServers } from "../registration/open.ts";
 import type { Schedule } from "../schedule/open.ts";
+import { lacksCompacted } from "../slave/compacted_copy.ts";
 import { copySteps } from "../slave/metadata_copy.ts";
 import type { Member } from "./member.ts";
 import type { Seat } from "./seat.ts";
@@ -89,6 +90,7 @@ export class SetRole implements ReplicaRole {
     this.#copy = new TableCopy({
       ...{ clock, following, memberId: seat.id! },
       steps: () => [...parts.accessCopySteps, ...copySteps(tables)],
+      lacksKeys: (master) => lacksCompacted(master, store, topics),
       flush: () => (groups.flush(), offsets.flush()),
     });
   }

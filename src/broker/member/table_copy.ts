@@ -31,6 +31,8 @@ export interface TableCopyOptions {
   following: Following;
   /** Called for each master. */
   steps: () => readonly CopyStep[];
+  /** Whether keys of compacted topics that are older than the log have yet to be copied. */
+  lacksKeys: (master: MasterApi) => Promise<boolean>;
   /** Makes the copied tables durable. */
   flush: () => unknown;
 }
@@ -66,7 +68,7 @@ export class TableCopy {
 
   /** No version is reported before the first copy of everything, so a new member is not elected without it. */
   async #copyFrom(master: FollowedMaster): Promise<void> {
-    const { clock, following, flush } = this.#options;
+    const { clock, following, flush, lacksKeys } = this.#options;
     const isCurrent = () => !this.#isStopped && following.master === master && following.isFollowing;
     const api = MasterApi.at(master.client, master.address);
     const steps = this.#options.steps();
@@ -93,7 +95,9 @@ export class TableCopy {
           throw new Error("offsets are missing");
         }
         if (tablesVersion !== copied.tablesVersion) await flush();
-        if (tablesEpoch !== undefined && hasCaughtUp) copied = { tablesEpoch, tablesVersion };
+        const isWhole = hasCaughtUp && (copied.tablesVersion >= 0 || !await lacksKeys(api));
+        if (hasCaughtUp && !isWhole) void bulk.copy();
+        if (tablesEpoch !== undefined && isWhole) copied = { tablesEpoch, tablesVersion };
         else await this.#pause(POLL_MS, () => !isCurrent() || following.hasCaughtUp !== hasCaughtUp);
       } catch (error) {
         logger.debug("the master's tables can't be copied now: {error}", { error });

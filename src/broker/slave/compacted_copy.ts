@@ -6,6 +6,7 @@
 import type { Clock } from "../../base/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { MasterApi } from "../../client/master_api.ts";
+import { isReadable } from "../../protocol/bodies/topic_config.ts";
 import type { CompactedTopics, CopyGap } from "../../store/compaction/compacted_topics.ts";
 import type { CommittedOffset } from "../offsets/offset_table.ts";
 import { missingQueueStarts, type NumberedStore } from "./queue_numbers.ts";
@@ -49,6 +50,24 @@ export async function fetchCompacted(
     );
   }
   if (failures.length > 0) throw failures[0];
+}
+
+/** Whether the peer serves older keys that this store still lacks. @throws if the peer can't be asked */
+export async function lacksCompacted(
+  peer: Pick<MasterApi, "maxOffset">,
+  store: CompactingStore & NumberedStore,
+  topics: Pick<Topics, "get" | "has">,
+): Promise<boolean> {
+  const compacted = new Set(store.compacted.topics());
+  if (compacted.size === 0 || store.minPhysicalOffset === 0) return false;
+  const isServed = ({ topic, queueId }: { topic: string; queueId: number }) => {
+    const config = topics.get(topic);
+    return config !== undefined && isReadable(config.perm) && queueId < config.readQueueNums &&
+      compacted.has(topic);
+  };
+  // An idle queue shows its gap only once it has been given its next offset.
+  const idle = await missingQueueStarts(peer, compactedQueues(store, topics), store, topics);
+  return [...idle, ...store.compacted.gaps()].some(isServed);
 }
 
 /** For a master that has fetched its log from a slave. @throws an error for the operator */
