@@ -103,10 +103,30 @@ async function planOf(repository: Repository, wanted: string | undefined, untilM
   if (after === undefined) return { log: state, state };
   const log = await repository.manifest(after);
   if (log.logEnd >= state.logEnd && log.log.length > 0 && log.log[0].firstMs <= untilMs) {
+    requireKnownBetween(state, log);
     // The earlier backup's progress may cover messages stored while it was taken.
     return { log, state, untilMs: Math.max(untilMs, state.lastMs) };
   }
   throw new Error(`no backup has the messages of that time; the last one before it is --backup ${before}.`);
+}
+
+/** Compacted messages and the mappings of static topics come from the earlier backup, and must fit the later log. */
+function requireKnownBetween(earlier: Manifest, later: Manifest): void {
+  const remedy = `restore --backup ${earlier.id} or --backup ${later.id}.`;
+  const isCompacting = [...earlier.files, ...later.files].some(({ path }) =>
+    path.startsWith("compaction/compactionLog/")
+  );
+  if (isCompacting && later.log[0].start > earlier.logEnd) {
+    throw new Error(
+      `messages of compacted topics expired between the two backups around that time; ${remedy}`,
+    );
+  }
+  const mappingOf = ({ files }: Manifest) =>
+    files.find(({ path }) => path === "config/topicQueueMapping.json")?.blob;
+  const mapping = mappingOf(later);
+  if (mapping !== undefined && mapping !== mappingOf(earlier)) {
+    throw new Error(`static topics changed between the two backups around that time; ${remedy}`);
+  }
 }
 
 async function restore(options: RestoreOptions, { log, state, untilMs }: Plan): Promise<RestoredLog> {

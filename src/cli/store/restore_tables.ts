@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Brings the tables of a backup up to a later moment, using those of the backup after that moment. */
+import { rmSync } from "node:fs";
 import { basename, join } from "node:path";
 import { encodeChange, type TableFormat } from "../../broker/files/table_changes.ts";
 import { TableJournal } from "../../broker/files/table_journal.ts";
@@ -12,6 +13,7 @@ import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import { diskFiles as files } from "../../store/files/disk_files.ts";
 import { makeDurableDirectory } from "../../store/files/make_directory.ts";
 import { diskReader } from "../../store/inspect/reader.ts";
+import { isStorableName } from "../../store/queues/queue_files.ts";
 import { readJournaled, readTables } from "./tables.ts";
 
 /**
@@ -29,6 +31,15 @@ export function advanceTables(directory: string, later: string, logEnd: number):
   for (const [topic, end] of deleted) ends.set(topic, end);
   const gone = new Set(deleted.map(([topic]) => topic));
   if (gone.size > 0) files.replace(join(directory, "rmq", "deleted_topics.json"), encodeJson({ ends }));
+  // A topic of the same name would inherit the keys.
+  for (const topic of [...gone].filter(isStorableName)) {
+    for (const part of ["compactionLog", "compactionCq"]) {
+      const parent = join(directory, "compaction", part);
+      if (files.stat(join(parent, topic)) === undefined) continue;
+      rmSync(join(parent, topic), { recursive: true });
+      files.syncDirectory(parent);
+    }
+  }
   addRows(TOPICS_FORMAT, directory, later, gone);
   addRows(GROUPS_FORMAT, directory, later, new Set());
 

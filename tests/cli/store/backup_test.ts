@@ -192,6 +192,47 @@ test("a restore to a moment undoes a deletion, keeps what was created before it,
     assert.equal(await positionAt(master, "New", "H"), 0);
   }));
 
+test("a restore to a moment neither revives nor misses keys of compacted topics, and guesses no static mapping", () =>
+  withSet(async (set, backups) => {
+    const { master } = set;
+    const queues = { readQueueNums: "1", writeQueueNums: "1", perm: "6" };
+    const create = (topic: string) =>
+      master.api.body(RequestCode.UPDATE_AND_CREATE_TOPIC, {
+        ...{ topic, ...queues, attributes: "+cleanup.policy=COMPACTION" },
+      });
+    const send = (topic: string) =>
+      set.send(master, topic, { body: "x".repeat(5000), properties: { KEYS: "k" } });
+    const backUp = async (expiredCount: number) => {
+      const momentMs = Date.now();
+      await master.stop();
+      const log = join(master.store, "commitlog");
+      for (const name of readdirSync(log).sort().slice(0, expiredCount)) rmSync(join(log, name));
+      await master.start();
+      await facts("backup", master.store, backups);
+      return `@${momentMs}`;
+    };
+    for (const topic of ["Gone", "Kept"]) await create(topic).then(() => send(topic));
+    await backUp(1);
+    await master.admin.deleteTopic("Gone");
+    await send("Kept");
+    const afterDeletion = await backUp(0);
+    for (let count = 0; count < 3; count++) await send("Kept");
+    const afterExpiry = await backUp(4);
+    await master.stop();
+    writeFileSync(join(master.store, "config", "topicQueueMapping.json"), "{}");
+    await master.start();
+    const afterMapping = await backUp(0);
+    await master.stop();
+    master.loseStore();
+    await fails(/compacted topics .* --backup/, "restore", backups, master.store, "--to", afterExpiry);
+    await fails(/static topics .* --backup/, "restore", backups, master.store, "--to", afterMapping);
+    await facts("restore", backups, master.store, "--to", afterDeletion);
+    await master.start();
+    await create("Gone");
+    assert.deepEqual(await messagesAt(set, master, "Gone"), []);
+    assert.equal((await messagesAt(set, master, "Kept")).length, 2);
+  }, "mappedFileSizeCommitLog=8192"));
+
 test("only new data is transferred, each backup restores by itself, and --keep frees the rest", () =>
   withDirectories(async (store, backups, target) => {
     const old = await grow(store, 100);
