@@ -12,6 +12,7 @@ import type { Response } from "../../remoting/command.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 import { popShare, STRATEGIES } from "./assignment.ts";
 import type { TopicQueueList } from "./cluster_queues.ts";
+import { isLogicalBrokerName } from "../../protocol/bodies/topic_queue_mapping.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { perMembership } from "./per_membership.ts";
 
@@ -47,12 +48,14 @@ async function queryAssignment(options: QueryAssignmentOptions, request: Request
   const { topic, consumerGroup, clientId, strategyName, messageModel } = decodeAssignmentRequest(
     request.body,
   );
-  const { mode, popShareQueueNum } = modeOf(options, topic, consumerGroup);
+  const queues = await options.queuesOf(topic);
+  const { mode: wanted, popShareQueueNum } = modeOf(options, topic, consumerGroup);
+  // Clients can't pop from the logical queues of a static topic.
+  const mode = isLogicalBrokerName(queues?.[0]?.brokerName ?? "") ? "PULL" : wanted;
   const assigned = (queues: TopicQueueList): Response => ({
     code: ResponseCode.SUCCESS,
     body: encodeAssignments(queues, mode),
   });
-  const queues = await options.queuesOf(topic);
   if (messageModel === "BROADCASTING" || !options.settings().sharesOutQueues) return assigned(queues);
   const members = options.clients.consumerGroup(consumerGroup)?.members;
   const strategy = STRATEGIES.get(strategyName);

@@ -3,6 +3,7 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import { Property } from "../../protocol/message/properties.ts";
 import { type Appended, type MessageDraft, QueueRefusedError } from "../../store/types.ts";
 import { slotTimeOf, TIMER_TOPIC, timerDraft } from "./timer_request.ts";
 
@@ -11,6 +12,7 @@ const logger = getLogger(["rmq", "broker"]);
 export interface DueTopics {
   get(topic: string): TopicConfig | undefined;
   isSystemTopic(topic: string): boolean;
+  readonly mappings?: { leadingQueueIds(topic: string): ReadonlySet<number> | undefined };
 }
 
 /**
@@ -19,9 +21,24 @@ export interface DueTopics {
  */
 export function toReadQueue(topics: DueTopics, draft: MessageDraft): MessageDraft {
   const { topic, queueId } = draft;
+  const led = topics.mappings?.leadingQueueIds(topic);
+  if (led !== undefined) return toLedQueue(led, draft);
   const queueCount = topics.get(topic)?.readQueueNums ?? 0;
   if (queueCount === 0 || queueId < queueCount || topics.isSystemTopic(topic)) return draft;
   return { ...draft, queueId: queueId % queueCount };
+}
+
+/** Static topics reject messages that wait, but a store from Apache may have some. */
+function toLedQueue(led: ReadonlySet<number>, draft: MessageDraft): MessageDraft {
+  const { topic, queueId, propertyMap } = draft;
+  if (led.has(queueId)) return draft;
+  if (led.size > 0) return { ...draft, queueId: [...led][queueId % led.size] };
+  logger.error(
+    "{topic}: the message {id} is due in physical queue {queueId}, whose logical queue has moved; consumers " +
+      "may miss it, so send it again",
+    { topic, queueId, id: propertyMap.get(Property.UNIQ_KEY) },
+  );
+  return draft;
 }
 
 export interface DueMessagesOptions {

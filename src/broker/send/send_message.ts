@@ -188,6 +188,7 @@ class Sender {
     const isTransactional = isHalf(send.reconsumeTimes, propertyMap);
     if (isTransactional) draft = this.#half(draft);
     else draft = this.#options.timed(withDelay(draft, this.#options.delayLevelCount));
+    if (draft.topic !== send.topic) this.#target.requireMayWait(send.topic);
     const { physicalOffset, queueOffset, endOffset } = this.#options.store.append(draft);
     if (isTransactional) this.#options.onBegun(send.topic);
     this.#options.statistics.onStored(

@@ -13,6 +13,7 @@ import { isCompacted } from "../topics/compaction.ts";
 import { keepsInnerBatches } from "../topics/queue_kinds.ts";
 import type { Topics } from "../topics/topics.ts";
 import { isHalf } from "../transactions/half.ts";
+import { illegal } from "./draft_rules.ts";
 import { priorityOf } from "./priority.ts";
 
 export type TargetTopics = Pick<Topics, "get" | "createForSend" | "createForSendBack" | "mappings">;
@@ -103,6 +104,15 @@ export class SendTarget {
     throw new ResponseError(
       ResponseCode.NO_PERMISSION,
       `queue ${queueId} of the static topic ${topic} has moved`,
+    );
+  }
+
+  /** A waiting message stays on this broker, even if its queue moves. @throws ResponseError MESSAGE_ILLEGAL */
+  requireMayWait(topic: string): void {
+    if (this.#topics.mappings.get(topic) === undefined || isRetryTopic(topic)) return;
+    throw illegal(
+      `the static topic ${topic} takes no delayed, timed or transactional messages, because they could not ` +
+        "follow a queue that moves",
     );
   }
 

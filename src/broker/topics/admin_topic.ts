@@ -38,6 +38,7 @@ import { slicedJsonResponse } from "../files/text_parts.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { requireTopicName } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";
+import { isCompacted } from "./compaction.ts";
 import { changedMapping, requireValidMapping } from "./static/mapping_rules.ts";
 import type { Topics } from "./topics.ts";
 
@@ -126,6 +127,9 @@ function updateStaticTopic(options: AdminTopicOptions, request: Request): Respon
   const config = { ...configOf(request), attributes: new Map() };
   requireChangeable(options, config);
   const { topicName: topic, readQueueNums, writeQueueNums } = config;
+  if (isCompacted(topics.get(topic) ?? config)) {
+    throw invalid(`The topic ${topic} is compacted and can't be static: compaction does not span brokers.`);
+  }
   const wanted = topicQueueMappingFromJson(parseJsonObject(request.body));
   const queueCount = Math.min(readQueueNums, writeQueueNums);
   const expected = { topic, brokerName, queueCount, maxQueueCount: MAX_QUEUE_COUNT };

@@ -25,6 +25,10 @@ export function logicalBrokerName(scope: string): string {
   return `__syslo__${scope === GLOBAL_SCOPE ? scope.slice(2) : scope}`;
 }
 
+export function isLogicalBrokerName(brokerName: string): boolean {
+  return brokerName.startsWith("__syslo__");
+}
+
 /** The value for `stringifyJson`. */
 export function topicQueueMappingInfoToJson(info: TopicQueueMappingInfo): Record<string, unknown> {
   const { bname, currIdMap, dirty, epoch, scope, topic, totalQueues } = info;

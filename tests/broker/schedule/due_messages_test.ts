@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { DueMessages } from "../../../src/broker/schedule/due_messages.ts";
 import { Perm, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
+import { topicQueueMappingFromJson } from "../../../src/protocol/bodies/topic_queue_mapping.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { type MessageDraft, QueueRefusedError } from "../../../src/store/types.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
@@ -55,6 +56,19 @@ for (const [name, properties] of [["level", { DELAY: "1" }], ["moment", { TIMER_
     assert.deepEqual(await comeTo(), [[], [], [], ["a"], []]);
   });
 }
+
+test("a message that waited while its static queue moved goes to a queue that is led here, or is reported", async () => {
+  const lead = (hostedQueues: Record<string, { bname: string; queueId: number }[]>) =>
+    broker.topics.mappings.set("T", topicQueueMappingFromJson({ topic: "T", bname: "a", hostedQueues }));
+  setQueues(8);
+  await send({ DELAY: "1" });
+  await send({ TIMER_DELAY_SEC: "8", UNIQ_KEY: "LATE" });
+  lead({ 0: [{ bname: "a", queueId: 2 }] });
+  assert.deepEqual(await comeTo(), [[], [], ["a"], [], []]);
+  lead({});
+  const lines = await logged(async () => assert.deepEqual(await comeTo(), [[], [], ["a"], [], ["a"]]));
+  assert.match(lines.join(), /LATE .* has moved/);
+});
 
 for (const [name, properties] of [["level", { DELAY: "2" }], ["moment", { TIMER_DELAY_SEC: "3" }]] as const) {
   test(`a message waiting for its ${name} is deferred if its queue can't be opened, and blocks no others`, async () => {

@@ -205,3 +205,28 @@ pairTest("invalid and outdated mappings change nothing; deletion removes the map
   await pair.ask(b, RequestCode.UPDATE_AND_CREATE_TOPIC, plain);
   assert.equal((await pair.send(b, "plain")).fields!.queueOffset, "0");
 });
+
+pairTest("what a move would strand is rejected: waiting messages, compaction and POP mode", async (pair) => {
+  const { a, b, set } = pair;
+  const waiting: Record<string, string>[] = [
+    { DELAY: "1" },
+    { TIMER_DELAY_SEC: "60" },
+    { TRAN_MSG: "true", PGROUP: "p" },
+  ];
+  for (const properties of waiting) {
+    const { code, remark } = await set.send(a, topic, { properties, header: { n: "any" } });
+    assert.equal(code, ResponseCode.MESSAGE_ILLEGAL);
+    assert.match(remark!, /static topic/);
+  }
+  const fields = { topic, readQueueNums: "2", writeQueueNums: "2", perm: "6" };
+  await pair.ask(b, RequestCode.UPDATE_AND_CREATE_TOPIC, {
+    ...fields,
+    attributes: "+cleanup.policy=COMPACTION",
+  });
+  assert.match((await pair.map(b, 2, [ON_A, TO_B])).remark ?? "", /compacted/);
+  await a.stop();
+  await a.start({}, "defaultMessageRequestMode=POP");
+  const asked = { topic, consumerGroup, clientId: "c", strategyName: "AVG", messageModel: "BROADCASTING" };
+  const { body } = await pair.ask(a, RequestCode.QUERY_ASSIGNMENT, {}, encodeJson(asked));
+  assert.match(new TextDecoder().decode(body!), /__syslo__global__.*"mode":"PULL"/);
+});
