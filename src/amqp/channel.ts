@@ -40,6 +40,7 @@ export interface TopicInfo {
   readonly masters: readonly Master[];
   /** Set if no name server responded, so that only this broker is listed. */
   readonly problem?: string | undefined;
+  readonly isStatic: boolean;
   /** Known only if this broker has the topic. */
   readonly attributes: ReadonlyMap<string, string>;
 }

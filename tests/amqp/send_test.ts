@@ -3,7 +3,10 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { once } from "node:events";
 import { ACCEPTED, inTransaction } from "../../src/amqp/wire/states.ts";
+import { ask } from "../../src/client/admin/ask.ts";
 import { maxOffset } from "../../src/client/admin/offsets.ts";
+import { encodeJson } from "../../src/protocol/java_json.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
 import { createGroup, createTopic } from "../grpc/world.ts";
 import { encoded } from "./raw_client.ts";
 import { amqpTest, type Client, withBodies } from "./world.ts";
@@ -55,6 +58,15 @@ amqpTest(
     assert.match(sender.error.description, /headers and properties; the limit is 30000/);
   },
 );
+
+amqpTest("a static topic is rejected", [], async ({ admin, connect }) => {
+  const place = { topic: "static", bname: "broker-a" };
+  const hostedQueues = { 0: [{ gen: 0, bname: "broker-a", queueId: 0, logicOffset: 0 }] };
+  const body = encodeJson({ ...place, epoch: 1, totalQueues: 1, hostedQueues });
+  const fields = { topic: "static", readQueueNums: "1", writeQueueNums: "1", perm: "6" };
+  await ask(admin, RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC, fields, body);
+  await assert.rejects(connect().send("static", {}), /not-implemented static is a static topic/);
+});
 
 amqpTest("a priority topic delivers high priorities first", [], async ({ admin, connect }) => {
   await createTopic(admin, "jobs", "PRIORITY", 10);

@@ -73,6 +73,12 @@ export class Cluster {
   /** Creates the topic if it is missing and the broker allows that. @throws AmqpError, ResponseError */
   async require(name: string): Promise<TopicInfo> {
     const info = await this.topic(name);
+    if (info.isStatic) {
+      throw new AmqpError(
+        Condition.NOT_IMPLEMENTED,
+        `${name} is a static topic, which JMS clients can't use`,
+      );
+    }
     if (info.masters.length > 0) return info;
     if (info.problem !== undefined) {
       throw new AmqpError(Condition.INTERNAL, `can't get the route of ${name}: ${info.problem}`);

@@ -139,6 +139,7 @@ export class Connection implements Client {
   async #close(isOrderly: boolean, error: AmqpError | undefined): Promise<void> {
     const state = this.#state;
     this.#state = "closed";
+    this.transport.stopReading();
     // A close must follow an open.
     if (state === "opening") this.#sendOpen({ "amqp:connection-establishment-failed": true });
     await Promise.all([...this.#sessions.values()].map((session) => session.finish(isOrderly)));

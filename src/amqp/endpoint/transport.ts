@@ -21,6 +21,7 @@ export class Transport {
   #unsentBytes = 0;
   #unreportedBytes = 0;
   #isClosed = false;
+  #isReading = true;
   #heardMs = systemClock.monotonicMs();
   #hasWritten = false;
 
@@ -45,7 +46,7 @@ export class Transport {
   receive(bytes: Uint8Array): void {
     this.#heardMs = systemClock.monotonicMs();
     this.#unreportedBytes += bytes.length;
-    if (!this.#isClosed) this.input.add(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
+    if (this.#isReading) this.input.add(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
   }
 
   /** Lets the socket be read further. Without calls, it pauses after a few hundred kilobytes. */
@@ -54,6 +55,11 @@ export class Transport {
     this.#post({ kind: "consumed", id: this.#id, byteCount: this.#unreportedBytes });
     this.#unreportedBytes = 0;
     this.#heardMs = systemClock.monotonicMs();
+  }
+
+  /** Drops what arrives from now on. */
+  stopReading(): void {
+    this.#isReading = false;
   }
 
   write(bytes: Uint8Array): void {

@@ -27,6 +27,7 @@ export async function topicInfo(broker: Operations, topic: string): Promise<Topi
   return {
     masters: [...masters.values()].sort((a, b) => a.name < b.name ? -1 : 1),
     problem: isAlone ? undefined : problem,
+    isStatic: Boolean(route?.topicQueueMappingByBroker?.size),
     attributes: config?.attributes ?? new Map(),
   };
 }
