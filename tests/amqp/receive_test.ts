@@ -156,9 +156,11 @@ amqpTest("a changed subscription starts anew and keeps its group's settings", [
   const { link } = await client.receive(DURABLE, { name: "all", credit_window: 0 });
   link.detach();
   await once(link, "receiver_close");
-  link.remove();
   await client.send("news", { body: "for the old selector" });
-  const changed = await client.receive({ ...DURABLE, filter: rhea.filter.selector("TRUE") }, { name: "all" });
+  const changed = await world.connect({ container_id: "app" }).receive({
+    ...DURABLE,
+    filter: rhea.filter.selector("TRUE"),
+  }, { name: "all" });
   await client.send("news", { body: "new" });
   assert.deepEqual(await changed.bodies(1), ["new"]);
   assert.equal((await groupConfigs(world.admin)).get("JMS|app|all")!.retryMaxTimes, 3);
