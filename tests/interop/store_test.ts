@@ -12,7 +12,7 @@ import { eventually } from "../harness/until.ts";
 import type { ApacheVersion } from "./apache.ts";
 import { type Result } from "./driver.ts";
 import { type BrokerSite, type Make, newBrokerSite, underTest } from "./servers.ts";
-import { interopTest, lazily, type NeedsOptions, runsAll, VERSIONS } from "./suite.ts";
+import { ALL_VERSIONS, interopTest, lazily, type NeedsOptions, runsAll, VERSIONS } from "./suite.ts";
 import { startWorld, withBroker, type World } from "./world.ts";
 
 const BULK = { count: 300, bytes: 4096 };
@@ -202,7 +202,7 @@ async function fileCounts(site: BrokerSite): Promise<FileCounts> {
   };
 }
 
-const chains = new Map(VERSIONS.map((version) => [version, {
+const chains = new Map(ALL_VERSIONS.map((version) => [version, {
   apacheFirst: lazily(() => apacheFirst(version)),
   oursFirst: lazily(() => oursFirst(version)),
 }]));
@@ -212,9 +212,9 @@ const oursOnlyChain = lazily(oursOnly);
 /** All directories go through their steps at the same time: a JVM's start and stop are mostly waiting. */
 function startAll(): void {
   for (const [version, chain] of chains) {
-    if (version === "4.9.7" && !runsAll) continue;
+    if (version !== "5.5.0" && !runsAll) continue;
     chain.apacheFirst.get().catch(() => {});
-    chain.oursFirst.get().catch(() => {});
+    if (VERSIONS.includes(version)) chain.oursFirst.get().catch(() => {});
   }
   oursOnlyChain.get().catch(() => {});
 }
@@ -269,8 +269,8 @@ function assertDelayed(seen: Seen, prefixes: readonly string[]): void {
   assert.deepEqual(bodies, prefixes.map((prefix) => `${prefix}-due 0`).sort());
 }
 
-for (const version of VERSIONS) {
-  const options: NeedsOptions = { needs: ["5.5.0", version], isLong: version === "4.9.7" };
+for (const version of ALL_VERSIONS) {
+  const options: NeedsOptions = { needs: ["5.5.0", version], isLong: version !== "5.5.0" };
   const chain = chains.get(version)!;
   const apacheFirstTest = (
     name: string,
@@ -317,6 +317,8 @@ for (const version of VERSIONS) {
     assertSettings(oursAgain);
   });
 
+  // For 5.4.0, the chain above suffices: it hands the store over in both directions.
+  if (!VERSIONS.includes(version)) continue;
   oursFirstTest("our log, queues and index have rolled", ({ filesOfOurs }) => {
     assert.ok(
       filesOfOurs.log >= 2 && filesOfOurs.queue >= 2 && filesOfOurs.index >= 2,
