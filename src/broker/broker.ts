@@ -133,7 +133,7 @@ async function openParts(ground: Ground, options: BrokerOptions) {
   const replicaSet = membership?.openRole(replicaParts) ??
     openReplicaSet(ground, replicaParts, () => role.acting);
   const role: Role = openRole({ ...parts, pop, replicaSet }, targets);
-  const reads = openPull(ground, tables, replicaSet);
+  const reads = openPull(ground, core, replicaSet);
   const pull = { ...reads, staticTopics: openStaticTopics(ground, parts, reads.hold) };
   const clusterQueues = new ClusterQueues(clock, nameServers.route);
   const admin = { config, configBlackList, space: (path: string) => files.space(path) };

@@ -12,9 +12,11 @@ import { addQueues, answeredWhenKept, forgetTopic, removeOffsets } from "./admin
 import { adminClientsHandlers } from "./clients/admin_clients.ts";
 import { groupMembersHandlers } from "./clients/group_members.ts";
 import { heartbeatHandlers } from "./clients/heartbeat.ts";
+import { LockQuorum } from "./clients/lock_quorum.ts";
 import { queueLockHandlers } from "./clients/lock_requests.ts";
 import { queryAssignmentHandlers } from "./clients/query_assignment.ts";
 import { adminGroupHandlers } from "./groups/admin_group.ts";
+import { otherMembers } from "./ha/cluster_members.ts";
 import { haInfoHandlers } from "./ha/ha_info.ts";
 import { minBrokerIdHandlers } from "./ha/min_broker_id.ts";
 import { liteHandlers, serveChildren } from "./lite/requests.ts";
@@ -89,7 +91,10 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
 
 /** Group membership, queue assignment, offsets and locks. */
 function consumerHandlers(parts: BrokerParts, operations: Operations): [number, Handler][] {
-  const { store } = parts;
+  const { store, client } = parts;
+  const { brokerName } = parts.settings();
+  const others = () =>
+    otherMembers({ client, brokerName, nameServers: parts.nameServers() }, parts.address());
   return [
     ...heartbeatHandlers(parts, operations.heartbeat),
     ...groupMembersHandlers(parts),
@@ -104,7 +109,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
       isOffsetZeroHot: (topic, queueId) => store.isHot(topic, queueId, 0),
     }),
     ...queueOffsetHandlers(store, parts.topics),
-    ...queueLockHandlers(parts),
+    ...queueLockHandlers({ ...parts, quorum: new LockQuorum({ ...parts, others }) }),
   ];
 }
 

@@ -84,6 +84,7 @@ export interface BrokerParts extends Pick<Ground, "client" | "grpc" | "protocols
   configBlackList: readonly string[];
   space: (path: string) => { totalBytes: number; usableBytes: number };
   onPermissionChanged: () => void;
+  nameServers: () => readonly string[];
   onNameServersChanged: () => void;
   /** Resolves once the name servers know the current topics. */
   published: () => Promise<void>;

@@ -70,7 +70,7 @@ function ignoredSection(area: Area): string[] {
     [name, key],
   ) => [
     ...cells(name, key),
-    key.support === "fixed" ? `${key.meaning} Other values are **rejected**.` : "",
+    key.support === "fixed" ? `${key.meaning} Other values are **rejected**.` : key.meaning ?? "",
   ]);
   return section(area, ["Key", "Value", "Default", "Note"], rows);
 }

@@ -104,8 +104,11 @@ export function withoutEffect(
     const standard = v.safeParse(keys[name].kind.schema, text);
     return standard.success && JSON.stringify(standard.output) === JSON.stringify(values[name]);
   };
-  const named = Object.entries(keys)
-    .filter(([name, key]) => key.support === "ignored" && given.has(name) && !isDefault(name))
-    .map(([name, key]) => (key.secret ? name : `${name}=${texts.get(name)}`));
-  return named.length === 0 ? [] : [`These keys have no effect in rmq: ${named.join(", ")}.`];
+  const found = Object.entries(keys)
+    .filter(([name, key]) => key.support === "ignored" && given.has(name) && !isDefault(name));
+  const named = found.map(([name, key]) => (key.secret ? name : `${name}=${texts.get(name)}`));
+  const reasons = found.map(([name, { meaning }]) => meaning === undefined ? "" : ` ${name}: ${meaning}`);
+  return named.length === 0
+    ? []
+    : [`These keys have no effect in rmq: ${named.join(", ")}.${reasons.join("")}`];
 }

@@ -372,3 +372,7 @@ test("--set takes key=value", () => {
   assert.throws(() => sourceOfPairs("--set", ["=x"]), /--set takes key=value, not "=x"\./);
   assert.throws(() => sourceOfPairs("--set", ["x"]), ConfigError);
 });
+
+test("the warning about an ignored key gives its reason", () => {
+  assert.match(load("readUnCommitted=true").warnings.join(), /no effect .* readUnCommitted: .* failover/);
+});

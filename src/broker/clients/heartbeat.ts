@@ -36,6 +36,8 @@ export interface HeartbeatSettings {
   readonly rejectPullConsumers: boolean;
   /** Whether consumers may filter by SQL92 expressions. */
   readonly propertyFilter: boolean;
+  readonly registersProducers?: boolean;
+  readonly rejectTransactions?: boolean;
 }
 
 /** Bounds on the memory that one heartbeat can claim, far above what any client sends. */
@@ -80,7 +82,13 @@ export function registerClient(
   for (const data of heartbeat.consumers) {
     if (registerConsumer(options, client, data, heartbeat)) wantsSubscriptions = true;
   }
-  for (const group of heartbeat.producerGroups) options.clients.registerProducer(group, client);
+  const { clients } = options;
+  const { registersProducers = true, rejectTransactions } = options.settings();
+  // Transactions are checked with registered producers. One that is registered already must not expire.
+  const isWanted = (group: string) =>
+    registersProducers || !rejectTransactions ||
+    clients.producers(group)?.some(({ connection }) => connection.id === client.connection.id);
+  for (const group of heartbeat.producerGroups) if (isWanted(group)) clients.registerProducer(group, client);
   return wantsSubscriptions;
 }
 

@@ -6,31 +6,38 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
+import type { LockQuorum } from "./lock_quorum.ts";
 import type { QueueLocks } from "./queue_locks.ts";
 
 export interface QueueLockOptions {
   readonly locks: Pick<QueueLocks, "lock" | "unlock">;
+  readonly quorum?: LockQuorum;
 }
 
 const MAX_QUEUES = 16_384;
 
-export function queueLockHandlers({ locks }: QueueLockOptions): [number, Handler][] {
+export function queueLockHandlers(options: QueueLockOptions): [number, Handler][] {
   return [
-    [RequestCode.LOCK_BATCH_MQ, (request) => handleLock(locks, request)],
-    [RequestCode.UNLOCK_BATCH_MQ, (request) => handleUnlock(locks, request)],
+    [RequestCode.LOCK_BATCH_MQ, (request) => handleLock(options, request)],
+    [RequestCode.UNLOCK_BATCH_MQ, (request) => handleUnlock(options, request)],
   ];
 }
 
-function handleLock(locks: QueueLockOptions["locks"], request: Request): Response {
-  const { consumerGroup, clientId, queues } = decode(request);
-  const locked = locks.lock(consumerGroup, clientId, queues);
-  return { code: ResponseCode.SUCCESS, body: encodeLockedQueues(locked) };
+function handleLock({ locks, quorum }: QueueLockOptions, request: Request): Response | Promise<Response> {
+  const batch = decode(request);
+  const granted = { ...batch, queues: locks.lock(batch.consumerGroup, batch.clientId, batch.queues) };
+  const respond = (queues: LockBatch["queues"]) => ({
+    code: ResponseCode.SUCCESS,
+    body: encodeLockedQueues(queues),
+  });
+  return quorum?.isNeededFor(granted) ? quorum.lock(granted).then(respond) : respond(granted.queues);
 }
 
-function handleUnlock(locks: QueueLockOptions["locks"], request: Request): Response {
-  const { consumerGroup, clientId, queues } = decode(request);
-  locks.unlock(consumerGroup, clientId, queues);
-  return { code: ResponseCode.SUCCESS };
+function handleUnlock({ locks, quorum }: QueueLockOptions, request: Request): Response | Promise<Response> {
+  const batch = decode(request);
+  locks.unlock(batch.consumerGroup, batch.clientId, batch.queues);
+  const response = { code: ResponseCode.SUCCESS };
+  return quorum?.isNeededFor(batch) ? quorum.unlock(batch).then(() => response) : response;
 }
 
 function decode(request: Request): LockBatch {

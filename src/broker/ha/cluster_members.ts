@@ -35,6 +35,15 @@ export async function memberAddresses(options: MembersOptions): Promise<MemberAd
   return { masters: [...masters], slaves: [...slaves], hasResponse: answers.length > 0 };
 }
 
+/** The addresses of a broker's peers; undefined if no name server responds. */
+export async function otherMembers(
+  options: MembersOptions,
+  ownAddress: string,
+): Promise<string[] | undefined> {
+  const { masters, slaves, hasResponse } = await memberAddresses(options);
+  return hasResponse ? [...new Set([...masters, ...slaves])].filter((one) => one !== ownAddress) : undefined;
+}
+
 /** One map of broker id to address per name server that responds. */
 async function askAll(
   { client, nameServers, brokerName }: MembersOptions,

@@ -3,13 +3,28 @@
  * Lag metrics of online groups: messages not consumed (lag), not fetched (ready), fetched but not consumed
  * (in flight), and the age of the oldest. [RMQ ConsumerLagCalculator]
  */
-import type { OnlineGroup } from "../clients/clients.ts";
+import { asArray, asObject, asText } from "../../protocol/bodies/json_fields.ts";
+import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { parseLiteQueue } from "../../protocol/lite.ts";
 import { popRetryTopicV1, popRetryTopicV2, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { eachOnceForPage, type Family, type Labels } from "../stats/family.ts";
 
+export interface LagGroup {
+  readonly name: string;
+  readonly subscriptions: { keys(): Iterable<string> };
+  readonly isBroadcast: boolean;
+}
+
+/** For `useStaticSubscription`: groups with the topics that their configuration names, whether online or not. */
+export function* configuredGroups(configs: Iterable<GroupConfig>): Generator<LagGroup> {
+  for (const { groupName: name, unknown } of configs) {
+    const topics = asArray(unknown.subscriptionDataSet).flatMap((item) => asText(asObject(item).topic) ?? []);
+    yield { name, subscriptions: new Set(topics), isBroadcast: false };
+  }
+}
+
 export interface LagOptions {
-  groups: () => Iterable<OnlineGroup>;
+  groups: () => Iterable<LagGroup>;
   readQueueCount: (topic: string) => number | undefined;
   offsets: {
     query(group: string, topic: string, queueId: number): number;

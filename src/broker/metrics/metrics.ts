@@ -25,7 +25,7 @@ import { brokerMetrics, connectionMetrics, storeMetrics } from "./broker.ts";
 import { tierMetrics } from "./tiers.ts";
 import { exporterMetrics } from "./exporter.ts";
 import type { Family } from "../stats/family.ts";
-import { lagMetrics } from "./lag.ts";
+import { configuredGroups, lagMetrics } from "./lag.ts";
 import { type MeteredPop, popMetrics } from "./pop.ts";
 import { requestMetrics } from "./requests.ts";
 import { timerMetrics } from "./timers.ts";
@@ -91,7 +91,12 @@ export async function startMetrics(options: MetricsOptions): Promise<ShownMetric
       offsets,
       nowMs,
       readQueueCount,
-      groups: () => options.isCopy() ? [] : clients.consumerGroups(),
+      groups() {
+        if (options.isCopy()) return [];
+        return settings().usesStaticSubscriptions
+          ? configuredGroups(groups.table.groups.values())
+          : clients.consumerGroups();
+      },
       isSystem: isBrokerGroup,
     }),
     ...requests.families,

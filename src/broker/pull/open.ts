@@ -8,13 +8,16 @@ import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { ColdReads } from "./cold_reads.ts";
 import { PullHold } from "./pull_hold.ts";
 import { ReadRules } from "./read_rules.ts";
+import { type SlowGroupsParts, watchSlowGroups } from "./slow_groups.ts";
 
 export function openPull(
   ground: Ground,
-  { store, offsets }: { store: MessageStore; offsets: ConsumerOffsets },
+  parts: SlowGroupsParts & { store: MessageStore; offsets: ConsumerOffsets },
   replicaSet: { readonly masterServes: boolean; readonly showsUnconfirmed?: boolean },
 ): { hold: PullHold; rules: ReadRules; coldReads: ColdReads } {
   const { files, clock, settings, onStop } = ground;
+  const { store, offsets } = parts;
+  if (!ground.isSlave) onStop(watchSlowGroups({ ...parts, clock, settings }));
   const hold = new PullHold(store, clock);
   onStop(() => hold.stop());
   const rules = new ReadRules({

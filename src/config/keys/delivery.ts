@@ -35,9 +35,16 @@ export const pullArea = area("Pulling", {
     .doc("Masters redirect lagging consumers to a slave, and slaves serve them while the master is up."),
   offsetCheckInSlave: key(flag(), false, { live: true }).as("slaveChecksOffsets")
     .doc("A slave corrects out-of-range offsets as a master does; otherwise the consumer retries."),
+  disableConsumeIfConsumerReadSlowly: key(flag(), false, { live: true }).as("disablesSlowGroups")
+    .doc(
+      "Every three minutes, disable the online groups that are further behind than consumerFallbehindThreshold.",
+    ),
+  consumerFallbehindThreshold: key(long("bytes"), 17179869184, { live: true }).as("maxFallBehindBytes")
+    .doc("Bytes of commit log that may follow a group's next message before it is disabled."),
+  readUnCommitted: ignoredKey(flag(), false)
+    .doc("Consumers of a controlled set never see messages that a failover may remove."),
   ...ignored(`
-    diskFallRecorded=true  disableConsumeIfConsumerReadSlowly=false
-    consumerFallbehindThreshold:bytes64=17179869184  readUnCommitted=false  maxConsumeQueueScan=20000
+    diskFallRecorded=true  maxConsumeQueueScan=20000
     sampleCountThreshold=5000  sampleSteps=32  estimateAccumulation=true
   `),
 }, "A pull can always return one message, whatever its size.");
@@ -62,10 +69,15 @@ export const clientArea = area("Clients", {
     .doc("A client is unregistered after this long without a heartbeat."),
   notifyConsumerIdsChangedEnable: key(flag(), true, { live: true }).as("notifyConsumerIdsChanged")
     .doc("Notify a group's members when one joins or leaves, so that they rebalance immediately."),
+  enableRegisterProducer: key(flag(), true, { live: true }).as("registersProducers")
+    .doc(
+      "If false, and rejectTransactionMessage is true, producers are not listed and get no reply messages.",
+    ),
+  lockInStrictMode: key(flag(), false, { live: true }).as("locksNeedMajority")
+    .doc("An orderly consumer gets a queue only if most of totalReplicas brokers grant the lock."),
   ...ignored(`
-    realTimeNotifyConsumerChange=true  subscriptionExpiredTimeout:ms64=600000  enableRegisterProducer=true
+    realTimeNotifyConsumerChange=true  subscriptionExpiredTimeout:ms64=600000
     enableFastChannelEventProcess=false  printChannelGroups=false  printChannelGroupsMinNum=5
-    lockInStrictMode=false
   `),
   serverLoadBalancerEnable: key(flag(), true, { live: true }).as("sharesOutQueues")
     .doc("Balance queues among clients that ask for an assignment; otherwise each gets every queue."),
@@ -81,9 +93,13 @@ export const offsetArea = area("Consumer offsets", {
     .doc("How often consumer offsets are written to disk."),
   useServerSideResetOffset: key(flag(), true, { live: true }).as("serverSideResetOffset")
     .doc("Apply an offset reset at the group's next pull; otherwise send it to the clients."),
+  enableBroadcastOffsetStore: ignoredKey(flag(), true)
+    .doc(
+      "Broadcasting consumers always keep their own offsets; no Apache client or proxy asks the broker for them.",
+    ),
   ...ignored(`
     flushConsumerOffsetHistoryInterval:ms=60000  consumerOffsetUpdateVersionStep:count64=500
-    delayOffsetUpdateVersionStep:count64=200  enableBroadcastOffsetStore=true
+    delayOffsetUpdateVersionStep:count64=200
     broadcastOffsetExpireSecond:s64=120  broadcastOffsetExpireMaxSecond:s64=300  forwardTimeout:ms64=3000
   `),
 });

@@ -27,7 +27,8 @@ export const registrationArea = area("Name servers", {
     .doc("Register at every period; otherwise only when a name server has older data."),
   enableSingleTopicRegister: key(flag(), false).as("singleTopicRegister")
     .doc("When a topic changes, register only that topic."),
-  ...ignored(`enableSplitRegistration=false`),
+  enableSplitRegistration: ignoredKey(flag(), false)
+    .doc("A registration is always split if it does not fit into one frame."),
   splitRegistrationSize: ignoredKey(count(1), 800),
   enableSplitMetadata: key(flag(), true, { live: true })
     .doc("Return topics and groups in pages to peers that ask for paging."),

@@ -31,7 +31,8 @@ export const replicationArea = area("Replication", {
     .doc("In controller mode, a slave that stays behind for this long leaves the in-sync set."),
   slaveTimeout: key(ms(), 3000).as("slaveTimeoutMs")
     .doc("How long a send to a SYNC_MASTER waits for slaves."),
-  ...ignored(`*totalReplicas=1`),
+  totalReplicas: key(count(), 1, { important: true }).as("totalReplicas")
+    .doc("Brokers with this brokerName, including the master. Used only by lockInStrictMode."),
   inSyncReplicas: key(count(1), undefined, { important: true }).as("inSyncReplicas")
     .doc(
       "Replicas, including the master, that must have a message before a SYNC_MASTER responds. If unset, " +

@@ -25,5 +25,7 @@ export const topicArea = area("Topics and groups", {
     .doc("Create the system groups that tools and self-tests use."),
   enableMixedMessageType: key(flag(), false, { live: true }).as("mixedMessageType")
     .doc("Let topics of the type MIXED hold normal, ordered, delayed and transactional messages together."),
-  ...ignored(`clearRetryTopicWhenDeleteTopic=true  useStaticSubscription=false`),
+  useStaticSubscription: key(flag(), false, { live: true }).as("usesStaticSubscriptions")
+    .doc("Lag metrics cover the topics in each group's subscriptionDataSet, even offline, and no others."),
+  ...ignored(`clearRetryTopicWhenDeleteTopic=true`),
 });

@@ -348,3 +348,12 @@ describe("CHECK_CLIENT_CONFIG", () => {
     assert.equal((await ask(RequestCode.CHECK_CLIENT_CONFIG, check("XX"))).code, ResponseCode.SYSTEM_ERROR);
   });
 });
+
+test("enableRegisterProducer=false skips producers only if transactions are rejected", async () => {
+  for (const rejectTransactions of [false, true]) {
+    const { settings, clients, beat } = setUp();
+    Object.assign(settings, { registersProducers: false, rejectTransactions });
+    await beat(heartbeat([], { producerDataSet: [{ groupName: "p" }] }));
+    assert.equal(clients.hasProducer("p"), !rejectTransactions);
+  }
+});

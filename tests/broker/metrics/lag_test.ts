@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { OnlineGroup } from "../../../src/broker/clients/clients.ts";
-import { lagMetrics, type LagOptions } from "../../../src/broker/metrics/lag.ts";
+import { configuredGroups, lagMetrics, type LagOptions } from "../../../src/broker/metrics/lag.ts";
+import { groupConfigFromJson } from "../../../src/protocol/bodies/subscription_group.ts";
 
 const NOW_MS = 1_000_000;
 
@@ -79,4 +80,17 @@ test("stale offsets of a broadcasting group don't count as lag", () => {
   const [group] = given.groups();
   given.groups = () => [{ ...group, isBroadcast: true }];
   assert.deepEqual([...lagMetrics(given)[0].samples()], []);
+});
+
+test("a group's configuration can name its topics", () => {
+  const given = options([12, 5], [15, 5]);
+  const subscriptionDataSet = [{ topic: "T", expression: "*" }, { topic: "T" }, null];
+  const configs = [{ groupName: "g", subscriptionDataSet }, { groupName: "h" }];
+  given.groups = () => configuredGroups(configs.map((config) => groupConfigFromJson(config)));
+  const samples = [...lagMetrics(given)[0].samples()];
+  assert.deepEqual(samples.map(({ labels, value }) => [labels.consumer_group, labels.topic, value]), [[
+    "g",
+    "T",
+    8,
+  ]]);
 });
