@@ -127,6 +127,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       belongings: {
         groupsOf: (topic) => offsets.groupsOf(topic),
         forget: (topic) => forgetTopic(parts, topic),
+        keepDeletions: () => void parts.deletedTopics.flush(),
         addQueues: (topic, fromId, endId) => addQueues(parts, topic, fromId, endId),
       },
       putTps: (topic) => statistics.topicPutTps(topic),

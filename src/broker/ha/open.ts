@@ -38,6 +38,8 @@ export async function reconcileTables(
       epochFile,
     });
   }
+  // A slave may serve before it reaches its master. In a controlled set, a deletion may be unconfirmed.
+  if (ground.isSlave && !settings.controllerMode) await tables.deletedTopics.forgetMessages();
   await clampOffsets(tables);
   if (ground.isSlave) return;
   // In a controlled set, the election ensures that no slave has more.

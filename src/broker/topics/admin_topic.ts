@@ -50,6 +50,8 @@ export interface TopicBelongings {
   groupsOf(topic: string): Iterable<string>;
   /** Deletes a topic's consumer offsets, queues and statistics. */
   forget(topic: string): void;
+  /** Makes it durable that the forgotten topics' messages are deleted. @throws ResponseError */
+  keepDeletions?(): void;
   /** Starts the topic's existing groups at the first message of the new queues `fromId` to `endId`. */
   addQueues(topic: string, fromId: number, endId: number): void;
 }
@@ -184,12 +186,12 @@ function deleteTopics(options: AdminTopicOptions, request: Request, topics: read
     if (topic.trim() === "") throw invalid("The specified topic is blank.");
     if (options.protectSystemTopics() && options.topics.isSystemTopic(topic)) throw conflict(topic);
   }
+  const names = topics.flatMap((topic) => [topic, ...popRetryTopicsOf(options, topic)]);
+  // The table last: after a crash, a recreated topic must find neither old offsets nor old messages.
+  for (const name of names) options.belongings.forget(name);
+  options.belongings.keepDeletions?.();
+  for (const name of names) options.topics.delete(name);
   for (const topic of topics) {
-    for (const name of [topic, ...popRetryTopicsOf(options, topic)]) {
-      // Consumer offsets first: leftover offsets would make groups skip messages of a recreated topic.
-      options.belongings.forget(name);
-      options.topics.delete(name);
-    }
     logger.info("topic {topic} deleted by {peer}", { topic, peer: formatAddress(request.connection.remote) });
   }
   return SUCCESS;
