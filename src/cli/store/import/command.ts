@@ -6,6 +6,7 @@ import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import { sourceOfPairs } from "../../../config/sources.ts";
 import { diskFiles } from "../../../store/files/disk_files.ts";
 import type { Files } from "../../../store/files/files.ts";
+import { allLogDirectories } from "../../../store/files/log_directories.ts";
 import { describeOptions, parseCommandLine } from "../../command/args.ts";
 import type { Command, Surroundings } from "../../command/command.ts";
 import { confirm } from "../../command/confirm.ts";
@@ -60,7 +61,7 @@ export function storeImportCommand(files: Files = diskFiles): Omit<Command, "sum
       if (given.help) return printHelp(surroundings, HELP), 0;
       const directory = directoryOf(operands);
       const settings = settingsOf(directory, given.configFile, given.commitlog);
-      const store = await openStore(directory, logDirectoriesOf(settings).join(","));
+      const store = await openStore(directory, allLogDirectories(settings).join(","));
       if (store.holder !== undefined) {
         throw new Error(
           `${directory} is in use by ${store.holder.description}. Stop it first; nothing was changed.`,
@@ -142,7 +143,7 @@ function settingsOf(
   const settings = load(`storePathRootDir=${directory}`);
   // If DIR is a copy, the configuration still names the log of the original.
   if (
-    logDirectoriesOf(settings).some((path) => !path.startsWith(directory + sep)) &&
+    allLogDirectories(settings).some((path) => !path.startsWith(directory + sep)) &&
     load().storeDirectory !== directory
   ) {
     throw new Error(
@@ -150,10 +151,6 @@ function settingsOf(
     );
   }
   return settings;
-}
-
-function logDirectoriesOf({ commitLogDirectory, logSpread }: BrokerSettings): string[] {
-  return logSpread === undefined ? [commitLogDirectory] : [...logSpread.writable, ...logSpread.readOnly];
 }
 
 /** One progress line per pass over the log. */
