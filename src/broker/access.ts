@@ -12,6 +12,7 @@ import type { Users, UsersFile } from "../access/users/users.ts";
 import { messageOf } from "../base/message_of.ts";
 import { decodeRecord, type MessageRecord } from "../protocol/message/record.ts";
 import type { Connection } from "../remoting/connection.ts";
+import type { Request } from "../remoting/request.ts";
 import type { MessageStore } from "../store/message_store.ts";
 import type { Ground } from "./ground.ts";
 import type { AskedSlave } from "./ha/slave_progress.ts";
@@ -42,6 +43,7 @@ export async function openBrokerAccess(ground: Ground, store: MessageStore) {
     protect,
     mayProduce: (connection: Connection, topic: string) =>
       connection.producesTo?.(topic) ?? gate?.mayProduce(connection, topic) ?? true,
+    readmit: (request: Request) => gate?.readmit(request),
     isGenuine: (record: MessageRecord) => control === undefined || store.isQueued(record),
     accessCopySteps: copySteps(ground, users),
     takeUsers: (slave: AskedSlave) => takeUsers(ground, users, slave),

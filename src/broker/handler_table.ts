@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Maps each remoting request code to its handler. */
-import { OPEN_ACCESS } from "../access/access.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import type { Handler } from "../remoting/request.ts";
 import { adminBrokerHandlers } from "./admin/admin_broker.ts";
@@ -80,12 +79,7 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
     ...coldReadHandlers(parts.coldReads),
     ...popConsumptionHandlers(parts, operations),
     ...liteHandlers(parts.lite, operations),
-    ...queryMessageHandlers({
-      store,
-      queryMaxCount,
-      indexQueryMaxCount,
-      isGuarded: parts.access !== OPEN_ACCESS,
-    }),
+    ...queryMessageHandlers({ store, queryMaxCount, indexQueryMaxCount, readmit: parts.readmit }),
   ];
 }
 

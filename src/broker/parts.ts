@@ -7,6 +7,7 @@ import type { BrokerSettings } from "../config/broker_settings.ts";
 import type { TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import type { EndTransactionRequest } from "../protocol/headers/transaction.ts";
 import type { HostAddress } from "../remoting/connection.ts";
+import type { Request } from "../remoting/request.ts";
 import type { SlowRequests } from "../remoting/slow_requests.ts";
 import type { MessageStore } from "../store/message_store.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
@@ -43,6 +44,8 @@ export const GRPC_ADDRESS = "grpcAddress";
 
 export interface BrokerParts extends Pick<Ground, "client" | "grpc" | "protocols" | "acceptCounts"> {
   access: Access;
+  /** See `Gate.readmit`. */
+  readmit(request: Request): void;
   clock: Clock;
   store: MessageStore;
   topics: Topics;

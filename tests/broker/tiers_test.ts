@@ -2,7 +2,7 @@
 /** Brokers with tiered storage in a directory, and clients on real sockets. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { mkdirSync, renameSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { run } from "../../src/cli/run.ts";
@@ -11,6 +11,7 @@ import type { BrokerSettings } from "../../src/config/broker_settings.ts";
 import { AdminApi, Consumer, PopConsumer, type ReceivedMessage } from "../../src/client/mod.ts";
 import { offsetMessageId } from "../../src/protocol/message/message_id.ts";
 import { decodeRecords } from "../../src/protocol/message/records.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { bodyOf, leaseOf, TestClient } from "../grpc/client.ts";
@@ -181,28 +182,71 @@ test("a new slave serves the history, and continues it as master", () =>
     ]]);
   }));
 
-test("with access control, a message is shown by id only once the gate has seen its topic", () =>
+test("a new slave knows the tiered queues once it has copied its master's tables", () =>
+  withHistory(async (set) => {
+    const { master, slave } = set;
+    // No round of the cleaner loads the list of objects meanwhile.
+    await slave.start({}, "cleanResourceInterval=600000");
+    await until(() => existsSync(join(slave.store, "config", "timercheck")));
+    await master.stop();
+    await slave.stop();
+    await slave.start({}, "brokerRole=ASYNC_MASTER", "brokerId=0");
+    assert.equal(await slave.admin.maxOffset("Old", 0), COUNT);
+  }));
+
+test("a master that has lost its disk continues the tiered queues", () =>
+  withHistory(async (set) => {
+    const { master, slave } = set;
+    await slave.start();
+    await set.caughtUp();
+    await eventually(async () => await slave.admin.maxOffset("Old", 0).catch(() => 0) === COUNT);
+    await master.stop();
+    master.loseStore();
+    await master.start({}, "cleanResourceInterval=600000");
+    assert.equal(await master.admin.maxOffset("Old", 0), COUNT);
+  }));
+
+test("a new member that is elected at once continues the tiered queues", async () => {
+  const bucket = temporaryDirectory();
+  await withSet({ pairs: expiringInto(bucket.path) }, async ({ set, members: [one, two], ...steps }) => {
+    await one.start();
+    await steps.settled(1, [1]);
+    await steps.send(one, "first");
+    await expire(set, one.member);
+    await two.start("cleanResourceInterval=600000");
+    await steps.settled(1, [1, 2]);
+    await steps.elect(2);
+    await steps.settled(2, [1, 2]);
+    assert.equal((await steps.send(two, "second")).fields?.queueOffset, "1");
+  })().finally(bucket.remove);
+});
+
+test("with access control, a message is shown by id at once, to users that may read its topic", () =>
   withHistory(async (set) => {
     const { master } = set;
     const [{ physicalOffset, storeHost }] = await master.admin.queryByKey("Old", "m20");
-    await master.stop();
-    const user = { username: "root", password: "a long test password" };
-    await master.start(
-      {},
-      "authenticationEnabled=true",
-      "authorizationEnabled=true",
-      `initAuthenticationUser=${JSON.stringify(user)}`,
+    const password = "a long test password";
+    const restart = async () => {
+      await master.stop();
+      const first = `initAuthenticationUser=${JSON.stringify({ username: "root", password })}`;
+      await master.start({}, "authenticationEnabled=true", "authorizationEnabled=true", first);
+    };
+    const [root, guest] = ["root", "guest"].map((accessKey) =>
+      new RemotingClient({ credentials: { accessKey, secretKey: password } })
     );
-    const client = new RemotingClient({
-      credentials: { accessKey: user.username, secretKey: user.password },
-    });
-    const view = () =>
+    const view = (client: RemotingClient) =>
       new AdminApi(master.address, client).viewMessage(offsetMessageId(storeHost, physicalOffset));
     try {
-      await assert.rejects(view(), /fetched from tiered storage, ask again/);
-      assert.equal(textOf(await view()), "m20");
+      await restart();
+      assert.equal(textOf(await view(root)), "m20");
+      const body = Buffer.from(JSON.stringify({ username: "guest", password }));
+      const create = { code: RequestCode.AUTH_CREATE_USER, fields: { username: "guest" }, body };
+      assert.equal((await root.request(master.address, create, 60_000)).code, ResponseCode.SUCCESS);
+      await restart();
+      await assert.rejects(view(guest), { code: ResponseCode.NO_PERMISSION });
     } finally {
-      client.close();
+      root.close();
+      guest.close();
     }
   }));
 

@@ -24,6 +24,8 @@ export class Gate implements Guard {
   readonly #sends: SignedSends;
   /** Open connections, with the user that their last admitted request named. */
   readonly #usernames = new Map<Connection, string | undefined>();
+  /** Admitted lookups by id. Servers in this process authorize theirs themselves, and bypass the gate. */
+  readonly #lookups = new WeakSet<Request>();
 
   constructor(control: AccessControl, needs: NeedsTable) {
     this.#control = control;
@@ -36,9 +38,15 @@ export class Gate implements Guard {
     const caller = callerOf(request);
     this.#control.check(caller, () => this.#needs.get(code)?.(fields ?? {}, body) ?? [ALWAYS_SUPER_USER]);
     if (CONFIG_CHANGES.includes(code)) auditChange(request, "requested a change of the configuration");
+    if (code === RequestCode.VIEW_MESSAGE_BY_ID) this.#lookups.add(request);
     const isNew = !this.#usernames.has(connection);
     this.#usernames.set(connection, caller.username);
     if (isNew) connection.onClose(() => this.#usernames.delete(connection));
+  }
+
+  /** For a lookup whose message had to be fetched, so that `admit` could not see its topic. @throws like `admit` */
+  readmit(request: Request): void {
+    if (this.#lookups.has(request)) this.admit(request);
   }
 
   admitsFast(request: FastRequest): boolean {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** QUERY_MESSAGE (12) and VIEW_MESSAGE_BY_ID (33). [RMQ QueryMessageProcessor] */
+import { UnreachableError } from "../../base/unreachable_error.ts";
 import {
   queryMessageRequest,
   queryMessageResponse,
@@ -30,8 +31,8 @@ export interface QueryMessageOptions {
       readRecord(physicalOffset: number): Uint8Array | undefined;
     } | undefined;
   };
-  /** Whether the gate checks requests, which it can do only for a message that is in memory or on the disk. */
-  isGuarded?: boolean;
+  /** Repeats the access check, which sees only messages in memory or on the disk. @throws if it fails */
+  readmit?: (request: Request) => void;
   /** The result limit of queries by unique key. */
   queryMaxCount: number;
   /** The result limit of all queries. */
@@ -92,12 +93,16 @@ function handleView(options: QueryMessageOptions, request: Request): Response | 
   // A slave compares its log with its master's by this request, so unflushed records must be found too.
   const record = options.store.readWrittenRecord(offset) ?? options.store.tiers?.readRecord(offset);
   if (record !== undefined) return { code: ResponseCode.SUCCESS, body: record };
-  const missing = (hint = "") =>
-    new ResponseError(ResponseCode.SYSTEM_ERROR, `can not find message by the offset, ${offset}${hint}`);
-  if (options.store.tiers === undefined) throw missing();
-  return options.store.tiers.fetchRecord(offset).then((body) => {
-    if (body === undefined) throw missing();
-    if (options.isGuarded !== false) throw missing("; it has been fetched from tiered storage, ask again");
+  const missing = () =>
+    new ResponseError(ResponseCode.SYSTEM_ERROR, `can not find message by the offset, ${offset}`);
+  const { tiers } = options.store;
+  if (tiers === undefined) throw missing();
+  return tiers.fetchRecord(offset).then((fetched) => {
+    if (fetched === undefined) throw missing();
+    options.readmit?.(request);
+    // Only a record that is still in memory was seen by the check.
+    const body = tiers.readRecord(offset);
+    if (body === undefined) throw new UnreachableError("its cache is too small; try again");
     return { code: ResponseCode.SUCCESS, body };
   });
 }

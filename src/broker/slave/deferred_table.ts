@@ -32,7 +32,7 @@ export class DeferredTable<T> {
    * @throws on an I/O error
    */
   async acceptWhenCaughtUp(value: T, endOffset: number): Promise<T | undefined> {
-    await this.#waitForLog(endOffset);
+    await this.waitForLog(endOffset);
     const newest = { value, endOffset };
     const held = [newest, this.#waiting].find((offered) =>
       offered !== undefined && offered.endOffset <= this.#log.writtenOffset
@@ -50,8 +50,7 @@ export class DeferredTable<T> {
    * dropped. @throws on an I/O error
    */
   async skipIfCaughtUp(endOffset: number): Promise<boolean> {
-    await this.#waitForLog(endOffset);
-    if (endOffset > this.#log.writtenOffset) return false;
+    if (!await this.waitForLog(endOffset)) return false;
     this.#waiting = undefined;
     await this.#log.flush();
     return true;
@@ -62,9 +61,11 @@ export class DeferredTable<T> {
     this.#waiting = undefined;
   }
 
-  async #waitForLog(endOffset: number): Promise<void> {
+  /** Waits briefly. @returns whether the log has reached `endOffset` */
+  async waitForLog(endOffset: number): Promise<boolean> {
     for (let waitedMs = 0; waitedMs < WAIT_MS && this.#log.writtenOffset < endOffset; waitedMs += POLL_MS) {
       await new Promise<void>((resolve) => this.#clock.after(POLL_MS, resolve));
     }
+    return this.#log.writtenOffset >= endOffset;
   }
 }

@@ -235,27 +235,25 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
 /** A slave that joined late has no messages for some queues, but needs their next offsets if promoted. */
 function queueStartsStep({ clock, topics, offsets, log, store }: CopiedTables): CopyStep {
   const numbers = new DeferredTable<readonly QueueStart[]>(log, clock);
+  const start = (queues: readonly QueueStart[]) =>
+    eachSliced(clock, queues, ({ topic, queueId, nextOffset }) => {
+      if (topics.has(topic)) store.startQueueAt(topic, queueId, nextOffset);
+    });
   let endBefore = Infinity;
   return {
     what: "queue offsets",
     async copy(master) {
       const { maxOffset } = await master.log();
-      const isFarBehind = log.writtenOffset < endBefore;
+      // Also in the first round: a new slave may be promoted before the second.
+      const isFarBehind = log.writtenOffset < endBefore && !await numbers.waitForLog(maxOffset);
       endBefore = maxOffset;
-      // Most messages have yet to arrive.
-      if (isFarBehind) return;
-      const lacking = await missingQueueStarts(
-        master,
-        [...offsets.all(), ...compactedQueues(store, topics)],
-        store,
-        topics,
-      );
-      if (lacking.length === 0) return;
+      // While most messages have yet to arrive, an empty queue proves nothing.
+      const positions = isFarBehind ? [] : [...offsets.all(), ...compactedQueues(store, topics)];
+      const lacking = await missingQueueStarts(master, positions, store, topics);
+      await start(lacking.filter(({ isTiered }) => isTiered));
+      if (isFarBehind || lacking.every(({ isTiered }) => isTiered)) return;
       // Once the log has caught up, a queue that is still empty has no messages before that offset.
-      const held = await numbers.acceptWhenCaughtUp(lacking, (await master.log()).maxOffset) ?? [];
-      await eachSliced(clock, held, ({ topic, queueId, nextOffset }) => {
-        if (topics.has(topic)) store.startQueueAt(topic, queueId, nextOffset);
-      });
+      await start(await numbers.acceptWhenCaughtUp(lacking, (await master.log()).maxOffset) ?? []);
     },
     forget: () => numbers.forget(),
   };

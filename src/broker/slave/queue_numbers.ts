@@ -18,6 +18,8 @@ export interface QueueStart {
   readonly topic: string;
   readonly queueId: number;
   readonly nextOffset: number;
+  /** Whether tiered storage has the queue's last message, so that the log will bring no earlier one. */
+  readonly isTiered: boolean;
 }
 
 const OFFSETS_PER_TURN = 10_000;
@@ -32,9 +34,9 @@ export async function missingQueueStarts(
   // A complete log covers every queue.
   if (store.minPhysicalOffset === 0) return [];
   const numbers = new Map<string, QueueStart>();
-  const tiered = Array.from(store.tiers?.queueEnds() ?? [], (end) => ({ ...end, group: "" }));
+  const tiered = Array.from(await store.tiers?.queueEnds() ?? [], (end) => ({ ...end, group: "" }));
   let count = 0;
-  for (const { group, topic, queueId, offset } of [positions, tiered].values().flatMap((list) => list)) {
+  for (const { group, topic, queueId, offset } of [tiered, positions].values().flatMap((list) => list)) {
     if (++count % OFFSETS_PER_TURN === 0) await nextTurn();
     const isKnown = offset <= 0 || store.maxOffset(topic, queueId) > 0 || numbers.has(`${queueId}@${topic}`);
     if (isKnown || isBrokerGroup(group) || !topics.has(topic)) continue;
@@ -42,7 +44,10 @@ export async function missingQueueStarts(
       if (!(error instanceof ResponseError)) throw error;
       return 0; // The topic was deleted there.
     });
-    numbers.set(`${queueId}@${topic}`, { topic, queueId, nextOffset });
+    numbers.set(`${queueId}@${topic}`, {
+      ...{ topic, queueId, nextOffset },
+      isTiered: group === "" && nextOffset === offset,
+    });
   }
   return [...numbers.values()].filter(({ nextOffset }) => nextOffset > 0);
 }

@@ -80,8 +80,9 @@ export class Tiers {
     return { isUp: problem === undefined, state: problem ?? "up", storedBytes, backlogBytes };
   }
 
-  /** The next offset of each queue, as far as object storage knows. */
-  queueEnds(): Iterable<{ topic: string; queueId: number; offset: number }> {
+  /** The next offset of each queue, as far as object storage knows. May be incomplete during an outage. */
+  async queueEnds(): Promise<Iterable<{ topic: string; queueId: number; offset: number }>> {
+    if (!this.#archive.isCurrent) await this.#archive.confirm().catch(() => {});
     return this.#archive.catalog.queueEnds();
   }
 
