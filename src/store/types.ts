@@ -99,6 +99,8 @@ export interface GetResult {
 export interface GetLimits {
   maxCount: number;
   filter?: MessageFilter | undefined;
+  /** How far beyond the first message's offset another may be. Applies to compacted queues, which have gaps. */
+  maxDistance?: number;
 }
 
 /** Selects messages in two steps, the cheap one first. Neither may throw. */

@@ -18,6 +18,7 @@ import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/clock.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
+import { MAX_BITS } from "../../protocol/bodies/batch_ack.ts";
 import { MAX_CHECK_POINT_MESSAGES } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { PopInitMode } from "../../protocol/headers/pop.ts";
@@ -164,7 +165,11 @@ export class PopReader {
     if (bad?.offset === offset && this.#options.clock.monotonicMs() < bad.retryAtMs) return;
     let result: GetResult | Promise<GetResult>;
     try {
-      result = this.#get(topic, queueId, offset, { maxCount, filter: query.filter });
+      result = this.#get(topic, queueId, offset, {
+        maxCount,
+        filter: query.filter,
+        maxDistance: MAX_DISTANCE,
+      });
     } catch (error) {
       return this.#skipUnreadable(key, offset, error);
     }
@@ -267,7 +272,7 @@ export class PopReader {
       popped.hasMore ||= result.nextBeginOffset > startOffset && result.maxOffset > result.nextBeginOffset;
     } else {
       const offsets = queueOffsetsIn(topic, result.records);
-      // If the offset was corrected, the checkpoint's distances count from the first message found.
+      // After a corrected offset or a gap, the checkpoint's distances count from the first message found.
       const start = startOffset <= offsets[0] && offsets[offsets.length - 1] - startOffset <= MAX_DISTANCE
         ? startOffset
         : offsets[0];
@@ -386,8 +391,8 @@ const MAX_UNREADABLE = 1000;
 const UNREADABLE_PAUSE_MS = 5000;
 /** No further queue is read beyond this size: clients reject frames over 16 MiB. */
 export const MAX_POP_BYTES = 4 << 20;
-/** A checkpoint stores offsets as 32-bit distances from its start offset. */
-const MAX_DISTANCE = 0x7fffffff;
+/** A batch ack has one bit for each offset from its checkpoint's start. */
+const MAX_DISTANCE = MAX_BITS - 1;
 
 function isOutOfRange({ status }: GetResult): boolean {
   return status === "OFFSET_TOO_SMALL" || status === "OFFSET_OVERFLOW_BADLY" ||

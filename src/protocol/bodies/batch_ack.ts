@@ -33,8 +33,8 @@ export interface BatchAckRequest {
   readonly acks: readonly BatchAck[];
 }
 
-/** More than any client sends for one checkpoint; further bits are ignored. */
-const MAX_BITS = 4096;
+/** The offsets of a checkpoint span no more than this; further bits are ignored. */
+export const MAX_BITS = 4096;
 
 /** Absent members are empty or 0. @throws MalformedError if it is not a JSON object */
 export function decodeBatchAckRequest(body: Uint8Array): BatchAckRequest {

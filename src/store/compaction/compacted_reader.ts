@@ -30,7 +30,7 @@ export async function readCopy(
   if (place === undefined) return resultOf(plain, copy, [], copy.nextOffset);
   const { segment, index } = place;
   const maxCount = Math.max(1, Math.min(limits.maxCount, options.pullMaxCountInMemory));
-  const { filter } = limits;
+  const { filter, maxDistance = Infinity } = limits;
   const units: BatchUnit[] = [];
   let bytes = 0;
   let next = offset;
@@ -38,6 +38,7 @@ export async function readCopy(
     if (filter === undefined || filter.matchesEntry(unit.tagsCode)) {
       bytes += unit.size;
       if (units.length === maxCount || (units.length > 0 && bytes > options.pullMaxBytesInMemory)) break;
+      if (units.length > 0 && unit.baseOffset - units[0].baseOffset > maxDistance) break;
       units.push(unit);
     }
     // The bounds keep a damaged unit from moving the reader back, or far ahead.

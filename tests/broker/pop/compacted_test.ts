@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { decodeReceipt } from "../../../src/protocol/pop_receipt.ts";
+import { draft } from "../../harness/store.ts";
+import { PopParts } from "./parts.ts";
+
+test("batch acks reach messages that compaction has left far apart", async () => {
+  const pop = await PopParts.open({
+    pairs: ["compactionMappedFileSize=1000000", "compactionCqMappedFileSize=46000"],
+  });
+  const { store, clock } = pop.parts;
+  pop.parts.createTopic("T", 1);
+  store.compacted.add("T");
+  for (let offset = 0; offset < 6000; offset++) {
+    store.append(draft("T", `${offset}`, { keys: offset === 0 || offset === 4500 ? `${offset}` : "k" }));
+  }
+  await store.flush();
+  await pop.settled();
+  await store.compacted.copyAll();
+  clock.holdUp(900_001);
+  await store.compacted.compactAll();
+  // Compacts again, which merges the first files.
+  for (let count = 0; count < 1000; count++) store.append(draft("T", "last", { keys: "k" }));
+  await store.flush();
+  await pop.settled();
+  await store.compacted.copyAll();
+  clock.holdUp(900_001);
+  await store.compacted.compactAll();
+
+  const bodies: string[] = [];
+  while (bodies.length < 2) {
+    const header = { invisibleTime: "5000", maxMsgNums: `${2 - bodies.length}` };
+    for (const { body, receipt, queueId, queueOffset } of await pop.popNow({ header })) {
+      bodies.push(body);
+      await pop.batchAck([{
+        ...decodeReceipt(receipt),
+        group: "G",
+        topic: "T",
+        queueId,
+        offsets: [queueOffset],
+      }]);
+    }
+  }
+  assert.deepEqual(bodies, ["0", "4500"]);
+  await pop.pass(10_000);
+  assert.deepEqual(await pop.parts.bodies("%RETRY%G_T", 0), []);
+  await pop.close();
+});
