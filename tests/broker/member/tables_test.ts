@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What is not in the log must survive a failover too. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -122,4 +122,23 @@ test(
       rmSync(directory, { recursive: true });
     }
   },
+);
+
+test(
+  "a new master serves a topic that only its log knows, but no deleted one",
+  { timeout },
+  withSet({ count: 1 }, async ({ members: [one], startAll, settled, send, bodiesAt }) => {
+    await startAll();
+    await send(one, "deleted", { topic: "Gone" });
+    await one.member.admin.deleteTopic("Gone");
+    const path = join(one.member.store, "config", "topics.json");
+    const before = readFileSync(path);
+    await send(one, "created its topic");
+    await one.member.stop();
+    writeFileSync(path, before);
+    await one.start();
+    await settled(1, [1]);
+    assert.deepEqual(await bodiesAt(one), ["created its topic"]);
+    assert.ok(!(await one.member.api.topics()).topics.has("Gone"));
+  }),
 );
