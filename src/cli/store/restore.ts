@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { lockFile } from "../../base/runtime/file_lock.ts";
 import { parseMoment } from "../../base/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import { type Manifest, timeOfId } from "../../store/backup/manifest.ts";
+import { type Manifest, timeOfId, withExpiredFiles } from "../../store/backup/manifest.ts";
 import type { Repository } from "../../store/backup/repository.ts";
 import {
   beginRestore,
@@ -105,7 +105,7 @@ async function planOf(repository: Repository, wanted: string | undefined, untilM
   if (log.logEnd >= state.logEnd && log.log.length > 0 && log.log[0].firstMs <= untilMs) {
     requireKnownBetween(state, log);
     // The earlier backup's progress may cover messages stored while it was taken.
-    return { log, state, untilMs: Math.max(untilMs, state.lastMs) };
+    return { log: withExpiredFiles(log, state), state, untilMs: Math.max(untilMs, state.lastMs) };
   }
   throw new Error(`no backup has the messages of that time; the last one before it is --backup ${before}.`);
 }

@@ -49,7 +49,12 @@ export async function withLock<T>(
   await renewing;
   const timer = setInterval(() => renewing = renew().catch(() => {}), RENEW_MS);
   try {
-    for (const name of await objects.list("locks")) {
+    const names = await objects.list("locks");
+    // Such a service may be the wrong one. Locks and pruning would not be safe there either.
+    if (!names.includes(own)) {
+      throw new Error(`${objects.name} does not list what was just written to it; check the endpoint`);
+    }
+    for (const name of names) {
       if (name !== own) await requireStale(objects, `locks/${name}`);
     }
     return await work(() => {

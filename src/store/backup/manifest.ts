@@ -3,12 +3,14 @@
 import * as v from "valibot";
 
 const natural = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const positive = v.pipe(natural, v.minValue(1));
+export const HASH = /^[0-9a-f]{64}$/;
 /** A single path component, so that a manifest can't write outside the store. */
 const isComponent = (name: string) => /^[^/\\\0]+$/.test(name) && name !== "." && name !== "..";
 
 const contentFields = {
   /** The SHA-256 of the only chunk or, with `isList`, of the list of the chunks' hashes. */
-  blob: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+  blob: v.pipe(v.string(), v.regex(HASH)),
   isList: v.boolean(),
   bytes: natural,
 };
@@ -49,7 +51,7 @@ const manifest = v.object({
   idleQueues: v.array(v.object({
     topic: v.pipe(v.string(), v.check(isComponent)),
     queueId: natural,
-    nextOffset: natural,
+    nextOffset: positive,
     /** If set, the queue is idle only in a log that is cut at or before this offset. */
     resumesAt: v.optional(natural),
     isBatched: v.boolean(),
@@ -68,7 +70,23 @@ export function parseManifest(text: string): Manifest {
   if (object?.format > 1) throw new Error("it was written by a later version of rmq");
   const result = v.safeParse(manifest, object);
   if (!result.success) throw new Error(`invalid ${v.getDotPath(result.issues[0]) ?? "content"}`);
+  const { log, logFileBytes } = result.output;
+  if (log.length > 0 && logFileBytes === 0) throw new Error("invalid logFileBytes");
+  const isInPlace = ({ start, bytes }: SavedLogFile, index: number) =>
+    start % logFileBytes === 0 && start === log[0].start + index * logFileBytes && bytes <= logFileBytes;
+  if (!log.every(isInPlace)) throw new Error("its log files are not consecutive");
   return result.output;
+}
+
+/**
+ * The log of `later`, extended by the files that have expired since `earlier`, whose idle queues then apply.
+ * It is `later` itself if the two logs don't meet.
+ */
+export function withExpiredFiles(later: Manifest, earlier: Manifest): Manifest {
+  const [{ start, link }] = later.log;
+  const index = earlier.log.findIndex((file) => file.start === start && file.link === link);
+  if (index < 0) return later;
+  return { ...later, log: [...earlier.log.slice(0, index), ...later.log], idleQueues: earlier.idleQueues };
 }
 
 /** Ids sort by time: `20260131T040000.000Z`. */

@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
 import { messageOf } from "../../base/message_of.ts";
 import { eachAtOnce, type ObjectStore } from "../../base/objects/object_store.ts";
-import { type Content, type Manifest, parseManifest, timeOfId } from "./manifest.ts";
+import { type Content, HASH, type Manifest, parseManifest, timeOfId } from "./manifest.ts";
 
 export const CHUNK_BYTES = 8 << 20;
 /** Chunks in flight. */
@@ -82,7 +82,9 @@ export class Repository {
   }
 
   async chunksOf({ blob, isList }: Content): Promise<string[]> {
-    return isList ? (await this.chunk(blob)).toString().split("\n") : [blob];
+    const hashes = isList ? (await this.chunk(blob)).toString().split("\n") : [blob];
+    if (hashes.every((hash) => HASH.test(hash))) return hashes;
+    throw new Error(`${this.objects.name}/chunks/${blob} is no list of chunks`);
   }
 
   /** @throws if it is missing or does not match its name */
@@ -111,7 +113,7 @@ export class Repository {
         for (const hash of [content.blob, ...await this.chunksOf(content)]) used.add(hash);
       });
     }
-    const unused = (await this.objects.list("chunks")).filter((hash) => !used.has(hash));
+    const unused = (await this.objects.list("chunks")).filter((hash) => HASH.test(hash) && !used.has(hash));
     await eachAtOnce(unused, TRANSFERS, (hash) => this.objects.remove(`chunks/${hash}`));
   }
 

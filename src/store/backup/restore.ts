@@ -163,6 +163,8 @@ async function writeContent(
   mode?: number,
 ): Promise<void> {
   const hashes = await repository.chunksOf(content);
+  const misfit = () => new Error(`the content of ${path} does not have the length that the backup states`);
+  if (hashes.length !== Math.max(1, Math.ceil(content.bytes / CHUNK_BYTES))) throw misfit();
   makeDurableDirectory(files, dirname(path));
   const isResumed = files.stat(path) !== undefined;
   const file = isResumed ? files.open(path) : files.create(path, sizeBytes);
@@ -174,6 +176,7 @@ async function writeContent(
       const present = Buffer.alloc(Math.min(CHUNK_BYTES, content.bytes - position));
       if (isResumed) file.readAt(present, position);
       const chunk = isResumed && hashOf(present) === hash ? present : await repository.chunk(hash);
+      if (chunk.length !== present.length) throw misfit();
       // Zeros stay holes.
       if (!chunk.equals(present)) file.writeAt(chunk, position);
       onChunk(chunk.length);

@@ -1,99 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq store backup`, `backups` and `restore`, with brokers on real sockets and backups in a directory. */
 import assert from "node:assert/strict";
-import { Buffer } from "node:buffer";
-import { randomBytes } from "node:crypto";
-import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { run } from "../../../src/cli/run.ts";
-import { updateOffsetRequest } from "../../../src/protocol/headers/offset.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
-import { RemotingClient } from "../../../src/remoting/client.ts";
-import { decodeRecords } from "../../../src/protocol/message/records.ts";
 import { withSet as withControlledSet } from "../../broker/member/set_steps.ts";
-import { type BrokerSet, type Member, newBrokerSet, positionAt } from "../../harness/broker_set.ts";
-import { bodiesOf, draft, openStore, temporaryDirectory } from "../../harness/store.ts";
+import { positionAt } from "../../harness/broker_set.ts";
+import { bodiesOf, draft, openStore } from "../../harness/store.ts";
 import { eventually, until } from "../../harness/until.ts";
-
-async function tool(...args: string[]): Promise<{ status: number; text: string }> {
-  let text = "";
-  const print = (more: string) => void (text += more);
-  return {
-    status: await run(["store", ...args], { print, complain: print, stopRequested: new Promise(() => {}) }),
-    text,
-  };
-}
-
-async function facts(...args: string[]): Promise<any> {
-  const { status, text } = await tool(...args, "--json");
-  assert.equal(status, 0, text);
-  return JSON.parse(text);
-}
-
-async function fails(pattern: RegExp, ...args: string[]): Promise<void> {
-  const { status, text } = await tool(...args);
-  assert.match(text, pattern);
-  assert.equal(status, 1);
-}
-
-async function withSet(check: (set: BrokerSet, backups: string) => Promise<void>, ...pairs: string[]) {
-  const set = await newBrokerSet(...pairs);
-  try {
-    mkdirSync(join(set.directory, "backups"));
-    await set.master.start();
-    await set.master.admin.createTopic("T", 1);
-    await check(set, join(set.directory, "backups"));
-  } finally {
-    await set.stop();
-  }
-}
-
-async function withDirectories(check: (store: string, backups: string, target: string) => Promise<void>) {
-  const directory = temporaryDirectory();
-  const [store, backups, target] = ["store", "backups", "target"].map((name) => join(directory.path, name));
-  mkdirSync(backups);
-  await check(store, backups, target).finally(directory.remove);
-}
-
-/** Appends incompressible messages to a stopped store. */
-async function grow(path: string, count: number, given = {}, bytes = 1500): Promise<string[]> {
-  const store = await openStore(path, given);
-  const bodies = Array.from({ length: count }, () => randomBytes(bytes).toString("base64"));
-  for (const body of bodies) store.append(draft("T", body));
-  await store.close();
-  return bodies;
-}
-
-async function contentsOf(path: string, given = {}): Promise<string[]> {
-  const store = await openStore(path, given);
-  return await bodiesOf(store, "T").finally(() => store.close());
-}
-
-async function messagesAt(set: BrokerSet, member: Member, topic: string): Promise<string[]> {
-  const bodies: string[] = [];
-  while (bodies.length < await member.admin.maxOffset(topic, 0)) {
-    const { body } = await set.pull(member, "looker", topic, bodies.length);
-    bodies.push(...decodeRecords([body!]).map(({ body }) => Buffer.from(body).toString()));
-  }
-  return bodies;
-}
-
-/** Commits the end of a topic for a group, and restarts the broker so that the offset is on the disk. */
-async function consume({ master }: BrokerSet, topic: string, consumerGroup: string): Promise<void> {
-  await master.makeGroup(consumerGroup);
-  const commitOffset = await master.admin.maxOffset(topic, 0);
-  const fields = updateOffsetRequest.encode({ consumerGroup, topic, queueId: 0, commitOffset });
-  const client = new RemotingClient();
-  await client.request(master.address, { code: RequestCode.UPDATE_CONSUMER_OFFSET, fields }, 60_000);
-  client.close();
-  assert.equal(await positionAt(master, topic, consumerGroup), commitOffset);
-  await master.stop();
-  await master.start();
-}
+import {
+  consume,
+  contentsOf,
+  facts,
+  fails,
+  grow,
+  messagesAt,
+  tool,
+  withDirectories,
+  withSet,
+} from "./backup_steps.ts";
 
 test("a backup taken under load restores a prefix with its topics, offsets and keys", () =>
   withSet(async (set, backups) => {
