@@ -274,8 +274,10 @@ export class Member {
   #complain(text: string): void {
     const nowMs = this.#options.clock.monotonicMs();
     const last = this.#problem;
-    if (this.#isStopped || (text === last?.text && nowMs - last.loggedMs < REPEAT_PROBLEM_MS)) return;
-    this.#problem = { text, loggedMs: nowMs };
-    logger[text === last?.text ? "error" : "warn"]("{text}", { text });
+    // The details after the colon vary from one attempt to the next.
+    const isSame = last !== undefined && text.split(":")[0] === last.text.split(":")[0];
+    const isDue = !isSame || nowMs - last.loggedMs >= REPEAT_PROBLEM_MS;
+    this.#problem = { text, loggedMs: isDue ? nowMs : last.loggedMs };
+    if (isDue && !this.#isStopped) logger[isSame ? "error" : "warn"]("{text}", { text });
   }
 }
