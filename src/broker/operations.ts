@@ -43,6 +43,7 @@ interface BrokerView extends
   /** The operations authorize nothing; their caller does. */
   readonly access: Access;
   readonly topics: Pick<BrokerParts["topics"], "get">;
+  readonly deletedTopics: Pick<BrokerParts["deletedTopics"], "ends">;
   /** For a server that follows the log and keeps its state there. */
   readonly store: BrokerParts["store"];
   readonly durability: Pick<BrokerParts["durability"], "when">;

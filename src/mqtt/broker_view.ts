@@ -12,6 +12,7 @@ export type Broker = Pick<
   | "durability"
   | "fastSend"
   | "topics"
+  | "deletedTopics"
   | "isSystemTopic"
   | "access"
 >;
@@ -51,4 +52,13 @@ export function appendOwn(
     // Exempt from maxMessageSize.
     wasStored: true,
   });
+}
+
+/** Whether a topic was deleted after a message was appended at this log offset. */
+export function isDeleted(
+  { deletedTopics }: Pick<Broker, "deletedTopics">,
+  storedTopic: string,
+  offset: number,
+): boolean {
+  return offset < (deletedTopics.ends.get(storedTopic) ?? 0);
 }

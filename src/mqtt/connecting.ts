@@ -48,7 +48,7 @@ export function connect(
   admission.admit(state.sessions.table.get(clientId)?.client !== undefined);
   if (will !== undefined) requireTopic(will.topic);
   const willRow = will &&
-    willRowOf(draftOf(will, clientId, state.mapping, rights), will.properties?.willDelaySeconds);
+    willRowOf(draftOf(will, clientId, state.mapping, rights), remote.host, will.properties?.willDelaySeconds);
   const { session, isResumed, needsConfirmation } = state.sessions.open({
     ...request,
     username: rights.provenUser,
@@ -58,6 +58,7 @@ export function connect(
   const options = { version, output, rights, connection, receiveMaximum, maxPacketBytes, maxTopicAlias };
   const outbox = session.outbox = new Outbox(state, session, options);
   session.client = connection;
+  session.source = remote;
   for (const subscription of session.subscriptions.values()) {
     outbox.add(subscription);
     // Only now: a session that is no longer kept still gets what it has collected.

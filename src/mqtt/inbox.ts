@@ -114,9 +114,9 @@ export class Inbox {
   }
 
   #store(publish: Publish, answer: Answer): void {
-    const { mapping, retained, journal, confirmations, clock } = this.state;
+    const { mapping, retained, journal, confirmations } = this.state;
     const draft = draftOf(publish, this.#session.clientId, mapping, this.#rights);
-    const row = draft.retain ? retainedRowOf(draft, clock.nowMs()) : undefined;
+    const row = draft.retain ? retainedRowOf(this.state, draft) : undefined;
     throwIf(row && retained.refusalOf(row));
     if (row !== undefined) answer.awaitedCount++;
     if (publish.qos < 2 || this.#holdPacketId(draft, answer)) store(this.state, draft, answer);

@@ -89,3 +89,10 @@ export class Rights implements Caller {
     }
   }
 }
+
+/** For a will, which is published later. The password was checked at the CONNECT, and is not stored. */
+export class FormerRights extends Rights {
+  override isSignedWith(): boolean {
+    return true;
+  }
+}

@@ -32,6 +32,7 @@ export class State implements Broker {
   readonly durability: Broker["durability"];
   readonly fastSend: Broker["fastSend"];
   readonly topics: Broker["topics"];
+  readonly deletedTopics: Broker["deletedTopics"];
   readonly isSystemTopic: Broker["isSystemTopic"];
   readonly access: Broker["access"];
   readonly counts: Counts;
@@ -76,6 +77,7 @@ export class State implements Broker {
     ({ durability: this.durability, fastSend: this.fastSend, topics: this.topics, access: this.access } =
       broker);
     this.isSystemTopic = broker.isSystemTopic;
+    this.deletedTopics = broker.deletedTopics;
     this.counts = counts;
     this.mapping = new TopicMapping(
       broker.settings().mqttDefaultTopic,
@@ -97,8 +99,7 @@ export class State implements Broker {
     });
   }
 
-  readonly publishWill = (session: Session, will: WillRow): boolean =>
-    publishWill(this, session.clientId, will);
+  readonly publishWill = (session: Session, will: WillRow): boolean => publishWill(this, session, will);
 
   /** Called several times a second. */
   onTick(): void {
@@ -127,7 +128,7 @@ export class State implements Broker {
     for (let count = 0; count < SWEPT_RETAINED_PER_SECOND; count++) {
       const { done, value } = rows.next();
       if (done) return this.#sweeping = undefined;
-      this.retained.removeIfExpired(value);
+      this.retained.removeIfGone(value);
     }
   }
 
@@ -135,7 +136,10 @@ export class State implements Broker {
     for (const session of this.sessions.table.values()) {
       if (session.isStored) yield ["session", session.toRow()];
     }
-    for (const row of this.retained.rows()) yield ["retain", row];
+    for (const row of this.retained.rows()) {
+      // The broker forgets a deletion when its log file expires, so no snapshot may carry such a row further.
+      if (!this.retained.removeIfGone(row)) yield ["retain", row];
+    }
   }
 }
 

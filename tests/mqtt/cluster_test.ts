@@ -47,20 +47,75 @@ async function withCluster(pairs: string[], run: (served: Served) => Promise<voi
 }
 
 /** @param rights such as `Allow Pub Topic:t` */
-async function addUser(admin: AdminPeer, username: string, ...rights: string[]) {
-  await createUser(admin, { username, password: PASSWORD });
-  const rules = rights.map((text) => text.split(" ")).map(([decision, actions, resource]) => ({
+function rulesOf(...rights: string[]) {
+  return rights.map((text) => text.split(" ")).map(([decision, actions, resource]) => ({
     policyType: "Custom" as const,
     resource,
     actions: actions.split(",") as Action[],
     sourceIps: [],
     decision: decision as "Allow" | "Deny",
   }));
-  await putRules(admin, { username, rules });
+}
+
+async function addUser(admin: AdminPeer, username: string, ...rights: string[]) {
+  await createUser(admin, { username, password: PASSWORD });
+  await putRules(admin, { username, rules: rulesOf(...rights) });
   return { username, password: Buffer.from(PASSWORD) };
 }
 
 const CLOSED = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
+
+test(
+  "a will needs its right when it is published",
+  PATIENT,
+  () =>
+    withCluster(CLOSED, async ({ admin, open }) => {
+      const watcher = await open("watcher", await addUser(admin, "watcher", "Allow Sub Topic:wills"));
+      await watcher.subscribe("wills");
+      const clients = [];
+      for (const name of ["disabled", "denied", "allowed"]) {
+        const user = await addUser(admin, name, "Allow Pub Topic:wills");
+        clients.push(await open(name, { ...user, ...will("wills", name) }));
+      }
+      await updateUser(admin, { username: "disabled", userStatus: "disable" });
+      await putRules(admin, { username: "denied", rules: rulesOf("Deny Pub Topic:wills") });
+      for (const client of clients) await client.disconnect({ reasonCode: 4 });
+      assert.deepEqual(await watcher.received(1), ["allowed"]);
+    }),
+);
+
+test(
+  "a message that a group may not read does not block it",
+  PATIENT,
+  () =>
+    withCluster(CLOSED, async ({ admin, open }) => {
+      const rights = ["Allow Pub,Sub Topic:t", "Allow Sub Group:g"];
+      const worker = await addUser(admin, "worker", ...rights, "Deny Sub Topic:t/secret");
+      const trusted = await addUser(admin, "trusted", ...rights);
+      const join = async (clientId: string, user: ConnectOptions) => {
+        const client = await open(clientId, { ...user, ...KEPT });
+        await client.subscribe("$share/g/t/#");
+        return client;
+      };
+      await (await join("away", worker)).disconnect();
+      const online = await join("online", worker);
+      const publish = async (payload: string) => {
+        await online.publish("t/secret", "secret");
+        await online.publish("t/open", payload);
+        await online.ping();
+      };
+      await publish("first");
+      assert.deepEqual(online.payloads, ["first"]);
+
+      // The group waits for a member that may have the right, until that member leaves.
+      await (await join("other", trusted)).disconnect();
+      await publish("second");
+      assert.deepEqual(online.payloads, ["first"]);
+      await open("other", trusted);
+      await online.ping();
+      assert.deepEqual(online.payloads, ["first", "second"]);
+    }),
+);
 
 test(
   "a device needs its password, and %c keeps it to its own topics",
@@ -190,6 +245,8 @@ test("a WebSocket is refused to foreign pages; pings are answered, and text fram
   const frames = Buffer.concat([hello("02"), hello("89"), hello("80")]);
   assert.equal([...frames].map((byte) => String(stream.read(Buffer.of(byte)))).join(""), "HelloHello");
   assert.deepEqual(written[1], Buffer.from("\x8a\x05Hello", "latin1"));
+  stream.read(Buffer.concat(Array(1000).fill(hello("89"))));
+  assert.deepEqual(written.slice(2), [written[1]], "pings that arrive together get one pong");
   assert.throws(() => stream.read(hello("81")), /neither binary/);
 });
 

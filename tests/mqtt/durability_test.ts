@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import process from "node:process";
+import { BACKLOG_TOPIC, STATE_TOPIC } from "../../src/mqtt/broker_view.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
 import { bodyOf } from "../harness/requests.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { turns, until } from "../harness/until.ts";
@@ -104,6 +106,38 @@ mqttTest("a damaged record costs a session only that message", [], async (world)
   await world.restart("stop");
   world.files.damage("/store/commitlog/00000000000000000000", physicalOffset, Buffer.alloc(40, 0xff));
   assert.deepEqual(await (await world.connect("device", KEPT)).received(2), ["a", "b"]);
+});
+
+mqttTest("a damaged record of the state or the backlog costs only what it held", [], async (world) => {
+  await subscribeAndLeave(world, "device", "cmd");
+  const publisher = await world.connect("p");
+  for (const payload of ["a", "unlisted", "b"]) await publisher.publish("cmd", payload);
+  await world.pass(2000);
+  await subscribeAndLeave(world, "late", "other");
+  const state = await world.stored(STATE_TOPIC);
+  const records = [state.at(-1)!, (await world.stored(BACKLOG_TOPIC))[1]];
+  await world.send({ topic: "filler" });
+  await world.restart("stop");
+  for (const { physicalOffset } of records) {
+    world.files.damage("/store/commitlog/00000000000000000000", physicalOffset + 90, Buffer.of(0xff));
+  }
+  const device = await world.connect("device", KEPT);
+  assert.deepEqual(await device.received(2), ["a", "b"]);
+});
+
+mqttTest("a deleted topic takes its backlog and its retained messages with it", [], async (world) => {
+  await subscribeAndLeave(world, "device", "+/x");
+  const publisher = await world.connect("p");
+  for (const topic of ["gone/x", "gone/y", "kept/x"]) await publisher.publish(topic, topic, { retain: true });
+  const response = await world.ask({ code: RequestCode.DELETE_TOPIC_IN_BROKER, fields: { topic: "gone" } });
+  assert.equal(response?.code, 0);
+  await publisher.publish("gone/x", "recreated", { retain: true });
+  await world.restart("kill");
+  const device = await world.connect("device", KEPT);
+  await device.subscribe("gone/#");
+  await device.ping();
+  assert.deepEqual(device.payloads.toSorted(), ["kept/x", "recreated", "recreated"]);
+  assert.equal(world.metric("retained_messages"), 2);
 });
 
 mqttTest(

@@ -3,14 +3,14 @@
 import { getLogger } from "@logtape/logtape";
 import { PropertyText } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
-import type { Broker } from "../broker_view.ts";
+import { type Broker, isDeleted } from "../broker_view.ts";
 import { Message, topicOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import { RETRY_MS } from "./feed.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
-export interface LoaderContext extends Pick<Broker, "store" | "clock"> {
+export interface LoaderContext extends Pick<Broker, "store" | "clock" | "deletedTopics"> {
   readonly mapping: TopicMapping;
 }
 
@@ -25,7 +25,7 @@ export class Loader {
     this.#reader = reader;
   }
 
-  /** "gone" if the record has expired or is damaged. After "reading", the reader is woken to ask again. */
+  /** "gone" if the record has expired or is damaged, or its topic was deleted. After "reading", the reader is woken to ask again. */
   load(offset: number, bytes: number): Message | "gone" | "reading" {
     const late = this.#late;
     if (late === "reading") return late;
@@ -35,7 +35,7 @@ export class Loader {
       void this.#await(offset, record);
       return "reading";
     }
-    if (record === undefined) return "gone";
+    if (record === undefined || isDeleted(this.#context, record.topic, offset)) return "gone";
     const properties = new PropertyText(record.properties);
     return new Message(record, topicOf(this.#context.mapping, record.topic, properties), properties);
   }

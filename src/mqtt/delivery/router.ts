@@ -17,7 +17,7 @@ import {
   type RecordFrame,
 } from "../../protocol/message/record.ts";
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
-import type { Broker } from "../broker_view.ts";
+import { type Broker, isDeleted } from "../broker_view.ts";
 import { Message, topicOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import type { Backlog } from "./backlog.ts";
@@ -34,6 +34,7 @@ const MAX_UNWRITTEN = 100_000;
 export class Router {
   /** Every message before this log offset is routed. */
   offset = 0;
+  readonly #broker: Broker;
   readonly #store: Broker["store"];
   readonly #filters: Filters["tree"];
   readonly #backlog: Backlog;
@@ -45,7 +46,8 @@ export class Router {
   /** Set from an error or damage until the next good record, so that it is logged once. */
   #isInTrouble = false;
 
-  constructor({ store }: Broker, filters: Filters, backlog: Backlog, mapping: TopicMapping) {
+  constructor(broker: Broker, filters: Filters, backlog: Backlog, mapping: TopicMapping) {
+    const { store } = this.#broker = broker;
     this.#store = store;
     this.#filters = filters.tree;
     this.#backlog = backlog;
@@ -146,7 +148,7 @@ export class Router {
     const mapping = this.#mapping;
     const isWanted = storedTopic === mapping.defaultTopic ||
       (this.#filters.mayMatch(storedTopic) && mapping.isFirstLevel(storedTopic));
-    if (!isWanted || !isPlain(sysFlag)) return;
+    if (!isWanted || !isPlain(sysFlag) || isDeleted(this.#broker, storedTopic, physicalOffset)) return;
     const text = bytes.toString("utf8", propertiesAt, propertiesAt + frame.propertiesBytes);
     const properties = new PropertyText(text);
     const topic = topicOf(mapping, storedTopic, properties);

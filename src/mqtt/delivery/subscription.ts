@@ -39,6 +39,7 @@ export interface Receiver {
 
 export interface Subscriber {
   readonly clientId: string;
+  readonly username: string | undefined;
   readonly isKept: boolean;
   readonly outbox: Receiver | undefined;
 }
@@ -145,6 +146,8 @@ export class Share implements FeedReader {
 
   detach(member: Subscription): void {
     if (this.#online.delete(member) && this.#online.size === 0) this.feed.detach();
+    // The others may have waited for this member; see `#handOut`.
+    else if (this.#online.size > 0) this.wake();
   }
 
   leave(member: Subscription): void {
@@ -194,7 +197,7 @@ export class Share implements FeedReader {
   }
 
   #handOut(message: Message): boolean {
-    let deniedCount = 0;
+    let denied: Set<Subscription> | undefined;
     for (const member of this.#online) {
       const outbox = member.subscriber.outbox!;
       if (!outbox.hasRoom) continue;
@@ -204,13 +207,20 @@ export class Share implements FeedReader {
         outbox.send(member, message);
         return true;
       }
-      if (outbox.hasRoom) deniedCount++;
+      if (outbox.hasRoom) (denied ??= new Set()).add(member);
     }
-    // An offline member may have the right, so the message is skipped only if no member has it.
-    if (deniedCount < this.members.size) return false;
+    if (denied === undefined || this.#mayHaveRight(denied)) return false;
     this.#context.counts.skipped.not_authorized++;
     this.feed.settle(message.stored.physicalOffset);
     return true;
+  }
+
+  /** Whether a member that is busy, or offline and of another user, may have the right that these lack. */
+  #mayHaveRight(denied: ReadonlySet<Subscription>): boolean {
+    if (denied.size < this.#online.size) return true;
+    const users = new Set(Array.from(denied, ({ subscriber }) => subscriber.username));
+    for (const { subscriber } of this.#kept) if (!users.has(subscriber.username)) return true;
+    return false;
   }
 }
 

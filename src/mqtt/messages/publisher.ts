@@ -41,8 +41,11 @@ export function draftOf(publish: Publish, clientId: string, mapping: TopicMappin
   return { topic, storedTopic, properties, payload, retain };
 }
 
-export function retainedRowOf({ topic, properties, payload }: Draft, nowMs: number): RetainedRow {
-  return [topic, properties, payload.toString("base64"), nowMs];
+export function retainedRowOf(
+  { clock, store }: Pick<Broker, "clock" | "store">,
+  { topic, properties, payload }: Draft,
+): RetainedRow {
+  return [topic, properties, payload.toString("base64"), clock.nowMs(), store.maxPhysicalOffset];
 }
 
 /** The messages of one MQTT topic go to one queue, which keeps their order for RocketMQ consumers. */

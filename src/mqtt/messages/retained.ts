@@ -2,7 +2,7 @@
 /** The last retained message of each topic, in memory. The journal makes them durable. */
 import { Buffer } from "node:buffer";
 import { PropertyText } from "../../protocol/message/properties.ts";
-import type { Broker } from "../broker_view.ts";
+import { type Broker, isDeleted } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
 import { MqttError } from "../wire/reasons.ts";
 import { expiryOf, Message } from "./message.ts";
@@ -15,9 +15,11 @@ export type RetainedRow = readonly [
   properties: string,
   payloadBase64: string,
   storedMs: number,
+  /** The end of the log before its message was appended. */
+  logOffset: number,
 ];
 
-export interface RetainedContext extends Pick<Broker, "settings" | "clock"> {
+export interface RetainedContext extends Pick<Broker, "settings" | "clock" | "deletedTopics"> {
   readonly mapping: TopicMapping;
   readonly counts: Counts;
 }
@@ -61,7 +63,7 @@ export class Retained {
   /** Each message is looked up when its turn comes. */
   *messagesOf(filter: string): Generator<Message> {
     for (const row of this.#tree.topicsOf(filter)) {
-      if (this.removeIfExpired(row)) continue;
+      if (this.removeIfGone(row)) continue;
       const [topic, properties, payload, storeTimestampMs] = row;
       const place = { topic: this.#context.mapping.storedTopicOf(topic), physicalOffset: -1, totalBytes: 0 };
       yield new Message({
@@ -80,11 +82,13 @@ export class Retained {
     return this.#tree.values();
   }
 
-  /** @param row must be the topic's current one */
-  removeIfExpired([topic, properties, , storedMs]: RetainedRow): boolean {
-    const isExpired = expiryOf(new PropertyText(properties), storedMs) < this.#context.clock.nowMs();
-    if (isExpired) this.put([topic, "", "", 0]);
-    return isExpired;
+  /** Removes a message that has expired, or whose topic was deleted. @param row must be the topic's current one */
+  removeIfGone([topic, properties, , storedMs, logOffset]: RetainedRow): boolean {
+    const { clock, mapping } = this.#context;
+    const isGone = expiryOf(new PropertyText(properties), storedMs) < clock.nowMs() ||
+      isDeleted(this.#context, mapping.storedTopicOf(topic), logOffset);
+    if (isGone) this.put([topic, "", "", 0, 0]);
+    return isGone;
   }
 }
 

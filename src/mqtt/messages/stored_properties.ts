@@ -2,7 +2,7 @@
 /** Translates between the fields of an MQTT message and the properties of a RocketMQ message. */
 import { Buffer } from "node:buffer";
 import { parseProperties, Property, propertyItem } from "../../protocol/message/properties.ts";
-import { FieldReader, writeVarint } from "../wire/fields.ts";
+import { FieldReader, hasDisallowed, writeVarint } from "../wire/fields.ts";
 import { NO_BYTES } from "../wire/framer.ts";
 import { encodeForwarded, type MessageProperties, readProperties } from "../wire/properties.ts";
 import type { Publish } from "../wire/publish.ts";
@@ -90,7 +90,7 @@ export function forwardedProperties(text: string): Buffer {
   const user: [string, string][] = [];
   let hasOthers = false;
   for (const [name, value] of stored) {
-    if (name.includes("\0") || value.includes("\0")) stored.delete(name);
+    if (hasDisallowed(name) || hasDisallowed(value)) stored.delete(name);
     else if (name.startsWith(ESCAPE)) user.push([name.slice(ESCAPE.length), value]);
     else if (!isReserved(name)) user.push([name, value]);
     else hasOthers ||= name.startsWith("mqtt");

@@ -2,6 +2,7 @@
 /** Validates MQTT topics and filters, and maps them to RocketMQ's topics and tags. */
 import { Buffer } from "node:buffer";
 import { topicNameProblem } from "../../protocol/topic_name.ts";
+import { hasDisallowed } from "../wire/fields.ts";
 import { MqttError } from "../wire/reasons.ts";
 
 export const MAX_TOPIC_BYTES = 4096;
@@ -18,7 +19,9 @@ export function isStorable(text: string): boolean {
 }
 
 function problemOf(name: string): string | undefined {
-  if (!isStorable(name)) return "is empty, or contains U+0000, U+0001, U+0002 or U+FFFD";
+  if (name === "" || hasDisallowed(name) || name.includes("\ufffd")) {
+    return "is empty, or contains a control character, a non-character or U+FFFD";
+  }
   if (name.length < MAX_LEVELS) return undefined;
   if (Buffer.byteLength(name) > MAX_TOPIC_BYTES) return `is longer than ${MAX_TOPIC_BYTES} bytes`;
   return name.split("/").length > MAX_LEVELS ? `has more than ${MAX_LEVELS} levels` : undefined;

@@ -17,6 +17,8 @@ export interface WillRow {
   readonly payloadBase64: string;
   readonly retain: boolean;
   readonly delaySeconds: number;
+  /** The client's IP address, for the rules of access control. */
+  readonly host: string;
 }
 
 export interface SessionRow {

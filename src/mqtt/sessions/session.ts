@@ -23,6 +23,8 @@ export class Session implements Subscriber, Deliveries {
   offlineSinceMs: number | undefined = undefined;
   will: WillRow | undefined = undefined;
   willDueMs = Infinity;
+  /** Of its last connection in this process. */
+  source: HostAddress | undefined = undefined;
   /** The broker, not the client, has ended its last connection. */
   wasInterrupted = false;
   /** Whether the journal has a row of it. */

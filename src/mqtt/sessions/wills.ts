@@ -2,14 +2,17 @@
 /** Turns wills into stored rows, and those into messages. */
 import { Buffer } from "node:buffer";
 import type { Connection } from "../../remoting/connection.ts";
+import { hostAddress } from "../../remoting/host_address.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
 import { asMqttError, type Draft, retainedRowOf, store } from "../messages/publisher.ts";
 import type { Retained } from "../messages/retained.ts";
 import type { TopicMapping } from "../messages/topics.ts";
+import { FormerRights } from "../rights.ts";
 import type { MqttError } from "../wire/reasons.ts";
 import type { WillRow } from "./changes.ts";
 import type { Journal } from "./journal.ts";
+import type { Session } from "./session.ts";
 
 export interface WillContext extends Broker {
   readonly mapping: TopicMapping;
@@ -18,18 +21,27 @@ export interface WillContext extends Broker {
   readonly journal: Pick<Journal, "write">;
 }
 
-export function willRowOf({ topic, properties, payload, retain }: Draft, delaySeconds = 0): WillRow {
-  return { topic, properties, payloadBase64: payload.toString("base64"), retain, delaySeconds };
+export function willRowOf(
+  { topic, properties, payload, retain }: Draft,
+  host: string,
+  delaySeconds = 0,
+): WillRow {
+  return { topic, properties, payloadBase64: payload.toString("base64"), retain, delaySeconds, host };
 }
 
 /** @returns false if the store can't take it now */
-export function publishWill(context: WillContext, clientId: string, will: WillRow): boolean {
-  const { mapping, counts, retained, journal, storeHost, clock } = context;
+export function publishWill(context: WillContext, session: Session, will: WillRow): boolean {
+  const { clientId, username, source = hostAddress(will.host, 0) } = session;
+  const { mapping, counts, retained, journal, storeHost } = context;
   const draft = {
     ...will,
     storedTopic: mapping.storedTopicOf(will.topic),
     payload: Buffer.from(will.payloadBase64, "base64"),
   };
+  const denial = new FormerRights(context, source, { clientId, username, password: undefined })
+    .refusalOf("Pub", draft.topic, draft.storedTopic);
+  if (denial !== undefined) return counts.refuse(`the will of ${clientId} is not published`, denial), true;
+  const row = will.retain ? retainedRowOf(context, draft) : undefined;
   let failure: MqttError | undefined;
   store(context, draft, {
     connection: { remote: storeHost } as Connection,
@@ -42,8 +54,7 @@ export function publishWill(context: WillContext, clientId: string, will: WillRo
     // A broker that is being drained takes messages again later.
     return failure.reason !== "unspecified" && failure.reason !== "not_authorized";
   }
-  if (!will.retain) return true;
-  const row = retainedRowOf(draft, clock.nowMs());
+  if (row === undefined) return true;
   const refusal = retained.refusalOf(row);
   if (refusal === undefined) {
     retained.put(row);

@@ -4,6 +4,16 @@ import { Buffer, isUtf8 } from "node:buffer";
 import { recurringText } from "../../base/recurring_text.ts";
 import { malformed } from "./reasons.ts";
 
+const DISALLOWED = /[\p{Cc}\p{Noncharacter_Code_Point}]/u;
+
+/**
+ * Whether text has a control character or a non-character. Clients may disconnect when they receive one, and a
+ * kept session would get the message again and again. [MQTT 5, 5.4.9]
+ */
+export function hasDisallowed(text: string): boolean {
+  return DISALLOWED.test(text);
+}
+
 /** Every method throws MqttError if the packet ends early. */
 export class FieldReader {
   constructor(readonly bytes: Buffer, public at: number, readonly end: number) {}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The MQTT 5 properties of messages and wills. */
 import { Buffer } from "node:buffer";
-import { FieldReader, withLength } from "./fields.ts";
+import { FieldReader, hasDisallowed, withLength } from "./fields.ts";
 import { malformed, protocolError } from "./reasons.ts";
 
 export const PropertyId = {
@@ -42,15 +42,15 @@ export function readProperties(outer: FieldReader, of: "PUBLISH" | "will"): Mess
   while (fields.at < fields.end) {
     const id = fields.byte();
     if (id === PropertyId.USER) {
-      properties.user.push([fields.text(), fields.text()]);
+      properties.user.push([readText(fields), readText(fields)]);
       continue;
     }
     if (seen.includes(id)) throw protocolError(`a ${of} has the property ${id} twice`);
     seen.push(id);
     if (id === PropertyId.PAYLOAD_FORMAT) properties.payloadFormat = fields.byte();
     else if (id === PropertyId.EXPIRY) properties.expirySeconds = fields.int();
-    else if (id === PropertyId.CONTENT_TYPE) properties.contentType = fields.text();
-    else if (id === PropertyId.RESPONSE_TOPIC) properties.responseTopic = fields.text();
+    else if (id === PropertyId.CONTENT_TYPE) properties.contentType = readText(fields);
+    else if (id === PropertyId.RESPONSE_TOPIC) properties.responseTopic = readText(fields);
     else if (id === PropertyId.CORRELATION_DATA) properties.correlationData = fields.binary();
     else if (id === PropertyId.WILL_DELAY && of === "will") properties.willDelaySeconds = fields.int();
     else if (id === PropertyId.TOPIC_ALIAS && of === "PUBLISH") properties.topicAlias = fields.short();
@@ -59,6 +59,12 @@ export function readProperties(outer: FieldReader, of: "PUBLISH" | "will"): Mess
   if (properties.payloadFormat! > 1) throw protocolError("the payload format is neither 0 nor 1");
   if (/[#+]/.test(properties.responseTopic ?? "")) throw protocolError("the response topic has a wildcard");
   return properties;
+}
+
+function readText(fields: FieldReader): string {
+  const text = fields.text();
+  if (hasDisallowed(text)) throw malformed("a property contains a control character or a non-character");
+  return text;
 }
 
 /** Without the length. */

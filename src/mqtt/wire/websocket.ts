@@ -45,6 +45,8 @@ export class WebSocketStream {
   #leftBytes = 0;
   readonly #mask = [0, 0, 0, 0];
   #maskAt = 0;
+  /** Only the last ping of a chunk is answered, as RFC 6455 allows: each write costs memory until it is read. */
+  #ping: Buffer | undefined;
 
   constructor(output: { writeUnframed(bytes: Buffer): void }, allowedOrigins: readonly string[]) {
     this.#output = output;
@@ -68,6 +70,10 @@ export class WebSocketStream {
       at += count;
       filled += count;
     }
+    if (this.#ping !== undefined) {
+      this.#output.writeUnframed(Buffer.of(FINAL | Opcode.PONG, this.#ping.length, ...this.#ping));
+    }
+    this.#ping = undefined;
     this.#held = this.hasEnded || at === bytes.length ? NO_BYTES : Buffer.from(bytes.subarray(at));
     return bytes.subarray(0, filled);
   }
@@ -110,7 +116,7 @@ export class WebSocketStream {
     this.hasEnded = opcode === Opcode.CLOSE;
     if (opcode === Opcode.PING) {
       this.#unmask(bytes, end, short, end);
-      this.#output.writeUnframed(Buffer.of(FINAL | Opcode.PONG, short, ...bytes.subarray(end, end + short)));
+      this.#ping = Buffer.from(bytes.subarray(end, end + short));
     }
     return end + short;
   }
