@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Access control as the server of any protocol sees it. */
 import type { Action, ResourceType } from "../protocol/bodies/users.ts";
+import { parseLiteQueue } from "../protocol/lite.ts";
 import { isRetryTopic, RETRY_PREFIX } from "../protocol/message/retry_topic.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
@@ -51,9 +52,9 @@ export class AccessDenied extends ResponseError {
 /** Lets every request pass. */
 export const OPEN_ACCESS: Access = { isEnabled: false, check() {} };
 
-/** A retry topic stands for its group, and sending to it is part of consuming. */
+/** A lite topic stands for its parent. A retry topic stands for its group, and sending to it is part of consuming. */
 export function onTopic(name: string, ...actions: Action[]): Need {
-  if (!isRetryTopic(name)) return { type: "Topic", name, actions };
+  if (!isRetryTopic(name)) return { type: "Topic", name: parseLiteQueue(name)?.parent ?? name, actions };
   return onGroup(name.slice(RETRY_PREFIX.length), ...actions.map((one) => one === "Pub" ? "Sub" : one));
 }
 

@@ -7,7 +7,7 @@ import { createUser, deleteUser, putRules } from "../../src/client/admin/users.t
 import { Code, MessageType, TransactionResolution } from "../../src/grpc/generated/definition_pb.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { bodyOf, leaseOf, message, METHODS, receiveRequest, sign } from "../grpc/client.ts";
-import { ACCESS_CONTROL, createTopic, grpcTest } from "../grpc/world.ts";
+import { ACCESS_CONTROL, createGroup, createTopic, grpcTest } from "../grpc/world.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { eventually, until } from "../harness/until.ts";
 import { openProxy } from "./open_proxy.ts";
@@ -141,6 +141,26 @@ grpcTest(
     assert.equal((await poll)[0].content.value.code, Code.MESSAGE_NOT_FOUND);
   },
 );
+
+for (const consumeMessageOrderly of [false, true]) {
+  const kind = consumeMessageOrderly ? "ordered" : "unordered";
+  grpcTest(`the poll of a consumer that has left costs an ${kind} message no attempt`, [], async (world) => {
+    await createTopic(world.admin, "t");
+    await createGroup(world.admin, "g", { retryMaxTimes: 0, consumeMessageOrderly });
+    const client = (await openProxy(world)).connect();
+    await client.receive("t", "g");
+    const poll = client.open(METHODS.receiveMessage);
+    poll.write(receiveRequest("t", "g", { longPollingTimeout: durationFromMs(20_000) }));
+    poll.stream.end();
+    await client.receive("t", "g");
+    // The broker still holds the poll, and answers it with the next message.
+    poll.cancel();
+    await poll.ended;
+    await client.send("t", "x");
+    const [one] = await client.next("t", "g");
+    assert.deepEqual([bodyOf(one), one.systemProperties.deliveryAttempt], ["x", 1]);
+  });
+}
 
 const CLOSED = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
 

@@ -22,15 +22,14 @@ export function withLiteDispatch(
   const named = properties.get(Property.INNER_MULTI_DISPATCH);
   // A consumer's retry or dead letter enters no light queue again.
   if ((liteTopic ?? named) === undefined || isRetryTopic(send.topic) || isDlqTopic(send.topic)) return send;
-  if (liteTopic === undefined) {
+  if (liteTopic === undefined || !isLiteParent(topics.get(send.topic))) {
+    if (liteTopic !== undefined && send.reconsumeTimes <= 0) {
+      throw illegal(`it names a lite topic, but the topic ${send.topic} does not have message.type=LITE`);
+    }
     // Consumers tell a message's lite topic by its only light queue.
     const isChild = (queue: string) => isLiteParent(topics.get(parseLiteQueue(queue)?.parent ?? ""));
-    if (!named!.split(",").some(isChild)) return send;
+    if (!named?.split(",").some(isChild)) return send;
     throw illegal(`name a lite topic in ${Property.LITE_TOPIC}, not in ${Property.INNER_MULTI_DISPATCH}`);
-  }
-  if (!isLiteParent(topics.get(send.topic))) {
-    if (send.reconsumeTimes > 0) return send;
-    throw illegal(`it names a lite topic, but the topic ${send.topic} does not have message.type=LITE`);
   }
   const { multiDispatch, maxLiteTopicLength } = settings();
   if (!multiDispatch) throw illegal("lite topics need enableLmq=true and enableMultiDispatch=true");

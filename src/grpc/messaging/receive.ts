@@ -245,7 +245,8 @@ class Receive implements Call<PopResult> {
     try {
       const lease = parseLease(topic, group, handle);
       if (fate === "skip") await perform(call, this.#queues.ack, targetOf(lease));
-      else if (fate === "release") await changeLease(broker, call, lease, RELEASE_MS);
+      // Suspended, because no consumer has seen the message: it must not use up an attempt.
+      else if (fate === "release") await changeLease(broker, call, lease, RELEASE_MS, true);
       else await deadLetter(broker, call, lease);
     } catch (error) {
       logger.warn("can't {fate} a message of {topic} for {group}: {error}", { fate, topic, group, error });
