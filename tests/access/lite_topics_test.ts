@@ -26,7 +26,10 @@ function createParent(broker: ClosedBroker): Promise<void> {
 test("the light queue of a lite topic is open exactly to those who may read its parent", () =>
   withBroker(LITE, async (broker) => {
     await createParent(broker);
-    assert.equal(await broker.codeOf(signed("root", send("chats", withProperties({ __LITE_TOPIC: "alice" })))), 0);
+    assert.equal(
+      await broker.codeOf(signed("root", send("chats", withProperties({ __LITE_TOPIC: "alice" })))),
+      0,
+    );
     const group = allow("Group:g", "Sub");
     await broker.addUser("denied", group, allow("Topic:*", "Sub"), {
       ...allow("Topic:chats", "Sub"),

@@ -16,6 +16,7 @@ import { startNameServer } from "../../src/namesrv/name_server.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
+import { Visitor } from "../console/scene.ts";
 import { etcdMembers, etcdTest } from "../failover/etcd.ts";
 import { LOCAL } from "../failover/server.ts";
 import { SET } from "../failover/site.ts";
@@ -207,7 +208,7 @@ etcdTest("commands, doctor, console and metrics show a set and steer it", () =>
       /^rmq_controller_set_members_in_sync\{.*broker_set="broker-a".*\} 2$/m.test(await one.get("/metrics"))
     );
 
-    const site = { port: 0, bindAddress: "127.0.0.1", isReadOnly: true, roundMs: 200 };
+    const site = { port: 0, bindAddress: "127.0.0.1", isReadOnly: false, roundMs: 200 };
     const console = await openConsole({ nameServers: rmq.nameServers, timeoutMs: 30_000 }, site);
     rig.closers.push(() => console.stop());
     await eventually(async () =>
@@ -228,6 +229,10 @@ etcdTest("commands, doctor, console and metrics show a set and steer it", () =>
     assert.match(await rmq.fails("broker", "elect", "broker-a", "9"), /no member 9; available: 1, 2, 3/);
     assert.match(await rmq.fails("broker", "elect", "broker-b", "1"), /know no broker set broker-b/);
     assert.match(await rmq.fails("broker", "forget", "broker-a", "2", "-y"), /is alive; stop it first/);
+    const [visitor, elect] = [new Visitor(console.url), "/brokers/broker-a/elect"];
+    assert.deepEqual(streamed.match(/elect\?member=\d/g), ["elect?member=2"]);
+    assert.match((await visitor.post(elect, { member: "3" })).text, /Member 3 is catching up/);
+    assert.match((await visitor.change(elect, { member: "2" })).text, /epoch 2/);
     assert.equal((await rmq.json("broker", "elect", "broker-a", "2", "-a", two.controller)).epoch, 2);
     brokers[0].close(), brokers[1].close();
     await eventually(async () =>

@@ -2,6 +2,7 @@
 /** Lists and resends dead letters. */
 import { type BrokerChoice, Cluster } from "./cluster.ts";
 import { membershipOf } from "./group_facts.ts";
+import { groupConfigs } from "./groups.ts";
 import { plainBody } from "./message_body.ts";
 import { pull } from "./messages.ts";
 import { matcher } from "./names.ts";
@@ -10,6 +11,7 @@ import { countTopics } from "./topic_counts.ts";
 import { oneTopic, topicFacts, UnknownTopicError } from "./topic_facts.ts";
 import { Producer } from "../producer.ts";
 import type { ReceivedMessage } from "../received_message.ts";
+import { boundTopicOf } from "../../protocol/lite.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { DLQ_PREFIX, dlqTopicOf, normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 
@@ -64,6 +66,9 @@ export async function previewResend(
     throw new Error("too many dead letters at once; select a shorter time, or use `rmq dlq resend`.");
   }
   if (letters.length === 0) throw new Error(`${group} has no matching dead letters.`);
+  if (!isToTopic && letters.some(({ properties }) => properties.has(Property.LITE_TOPIC))) {
+    await requireUnbound(cluster, group);
+  }
   if (!isToTopic && letters.some((letter) => targetOf(letter, group, false) === retryTopicOf(group))) {
     await requireRetryTopic(cluster, group);
   }
@@ -106,6 +111,12 @@ function targetOf(letter: ReceivedMessage, group: string, isToTopic: boolean): s
   const original = source && normalTopicOf(source, group);
   if (isToTopic) return original;
   return original === source ? retryTopicOf(group) : source;
+}
+
+async function requireUnbound(cluster: Cluster, group: string): Promise<void> {
+  const tables = await cluster.each(await cluster.readers(), groupConfigs);
+  if (!tables.some(([, configs]) => boundTopicOf(configs.get(group)))) return;
+  throw new Error(`${group} consumes lite topics, which have no retry topic; use --to-topic.`);
 }
 
 async function requireRetryTopic(cluster: Cluster, group: string): Promise<void> {

@@ -14,6 +14,7 @@ import {
 import { encodeGroupConfig, type GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { consumerGroupRequest } from "../../protocol/headers/admin_clients.ts";
 import { deleteGroupRequest } from "../../protocol/headers/admin_group.ts";
+import { boundTopicOf } from "../../protocol/lite.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { type AdminPeer, ask, askFor } from "./ask.ts";
@@ -33,6 +34,13 @@ export async function deleteGroup(broker: AdminPeer, groupName: string, cleanOff
 
 export async function groupConfigs(broker: AdminPeer): Promise<ReadonlyMap<string, GroupConfig>> {
   return (await pagedTables(broker).groups()).groups;
+}
+
+/** The groups that consume the lite topics of a parent. They have no offsets in the parent itself. */
+export async function groupsBoundTo(broker: AdminPeer, parent: string): Promise<string[]> {
+  return [...await groupConfigs(broker)].filter(([, config]) => boundTopicOf(config) === parent).map((
+    [name],
+  ) => name);
 }
 
 /** The group's consumers on this broker; undefined if none is connected. */

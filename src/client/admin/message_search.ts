@@ -6,6 +6,7 @@ import { ALL_TIME, findMessages, pull, viewMessage } from "./messages.ts";
 import { oneTopic } from "./topic_facts.ts";
 import type { ReceivedMessage } from "../received_message.ts";
 import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
+import { isLightName } from "../../protocol/topic_name.ts";
 
 export type Found = readonly [broker: string, message: ReceivedMessage];
 
@@ -79,7 +80,8 @@ export async function messageAt(
   }
   const [[broker]] = configs;
   const pulled = await pull(broker, { topic, queueId, offset, maxCount: 1 });
-  const message = pulled.messages.find(({ queueOffset }) => queueOffset === offset);
+  // A light queue points to records that carry the offsets of their own topics.
+  const message = pulled.messages.find(({ queueOffset }) => queueOffset === offset || isLightName(topic));
   if (message === undefined) {
     const { minOffset, maxOffset } = pulled;
     throw new Error(

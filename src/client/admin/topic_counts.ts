@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a topic holds, and which groups consume it. */
 import { brokersOf, Cluster, inParallel } from "./cluster.ts";
+import { groupsBoundTo } from "./groups.ts";
 import { byName } from "./names.ts";
 import type { TopicFacts } from "./topic_facts.ts";
 import { groupsOfTopic, topicStats } from "./topics.ts";
@@ -72,7 +73,13 @@ export async function topicQueues(cluster: Cluster, { topic, configs }: TopicFac
 }
 
 /** Current and past subscribers, sorted by name. */
-export async function topicGroups(cluster: Cluster, { topic, configs }: TopicFacts): Promise<string[]> {
-  const answers = await cluster.each(brokersOf(configs), (broker) => groupsOfTopic(broker, topic));
+export async function topicGroups(
+  cluster: Cluster,
+  { topic, messageType, configs }: TopicFacts,
+): Promise<string[]> {
+  const answers = await cluster.each(brokersOf(configs), async (broker) => [
+    ...await groupsOfTopic(broker, topic),
+    ...messageType === "LITE" ? await groupsBoundTo(broker, topic) : [],
+  ]);
   return [...new Set(answers.flatMap(([, names]) => names))].sort(byName);
 }

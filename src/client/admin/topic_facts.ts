@@ -17,14 +17,14 @@ export interface TopicFacts {
 
 export type TopicKind = "user" | "retry" | "dlq" | "system";
 
-/** Apache's proxies share their connected clients through this topic. */
-const PROXY_TOPIC = "DefaultHeartBeatSyncerTopic";
+/** Apache's proxies share their clients through the first; JMS keeps temporary queues in the second. */
+const GATEWAY_TOPICS = ["DefaultHeartBeatSyncerTopic", "JMS_TEMPORARY"];
 
 export function kindOfTopic(topic: string, namesOfBrokersAndClusters: ReadonlySet<string>): TopicKind {
   if (isRetryTopic(topic)) return "retry";
   if (isDlqTopic(topic)) return "dlq";
   const isSystem = SYSTEM_TOPICS.has(topic) || topic.startsWith(SYSTEM_TOPIC_PREFIX) ||
-    topic.endsWith("_REPLY_TOPIC") || topic === PROXY_TOPIC || namesOfBrokersAndClusters.has(topic);
+    topic.endsWith("_REPLY_TOPIC") || GATEWAY_TOPICS.includes(topic) || namesOfBrokersAndClusters.has(topic);
   return isSystem ? "system" : "user";
 }
 

@@ -16,6 +16,7 @@ import { type BrokerChoice, brokersOf } from "../../client/admin/cluster.ts";
 import { brokerOf } from "../pages/subjects.ts";
 import { isSecret } from "../text/secrets.ts";
 import { Refusal, type View } from "../view.ts";
+import { elect } from "./broker_sets.ts";
 import {
   answersOf,
   type Change,
@@ -37,6 +38,7 @@ export const BROKER_CHANGES: Changes = {
   "/brokers/:broker/resume": resume,
   "/brokers/:broker/settings": settings,
   "/brokers/:broker/clean": clean,
+  "/brokers/:broker/elect": elect,
   "/brokers/:broker/forget": forget,
 };
 

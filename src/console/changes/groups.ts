@@ -14,6 +14,7 @@ import { MAX_QUEUES } from "../../client/admin/topic_changes.ts";
 import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { groupNameProblem } from "../../protocol/topic_name.ts";
+import { shortened } from "../text/body.ts";
 import { groupOf } from "../pages/subjects.ts";
 import type { Text } from "../text/locale.ts";
 import { plural, UNKNOWN } from "../text/numbers.ts";
@@ -52,6 +53,8 @@ export const GROUP_CHANGES: Changes = {
   "/groups/:group/delete": remove,
 };
 
+const MAX_HINT_CHARS = 200;
+
 /** Suggests the group's topics, and accepts any: a new group has none. */
 export function topicField(view: View): Field {
   const topics = [...groupOf(view).topics.keys()].filter((topic) => !isRetryTopic(topic));
@@ -59,7 +62,7 @@ export function topicField(view: View): Field {
     name: "topic",
     label: view.w.topic,
     value: topics[0],
-    hint: topics.length > 1 ? topics.join(", ") : "",
+    hint: topics.length > 1 ? shortened(topics.join(", "), MAX_HINT_CHARS) : "",
     isRequired: true,
   };
 }

@@ -57,11 +57,13 @@ function deliveryOf(input: Input): Pick<OutgoingMessage, "delayLevel" | "delayMs
   throw input.invalid("delay", "give a future time, with its date.", "请填写带日期的未来时间。");
 }
 
-function send({ t, w, params: { topic } }: View): Change {
+function send({ t, w, observer, params: { topic } }: View): Change {
+  const isLite = observer.topics.get(topic)?.messageType === "LITE";
   return {
     title: t(`Send to ${topic}`, `发送到 ${topic}`),
     fields: [
       { name: "body", label: t("Body", "消息体"), kind: "lines", isRequired: true },
+      ...isLite ? [{ name: "liteTopic", label: t("Lite topic", "轻量主题"), isRequired: true }] : [],
       {
         name: "keys",
         label: w.key,
@@ -106,11 +108,9 @@ function send({ t, w, params: { topic } }: View): Change {
         queueId: input.number("queue"),
         ...deliveryOf(input),
       };
-      const message = await previewSend(cluster, {
-        topic,
-        ...head,
-        properties: Object.fromEntries(input.pairs("properties")),
-      });
+      const properties = Object.fromEntries(input.pairs("properties"));
+      if (isLite) properties[Property.LITE_TOPIC] = input.exact("liteTopic").trim();
+      const message = await previewSend(cluster, { topic, ...head, properties });
       const lines = Object.entries({ ...head, ...message.properties }).filter(([, value]) =>
         value !== undefined
       ).map((pair) => pair.join(": "));

@@ -50,7 +50,7 @@ export function messageRow({ t, clock }: View, found: Found, { showsTopic = fals
             </span>
           )}
         <b>{preview(tags)}</b>
-        <span>{preview(properties.get(Property.KEYS))}</span>
+        <span>{preview(properties.get(Property.KEYS) ?? properties.get(Property.LITE_TOPIC))}</span>
         <code>{bodyPreview(found[1])}</code>
       </summary>
       <p class="detail">

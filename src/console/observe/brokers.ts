@@ -4,6 +4,7 @@ import { runtimeInfo } from "../../client/admin/brokers.ts";
 import { type Broker, type Cluster, inParallel, memberName } from "../../client/admin/cluster.ts";
 import { byName } from "../../client/admin/names.ts";
 import { describeError } from "../../client/admin/sentences.ts";
+import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import { href } from "../web/href.ts";
 import type { Journal } from "./journal.ts";
 
@@ -34,8 +35,17 @@ export async function observeBrokers(
   const brokers = new Map(
     await inParallel(registered, async (one) => [memberName(one), await look(one)] as const),
   );
-  for (const name of brokers.keys()) {
-    if (known.size === 0 || known.has(name) && !known.get(name)!.isGone) continue;
+  for (const [name, { broker: { id, address } }] of brokers) {
+    const before = known.get(name);
+    if (id === MASTER_ID && before !== undefined && before.broker.address !== address) {
+      const move = `${before.broker.address} → ${address}`;
+      journal.add({
+        what: [`New master of ${name}: ${move}`, `${name} 已切换主节点：${move}`],
+        href: href("brokers", name),
+      });
+      continue;
+    }
+    if (known.size === 0 || before !== undefined && !before.isGone) continue;
     journal.add({
       what: [`Broker ${name} registered`, `Broker ${name} 已注册`],
       href: href("brokers", name),

@@ -13,6 +13,7 @@ import { byName, byQueue } from "../../client/admin/names.ts";
 import { allConsumeStats } from "../../client/admin/offsets.ts";
 import type { ConsumeStats } from "../../protocol/bodies/consume_stats.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { parseLiteQueue } from "../../protocol/lite.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { href } from "../web/href.ts";
 import { Rate, sum } from "./history.ts";
@@ -31,6 +32,7 @@ export class GroupState implements Polled {
   config: GroupConfig;
   /** Whether any broker has consumption disabled. */
   isPaused = false;
+  /** Lite topics are listed under their parent. */
   topics: ReadonlyMap<string, Positions> = new Map();
   backlog: Lag = NO_LAG;
   /** Undefined until the group was polled. */
@@ -90,10 +92,18 @@ export async function observeGroups(
 function update(group: GroupState, configs: readonly GroupConfig[], positions: Positions): void {
   group.config = configs[0];
   group.isPaused = configs.some(({ consumeEnable }) => !consumeEnable);
-  group.topics = Map.groupBy(positions, ([{ topic }]) => topic);
+  group.topics = Map.groupBy(positions, ([{ topic }]) => parentOrSelf(topic));
   // Broadcasting consumers keep their offsets themselves, so the brokers' offsets never advance.
   group.backlog = group.membership?.online?.messageModel === "BROADCASTING" ? NO_LAG : backlogOf(positions);
-  group.rate.sample(performance.now(), sum(positions, ([, one]) => one.consumerOffset), positions.length);
+  // Lite topics come and go all the time, so those of one broker count as one queue.
+  const queues = new Set(
+    positions.map(([one]) => `${parentOrSelf(one.topic)}/${one.brokerName}/${one.queueId}`),
+  );
+  group.rate.sample(performance.now(), sum(positions, ([, one]) => one.consumerOffset), queues.size);
+}
+
+function parentOrSelf(topic: string): string {
+  return parseLiteQueue(topic)?.parent ?? topic;
 }
 
 async function pollMembers({ cluster, readers, note }: Round, group: GroupState): Promise<void> {

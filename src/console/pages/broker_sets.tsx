@@ -13,9 +13,10 @@ import type { Replica } from "../../protocol/bodies/replicas_info.ts";
 import { Section } from "../ui/elements.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import type { View } from "../view.ts";
+import { href, withQuery } from "../web/href.ts";
 
 /** The members of each set that controllers lead. If no controller answers, the page's findings say so. */
-export async function brokerSets({ t, w, ago }: View, cluster: Cluster) {
+export async function brokerSets({ t, w, ago, mayChange }: View, cluster: Cluster) {
   const addresses = await findControllers(cluster);
   const sets = addresses.length === 0
     ? []
@@ -25,9 +26,15 @@ export async function brokerSets({ t, w, ago }: View, cluster: Cluster) {
       {sets.map(([name, set]) => {
         const status = (member: Replica) => {
           const absence = absenceOf(set, member);
-          return absence === undefined
-            ? t("in sync", "已同步")
-            : <b class="red">{t(...ABSENCES[absence])}</b>;
+          if (absence !== undefined) return <b class="red">{t(...ABSENCES[absence])}</b>;
+          const elect = withQuery(href("brokers", name, "elect"), { member: String(member.brokerId) });
+          const isElectable = mayChange && member.brokerId !== set.masterBrokerId;
+          return (
+            <>
+              {t("in sync", "已同步")}
+              {isElectable && [" · ", <a href={elect}>{t("Make master", "设为主节点")}</a>]}
+            </>
+          );
         };
         const columns: Column<Replica>[] = [
           [t("Member", "成员"), ({ brokerId }) => (
@@ -36,7 +43,7 @@ export async function brokerSets({ t, w, ago }: View, cluster: Cluster) {
               <small>{brokerId === set.masterBrokerId ? t("master", "主") : t("slave", "从")}</small>
             </>
           )],
-          [w.status, status],
+          [w.status, status, "wrap"],
           [w.address, ({ brokerAddress }) => brokerAddress, "n dim"],
         ];
         return (

@@ -2,6 +2,7 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 import { behindMs, consumeTypeText, lagOf } from "../../client/admin/group_facts.ts";
+import { boundTopicOf, parseLiteQueue } from "../../protocol/lite.ts";
 import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { backlogOf, type GroupState, type Positions } from "../observe/groups.ts";
 import { count, plural, UNKNOWN } from "../text/numbers.ts";
@@ -16,6 +17,8 @@ import { groupOf, observed } from "./subjects.ts";
 import { groupTrouble, TroubleNotice } from "./troubles.tsx";
 
 const MAX_GUESSES = 5;
+/** These act on the queues of the parent, which a lite group does not read. */
+const NOT_FOR_LITE_GROUPS = ["move", "clone", "mode"];
 
 export async function groupScreen(view: View): Promise<Screen> {
   const { name } = await observed(view, groupOf);
@@ -47,6 +50,7 @@ function head(view: View, group: GroupState) {
   const online = group.membership?.online;
   const dead = observer.topics.get(dlqTopicOf(name))?.stored ?? 0;
   const trouble = groupTrouble(view, group);
+  const isLite = boundTopicOf(group.config) !== undefined;
   const links = [
     [t("Move", "重置位点"), "move"],
     isPaused ? [t("Resume", "恢复消费"), "resume"] : [t("Pause", "暂停消费"), "pause"],
@@ -54,8 +58,10 @@ function head(view: View, group: GroupState) {
     [t("Pop or pull", "消费模式"), "mode"],
     [w.settings, "settings"],
     [w.delete, "delete"],
-  ].map(([label, action]) => [label, href("groups", name, action)] as const);
+  ].filter(([, action]) => !isLite || !NOT_FOR_LITE_GROUPS.includes(action))
+    .map(([label, action]) => [label, href("groups", name, action)] as const);
   const badges = [
+    isLite && "LITE",
     isPaused && t("paused", "已暂停"),
     online && consumeTypeText(online.consumeType),
     online?.messageModel,
@@ -170,7 +176,7 @@ function queueTable(view: View, group: GroupState, reports: Reports) {
   const columns: Column<Positions[number]>[] = [
     [w.queue, ([{ topic, brokerName, queueId }]) => (
       <>
-        {topic} <small>{brokerName}/{queueId}</small>
+        {parseLiteQueue(topic)?.liteTopic ?? topic} <small>{brokerName}/{queueId}</small>
       </>
     )],
     ...owners.size > 0 ? [owner] : [],
@@ -184,6 +190,8 @@ function queueTable(view: View, group: GroupState, reports: Reports) {
     [w.behind, ([, position]) => duration(behindMs(lagOf(position), Date.now())), "n spare"],
   ];
   const rows = retriesLast(group).flatMap(([, positions]) => positions);
+  // There may be thousands of lite topics, most of them idle.
+  if (boundTopicOf(group.config)) rows.sort(([, a], [, b]) => lagOf(b).lag - lagOf(a).lag);
   return rows.length > 0 && (
     <Section title={w.queues}>
       <PagedTable view={view} columns={columns} rows={rows} keyOf={([queue]) => queueKey(queue)} />

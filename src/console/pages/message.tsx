@@ -5,6 +5,7 @@ import type { Cluster } from "../../client/admin/cluster.ts";
 import type { Found } from "../../client/admin/message_search.ts";
 import { NoTraceTopicError, TRACE_TOPIC, traceOf } from "../../client/admin/message_trace.ts";
 import type { TraceEvent } from "../../client/admin/trace_data.ts";
+import { boundTopicOf, litePlaceOf, liteQueueOf } from "../../protocol/lite.ts";
 import { MessageDetail, messageHref } from "../messages/row.tsx";
 import { wantedMessage } from "../messages/wanted.ts";
 import type { GroupState } from "../observe/groups.ts";
@@ -15,12 +16,15 @@ import { type Column, PagedTable, Table } from "../ui/table.tsx";
 import type { View } from "../view.ts";
 
 export async function messageScreen(view: View): Promise<Screen> {
-  const { t, params: { topic, broker, queue, offset } } = view;
-  const title = t(`Message ${offset}`, `消息 ${offset}`);
+  const { t, params } = view;
   const found = await wantedMessage(view, view.cluster()).catch(() => undefined);
+  // The address may name the message's place in a light queue.
+  const { topic, queueId, queueOffset } = found?.[1] ??
+    { topic: params.topic, queueId: params.queue, queueOffset: params.offset };
+  const title = t(`Message ${queueOffset}`, `消息 ${queueOffset}`);
   const head = once(() => (
     <Title text={title} actions={found && neighbours(view, found)}>
-      <Link to="topics" name={topic} /> · {broker}/{queue}
+      <Link to="topics" name={topic} /> · {params.broker}/{queueId}
     </Title>
   ));
   // If the first attempt failed, the second one shows why.
@@ -46,7 +50,8 @@ function neighbours({ t }: View, found: Found) {
 
 function positions(view: View, [broker, message]: Found) {
   const { t, w, observer } = view;
-  const { topic, queueId, queueOffset } = message;
+  const { topic } = message;
+  const lite = litePlaceOf(message.properties);
   const stateOf = (group: GroupState) => {
     const filter = group.membership?.online?.subscriptions.get(topic);
     if (
@@ -58,11 +63,14 @@ function positions(view: View, [broker, message]: Found) {
         `已过滤：订阅条件为 ${filter.subString}`,
       );
     }
+    const place = lite && boundTopicOf(group.config) === topic
+      ? { topic: liteQueueOf(topic, lite.liteTopic), queueId: 0, queueOffset: lite.offset }
+      : message;
     const position = group.topics.get(topic)!.find(([queue]) =>
-      queue.brokerName === broker && queue.queueId === queueId
+      queue.topic === place.topic && queue.brokerName === broker && queue.queueId === place.queueId
     );
     if (position === undefined) return t("has no offset in this queue", "在该队列没有位点");
-    const distance = queueOffset - position[1].consumerOffset;
+    const distance = place.queueOffset - position[1].consumerOffset;
     if (distance < 0) return t("is past it", "已越过此消息");
     if (distance === 0) return <b>{t("is at this message", "正位于此消息")}</b>;
     return <b>{t(`is ${plural(distance, "message")} before it`, `还差 ${count(distance)} 条`)}</b>;

@@ -4,6 +4,7 @@
 import type { Child } from "hono/jsx";
 import { behindMs, lagOf } from "../../client/admin/group_facts.ts";
 import { permsOf } from "../../client/admin/topic_facts.ts";
+import { boundTopicOf } from "../../protocol/lite.ts";
 import { MessageFilter, messageList, newRowsOf } from "../messages/list.tsx";
 import { backlogOf } from "../observe/groups.ts";
 import { sum } from "../observe/history.ts";
@@ -54,6 +55,9 @@ function head(view: View, { name, configs, messageType, stored, lastMessageMs }:
   return (
     <Title text={name} actions={<Actions view={view} links={links} />}>
       <span class="badge">{messageType}</span>
+      {configs[0][1].attributes.get("cleanup.policy") === "COMPACTION" && (
+        <span class="badge">COMPACTION</span>
+      )}
       <span class="badge">{permsOf(configs)}</span>
       {facts.join(" · ")}
     </Title>
@@ -98,10 +102,16 @@ function lagMatrix({ observer, t, w, duration }: View, topic: TopicState) {
         <td class="n">{count(backlog.lag)}</td>
         <td class="n">{duration(behindMs(backlog, Date.now()))}</td>
         <td>
-          {cells((queue) => {
-            const lag = lags.get(`${queue.broker}/${queue.queueId}`);
-            return cell(queue, lag, heatOf(lag));
-          })}
+          {boundTopicOf(group.config) === topic.name
+            ? (
+              <span class="dim">
+                {t(`in ${plural(positions.length, "lite topic")}`, `${count(positions.length)} 个轻量主题`)}
+              </span>
+            )
+            : cells((queue) => {
+              const lag = lags.get(`${queue.broker}/${queue.queueId}`);
+              return cell(queue, lag, heatOf(lag));
+            })}
         </td>
       </tr>
     );

@@ -43,7 +43,11 @@ export function troublesOf(view: View): Trouble[] {
     ...brokerTroubles(view),
     ...groups.flatMap((group) => groupTrouble(view, group) ?? []),
     ...recentDeaths(view),
-  ].sort((a, b) => Number(b.level === "bad") - Number(a.level === "bad"));
+  ].sort(worstFirst);
+}
+
+function worstFirst(a: Trouble, b: Trouble): number {
+  return Number(b.level === "bad") - Number(a.level === "bad");
 }
 
 function outages({ observer: { error, failures }, t }: View): Trouble[] {
@@ -94,7 +98,7 @@ export function brokerTroubles({ observer, t, language, duration, ago }: View): 
       advice,
     };
   });
-  return [...gone, ...found];
+  return [...gone, ...found].sort(worstFirst);
 }
 
 export function groupTrouble({ t, ago, duration }: View, group: GroupState): Trouble | undefined {

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Lite topics, gateways' own topics and failovers, as the console tells them. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { applyResend, previewResend } from "../../src/client/admin/dead_letters.ts";
+import { writeOffset } from "../../src/client/admin/offsets.ts";
+import { topicGroups } from "../../src/client/admin/topic_counts.ts";
+import { oneTopic } from "../../src/client/admin/topic_facts.ts";
+import { observeBrokers } from "../../src/console/observe/brokers.ts";
+import { Journal } from "../../src/console/observe/journal.ts";
+import { liteQueueOf } from "../../src/protocol/lite.ts";
+import { createLiteGroup, createTopic, LITE_TOPICS } from "../grpc/world.ts";
+import { eventually } from "../harness/until.ts";
+import { withScene } from "./scene.ts";
+
+const PATIENT = { timeout: 300_000 };
+
+test("lite topics are shown under their parent", PATIENT, () =>
+  withScene(async (scene) => {
+    const { visitor, cluster, producer } = scene;
+    const [broker] = await cluster.brokers();
+    await createTopic(broker, "chats", "LITE");
+    await createLiteGroup(broker, "support", "chats");
+    await scene.topic("JMS_TEMPORARY");
+    await visitor.sees("/topics", /chats/);
+    for (const liteTopic of ["alice", "bob", "bob"]) {
+      await visitor.change("/topics/chats/send", { body: "hi", liteTopic });
+    }
+    for (const child of ["alice", "bob"]) {
+      await writeOffset(broker, {
+        group: "support",
+        topic: liteQueueOf("chats", child),
+        queueId: 0,
+        offset: 1,
+      });
+    }
+    const group = await visitor.sees("/groups/support", /chats – 1 .*bob broker-a\/0 1 2 1 .*alice/);
+    assert.doesNotMatch(group.text, /%LMQ%|Move/);
+    await visitor.sees(/href="(\/messages\/[^"]+)"/.exec(group.html)![1], /__LITE_TOPIC bob/);
+    await visitor.sees("/topics/chats", /support 1 .*in 2 lite topics/);
+    await visitor.sees("/messages/chats/broker-a/0/1", /support is past it/);
+    await visitor.sees("/messages/chats/broker-a/0/2", /support is at this message/);
+    assert.doesNotMatch((await visitor.get("/topics")).text, /JMS_TEMPORARY/);
+    assert.deepEqual(await topicGroups(cluster, await oneTopic(cluster, "chats", {})), ["support"]);
+
+    // No lite consumer reads the retry topic, so a letter that is sent there would never arrive.
+    for (const topic of ["%RETRY%support", "%DLQ%support"]) await scene.topic(topic);
+    const properties = { __LITE_TOPIC: "alice", RETRY_TOPIC: "chats" };
+    await producer.send({ topic: "%DLQ%support", body: "again", properties });
+    await assert.rejects(previewResend(cluster, { group: "support" }), /lite topics.*--to-topic/);
+    await applyResend(cluster, await previewResend(cluster, { group: "support", isToTopic: true }));
+    await visitor.sees("/groups/support", /alice broker-a\/0 1 2 1/);
+  }, LITE_TOPICS));
+
+test("a new master is an entry of the journal", PATIENT, () =>
+  withScene(async ({ cluster }) => {
+    const journal = new Journal();
+    await eventually(async () => (await cluster.asking().info()).brokerAddrTable.size > 0);
+    const [broker] = await cluster.asking().brokers();
+    const known = new Map([["broker-a", {
+      broker: { ...broker, address: "127.0.0.1:1" },
+      seenMs: Date.now(),
+    }]]);
+    await observeBrokers(cluster.asking(), await observeBrokers(cluster.asking(), known, journal), journal);
+    assert.deepEqual(journal.entries.map(({ what }) => what[0]), [
+      `New master of broker-a: 127.0.0.1:1 → ${broker.address}`,
+    ]);
+  }));
