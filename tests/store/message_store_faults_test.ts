@@ -450,6 +450,15 @@ describe("a store on a failing disk", () => {
     }
   });
 
+  test("a log file that was removed by hand is noticed before the queues are first synced", async () => {
+    await open({ consumeQueueFlushIntervalMs: 60_000, consumeQueueFlushThoroughIntervalMs: 60_000 });
+    for (let count = 0; count < 8; count++) await append("x".repeat(1000));
+    await store.flush();
+    files.remove(`/store/commitlog/${"0".repeat(20)}`);
+    await pass(11_000);
+    assert.equal(store.minPhysicalOffset, 4096);
+  });
+
   test("queues are trimmed even if a later log file can't be deleted", async () => {
     await open({ fileReservedHours: 1, deleteAtHours: Array.from({ length: 24 }, (_, hour) => hour) });
     for (let count = 0; count < 20; count++) await append("x".repeat(1000));
