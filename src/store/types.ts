@@ -20,7 +20,7 @@ export interface MessageDraft {
   properties: string;
   /** `properties`, parsed. */
   propertyMap: ReadonlyMap<string, string>;
-  /** Set when storing an accepted message again; the current size limit does not apply. */
+  /** Set for an accepted message that is stored again, and for the broker's own records: no size limit applies. */
   wasStored?: true;
 }
 

@@ -5,6 +5,7 @@ import { afterEach, beforeEach, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
+import { SystemTopic } from "../../src/protocol/topic_name.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig } from "../harness/memory_broker.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
@@ -137,4 +138,40 @@ test("a timed message with full properties is delivered without the added ones",
   while ((await sendFilled(length)).code !== ResponseCode.SUCCESS) length--;
   await pass(6);
   assert.deepEqual(await bodies("T"), ["a"]);
+});
+
+test("the broker's own records are exempt from a tiny limit", async () => {
+  await broker.stop();
+  await start("maxMessageSize=1", "transactionOpBatchInterval=1000");
+  await send({ topic: "T", body: "a" });
+  const fields = {
+    ...{ consumerGroup: "G", topic: "T", queueId: "-1", maxMsgNums: "32", invisibleTime: "5000" },
+    ...{ pollTime: "0", bornTime: String(clock.nowMs()), initMode: "0" },
+  };
+  assert.deepEqual(recordsIn((await broker.ask({ code: RequestCode.POP_MESSAGE, fields }))!).map(bodyOf), [
+    "a",
+  ]);
+
+  const properties = { TRAN_MSG: "true", PGROUP: "pg" };
+  for (const tranStateTableOffset of ["0", "1"]) {
+    const half = await send({ topic: "T", body: "b", properties, header: { sysFlag: "4" } });
+    const commitLogOffset = String(parseInt(half.fields!.msgId.slice(16), 16));
+    const end = {
+      producerGroup: "pg",
+      tranStateTableOffset,
+      commitLogOffset,
+      commitOrRollback: "8",
+      msgId: "ID",
+    };
+    await broker.ask({
+      code: RequestCode.END_TRANSACTION,
+      fields: { ...end, fromTransactionCheck: "false" },
+    });
+  }
+  await pass(4);
+  const ops = await broker.ask({
+    code: RequestCode.GET_MAX_OFFSET,
+    fields: { topic: SystemTopic.TRANS_OP_HALF, queueId: "0" },
+  });
+  assert.equal(ops!.fields!.offset, "1");
 });

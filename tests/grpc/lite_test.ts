@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { type AdminPeer, adminPeer } from "../../src/client/admin/ask.ts";
+import { type AdminPeer, adminPeer, ask } from "../../src/client/admin/ask.ts";
 import { putGroup } from "../../src/client/admin/groups.ts";
 import {
   ClientType,
@@ -9,6 +9,7 @@ import {
   LiteSubscriptionAction as Action,
 } from "../../src/grpc/generated/definition_pb.ts";
 import { groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { eventually, until } from "../harness/until.ts";
@@ -141,6 +142,17 @@ grpcTest(
     assert.deepEqual(await client.receive("t", "g", { attemptId: "other" }), []);
   },
 );
+
+grpcTest("an attempt id, which is kept with each batch, has a limit", LITE_TOPICS, async ({ admin }) => {
+  await prepare(admin);
+  const fields = {
+    ...{ clientId: "c", consumerGroup: "g", topic: "t", queueId: "-1", maxMsgNum: "1", maxMsgNums: "1" },
+    ...{ invisibleTime: "1000", pollTime: "0", bornTime: "0", initMode: "0", attemptId: "x".repeat(1025) },
+  };
+  for (const code of [RequestCode.POP_LITE_MESSAGE, RequestCode.POP_MESSAGE]) {
+    await assert.rejects(ask(admin, code, fields), /attemptId is longer than 1024/);
+  }
+});
 
 grpcTest("a wildcard group gets all lite topics", LITE_TOPICS, async ({ admin, client }) => {
   await prepare(admin, { "lite.sub.wildcard": "true" });

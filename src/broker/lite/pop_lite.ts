@@ -91,7 +91,7 @@ class LitePop implements HeldPop {
 
   /** @returns whether the group is a wildcard group */
   #check(): boolean {
-    const { topic, consumerGroup, maxMsgNum, invisibleTime } = this.#request;
+    const { topic, consumerGroup, maxMsgNum, invisibleTime, attemptId } = this.#request;
     const lite = this.#lite;
     lite.requireEnabled();
     requireReadableBroker(lite.options);
@@ -99,7 +99,7 @@ class LitePop implements HeldPop {
     if (invisibleTime <= 0) throw invalid("invisibleTime must be positive");
     lite.requireParent(topic);
     const config = lite.requireGroup(consumerGroup, topic);
-    requirePopTarget(lite.options, { topic, consumerGroup, queueId: ALL_QUEUES });
+    requirePopTarget(lite.options, { topic, consumerGroup, queueId: ALL_QUEUES, attemptId });
     return isWildcardGroup(config);
   }
 

@@ -9,6 +9,8 @@ import { requirePoppable } from "../topics/queue_kinds.ts";
 
 /** If topic and group together are shorter than this, the retry topic's name needs no check. */
 const SURELY_SHORT = 200;
+/** An ordered pop keeps its attempt id in memory and on disk, once for each queue. Clients send a UUID. */
+const MAX_ATTEMPT_ID_LENGTH = 1024;
 
 export interface PopTargetOptions {
   topics: { get(topic: string): TopicConfig | undefined };
@@ -21,6 +23,7 @@ export interface PopTarget {
   readonly consumerGroup: string;
   /** Negative: all queues. */
   readonly queueId: number;
+  readonly attemptId?: string | undefined;
 }
 
 /** @throws ResponseError NO_PERMISSION if the broker is not readable */
@@ -32,7 +35,13 @@ export function requireReadableBroker({ settings }: PopTargetOptions): void {
 
 /** @throws ResponseError if the topic, queue or group does not exist, or reading is forbidden */
 export function requirePopTarget(options: PopTargetOptions, target: PopTarget): TopicConfig {
-  const { topic, consumerGroup, queueId } = target;
+  const { topic, consumerGroup, queueId, attemptId = "" } = target;
+  if (attemptId.length > MAX_ATTEMPT_ID_LENGTH) {
+    throw new ResponseError(
+      ResponseCode.INVALID_PARAMETER,
+      `attemptId is longer than ${MAX_ATTEMPT_ID_LENGTH} characters`,
+    );
+  }
   const config = requireTopic(options, topic);
   if (!isReadable(config.perm)) {
     throw new ResponseError(ResponseCode.NO_PERMISSION, `the topic[${topic}] peeking message is forbidden`);

@@ -112,6 +112,7 @@ export class ReviveLog {
         body,
         properties: encodeProperties(propertyMap),
         propertyMap,
+        wasStored: true,
       }));
       counts.onPut(topic, group, kind, "PUT_OK");
       return appended;

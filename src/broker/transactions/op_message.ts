@@ -34,6 +34,7 @@ export function opMessage(halfOffsets: readonly number[], host: StoredHost, nowM
     body: new TextEncoder().encode(text),
     properties: encodeProperties(propertyMap),
     propertyMap,
+    wasStored: true,
   };
 }
 
