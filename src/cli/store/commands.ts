@@ -2,7 +2,7 @@
 import { UsageError } from "../../base/usage_error.ts";
 import { reportUsageError } from "../command/args.ts";
 import type { Command } from "../command/command.ts";
-import { printHelp } from "../command/help_text.ts";
+import { printHelp, printUsage } from "../command/help_text.ts";
 
 /** Loaded on demand, because the servers import this file too. */
 const COMMANDS: readonly StoreCommand[] = [
@@ -70,6 +70,7 @@ File sizes are detected, so no configuration is needed. docs/store-tool.md shows
 `,
   async run(args, surroundings) {
     const [name, ...rest] = args;
+    if (name === undefined) return printUsage(surroundings, storeCommand.help), 1;
     if (name === "--help" || name === "-h" || name === "help") {
       return printHelp(surroundings, storeCommand.help), 0;
     }
@@ -81,10 +82,6 @@ File sizes are detected, so no configuration is needed. docs/store-tool.md shows
       });
     }
     const names = COMMANDS.map((one) => one.name).join(", ");
-    throw new UsageError(
-      name === undefined
-        ? `missing command; expected one of: ${names}.`
-        : `unknown command "${name}"; expected one of: ${names}.`,
-    );
+    throw new UsageError(`unknown command "${name}"; expected one of: ${names}.`);
   },
 };

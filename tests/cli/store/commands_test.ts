@@ -125,10 +125,7 @@ test("rmq store and its commands print help", async () => {
 
 test("a usage error points to the help", async () => {
   const complaints: [string[], RegExp][] = [
-    [
-      [],
-      /^rmq store: missing command; expected one of: info, dump, verify, import, backup, backups, restore\./,
-    ],
+    [[], /^ {2}rmq store info DIR /m],
     [
       ["look"],
       /^rmq store: unknown command "look"; expected one of: info, dump, verify, import, backup, backups, restore\./,
