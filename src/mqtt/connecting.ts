@@ -45,6 +45,7 @@ export function connect(
   const { clientId, will } = request;
   const rights = new Rights(state, remote, request);
   rights.requireUser();
+  state.restoration.restore(clientId);
   admission.admit(state.sessions.table.get(clientId)?.client !== undefined);
   if (will !== undefined) requireTopic(will.topic);
   const willRow = will &&

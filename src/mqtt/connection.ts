@@ -285,7 +285,8 @@ export class MqttConnection implements InboxConnection {
     this.#host.onClosed(this);
     if (!this.#socket.destroyed) {
       // Unread bytes would turn the close into a reset, which can overtake the last packets.
-      this.#socket.resume().end();
+      this.#socket.resume();
+      this.output.end();
       const timer = clock.after(LINGER_MS, () => this.#socket.destroy());
       this.#socket.once("close", () => timer.cancel());
     }

@@ -92,6 +92,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number) {
 
   async function administer(code: number, fields: Fields | null): Promise<object> {
     const [{ state }, { kick, listSessions }] = await Promise.all([load(), import("./admin.ts")]);
+    await state.restored;
     if (code === RequestCode.LIST_MQTT_SESSIONS) {
       return await listSessions(state, sessionsRequest.decode(fields));
     }

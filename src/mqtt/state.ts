@@ -9,6 +9,7 @@ import type { Counts } from "./counts.ts";
 import { Backlog } from "./delivery/backlog.ts";
 import type { Feed } from "./delivery/feed.ts";
 import { Filters } from "./delivery/filters.ts";
+import { Payloads } from "./delivery/payloads.ts";
 import { Router } from "./delivery/router.ts";
 import type { Share } from "./delivery/subscription.ts";
 import { Retained, type RetainedRow } from "./messages/retained.ts";
@@ -16,6 +17,7 @@ import { MqttProperty } from "./messages/stored_properties.ts";
 import { TopicMapping } from "./messages/topics.ts";
 import type { Change, Replay, WillRow } from "./sessions/changes.ts";
 import { Journal, readJournal, type Recovered } from "./sessions/journal.ts";
+import { Restoration } from "./sessions/restoration.ts";
 import type { Session } from "./sessions/session.ts";
 import { Sessions } from "./sessions/sessions.ts";
 import { publishWill } from "./sessions/wills.ts";
@@ -38,6 +40,7 @@ export class State implements Broker {
   readonly counts: Counts;
   readonly mapping: TopicMapping;
   readonly filters = new Filters();
+  readonly payloads = new Payloads();
   readonly shares = new Map<string, Share>();
   readonly moved = new Set<Feed>();
   readonly backlog: Backlog;
@@ -46,28 +49,21 @@ export class State implements Broker {
   readonly journal: Journal;
   readonly sessions: Sessions;
   readonly confirmations: Confirmations;
+  readonly restoration: Restoration;
+  /** Resolves when `sessions` has all sessions. */
+  readonly restored: Promise<void>;
   #sweeping: Iterator<RetainedRow> | undefined;
 
   /** @throws I/O errors, before anything is started */
   static async restore(broker: Broker, counts: Counts): Promise<State> {
     const recovered = await readJournal(broker);
     verifyReceived(broker, recovered.replay);
+    const { sessions, retained } = recovered.replay;
+    const found = { sessions: sessions.size, retained: retained.size };
     const state = new State(broker, counts, recovered);
-    const { sessions, retained, sharedPositions } = recovered.replay;
-    let firstPosition = broker.store.dispatchedOffset;
     await eachSliced(broker.clock, retained.values(), (row) => state.retained.put(row));
-    await eachSliced(broker.clock, sessions.values(), (row) => {
-      state.sessions.restore(row, sharedPositions);
-      for (const [, position, qos] of row.subscriptions) {
-        if (qos > 0) firstPosition = Math.min(firstPosition, position);
-      }
-    });
-    state.router.start(Math.max(recovered.routedOffset ?? 0, firstPosition));
-    if (sessions.size + retained.size > 0) {
-      logger.info("restored {sessions} MQTT sessions and {retained} retained messages", {
-        sessions: sessions.size,
-        retained: retained.size,
-      });
+    if (found.sessions + found.retained > 0) {
+      logger.info("restored {sessions} MQTT sessions and {retained} retained messages", found);
     }
     return state;
   }
@@ -92,6 +88,11 @@ export class State implements Broker {
       routedOffset: () => this.backlog.unwrittenCount === 0 ? this.router.offset : undefined,
     }, recovered);
     this.sessions = new Sessions(this);
+    this.restoration = new Restoration(this.sessions, counts, recovered.replay);
+    const firstPosition = Math.min(this.restoration.firstPosition, broker.store.dispatchedOffset);
+    this.router.offset = Math.max(recovered.routedOffset ?? 0, firstPosition);
+    // The router must know every filter. Until then, new messages wait in the log.
+    this.restored = this.restoration.restoreAll().then((isDone) => void (isDone && this.router.start()));
     broker.store.onLoss((fromOffset) => {
       for (const { subscriptions } of this.sessions.table.values()) {
         for (const { feed } of subscriptions.values()) feed.rewind(fromOffset);
@@ -117,6 +118,7 @@ export class State implements Broker {
 
   /** The connections must be closed. */
   async close(): Promise<void> {
+    this.restoration.stop();
     this.router.advance();
     this.router.stop();
     this.sessions.savePositions(Infinity);
@@ -133,6 +135,8 @@ export class State implements Broker {
   }
 
   *#changes(): Generator<Change> {
+    // In this order, a session that is restored meanwhile is not missed.
+    for (const row of this.restoration.rows.values()) yield ["session", row];
     for (const session of this.sessions.table.values()) {
       if (session.isStored) yield ["session", session.toRow()];
     }

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import process from "node:process";
-import { BACKLOG_TOPIC, STATE_TOPIC } from "../../src/mqtt/broker_view.ts";
+import { appendOwn, BACKLOG_TOPIC, STATE_TOPIC } from "../../src/mqtt/broker_view.ts";
+import type { Change } from "../../src/mqtt/sessions/changes.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { bodyOf } from "../harness/requests.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
@@ -94,6 +95,38 @@ mqttTest("messages that arrive while MQTT is off reach the kept sessions later",
   world.pairs = [];
   await world.restart("stop");
   assert.deepEqual(await (await world.connect("device", KEPT)).received(30), bodies);
+});
+
+mqttTest("clients are served while sessions are restored, and no session misses a message", [
+  "mqttPort=-1",
+], async (world) => {
+  const count = 20_000;
+  const position = world.operations.store.maxPhysicalOffset;
+  const changes = numbered(count).map((id, index): Change => ["session", {
+    ...{ clientId: id, expirySeconds: 3600, keepAliveSeconds: 0 },
+    subscriptions: [[index === count - 1 ? "$share/g/cmd/all" : `cmd/${id}`, position, 1, 0, false, false]],
+  }]);
+  while (changes.length > 0) {
+    const body = Buffer.from(JSON.stringify(changes.splice(0, 500)));
+    appendOwn(world.operations, { topic: STATE_TOPIC, queueId: 0, body });
+  }
+  await world.send({ topic: "cmd", body: "for the group", properties: { TAGS: "all" } });
+  world.pairs = [`mqttMaxSessions=${count}`];
+  await world.restart("stop");
+  const early = await world.connect("19998", KEPT);
+  assert.equal(early.connack.sessionPresent, true);
+  assert.ok(world.metric("subscriptions") < count);
+  // The first snapshot, and then a stop, come before the restoration is done.
+  world.clock.advance(1000);
+  assert.equal((await world.open().connect("one too many", KEPT)).code, 0x97);
+  await early.publish("cmd/19997", "while it was a row");
+  await world.restart("stop");
+  const member = await world.connect("member");
+  await member.subscribe("$share/g/cmd/all");
+  assert.deepEqual(await member.received(1), ["for the group"]);
+  assert.deepEqual(await (await world.connect("19997", KEPT)).received(1), ["while it was a row"]);
+  await world.sessions();
+  assert.deepEqual([world.metric("kept_sessions"), world.metric("subscriptions")], [count, count + 1]);
 });
 
 mqttTest("a damaged record costs a session only that message", [], async (world) => {

@@ -265,7 +265,8 @@ export class Outbox implements Receiver {
   #write({ options }: Subscription, message: Message, packetId: number, isDuplicate: boolean): boolean {
     const { counts, clock } = this.#context;
     const { version, output, maxPacketBytes, maxTopicAlias } = this.#options;
-    const { payload, topic, expiresAtMs } = message;
+    const { topic, expiresAtMs } = message;
+    const payload = this.#context.payloads.of(message);
     if (payload === null) return counts.skipped.unreadable++, false;
     const knownAlias = this.#aliases?.get(topic);
     const aliasCount = this.#aliases?.size ?? 0;

@@ -55,8 +55,7 @@ export class Router {
     store.onWatermark(() => this.advance());
   }
 
-  start(offset: number): void {
-    this.offset = offset;
+  start(): void {
     this.#isRunning = true;
     this.advance();
   }

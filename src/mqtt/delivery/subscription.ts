@@ -7,12 +7,14 @@ import type { Message } from "../messages/message.ts";
 import { splitShare } from "../messages/topics.ts";
 import { Feed, type FeedContext, type FeedReader, READING } from "./feed.ts";
 import { Loader, type LoaderContext } from "./loader.ts";
+import type { Payloads } from "./payloads.ts";
 
 /** The messages that one subscriber or group may handle before others get their turn. */
 export const MESSAGES_PER_TURN = 1024;
 
 export interface DeliveryContext extends FeedContext, LoaderContext {
   readonly counts: Counts;
+  readonly payloads: Payloads;
   /** By `$share/GROUP/FILTER`. */
   readonly shares: Map<string, Share>;
 }

@@ -24,6 +24,8 @@ export interface StoredMessage {
   /** -1 for a retained message. */
   readonly physicalOffset: number;
   readonly totalBytes: number;
+  /** Identifies a retained message. */
+  readonly retainedRow?: object;
 }
 
 /** The MQTT topic of a stored message. */

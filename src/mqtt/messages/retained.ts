@@ -9,6 +9,9 @@ import { expiryOf, Message } from "./message.ts";
 import { TopicTree } from "./topic_tree.ts";
 import type { TopicMapping } from "./topics.ts";
 
+/** The memory of one level of a topic in the tree. */
+const LEVEL_BYTES = 80;
+
 /** An empty payload removes the topic's message. */
 export type RetainedRow = readonly [
   topic: string,
@@ -71,6 +74,7 @@ export class Retained {
         properties,
         sysFlag: 0,
         storeTimestampMs,
+        retainedRow: row,
         get body() {
           return Buffer.from(payload, "base64");
         },
@@ -93,5 +97,7 @@ export class Retained {
 }
 
 function bytesOf(row: RetainedRow | undefined): number {
-  return row === undefined || row[2] === "" ? 0 : row[0].length + row[1].length + row[2].length;
+  if (row === undefined || row[2] === "") return 0;
+  const [topic, properties, payload] = row;
+  return topic.length + properties.length + payload.length + topic.split("/").length * LEVEL_BYTES;
 }

@@ -3,11 +3,41 @@
 
 class Node<T> {
   value: T | undefined = undefined;
-  children: Map<string, Node<T>> | undefined = undefined;
+  /** Most nodes have one child, and a map costs several times as much as a node. */
+  #only: Node<T> | undefined = undefined;
+  #children: Map<string, Node<T>> | undefined = undefined;
+
+  constructor(readonly level: string) {}
+
+  get isLeaf(): boolean {
+    return this.#only === undefined && this.#children === undefined;
+  }
+
+  get children(): Iterable<Node<T>> {
+    return this.#children?.values() ?? (this.#only === undefined ? [] : [this.#only]);
+  }
+
+  child(level: string): Node<T> | undefined {
+    return this.#only?.level === level ? this.#only : this.#children?.get(level);
+  }
+
+  add(level: string): Node<T> {
+    const child = new Node<T>(level);
+    if (this.isLeaf) return this.#only = child;
+    (this.#children ??= new Map([[this.#only!.level, this.#only!]])).set(level, child);
+    this.#only = undefined;
+    return child;
+  }
+
+  /** @param level must be that of a child */
+  remove(level: string): void {
+    this.#children?.delete(level);
+    if (!this.#children?.size) this.#only = this.#children = undefined;
+  }
 }
 
 export class TopicTree<T> {
-  readonly #root = new Node<T>();
+  readonly #root = new Node<T>("");
   #size = 0;
 
   get size(): number {
@@ -16,16 +46,13 @@ export class TopicTree<T> {
 
   get(name: string): T | undefined {
     let node: Node<T> | undefined = this.#root;
-    for (const level of name.split("/")) node = node?.children?.get(level);
+    for (const level of name.split("/")) node = node?.child(level);
     return node?.value;
   }
 
   set(name: string, value: T): void {
     let node = this.#root;
-    for (const level of name.split("/")) {
-      const children = node.children ??= new Map();
-      node = children.get(level) ?? children.set(level, new Node()).get(level)!;
-    }
+    for (const level of name.split("/")) node = node.child(level) ?? node.add(level);
     if (node.value === undefined) this.#size++;
     node.value = value;
   }
@@ -40,17 +67,16 @@ export class TopicTree<T> {
       node.value = undefined;
       return;
     }
-    const child = node.children?.get(levels[depth]);
+    const child = node.child(levels[depth]);
     if (child === undefined) return;
     this.#delete(child, levels, depth + 1);
-    if (child.value === undefined && child.children === undefined) node.children!.delete(levels[depth]);
-    if (node.children!.size === 0) node.children = undefined;
+    if (child.value === undefined && child.isLeaf) node.remove(levels[depth]);
   }
 
   /** In a tree of filters: false if no topic with this first level has a match. */
   mayMatch(firstLevel: string): boolean {
-    const first = this.#root.children;
-    return first !== undefined && (first.has(firstLevel) || first.has("+") || first.has("#"));
+    const root = this.#root;
+    return (root.child(firstLevel) ?? root.child("+") ?? root.child("#")) !== undefined;
   }
 
   /** In a tree of filters: the values of the filters that match a topic. */
@@ -73,17 +99,17 @@ export class TopicTree<T> {
 
 /** @param from the start of the next level; beyond the topic's length after its last level */
 function collect<T>(node: Node<T>, topic: string, from: number, allowsWildcards: boolean, found: T[]): void {
-  const { value, children } = node;
+  const { value } = node;
   if (from > topic.length && value !== undefined) found.push(value);
-  if (children === undefined) return;
-  const rest = allowsWildcards ? children.get("#")?.value : undefined;
+  if (node.isLeaf) return;
+  const rest = allowsWildcards ? node.child("#")?.value : undefined;
   if (rest !== undefined) found.push(rest);
   if (from > topic.length) return;
   const slash = topic.indexOf("/", from);
   const end = slash < 0 ? topic.length : slash;
-  const exact = children.get(topic.slice(from, end));
+  const exact = node.child(topic.slice(from, end));
   if (exact !== undefined) collect(exact, topic, end + 1, true, found);
-  const any = allowsWildcards ? children.get("+") : undefined;
+  const any = allowsWildcards ? node.child("+") : undefined;
   if (any !== undefined) collect(any, topic, end + 1, true, found);
 }
 
@@ -91,15 +117,18 @@ function* matching<T>(node: Node<T>, levels: readonly string[], depth: number): 
   const level = levels[depth];
   if ((level === undefined || level === "#") && node.value !== undefined) yield node.value;
   if (level === "+" || level === "#") {
-    for (const [name, child] of node.children ?? []) {
+    for (const child of node.children) {
       // A leading wildcard does not match topics that start with $.
-      if (depth === 0 && name[0] === "$") continue;
+      if (depth === 0 && child.level[0] === "$") continue;
       yield* level === "#" ? all(child) : matching(child, levels, depth + 1);
     }
-  } else if (node.children?.has(level)) yield* matching(node.children.get(level)!, levels, depth + 1);
+  } else if (level !== undefined) {
+    const child = node.child(level);
+    if (child !== undefined) yield* matching(child, levels, depth + 1);
+  }
 }
 
 function* all<T>(node: Node<T>): Generator<T> {
   if (node.value !== undefined) yield node.value;
-  for (const child of node.children?.values() ?? []) yield* all(child);
+  for (const child of node.children) yield* all(child);
 }

@@ -63,7 +63,7 @@ export class Replay {
       if (change[1][2] === "") this.retained.delete(change[1][0]);
       else this.retained.set(change[1][0], change[1]);
     } else if (change[0] === "session") {
-      for (const [filter, position] of change[1].subscriptions) this.#onPosition(filter, position);
+      for (const subscription of change[1].subscriptions) this.#onPosition(subscription[0], subscription[1]);
       this.sessions.set(change[1].clientId, change[1]);
       this.unverified.delete(change[1].clientId);
     } else {

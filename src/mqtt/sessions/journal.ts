@@ -22,7 +22,9 @@ const CHANGES = 0;
 const CHECKPOINTS = 1;
 const CHUNK_BYTES = 64 << 10;
 /** Fewer bytes of changes than this never cause a snapshot. */
-const MIN_CHANGE_BYTES = 4 << 20;
+const MIN_CHANGE_BYTES = 1 << 20;
+/** Changes are single records, and take several times as long to replay as the same bytes of a snapshot. */
+const SNAPSHOT_BYTES_PER_CHANGE_BYTE = 4;
 /** Snapshots that only follow the log into a new file take at most one part in this many of the log. */
 const LOG_BYTES_PER_SNAPSHOT_BYTE = 20;
 /** About this much log is routed again after a crash. */
@@ -169,9 +171,8 @@ export class Journal {
     const { store, clock, settings } = this.#broker;
     const { startOffset, endOffset, bytes, timeMs } = this.#snapshot;
     const logEnd = store.maxPhysicalOffset;
-    if (startOffset < store.minPhysicalOffset || this.#changeBytes > Math.max(MIN_CHANGE_BYTES, bytes)) {
-      return true;
-    }
+    const maxChangeBytes = Math.max(MIN_CHANGE_BYTES, bytes / SNAPSHOT_BYTES_PER_CHANGE_BYTE);
+    if (startOffset < store.minPhysicalOffset || this.#changeBytes > maxChangeBytes) return true;
     // The last file of the log never expires.
     if (startOffset >= logEnd - logEnd % store.logFileBytes) return false;
     const maxAgeMs = Math.max(settings().fileReservedHours * 3_600_000 / 4, MIN_SNAPSHOT_AGE_MS);

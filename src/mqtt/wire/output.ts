@@ -11,6 +11,10 @@ import { binaryFrameHeader } from "./websocket.ts";
 export const MAX_COPIED_BYTES = 16 << 10;
 /** What one connection may send in one turn, apart from its last packet. */
 const TURN_BYTES = 256 << 10;
+/** Longer payloads reach the socket piece by piece, because the runtime copies what the kernel does not take. */
+export const PIECE_BYTES = 128 << 10;
+/** The memory of a waiting write, besides its bytes. */
+const WRITE_OVERHEAD_BYTES = 256;
 const MIN_BUFFER_BYTES = 128;
 const MAX_FIRST_BUFFER_BYTES = 64 << 10;
 
@@ -29,6 +33,10 @@ export class Output {
   #turnBytes = 0;
   #lastTurnBytes = 0;
   #needsDrain = false;
+  /** A long payload from `#queueAt` on, and what follows it. */
+  #queue: Buffer[] | undefined;
+  #queueAt = 0;
+  #isEnding = false;
 
   /** `listener.onRoom` is called some time after `hasRoom` was false. */
   constructor(socket: Socket, listener: { onRoom(): void }) {
@@ -46,7 +54,9 @@ export class Output {
     if (this.#at + bytes > this.buffer.length) {
       this.#cut();
       const expected = Math.min(Math.max(this.#lastTurnBytes, this.#turnBytes * 2), MAX_FIRST_BUFFER_BYTES);
-      this.buffer = Buffer.allocUnsafe(Math.max(bytes, expected, MIN_BUFFER_BYTES));
+      // A client with one message in flight gets one PUBACK a turn, and a full buffer needs no view.
+      const isLikeLastTurn = bytes === this.#lastTurnBytes && bytes === this.#turnBytes;
+      this.buffer = Buffer.allocUnsafe(isLikeLastTurn ? bytes : Math.max(bytes, expected, MIN_BUFFER_BYTES));
       this.#start = this.#at = 0;
     }
     return (this.#at += bytes) - bytes;
@@ -85,13 +95,41 @@ export class Output {
     if (turnBytes >= TURN_BYTES && !this.#needsDrain) setImmediate(() => this.#listener.onRoom());
   };
 
+  /** Ends the socket once it has taken everything. */
+  end(): void {
+    this.#isEnding = true;
+    if (this.#queue === undefined) this.#socket.end();
+  }
+
   #send(bytes: Buffer): void {
     if (!this.#socket.writable) return;
-    if (this.#needsDrain) this.backlogBytes += bytes.length;
+    if (this.#needsDrain) this.backlogBytes += WRITE_OVERHEAD_BYTES;
+    if (this.#queue === undefined && bytes.length <= PIECE_BYTES) return this.#writeToSocket(bytes);
+    (this.#queue ??= []).push(bytes);
+    this.#sendQueue();
+  }
+
+  #sendQueue(): void {
+    while (this.#queue !== undefined && !this.#needsDrain && this.#socket.writable) {
+      const [bytes] = this.#queue;
+      const piece = bytes.subarray(this.#queueAt, this.#queueAt += PIECE_BYTES);
+      if (this.#queueAt >= bytes.length) {
+        this.#queueAt = 0;
+        this.#queue.shift();
+        if (this.#queue.length === 0) this.#queue = undefined;
+      }
+      this.#writeToSocket(piece);
+      if (this.#isEnding) this.end();
+    }
+  }
+
+  #writeToSocket(bytes: Buffer): void {
     if (this.#socket.write(bytes) || this.#needsDrain) return;
     this.#needsDrain = true;
     this.#socket.once("drain", () => {
       this.#needsDrain = false;
+      this.#sendQueue();
+      if (this.#needsDrain) return;
       this.backlogBytes = 0;
       this.#listener.onRoom();
     });
@@ -100,11 +138,13 @@ export class Output {
   #count(bytes: number): void {
     if (this.#turnBytes === 0) atEndOfTurn("send", this.flush);
     this.#turnBytes += bytes;
+    if (this.#needsDrain) this.backlogBytes += bytes;
   }
 
   #cut(): void {
     if (this.#at === this.#start) return;
-    (this.#chunks ??= []).push(this.buffer.subarray(this.#start, this.#at));
+    const isWhole = this.#at - this.#start === this.buffer.length;
+    (this.#chunks ??= []).push(isWhole ? this.buffer : this.buffer.subarray(this.#start, this.#at));
     this.#start = this.#at;
   }
 }
