@@ -62,6 +62,7 @@ export class State implements Broker {
     const found = { sessions: sessions.size, retained: retained.size };
     const state = new State(broker, counts, recovered);
     await eachSliced(broker.clock, retained.values(), (row) => state.retained.put(row));
+    retained.clear();
     if (found.sessions + found.retained > 0) {
       logger.info("restored {sessions} MQTT sessions and {retained} retained messages", found);
     }
@@ -89,7 +90,7 @@ export class State implements Broker {
     }, recovered);
     this.sessions = new Sessions(this);
     this.restoration = new Restoration(this.sessions, counts, recovered.replay);
-    const firstPosition = Math.min(this.restoration.firstPosition, broker.store.dispatchedOffset);
+    const firstPosition = Math.min(recovered.replay.firstPosition, broker.store.dispatchedOffset);
     this.router.offset = Math.max(recovered.routedOffset ?? 0, firstPosition);
     // The router must know every filter. Until then, new messages wait in the log.
     this.restored = this.restoration.restoreAll().then((isDone) => void (isDone && this.router.start()));
@@ -113,7 +114,8 @@ export class State implements Broker {
     this.sessions.sweep();
     this.#sweepRetained();
     if (this.store.refusal === undefined) this.sessions.savePositions();
-    this.journal.maintain();
+    // A snapshot would hold many sessions twice: as a row, and then as a session.
+    if (this.restoration.isDone) this.journal.maintain();
   }
 
   /** The connections must be closed. */
@@ -136,7 +138,7 @@ export class State implements Broker {
 
   *#changes(): Generator<Change> {
     // In this order, a session that is restored meanwhile is not missed.
-    for (const row of this.restoration.rows.values()) yield ["session", row];
+    for (const row of this.restoration.rows()) yield ["session", row];
     for (const session of this.sessions.table.values()) {
       if (session.isStored) yield ["session", session.toRow()];
     }
@@ -148,8 +150,8 @@ export class State implements Broker {
 }
 
 /** Keeps the packet id of a QoS 2 message only if the message itself reached the log. */
-function verifyReceived({ store }: Broker, { sessions, unverified }: Replay): void {
-  for (const [clientId, received] of unverified) {
+function verifyReceived({ store }: Broker, replay: Replay): void {
+  for (const [clientId, received] of replay.unverified) {
     for (const [packetId, { checksum, endOffset: offset }] of received) {
       const nextFile = offset - offset % store.logFileBytes + store.logFileBytes;
       const properties = new PropertyText(
@@ -157,7 +159,7 @@ function verifyReceived({ store }: Broker, { sessions, unverified }: Replay): vo
       );
       const isStored = properties.get(MqttProperty.CLIENT_ID) === clientId &&
         properties.get(MqttProperty.PACKET_ID) === String(packetId);
-      if (isStored) (sessions.get(clientId)!.received ??= []).push([packetId, checksum]);
+      if (isStored) (replay.rowOf(clientId)!.received ??= []).push([packetId, checksum]);
     }
   }
 }

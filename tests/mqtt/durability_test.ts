@@ -5,6 +5,7 @@ import { Buffer } from "node:buffer";
 import process from "node:process";
 import { appendOwn, BACKLOG_TOPIC, STATE_TOPIC } from "../../src/mqtt/broker_view.ts";
 import type { Change } from "../../src/mqtt/sessions/changes.ts";
+import { recordsOf } from "../../src/mqtt/sessions/records.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { bodyOf } from "../harness/requests.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
@@ -106,9 +107,8 @@ mqttTest("clients are served while sessions are restored, and no session misses 
     ...{ clientId: id, expirySeconds: 3600, keepAliveSeconds: 0 },
     subscriptions: [[index === count - 1 ? "$share/g/cmd/all" : `cmd/${id}`, position, 1, 0, false, false]],
   }]);
-  while (changes.length > 0) {
-    const body = Buffer.from(JSON.stringify(changes.splice(0, 500)));
-    appendOwn(world.operations, { topic: STATE_TOPIC, queueId: 0, body });
+  for (const record of recordsOf(changes, 50_000)) {
+    appendOwn(world.operations, { topic: STATE_TOPIC, queueId: 0, body: Buffer.from(record) });
   }
   await world.send({ topic: "cmd", body: "for the group", properties: { TAGS: "all" } });
   world.pairs = [`mqttMaxSessions=${count}`];
@@ -116,8 +116,6 @@ mqttTest("clients are served while sessions are restored, and no session misses 
   const early = await world.connect("19998", KEPT);
   assert.equal(early.connack.sessionPresent, true);
   assert.ok(world.metric("subscriptions") < count);
-  // The first snapshot, and then a stop, come before the restoration is done.
-  world.clock.advance(1000);
   assert.equal((await world.open().connect("one too many", KEPT)).code, 0x97);
   await early.publish("cmd/19997", "while it was a row");
   await world.restart("stop");

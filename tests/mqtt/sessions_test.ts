@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { test } from "node:test";
+import { type Change, Replay, type SessionRow } from "../../src/mqtt/sessions/changes.ts";
+import { RecordReader, recordsOf } from "../../src/mqtt/sessions/records.ts";
 import { ACCESS_CONTROL, ROOT } from "../grpc/world.ts";
 import { bodyOf } from "../harness/requests.ts";
 import { KEPT, numbered, will } from "./client.ts";
@@ -195,3 +198,28 @@ mqttTest(
     assert.equal(back.connack.sessionPresent, true);
   },
 );
+
+test("a snapshot gives back its rows, and later changes apply to them", () => {
+  const rows = numbered(40, 'a\n"é').map((clientId, index): SessionRow => ({
+    clientId,
+    username: index % 2 ? "user\n" : undefined,
+    expirySeconds: index % 5,
+    keepAliveSeconds: index,
+    offlineSinceMs: index % 3 ? index : undefined,
+    will: index % 4
+      ? undefined
+      : { topic: "w", properties: "", payloadBase64: "", retain: true, delaySeconds: 1, host: "::1" },
+    subscriptions: [[index % 7 ? "t/é" : "$share/g/t", 99 - index, 1, index, true, false]],
+    received: index % 6 ? undefined : [[1, 2]],
+  }));
+  const replay = new Replay();
+  const write = (changes: Change[]) => {
+    for (const record of recordsOf(changes, 500)) replay.apply(new RecordReader(Buffer.from(record), 0));
+  };
+  write(rows.map((row) => ["session", row]));
+  write([["position", rows[1].clientId, "t/é", 100]]);
+  rows[1].subscriptions[0][1] = 100;
+  const plain = (value: unknown) => JSON.parse(JSON.stringify(value));
+  assert.deepEqual(plain(rows.map(({ clientId }) => replay.rowOf(clientId))), plain(rows));
+  assert.deepEqual([replay.firstPosition, replay.sharedPositions.get("$share/g/t")], [60, 99]);
+});

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The stored format of sessions and retained messages: JSON lists of changes, and how they add up. */
 import type { RetainedRow } from "../messages/retained.ts";
+import { PackedRow, type RecordReader } from "./records.ts";
 
 export type SubscriptionRow = [
   filter: string,
@@ -36,6 +37,8 @@ export interface SessionRow {
 
 export type Change =
   | readonly ["session", SessionRow]
+  /** Stands for the "session" changes in the other lines of its record. */
+  | readonly ["packed", clientIds: readonly string[], firstPosition: number]
   | readonly ["end", clientId: string]
   | readonly ["subscribe", clientId: string, SubscriptionRow]
   | readonly ["unsubscribe", clientId: string, filter: string]
@@ -50,15 +53,28 @@ export type Change =
  * written while sessions change, its whole row follows.
  */
 export class Replay {
-  readonly sessions = new Map<string, SessionRow>();
+  readonly sessions = new Map<string, SessionRow | PackedRow>();
   readonly retained = new Map<string, RetainedRow>();
   /** The furthest position of each shared subscription, whichever member it was saved with. */
   readonly sharedPositions = new Map<string, number>();
   /** By client id and packet id: each "received" that no row has confirmed. */
   readonly unverified = new Map<string, Map<number, { checksum: number; endOffset: number }>>();
 
-  /** @param endOffset the end of the change's record @throws Error if the change is invalid */
-  apply(change: Change, endOffset: number): void {
+  /** No subscription needs the log before this offset. */
+  firstPosition = Infinity;
+
+  /** @throws Error if a change is invalid */
+  apply(record: RecordReader): void {
+    for (const change of record.changes()) this.#apply(change, record);
+  }
+
+  rowOf(clientId: string): SessionRow | undefined {
+    let row = this.sessions.get(clientId);
+    if (row instanceof PackedRow) this.sessions.set(clientId, row = row.unpack(clientId));
+    return row;
+  }
+
+  #apply(change: Change, record: RecordReader): void {
     if (change[0] === "retain") {
       if (change[1][2] === "") this.retained.delete(change[1][0]);
       else this.retained.set(change[1][0], change[1]);
@@ -66,9 +82,15 @@ export class Replay {
       for (const subscription of change[1].subscriptions) this.#onPosition(subscription[0], subscription[1]);
       this.sessions.set(change[1].clientId, change[1]);
       this.unverified.delete(change[1].clientId);
+    } else if (change[0] === "packed") {
+      this.firstPosition = Math.min(this.firstPosition, change[2]);
+      change[1].forEach((clientId, index) => {
+        this.sessions.set(clientId, new PackedRow(record, index));
+        if (this.unverified.size > 0) this.unverified.delete(clientId);
+      });
     } else {
-      const row = this.sessions.get(change[1]);
-      if (row !== undefined) this.#change(row, change, endOffset);
+      const row = this.rowOf(change[1]);
+      if (row !== undefined) this.#change(row, change, record.endOffset);
     }
   }
 
@@ -103,6 +125,7 @@ export class Replay {
   }
 
   #onPosition(filter: string, position: number): void {
+    this.firstPosition = Math.min(this.firstPosition, position);
     if (filter.startsWith("$share/")) {
       this.sharedPositions.set(filter, Math.max(position, this.sharedPositions.get(filter) ?? 0));
     }

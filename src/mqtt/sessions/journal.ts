@@ -15,6 +15,7 @@ import { asBuffer, type MessageRecord } from "../../protocol/message/record.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
 import { appendOwn, type Broker, STATE_TOPIC } from "../broker_view.ts";
 import { type Change, Replay } from "./changes.ts";
+import { RecordReader, recordsOf } from "./records.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -69,7 +70,12 @@ export async function readJournal({ store, clock }: Broker): Promise<Recovered> 
   // An earlier checkpoint is as good as the last one, only slower.
   for (let at = store.maxOffset(STATE_TOPIC, CHECKPOINTS) - 1; at >= firstCheckpoint && !checkpoint; at--) {
     const [record] = (await read(CHECKPOINTS, at)).records;
-    if (record !== undefined) withJson<Checkpoint>(record, (json) => checkpoint = json.snapshot && json);
+    if (record !== undefined) {
+      withBody(record, (body) => {
+        const json: Checkpoint = JSON.parse(body.toString());
+        checkpoint = json.snapshot && json;
+      });
+    }
   }
   const first = store.minOffset(STATE_TOPIC, CHANGES);
   if (first > (checkpoint?.snapshot.from ?? 0)) {
@@ -86,7 +92,7 @@ export async function readJournal({ store, clock }: Broker): Promise<Recovered> 
     for (const record of records) {
       replayedBytes += record.totalBytes;
       const endOffset = record.physicalOffset + record.totalBytes;
-      withJson<Change[]>(record, (changes) => changes.forEach((change) => replay.apply(change, endOffset)));
+      withBody(record, (body) => replay.apply(new RecordReader(body, endOffset)));
     }
     at = nextAt;
     if (slices.isOver) await slices.pause();
@@ -94,9 +100,9 @@ export async function readJournal({ store, clock }: Broker): Promise<Recovered> 
   return { ...checkpoint, replay, replayedBytes };
 }
 
-function withJson<T>({ body, physicalOffset: offset }: MessageRecord, use: (json: T) => void): void {
+function withBody({ body, physicalOffset: offset }: MessageRecord, use: (body: Buffer) => void): void {
   try {
-    use(JSON.parse(asBuffer(body).toString()));
+    use(asBuffer(body));
   } catch (error) {
     logger.error("the MQTT state at offset {offset} is invalid and is skipped: {problem}", {
       offset,
@@ -146,7 +152,7 @@ export class Journal {
   /** Like `write`, for any number of changes. */
   writeAll(changes: Iterable<Change>): Error | undefined {
     return this.#attempt(() => {
-      for (const chunk of chunksOf(changes, this.#chunkBytes)) {
+      for (const chunk of recordsOf(changes, this.#chunkBytes)) {
         this.#changeBytes += this.#append(CHANGES, chunk).bytes;
       }
     });
@@ -189,7 +195,7 @@ export class Journal {
       );
       this.#changeBytes = 0;
       let bytes = 0;
-      for (const chunk of chunksOf(this.#source.changes(), this.#chunkBytes)) {
+      for (const chunk of recordsOf(this.#source.changes(), this.#chunkBytes)) {
         bytes += this.#append(CHANGES, chunk).bytes;
         if (slices.isOver) await slices.pause();
       }
@@ -241,16 +247,4 @@ export class Journal {
     if (this.#failureCount++ > this.#repairedCount) return;
     logger.warn("can't save MQTT sessions, will retry: {problem}", { problem });
   }
-}
-
-/** JSON lists of about `chunkBytes`. No change is held back across a yield, where it could become stale. */
-function* chunksOf(changes: Iterable<Change>, chunkBytes: number): Generator<string> {
-  let items = "";
-  for (const change of changes) {
-    items += (items === "" ? "" : ",") + JSON.stringify(change);
-    if (items.length < chunkBytes) continue;
-    yield `[${items}]`;
-    items = "";
-  }
-  if (items !== "") yield `[${items}]`;
 }
