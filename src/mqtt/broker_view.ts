@@ -31,6 +31,11 @@ export interface OwnRecord {
   readonly properties?: string;
 }
 
+/** The store reads no record above 64 MiB, and writes none above a log file. Half is left for the rest of a record. */
+export function maxRowBytes({ store }: Pick<Broker, "store">): number {
+  return Math.min(64 << 20, store.logFileBytes) / 2;
+}
+
 /** @throws StoreRefusedError, MessageIllegalError */
 export function appendOwn(
   { store, clock, storeHost }: Broker,

@@ -2,10 +2,11 @@
 /** SUBSCRIBE and UNSUBSCRIBE. */
 import type { Buffer } from "node:buffer";
 import { isReadable, Perm } from "../protocol/bodies/topic_config.ts";
+import { maxRowBytes } from "./broker_view.ts";
 import { requireFilter, splitShare, startsWithWildcard } from "./messages/topics.ts";
 import { NotAuthenticated, type Rights } from "./rights.ts";
 import type { Change } from "./sessions/changes.ts";
-import type { Session } from "./sessions/session.ts";
+import { type Session, subscriptionBytesOf } from "./sessions/session.ts";
 import type { State } from "./state.ts";
 import { readSubscribe, readUnsubscribe, suback, unsuback, type WantedSubscription } from "./wire/control.ts";
 import type { Frame } from "./wire/framer.ts";
@@ -57,6 +58,10 @@ function requireAllowed({ state, session, rights }: Subscriber, text: string): v
       "quota_exceeded",
       `a session may have ${mqttMaxSubscriptions} subscriptions (mqttMaxSubscriptions)`,
     );
+  }
+  const maxBytes = maxRowBytes(state);
+  if (session.subscriptionBytes + subscriptionBytesOf(text) > maxBytes && !session.subscriptions.has(text)) {
+    throw new MqttError("quota_exceeded", `the subscriptions of a session may use ${maxBytes} bytes`);
   }
   const { filter } = splitShare(text);
   if (startsWithWildcard(filter)) return;

@@ -170,3 +170,15 @@ mqttTest("packets that are damaged at random never cause an unexpected error", [
   assert.deepEqual(said.filter((line) => /failed/.test(line)), []);
   assert.equal(world.metric("refusals_total", "unspecified"), 0);
 });
+
+mqttTest("state that no record could hold is refused", ["mappedFileSizeCommitLog=65536"], async (world) => {
+  const client = await world.connect("c", KEPT);
+  assert.equal(await client.publish("t", "x".repeat(60_000), { retain: true }), 0x97);
+  const codes = new Set<number>();
+  for (let index = 0; index < 20; index++) codes.add(await client.subscribe(`t/${index}`.padEnd(4000, '"')));
+  assert.deepEqual([...codes], [1, 0x97]);
+  await client.unsubscribe("t/0".padEnd(4000, '"'));
+  assert.equal(await client.subscribe("t/x".padEnd(4000, '"')), 1);
+  await client.disconnect();
+  assert.deepEqual((await logged(() => world.pass(2000))).filter((line) => /can't save/.test(line)), []);
+});

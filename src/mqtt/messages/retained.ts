@@ -2,7 +2,7 @@
 /** The last retained message of each topic, in memory. The journal makes them durable. */
 import { Buffer } from "node:buffer";
 import { PropertyText } from "../../protocol/message/properties.ts";
-import { type Broker, isDeleted } from "../broker_view.ts";
+import { type Broker, isDeleted, maxRowBytes } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
 import { MqttError } from "../wire/reasons.ts";
 import { expiryOf, Message } from "./message.ts";
@@ -22,7 +22,7 @@ export type RetainedRow = readonly [
   logOffset: number,
 ];
 
-export interface RetainedContext extends Pick<Broker, "settings" | "clock" | "deletedTopics"> {
+export interface RetainedContext extends Pick<Broker, "settings" | "clock" | "store" | "deletedTopics"> {
   readonly mapping: TopicMapping;
   readonly counts: Counts;
 }
@@ -38,6 +38,10 @@ export class Retained {
   /** The refusal, if the message would exceed a limit. */
   refusalOf(row: RetainedRow): MqttError | undefined {
     const { mqttMaxRetainedMessages: maxCount, mqttMaxRetainedBytes: maxBytes } = this.#context.settings();
+    const maxEach = maxRowBytes(this.#context);
+    if (bytesOf(row) > maxEach) {
+      return new MqttError("quota_exceeded", `a retained message may use ${maxEach} bytes, in base64`);
+    }
     const old = this.#tree.get(row[0]);
     const moreBytes = bytesOf(row) - bytesOf(old);
     if (moreBytes <= 0) return undefined;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The state of one client id. */
+import { Buffer } from "node:buffer";
 import type { Deliveries, Delivery, Outbox } from "../delivery/outbox.ts";
 import type { Subscriber, Subscription } from "../delivery/subscription.ts";
 import type { Message } from "../messages/message.ts";
@@ -31,6 +32,8 @@ export class Session implements Subscriber, Deliveries {
   isStored = false;
   /** By the filter as the client wrote it. */
   readonly subscriptions = new Map<string, Subscription>();
+  /** The room that the subscriptions need in its row. */
+  subscriptionBytes = 0;
   /** By packet id: the checksums of the QoS 2 messages that are stored but not released. */
   received: Map<number, number> | undefined = undefined;
   inFlight: Map<number, Delivery> | undefined = undefined;
@@ -67,4 +70,9 @@ export class Session implements Subscriber, Deliveries {
 
 export function subscriptionRow({ text, feed, options }: Subscription): SubscriptionRow {
   return [text, feed.position, options.qos, options.id, options.noLocal, options.retainAsPublished];
+}
+
+/** At most: JSON doubles quotes and backslashes. */
+export function subscriptionBytesOf(text: string): number {
+  return Buffer.byteLength(text) * 2 + 64;
 }

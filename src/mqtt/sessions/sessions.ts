@@ -8,7 +8,7 @@ import type { Connect } from "../wire/control.ts";
 import { MqttError } from "../wire/reasons.ts";
 import type { Change, SessionRow, WillRow } from "./changes.ts";
 import type { Journal } from "./journal.ts";
-import { Session, subscriptionRow } from "./session.ts";
+import { Session, subscriptionBytesOf, subscriptionRow } from "./session.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -199,6 +199,7 @@ export class Sessions {
   ): Subscription {
     const subscription = new Subscription(this.#context, session, text, options, position);
     session.subscriptions.set(text, subscription);
+    session.subscriptionBytes += subscriptionBytesOf(text);
     this.#context.counts.subscriptions++;
     return subscription;
   }
@@ -208,6 +209,7 @@ export class Sessions {
     const subscription = session.subscriptions.get(text);
     if (subscription === undefined) return undefined;
     session.subscriptions.delete(text);
+    session.subscriptionBytes -= subscriptionBytesOf(text);
     session.outbox!.remove(subscription);
     subscription.close();
     this.#context.counts.subscriptions--;
