@@ -14,7 +14,6 @@ export const WORKER_SETTINGS = [
   "clusterName",
   "maxMessageBytes",
   "timerMaxDelayMs",
-  "autoCreateTopic",
   "autoCreatedTopicQueueCount",
   "amqpIdleTimeoutMs",
   "amqpLeaseMs",

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createUser, deleteRules, putRules, updateUser } from "../../src/client/admin/users.ts";
 import { ACCESS_CONTROL, ROOT } from "../grpc/world.ts";
-import { amqpTest } from "./world.ts";
+import { amqpTest, type Client } from "./world.ts";
 
 const PAIRS = Object.entries(ACCESS_CONTROL).map((pair) => pair.join("="));
 const APP = { username: "app", password: "a-password-for-tests" };
@@ -70,3 +70,28 @@ amqpTest("enforcing TLS closes plain connections", ["tls.server.mode=enforcing"]
   await secure.send("q", { body: "x".repeat(1 << 20) });
   assert.equal((await (await secure.receive("q")).bodies(1))[0].length, 1 << 20);
 });
+
+amqpTest(
+  "replacing a durable subscription needs the right to its topic",
+  PAIRS,
+  async ({ admin, connect }) => {
+    await createUser(admin, APP);
+    const rules = ["Topic:own", "Group:JMS*"].map((resource) =>
+      ({ policyType: "Custom", resource, actions: ["Sub"], sourceIps: [], decision: "Allow" }) as const
+    );
+    await putRules(admin, { username: "app", rules });
+    const subscribe = (client: Client, address: string) =>
+      client.receive({ address, durable: 2, capabilities: ["topic", "shared", "global"] }, { name: "audit" });
+    const root = connect({ username: ROOT.accessKey, password: ROOT.secretKey });
+    const { link } = await subscribe(root, "payments");
+    link.detach();
+    await once(link, "receiver_close");
+    await root.send("payments", { body: "kept" });
+    await assert.rejects(subscribe(connect(APP), "own"), /unauthorized-access .*Topic:payments/);
+    const again = await subscribe(
+      connect({ username: ROOT.accessKey, password: ROOT.secretKey }),
+      "payments",
+    );
+    assert.deepEqual(await again.bodies(1), ["kept"]);
+  },
+);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { once } from "node:events";
 import { ACCEPTED, inTransaction } from "../../src/amqp/wire/states.ts";
+import { encodeTarget } from "../../src/amqp/wire/terminus.ts";
 import { ask } from "../../src/client/admin/ask.ts";
 import { maxOffset } from "../../src/client/admin/offsets.ts";
 import { encodeJson } from "../../src/protocol/java_json.ts";
@@ -143,3 +144,26 @@ amqpTest(
     assert.deepEqual(await connect().send("out", large), ["accepted"]);
   },
 );
+
+amqpTest("a send on a link that the broker has closed makes the commit fail", [], async ({ raw, admin }) => {
+  const client = raw().begin();
+  await client.producer(0);
+  await client.producer(1, "out");
+  const target = encodeTarget({ address: "%RETRY%g", isDynamic: false });
+  await client.write("attach", { name: "closed", handle: 2, role: false, target }).next("detach");
+  const id = await client.declare(0);
+  client.transfer(1, encoded({ body: "debit" }), inTransaction(id, ACCEPTED));
+  assert.equal(await client.outcome(), "accepted");
+  client.transfer(2, encoded({ body: "credit" }), inTransaction(id, ACCEPTED));
+  client.commit(0, id);
+  assert.match(await client.outcome(), /rolled back: .*closed/);
+  assert.deepEqual([await maxOffset(admin, "out", 0), await maxOffset(admin, "out", 1)], [0, 0]);
+});
+
+amqpTest("the master decides whether a topic is created", [], async ({ admin, connect }) => {
+  const client = connect();
+  await client.receive("first");
+  assert.deepEqual([await maxOffset(admin, "first", 0), await maxOffset(admin, "first", 1)], [0, 0]);
+  await ask(admin, RequestCode.UPDATE_BROKER_CONFIG, undefined, Buffer.from("autoCreateTopicEnable=false"));
+  await assert.rejects(client.send("second", {}), /amqp:not-found .*second.*rmq topic create/);
+});

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The worker is a client of the whole cluster: a JMS queue is a topic's queues on all masters. */
+import { setTimeout } from "node:timers/promises";
 import { systemClock } from "../../base/system_clock.ts";
 import type { AdminPeer } from "../../client/admin/ask.ts";
-import { putTopic } from "../../client/admin/topics.ts";
-import { topicConfig } from "../../protocol/bodies/topic_config.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { RemotingClient } from "../../remoting/client.ts";
 import type { Command, OutgoingRequest } from "../../remoting/command.ts";
 import { type Ask, type Master, postable, type TopicInfo, type WorkerSettings } from "../channel.ts";
 import { AmqpError, Condition } from "../wire/errors.ts";
-import { TEMPORARY_TOPIC } from "./names.ts";
+import { createTopic } from "./create_topic.ts";
 
 const ROUTE_FRESH_MS = 2000;
+const REGISTER_POLL_MS = 100;
 const MAX_ROUTES = 10_000;
 /** Longer than a master waits for its disk or its slaves. */
 export const REQUEST_TIMEOUT_MS = 10_000;
@@ -70,7 +70,7 @@ export class Cluster {
     this.#routes.delete(name);
   }
 
-  /** Creates the topic if it is missing and the broker allows that. @throws AmqpError, ResponseError */
+  /** Creates the topic if it is missing and a master allows that. @throws AmqpError, ResponseError */
   async require(name: string): Promise<TopicInfo> {
     const info = await this.topic(name);
     if (info.isStatic) {
@@ -83,23 +83,23 @@ export class Cluster {
     if (info.problem !== undefined) {
       throw new AmqpError(Condition.INTERNAL, `can't get the route of ${name}: ${info.problem}`);
     }
-    const { autoCreateTopic, autoCreatedTopicQueueCount } = this.#settings();
-    const isShared = name === TEMPORARY_TOPIC;
-    const master = (isShared || autoCreateTopic) && !isDlqTopic(name) &&
-      this.nearest(await this.allMasters());
-    if (!master) {
-      throw new AmqpError(
-        Condition.NOT_FOUND,
-        `no master has the topic ${name}; create it with \`rmq topic create\``,
-      );
+    const master = isDlqTopic(name) ? undefined : this.nearest(await this.allMasters());
+    const { autoCreatedTopicQueueCount } = this.#settings();
+    if (
+      master !== undefined && await createTopic(this.peer(master.address), name, autoCreatedTopicQueueCount)
+    ) {
+      // Another master registers the topic in the background.
+      for (let waitedMs = 0; waitedMs < REQUEST_TIMEOUT_MS; waitedMs += REGISTER_POLL_MS) {
+        // A lookup in flight may be older than the topic.
+        const created = await this.#fetch(name);
+        if (created.masters.length > 0) return created;
+        await setTimeout(REGISTER_POLL_MS);
+      }
     }
-    const queueCount = isShared ? 1 : autoCreatedTopicQueueCount;
-    await putTopic(
-      this.peer(master.address),
-      topicConfig(name, { readQueueNums: queueCount, writeQueueNums: queueCount }),
+    throw new AmqpError(
+      Condition.NOT_FOUND,
+      `no master has the topic ${name}; create it with \`rmq topic create\``,
     );
-    // A lookup in flight may be older than the topic.
-    return await this.#fetch(name);
   }
 
   /** This broker if it is among `masters`, or else the one whose turn it is. */

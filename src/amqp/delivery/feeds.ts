@@ -171,8 +171,11 @@ export class Feeds {
       if (feed?.consumerCount && !source.isShared) throw inUse(name);
       const stored = await findDefinition(await this.#peers(topic), group);
       const isNew = stored === undefined || !isSameSubscription(stored, source);
-      // On the topic's masters the new subscription replaces the old one, which keeps the group's settings.
-      if (isNew && stored !== undefined) await this.#unsubscribe(group, name, topic, masters);
+      if (isNew && stored !== undefined) {
+        await client.authorize(onTopic(topicOf(stored.address), "Sub"));
+        // On the topic's masters the new subscription replaces the old one, which keeps the group's settings.
+        await this.#unsubscribe(group, name, topic, masters);
+      }
       const { address, selector, noLocal } = source;
       const definition = isNew ? { address, selector, noLocal, sinceMs: systemClock.nowMs() } : stored;
       feed = this.#groups.get(group);

@@ -57,6 +57,8 @@ export class Connection implements Client {
   username: string | undefined;
   maxFrameBytes = MIN_FRAME_BYTES;
   linkCount = 0;
+  /** Frames that wait for the windows of its sessions. */
+  blockedCount = 0;
   readonly #endpoints: Endpoints;
   readonly #id: number;
   readonly #startMs = systemClock.monotonicMs();

@@ -18,6 +18,11 @@ import { AttachField, FlowField, Link, SendMode } from "./link.ts";
 const UNSETTLED_SHARE = 1 / 4;
 /** Qpid JMS appends this and a suffix to the name of a shared subscription, to make link names unique. */
 const NAME_END = "|";
+/** A compiled selector can take a hundred times the memory of its text. */
+const MAX_TOTAL_SELECTOR_LENGTH = 4 << 20;
+
+/** Of all consumers in this worker. */
+let totalSelectorLength = 0;
 
 export class ConsumerLink extends Link implements Consumer {
   readonly role = "consumer";
@@ -26,6 +31,7 @@ export class ConsumerLink extends Link implements Consumer {
   #removeTemporary: (() => void) | undefined;
   #place: Place = { address: "", kind: 0 };
   #isPresettled = false;
+  #selectorLength = 0;
   #credit = 0;
   #deliveryCount = 0;
   /** Delivery ids, oldest first. */
@@ -89,12 +95,9 @@ export class ConsumerLink extends Link implements Consumer {
     this.#isPresettled = numberOf(fields[AttachField.SEND_MODE]) === SendMode.SETTLED;
     const [name] = this.name.split(NAME_END);
     const source = await this.#sourceOf(fields, name);
+    this.#reserveSelector(source.selector);
     // A subscription applies its selector itself, and skips what does not match. A queue keeps that for others.
     if (!source.isTopic && !source.isBrowser) this.filter = filterOf(source.selector);
-    this.#place = {
-      address: source.address,
-      kind: Number(source.isTopic) + (isTemporary(source.address) ? 2 : 0),
-    };
     const onError = (error: unknown) => this.fail(error);
     this.#attachment = await connection.feeds.attach({
       client: connection,
@@ -103,6 +106,10 @@ export class ConsumerLink extends Link implements Consumer {
       consumer: this,
       onError,
     });
+    this.#place = {
+      address: source.address,
+      kind: Number(source.isTopic) + (isTemporary(source.address) ? 2 : 0),
+    };
     return encodeSource(source);
   }
 
@@ -125,8 +132,17 @@ export class ConsumerLink extends Link implements Consumer {
       const held = this.session.takeUnsettled(id);
       this.session.track(held.feed.settle(held, isOrderly ? "released" : "failed", at === 0));
     });
+    totalSelectorLength -= this.#selectorLength;
     this.#removeTemporary?.();
     await this.#attachment?.leave(isFinal);
+  }
+
+  #reserveSelector({ length }: string): void {
+    if (totalSelectorLength + length > MAX_TOTAL_SELECTOR_LENGTH) {
+      const limit = `${MAX_TOTAL_SELECTOR_LENGTH} characters`;
+      throw new AmqpError(Condition.LIMIT, `the selectors of all consumers of a broker can have ${limit}`);
+    }
+    totalSelectorLength += this.#selectorLength = length;
   }
 
   /** A link without a source resumes a durable subscription; Qpid JMS does so to unsubscribe. */

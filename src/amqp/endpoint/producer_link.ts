@@ -26,15 +26,15 @@ export class ProducerLink extends ReceivingLink {
 
   protected async open(fields: readonly Typed[]): Promise<Typed> {
     const { connection } = this.session;
-    this.#target = decodeTarget(fields[AttachField.TARGET]);
-    if (this.#target.isDynamic) {
-      const { address, remove } = await connection.feeds.createTemporary(connection, this.#target.isTopic);
-      this.#target = { ...this.#target, address };
+    let target = decodeTarget(fields[AttachField.TARGET]);
+    if (target.isDynamic) {
+      const { address, remove } = await connection.feeds.createTemporary(connection, target.isTopic);
+      target = { ...target, address };
       this.#removeTemporary = remove;
-    } else if (this.#target.address !== undefined) {
-      await this.#resolve(this.#target.address);
+    } else if (target.address !== undefined) {
+      await this.#resolve(target.address);
     }
-    return encodeTarget(this.#target);
+    return encodeTarget(this.#target = target);
   }
 
   protected override release(): void {

@@ -52,9 +52,9 @@ export abstract class ReceivingLink extends Link {
   }
 
   override onTransfer(transfer: Performative, payload: Buffer): void {
-    // The peer may not know yet that the link was closed.
-    if (!this.isActive) return;
     const fields = transfer.value;
+    // The peer may not know yet that the link was closed.
+    if (!this.isActive) return this.#drop(decodeState(fields[TransferField.STATE]).transactionId);
     const delivery = this.#partial ??= this.#begin(transfer);
     delivery.isSettled ||= isTrue(fields[TransferField.SETTLED]);
     delivery.transactionId ??= decodeState(fields[TransferField.STATE]).transactionId;
@@ -85,7 +85,16 @@ export abstract class ReceivingLink extends Link {
   }
 
   protected release(): void {
-    if (this.#partial !== undefined) this.session.connection.intake.free(this.#partial);
+    if (this.#partial === undefined) return;
+    this.session.connection.intake.free(this.#partial);
+    this.#drop(this.#partial.transactionId);
+  }
+
+  /** A client may not wait for the outcome of a send, and must not commit without it. */
+  #drop(transactionId: string | undefined): void {
+    if (transactionId === undefined) return;
+    const problem = new AmqpError(Condition.NOT_ALLOWED, "a message was sent by a producer that is closed");
+    this.session.connection.intake.transactions.doom(transactionId, problem);
   }
 
   #begin(transfer: Performative): Delivery {

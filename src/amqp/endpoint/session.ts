@@ -14,16 +14,25 @@ import { CoordinatorLink } from "./coordinator_link.ts";
 import { AttachField, type Link } from "./link.ts";
 import { Numbers } from "./numbers.ts";
 import { ProducerLink } from "./producer_link.ts";
+import { Work } from "./work.ts";
 
 /** Link credit and the socket limit what a peer sends, so the window need not. */
 const WINDOW = 0x7fffffff;
 const MAX_LINKS_PER_CONNECTION = 10_000;
 const MAX_LINKS = 100_000;
-const MAX_BLOCKED = 200_000;
+const MAX_BLOCKED_PER_CONNECTION = 200_000;
 /** More than the frame header and the fields of a transfer take. */
 const TRANSFER_BYTES = 64;
 const DispositionField = { ROLE: 0, LAST: 2, SETTLED: 3, STATE: 4 } as const;
 const FlowField = { NEXT_INCOMING_ID: 0, HANDLE: 4, ECHO: 9 } as const;
+
+/** A frame that waits for the peer's window. */
+interface Blocked {
+  readonly isTransfer: boolean;
+  /** What it counts in `bufferedBytes.out`. Its message may be settled already, and then counts nowhere else. */
+  readonly byteCount: number;
+  send(): void;
+}
 
 export class Session {
   readonly sender: Sender;
@@ -33,9 +42,9 @@ export class Session {
   /** By delivery id. */
   readonly #unsettled = new Map<number, { link: ConsumerLink; held: Held }>();
   /** Sends and acknowledgements that are being stored, and links that are being closed. */
-  readonly #work = new Set<Promise<unknown>>();
+  readonly #work = new Work();
   /** Transfers that wait for the peer's window, and the frames that must follow them. */
-  #blocked: { isTransfer: boolean; send(): void }[] = [];
+  readonly #blocked: Blocked[] = [];
   #nextIncomingId: number;
   #nextOutgoingId = 0;
   #nextDeliveryId = 0;
@@ -77,21 +86,14 @@ export class Session {
     return this.#finishing ??= (async () => {
       for (const link of this.#links.values()) this.track(this.#end(link, isOrderly, false));
       this.#links.clear();
-      while (this.#work.size > 0) await this.settled();
+      while (!this.#work.isEmpty) await this.#work.settled();
       this.#isEnded = true;
+      this.#dequeue(this.#blocked.length);
     })();
   }
 
   track(work: Promise<unknown>): void {
-    if (this.#work.has(work)) return;
-    this.#work.add(work);
-    const remove = () => this.#work.delete(work);
-    work.then(remove, remove);
-  }
-
-  /** Resolves once the work that is in flight now has ended. */
-  async settled(): Promise<void> {
-    await Promise.allSettled(this.#work);
+    this.#work.track(work);
   }
 
   send(fields: Performative): void {
@@ -100,7 +102,7 @@ export class Session {
 
   /** Like `send`, but after the transfers that wait for the window. */
   sendInOrder(make: () => Performative): void {
-    this.#enqueue(false, () => this.send(make()));
+    this.#enqueue({ isTransfer: false, byteCount: 0, send: () => this.send(make()) });
   }
 
   /** @param link the fields of a link's flow state */
@@ -125,19 +127,21 @@ export class Session {
     const step = maxFrameBytes - TRANSFER_BYTES;
     for (let at = 0; at < payload.length; at += step) {
       const piece = payload.subarray(at, at + step);
+      const more = at + step < payload.length;
       const fields = performatives.transfer({
         handle: link.handle,
         delivery_id: id,
         delivery_tag: tag,
         message_format: 0,
         settled: held === undefined,
-        more: at + step < payload.length,
+        more,
       });
-      this.#enqueue(true, () => {
-        if (this.#isEnded) return;
+      const send = () => {
         transport.write(encodeFrame(this.channel, fields, piece.length));
         transport.write(piece);
-      });
+      };
+      // The last piece keeps the whole payload in memory.
+      this.#enqueue({ isTransfer: true, byteCount: more ? 0 : payload.length, send });
     }
     return id;
   }
@@ -149,9 +153,13 @@ export class Session {
     return held;
   }
 
-  #enqueue(isTransfer: boolean, send: () => void): void {
-    if (this.#blocked.push({ isTransfer, send }) > MAX_BLOCKED) {
-      this.connection.fail(new AmqpError(Condition.LIMIT, "the client keeps its session window closed"));
+  #enqueue(frame: Blocked): void {
+    if (this.#isEnded) return;
+    const { connection } = this;
+    this.#blocked.push(frame);
+    connection.context.counts.bufferedBytes.out += frame.byteCount;
+    if (++connection.blockedCount > MAX_BLOCKED_PER_CONNECTION) {
+      connection.fail(new AmqpError(Condition.LIMIT, "the client keeps its session window closed"));
     }
     this.#sendBlocked();
   }
@@ -167,7 +175,15 @@ export class Session {
       send();
       count++;
     }
-    if (count > 0) this.#blocked = this.#blocked.slice(count);
+    this.#dequeue(count);
+  }
+
+  #dequeue(count: number): void {
+    const { connection } = this;
+    connection.blockedCount -= count;
+    for (const { byteCount } of this.#blocked.splice(0, count)) {
+      connection.context.counts.bufferedBytes.out -= byteCount;
+    }
   }
 
   #onAttach(fields: Performative): void {
@@ -199,7 +215,7 @@ export class Session {
     this.#links.delete(fields.handle);
     const isClosed = isTrue(fields.value[1]);
     // A program that has closed its consumer relies on its acknowledgements being stored.
-    const earlier = this.settled();
+    const earlier = this.#work.settled();
     this.track(
       this.#end(link, true, isClosed).then(async (error) => {
         await earlier;

@@ -17,6 +17,9 @@ export interface DeliveryState {
   readonly transactionId?: string;
 }
 
+/** The limit for a transaction id. [AMQP 4.5.4] */
+const MAX_ID_BYTES = 32;
+
 export const ACCEPTED = describedList(Code["amqp:accepted:list"], []);
 
 export function rejected(error: AmqpError): Typed {
@@ -32,7 +35,7 @@ export function inTransaction(transactionId: Buffer, outcome: Typed): Typed {
 }
 
 export function transactionIdOf(id: Typed | undefined): string {
-  return id?.value instanceof Uint8Array ? (id.value as Buffer).toString("hex") : "";
+  return id?.value instanceof Uint8Array ? (id.value as Buffer).toString("hex", 0, MAX_ID_BYTES) : "";
 }
 
 export function decodeState(state: Typed | undefined): DeliveryState {
