@@ -5,7 +5,7 @@
  *
  *     bun tests/bench/tiers.ts [MIB_PER_FILE=512] [BODY_BYTES=1024] [QUEUES=16]
  */
-import { mkdirSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { setImmediate, setTimeout } from "node:timers/promises";
@@ -27,11 +27,17 @@ const options = {
 const rows = [["step", "µs of processor per message", "MB/s", "longest pause, ms", "resident MB"]];
 let messageCount = 0;
 
+const THREAD_TIME = "/proc/thread-self/schedstat";
+/** The time that this thread has run, so that waiting for a busy processor does not count as a pause. */
+const threadMs = existsSync(THREAD_TIME)
+  ? () => parseInt(readFileSync(THREAD_TIME, "latin1")) / 1e6
+  : () => performance.now();
+
 async function measure(step: string, work: () => Promise<unknown>): Promise<void> {
   const [usage, startMs] = [process.cpuUsage(), performance.now()];
-  let [tickMs, pauseMs, resident] = [startMs, 0, 0];
+  let [tickMs, pauseMs, resident] = [threadMs(), 0, 0];
   const ticking = setInterval(() => {
-    pauseMs = Math.max(pauseMs, -tickMs + (tickMs = performance.now()));
+    pauseMs = Math.max(pauseMs, -tickMs + (tickMs = threadMs()));
     resident = Math.max(resident, process.memoryUsage.rss());
   }, 5);
   await work().finally(() => clearInterval(ticking));

@@ -199,5 +199,5 @@ else {
   });
 }
 
-// A test, because Deno does not finish an asynchronous `after` hook.
+// A test, because Deno does not run a top-level `after` hook in a file that skips a test.
 test("the S3 server stops", needsServer, async () => await (await server.started())?.stop());

@@ -39,6 +39,7 @@ export async function startS3Server(): Promise<S3Server> {
   ]);
   const child = new Child("weed", [
     ...[
+      "-logtostderr",
       "server",
       `-dir=${directory.path}`,
       "-ip=127.0.0.1",
