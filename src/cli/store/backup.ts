@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import { eachAtOnce } from "../../base/objects/object_store.ts";
 import { parseDuration } from "../../base/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { saveStore } from "../../store/backup/backup.ts";
 import { withLock } from "../../store/backup/lock.ts";
-import { timeOfId } from "../../store/backup/manifest.ts";
+import { MANIFESTS_AT_ONCE } from "../../store/backup/repository.ts";
 import { rejectUnsupported } from "../../store/checkpoint/store_contents.ts";
 import { diskFiles } from "../../store/files/disk_files.ts";
 import { describeOptions, parseCommandLine } from "../command/args.ts";
@@ -54,8 +55,7 @@ ${LOCATION_HELP}`,
         );
         confirmLock();
         await repository.commit(manifest);
-        const deleted = (await repository.ids()).filter((id) => timeOfId(id) < manifest.timeMs - keepMs);
-        if (deleted.length > 0) await repository.prune(deleted);
+        const deleted = await repository.prune(manifest.timeMs - keepMs, manifest.id);
         return { ...backupFacts(manifest), sentBytes: repository.sentBytes, deleted };
       });
     });
@@ -87,7 +87,9 @@ ${LOCATION_HELP}`,
     if (given.help) return printHelp(surroundings, storeBackupsCommand.help), 0;
     const backups: ReturnType<typeof backupFacts>[] = [];
     await withRepository(operands[0], given, async (repository) => {
-      for (const id of await repository.ids()) backups.push(backupFacts(await repository.manifest(id)));
+      await eachAtOnce(await repository.ids(), MANIFESTS_AT_ONCE, async (id, index) => {
+        backups[index] = backupFacts(await repository.manifest(id));
+      });
     });
     const lines = backups.map(({ id, logStart, logEnd, firstMessageMs, lastMessageMs }) => {
       const span = firstMessageMs === null

@@ -14,6 +14,9 @@ import { type Content, HASH, type Manifest, parseManifest, timeOfId } from "./ma
 export const CHUNK_BYTES = 8 << 20;
 /** Chunks in flight. */
 export const TRANSFERS = 4;
+/** A backup every five minutes leaves thousands of manifests. */
+export const MANIFESTS_AT_ONCE = 16;
+const PRUNED_SHARE = 0.01;
 const MAX_MANIFEST_BYTES = 256 << 20;
 
 const compress = (content: Uint8Array) => promisify(gzip)(content, { level: 1, chunkSize: 1 << 18 });
@@ -99,22 +102,33 @@ export class Repository {
     );
   }
 
-  /** Deletes backups, then the chunks that no other backup uses. Needs the exclusive lock. */
-  async prune(ids: readonly string[]): Promise<void> {
-    for (const id of ids) await this.objects.remove(`backups/${id}`);
+  /**
+   * Deletes the backups before `beforeMs`, then the chunks that no other backup uses. That takes reading every
+   * manifest, so it waits until `PRUNED_SHARE` of them are due. Needs the exclusive lock.
+   * @param newest the backup that was just committed
+   * @returns the deleted ids
+   */
+  async prune(beforeMs: number, newest: string): Promise<string[]> {
+    const ids = await this.ids();
+    // A backup that the listing lacks would lose its chunks.
+    if (!ids.includes(newest)) throw new Error(`${this.objects.name} does not list backup ${newest}`);
+    const due = ids.filter((id) => timeOfId(id) < beforeMs);
+    if (due.length < ids.length * PRUNED_SHARE) return [];
+    await eachAtOnce(due, TRANSFERS, (id) => this.objects.remove(`backups/${id}`));
     const used = new Set<string>();
     const seen = new Set<string>();
-    for (const id of await this.ids()) {
+    await eachAtOnce(ids.slice(due.length), MANIFESTS_AT_ONCE, async (id) => {
       const { log, files } = await this.manifest(id);
-      await eachAtOnce([...log, ...files], TRANSFERS, async (content) => {
+      for (const content of [...log, ...files]) {
         const key = `${content.isList}${content.blob}`;
-        if (seen.has(key)) return;
+        if (seen.has(key)) continue;
         seen.add(key);
         for (const hash of [content.blob, ...await this.chunksOf(content)]) used.add(hash);
-      });
-    }
+      }
+    });
     const unused = (await this.objects.list("chunks")).filter((hash) => HASH.test(hash) && !used.has(hash));
     await eachAtOnce(unused, TRANSFERS, (hash) => this.objects.remove(`chunks/${hash}`));
+    return due;
   }
 
   async #saveChunk(content: Uint8Array): Promise<string> {

@@ -2,17 +2,20 @@
 /** Locations of backups that are shared, forged, or don't keep what they are given. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, linkSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
+import { backupId } from "../../../src/store/backup/manifest.ts";
 import { hashOf } from "../../../src/store/backup/repository.ts";
 import { opensslTest, withAuthority } from "../../harness/certificates.ts";
 import { Child } from "../../interop/child.ts";
 import { rmqCommand } from "../../interop/rmq.ts";
 import { facts, fails, grow, withDirectories } from "./backup_steps.ts";
+
+const DAY_MS = 86_400_000;
 
 test("--keep leaves files alone that no backup wrote", () =>
   withDirectories(async (store, backups) => {
@@ -21,6 +24,22 @@ test("--keep leaves files alone that no backup wrote", () =>
     writeFileSync(join(backups, "chunks", "notes.txt"), "not a chunk");
     assert.equal((await facts("backup", store, backups, "--keep", "0s")).deleted.length, 1);
     assert.ok(existsSync(join(backups, "chunks", "notes.txt")));
+  }));
+
+test("of many backups, --keep deletes several at a time", () =>
+  withDirectories(async (store, backups) => {
+    await grow(store, 1);
+    const { id, timeMs } = await facts("backup", store, backups);
+    const add = (ageMs: number) => {
+      const older = backupId(timeMs - ageMs);
+      linkSync(join(backups, "backups", id), join(backups, "backups", older));
+      return older;
+    };
+    for (let ageMs = 1; ageMs < 150; ageMs++) add(ageMs);
+    const due = [add(3 * DAY_MS)];
+    assert.deepEqual((await facts("backup", store, backups, "--keep", "1d")).deleted, []);
+    due.push(add(2 * DAY_MS));
+    assert.deepEqual((await facts("backup", store, backups, "--keep", "1d")).deleted, due);
   }));
 
 test("a manifest that contradicts itself or its chunks is not restored", () =>
