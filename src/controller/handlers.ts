@@ -31,6 +31,7 @@ export interface GroupStatus {
   readonly controllers: readonly string[];
 }
 
+const ECHO_TIMEOUT_MS = 2500;
 const MAX_NAME_BYTES = 127;
 /** Leaves room for raising an epoch within 32 bits. */
 const MAX_NUMBER = 2_000_000_000;
@@ -86,6 +87,21 @@ export function controllerHandlers(
     return { code: ResponseCode.SUCCESS, body: encodeReplicasInfo(table) };
   }
 
+  /**
+   * A master that sends but can't receive finds all its slaves silent. If it could drop them, it would be left
+   * as the only candidate. So it must first answer a request; any response will do.
+   */
+  async function handleAlteration(request: Request): Promise<Response> {
+    const asked = readAlteration(request);
+    await request.connection.request({ code: RequestCode.CONTROLLER_GET_METADATA_INFO }, ECHO_TIMEOUT_MS)
+      .catch(() => {
+        throw invalid("the master does not receive what the controller sends");
+      });
+    return await orFail(() =>
+      sets.decide(asked.brokerName, (view) => membership.alterSyncStateSet(view, asked, asked))
+    );
+  }
+
   function deciding<R extends { brokerName: string }>(
     read: (request: Request) => R,
     decide: (view: View, request: R) => Decision,
@@ -103,10 +119,7 @@ export function controllerHandlers(
     [RequestCode.CONTROLLER_GET_SYNC_STATE_DATA, handleReplicas],
     [RequestCode.CONTROLLER_APPLY_BROKER_ID, deciding(readApplication, membership.applyBrokerId)],
     [RequestCode.CONTROLLER_REGISTER_BROKER, deciding(readRegistration, membership.register)],
-    [
-      RequestCode.CONTROLLER_ALTER_SYNC_STATE_SET,
-      deciding(readAlteration, (view, request) => membership.alterSyncStateSet(view, request, request)),
-    ],
+    [RequestCode.CONTROLLER_ALTER_SYNC_STATE_SET, handleAlteration],
     [
       RequestCode.CONTROLLER_ELECT_MASTER,
       deciding(({ fields }) => headers.electMasterRequest.decode(fields), elect),
@@ -142,6 +155,7 @@ function readRegistration({ fields }: Request) {
 
 function readAlteration({ fields, body }: Request) {
   const request = { ...headers.alterSyncStateSetRequest.decode(fields), ...decodeSyncStateSet(body) };
+  checkNames({ brokerName: request.brokerName });
   checkRange(0, { syncStateSetEpoch: request.syncStateSetEpoch });
   return request;
 }

@@ -22,6 +22,8 @@ export class Group {
   readonly brokers: Broker[] = [];
   readonly notices: { address: string; state: SetState }[] = [];
   fate: (controller: number, operation: keyof Engine) => Fate = () => ({});
+  /** They answer no request of a controller. */
+  areBrokersDeaf = false;
   registeredMaster: Claims["master"];
 
   constructor(count = 3) {
@@ -57,7 +59,11 @@ export class Group {
   api(index = 0): ControllerApi {
     return new ControllerApi({
       request: async (request) => {
-        const response = await new MemoryConnection().ask(this.controllers[index].handlers, request);
+        const onRequest = () => this.areBrokersDeaf ? undefined : { code: 3 };
+        const response = await new MemoryConnection({ clock: this.clock, onRequest }).ask(
+          this.controllers[index].handlers,
+          request,
+        );
         return { fields: null, body: null, ...response } as Command;
       },
     });

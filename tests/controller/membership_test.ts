@@ -55,6 +55,13 @@ test("only the master changes the in-sync set, and only from its present epochs"
   assert.equal(group.record.setEpoch, 6);
 });
 
+test("a master that sends but does not receive can't drop its slaves", async () => {
+  const group = await Group.running();
+  group.areBrokersDeaf = true;
+  await Promise.all([assert.rejects(group.alter(1), /does not receive/), group.pass(3000)]);
+  assert.deepEqual(group.record.inSync, [1, 2, 3]);
+});
+
 test("a change whose outcome is unknown is not reported as refused", async () => {
   const group = await Group.running();
   group.fate = (_, operation) => operation === "swap" ? { requestMs: 4000 } : {};

@@ -101,7 +101,11 @@ export class Requests {
       const server = this.#servers.get(address);
       if (server === undefined || server.process.isDead) return from.run(done);
       server.process.run(async () => {
-        const response = await new MemoryConnection().ask(server.dispatch, this.#links.edit(request));
+        const onRequest = () => this.#links.passes(host, from.host) ? { code: 0 } : undefined;
+        const response = await new MemoryConnection({ onRequest }).ask(
+          server.dispatch,
+          this.#links.edit(request),
+        );
         const body = bodyBytes(response);
         const answer = {
           fields: null,
