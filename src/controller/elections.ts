@@ -160,6 +160,7 @@ function designate(view: KnownView, id: number, isUnclean: boolean): Decision {
   if (memberOf(record, id) === undefined) return failed("does not exist");
   if (!isAlive(sightingOf(view, id))) return failed("sends no heartbeats");
   if (id === record.master) return stays(view);
+  if (sightingOf(view, id)!.own?.isFresh === false) return failed("does not answer");
   if (record.inSync.includes(id) || record.phase === "new") return elected(view, id, "ordered");
   if (!isUnclean) return failed("is not in the in-sync set, so it may lack acknowledged messages");
   const living = record.inSync.find((other) => isAlive(sightingOf(view, other)));

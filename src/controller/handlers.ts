@@ -13,7 +13,7 @@ import type { Response } from "../remoting/command.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import type { Handler, HandlerTable, Request } from "../remoting/request.ts";
 import { elect } from "./elections.ts";
-import type { Heartbeats } from "./heartbeats.ts";
+import { echoes, type Heartbeats } from "./heartbeats.ts";
 import * as membership from "./membership.ts";
 import type { Sets } from "./sets.ts";
 import type { Decision, View } from "./view.ts";
@@ -89,14 +89,13 @@ export function controllerHandlers(
 
   /**
    * A master that sends but can't receive finds all its slaves silent. If it could drop them, it would be left
-   * as the only candidate. So it must first answer a request; any response will do.
+   * as the only candidate. So it must first answer a request.
    */
   async function handleAlteration(request: Request): Promise<Response> {
     const asked = readAlteration(request);
-    await request.connection.request({ code: RequestCode.CONTROLLER_GET_METADATA_INFO }, ECHO_TIMEOUT_MS)
-      .catch(() => {
-        throw invalid("the master does not receive what the controller sends");
-      });
+    if (!await echoes(request.connection, ECHO_TIMEOUT_MS)) {
+      throw invalid("the master does not receive what the controller sends");
+    }
     return await orFail(() =>
       sets.decide(asked.brokerName, (view) => membership.alterSyncStateSet(view, asked, asked))
     );

@@ -2,6 +2,7 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../base/clock.ts";
 import type { MemberHeartbeat } from "../protocol/headers/controller.ts";
+import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import type { Connection } from "../remoting/connection.ts";
@@ -16,6 +17,18 @@ export const MAX_BROKERS = 2048;
 /** How long a lost broker counts against the controllers that still hear it. */
 const LOSS_KEPT_MS = 60_000;
 
+const MAX_ECHO_MS = 1500;
+/** How long a broker that did not answer is passed over, whatever heartbeats it sends. */
+const DOUBT_MS = 500;
+
+/** Whether the peer receives and runs. Any response will do; brokers don't serve this code. */
+export function echoes(connection: Connection, timeoutMs: number): Promise<boolean> {
+  return connection.request({ code: RequestCode.CONTROLLER_GET_METADATA_INFO }, timeoutMs).then(
+    () => true,
+    () => false,
+  );
+}
+
 /** A broker that this controller hears, or has lost for the reason `loss`. */
 export interface Report extends Identity {
   readonly loss?: string | undefined;
@@ -28,6 +41,7 @@ interface Broker {
   /** On the clock of `awakeMs`. */
   heardMs: number;
   freshSinceMs: number;
+  doubtedUntilMs: number;
   loss?: string | undefined;
 }
 
@@ -70,7 +84,14 @@ export class Heartbeats {
     if (former !== undefined && former.loss === undefined && connection.id < former.connection.id) return;
     const heardMs = this.awakeMs;
     const freshSinceMs = former !== undefined && this.last(identity)?.isFresh ? former.freshSinceMs : heardMs;
-    this.#brokers.set(key, { identity, heartbeat, connection, heardMs, freshSinceMs });
+    this.#brokers.set(key, {
+      identity,
+      heartbeat,
+      connection,
+      heardMs,
+      freshSinceMs,
+      doubtedUntilMs: former?.doubtedUntilMs ?? 0,
+    });
     if (former === undefined || former.loss !== undefined) {
       logger.info("broker {id} of {brokerName} at {address} sends heartbeats", { ...identity });
       this.#onChange();
@@ -107,9 +128,20 @@ export class Heartbeats {
       epoch,
       maxOffset,
       priority,
-      isFresh: isRecent(broker.heardMs),
+      isFresh: isRecent(broker.heardMs) && this.awakeMs >= broker.doubtedUntilMs,
       isSteady: !isRecent(broker.freshSinceMs),
     };
+  }
+
+  /** Whether the broker answers now. If not, it is not fresh for a while. */
+  async answers(identity: Identity): Promise<boolean> {
+    const asked = this.#brokers.get(keyOf(identity));
+    if (asked === undefined) return false;
+    if (await echoes(asked.connection, Math.min(MAX_ECHO_MS, asked.heartbeat.heartbeatTimeoutMills / 2))) {
+      return true;
+    }
+    (this.#brokers.get(keyOf(identity)) ?? asked).doubtedUntilMs = this.awakeMs + DOUBT_MS;
+    return false;
   }
 
   /** Call it before closing connections, which would otherwise count as deaths. */

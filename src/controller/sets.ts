@@ -6,7 +6,7 @@ import { ABSENT, type Engine, type Entry } from "./engine.ts";
 import type { Heartbeats } from "./heartbeats.ts";
 import { CONTROLLERS, type Presence, type Witness } from "./presence.ts";
 import { parseRecord, type SetRecord } from "./record.ts";
-import type { Claims, Decision, View } from "./view.ts";
+import { type Claims, type Decision, sightingOf, type View } from "./view.ts";
 
 const SETS = "sets/";
 /** Apache's brokers look for controllers every 3 s. */
@@ -98,8 +98,12 @@ export class Sets {
     return { entries, witnesses, brokerNames: [...new Set([...stored.keys(), ...heard.keys()])], view };
   }
 
-  /** Returns false if the record has changed since `view`. */
+  /** Returns false if the record has changed since `view`, or if a new master does not answer. */
   async store(view: StoredView, next: SetRecord): Promise<boolean> {
+    // A candidate may have died since its last heartbeat. Once elected, it would be the whole in-sync set.
+    const isTakeover = view.record?.phase === "running" && next.master !== view.record.master;
+    const candidate = isTakeover ? sightingOf({ ...view, record: next }, next.master) : undefined;
+    if (candidate?.own?.isFresh && !await this.#heartbeats.answers(candidate)) return false;
     const isNew = view.record === undefined;
     if (isNew && this.#count >= MAX_SETS) {
       throw new Error(`a controller group serves at most ${MAX_SETS} broker sets`);

@@ -15,7 +15,7 @@ export interface LastHeartbeat {
   readonly epoch: number;
   readonly maxOffset: number;
   readonly priority: number;
-  /** False once half of the broker's timeout has passed. */
+  /** False once half of the broker's timeout has passed, or if it has just failed to answer. */
   readonly isFresh: boolean;
   /** It has been fresh without interruption for half of its timeout. */
   readonly isSteady: boolean;

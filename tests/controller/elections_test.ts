@@ -111,6 +111,25 @@ test("a member that fell silent shortly after the master is not elected", async 
   assert.equal(group.record.master, 3);
 });
 
+test("a member that died silently just before the master is not elected", async () => {
+  const group = await Group.running();
+  const [one, two] = group.brokers;
+  two.says = { maxOffset: 100 };
+  two.beat();
+  two.freeze();
+  await Promise.all([
+    assert.rejects(two.elect({ designateElect: true }), /does not answer/),
+    group.pass(1500),
+  ]);
+  two.resume();
+  await group.pass(1000);
+  two.beat();
+  two.freeze();
+  one.kill();
+  await group.pass(1750);
+  assert.deepEqual(group.state, [3, 2, [3]]);
+});
+
 test("a controller that dies together with the master delays nothing", async () => {
   const group = await Group.running();
   group.controllers[0].halt();

@@ -138,7 +138,11 @@ export class Broker {
     });
     for (const [index, { handlers }] of this.group.controllers.entries()) {
       if (this.reaches.includes(index)) {
-        (this.#connections[index] ??= new MemoryConnection()).tell(handlers, request);
+        const onRequest = () => this.reaches.includes(index) ? { code: 3 } : undefined;
+        (this.#connections[index] ??= new MemoryConnection({ clock: this.group.clock, onRequest })).tell(
+          handlers,
+          request,
+        );
       }
     }
   }

@@ -90,13 +90,10 @@ async function afterPowerCut(run: (life: SetLife) => Promise<void>): Promise<voi
       await life.until("acknowledging", () => (life.send(), life.counts.acknowledged >= 3));
       const master = life.master!;
       const slave = life.machines.find((machine) => machine !== master)!;
-      // Otherwise they could elect the slave on its last heartbeat, which makes it the whole in-sync set.
-      for (const host of life.controllerHosts) life.killController(host);
       slave.cutPower();
       master.kill();
       if (life.invariants.acknowledged.every((message) => slave.has(message))) continue;
       life.invariants.checkElectable = () => {};
-      for (const host of life.controllerHosts) life.startController(host);
       slave.start();
       return await run(life);
     } finally {

@@ -102,14 +102,12 @@ test("stock brokers fail over and outlive the loss of etcd's data, and mqadmin s
       const set = [...at, "-b", SET.brokerName];
       const load = new Load(site, { senders: 1, pauseMs: 20 });
       await load.served();
-      assert.match(
-        await driver.admin("getControllerMetaData", ...at),
+      await driver.adminUntil(
         RegExp(`LeaderAddress\\s+${at[1]}\\s+#Peer:\\s+n0:${at[1]}`),
+        "getControllerMetaData",
+        ...at,
       );
-      assert.match(
-        await driver.admin("getSyncStateSet", ...set),
-        /#MasterBrokerId\s+1\n[^]*#SyncStateSetNums\s+2/,
-      );
+      await driver.adminUntil(/#MasterBrokerId\s+1\n[^]*#SyncStateSetNums\s+2/, "getSyncStateSet", ...set);
       assert.match(await driver.admin("getControllerConfig", ...at), /controllerType\s+=\s+etcd/);
       assert.match(
         await driver.admin("updateControllerConfig", ...at, "-k", "enableTopicList", "-v", "true"),

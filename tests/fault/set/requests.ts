@@ -131,6 +131,13 @@ export class Requests {
         const isOpen = this.#links.passes(client.host, server.host);
         if (isOpen) server.run(() => this.#deliver(server, client, 0, () => resolve({ code: 0 } as Command)));
       });
+    far.request = (_, timeoutMs) =>
+      new Promise((resolve, reject) => {
+        server.after(timeoutMs, () => reject(new RemotingIoError("no answer")));
+        this.#deliver(server, client, 0, () =>
+          this.#deliver(client, server, 0, () =>
+            resolve({ code: 3 } as Command)));
+      });
     near.onClose(() => {
       if (this.#streams.delete(stream)) this.#deliver(client, server, 0, () => far.close());
     });
