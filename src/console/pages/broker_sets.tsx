@@ -26,16 +26,16 @@ export async function brokerSets({ t, w, ago, mayChange }: View, cluster: Cluste
       {sets.map(([name, set]) => {
         const status = (member: Replica) => {
           const absence = absenceOf(set, member);
-          if (absence !== undefined) return <b class="red">{t(...ABSENCES[absence])}</b>;
-          const elect = withQuery(href("brokers", name, "elect"), { member: String(member.brokerId) });
-          const isElectable = mayChange && member.brokerId !== set.masterBrokerId;
-          return (
-            <>
-              {t("in sync", "已同步")}
-              {isElectable && [" · ", <a href={elect}>{t("Make master", "设为主节点")}</a>]}
-            </>
-          );
+          return absence === undefined
+            ? t("in sync", "已同步")
+            : <b class="red">{t(...ABSENCES[absence])}</b>;
         };
+        const elect = (member: Replica) =>
+          member.brokerId !== set.masterBrokerId && absenceOf(set, member) === undefined && (
+            <a href={withQuery(href("brokers", name, "elect"), { member: String(member.brokerId) })}>
+              {t("Make master", "设为主节点")}
+            </a>
+          );
         const columns: Column<Replica>[] = [
           [t("Member", "成员"), ({ brokerId }) => (
             <>
@@ -43,8 +43,9 @@ export async function brokerSets({ t, w, ago, mayChange }: View, cluster: Cluste
               <small>{brokerId === set.masterBrokerId ? t("master", "主") : t("slave", "从")}</small>
             </>
           )],
-          [w.status, status, "wrap"],
-          [w.address, ({ brokerAddress }) => brokerAddress, "n dim"],
+          [w.status, status],
+          [w.address, ({ brokerAddress }) => brokerAddress, "n dim spare"],
+          ...mayChange ? [[t("Action", "操作"), elect, "n"] satisfies Column<Replica>] : [],
         ];
         return (
           <Section title={t(`Broker set ${name}`, `副本组 ${name}`)}>
