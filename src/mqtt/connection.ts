@@ -91,8 +91,8 @@ export class MqttConnection implements InboxConnection {
 
   onData(chunk: Buffer): void {
     if (!this.isOpen) return;
-    const { clock, settings } = this.#host.state;
-    if (this.#connected !== undefined) this.#heardMs = clock.monotonicMs();
+    const { turnMs, settings } = this.#host.state;
+    if (this.#connected !== undefined) this.#heardMs = turnMs.value;
     if (this.#webSocket === undefined) {
       this.output.isWebSocket = startsWebSocket(chunk);
       this.#webSocket = this.output.isWebSocket

@@ -7,7 +7,7 @@ import { propertyItem } from "../protocol/message/properties.ts";
 import type { Connection } from "../remoting/connection.ts";
 import type { Unconfirmed } from "./confirmations.ts";
 import { MAX_TOPIC_ALIASES } from "./delivery/outbox.ts";
-import { asMqttError, type Draft, draftOf, retainedRowOf, store } from "./messages/publisher.ts";
+import { asMqttError, type Draft, Drafts, retainedRowOf, store } from "./messages/publisher.ts";
 import { MqttProperty } from "./messages/stored_properties.ts";
 import { requireTopic } from "./messages/topics.ts";
 import { NotAuthenticated, type Rights } from "./rights.ts";
@@ -35,7 +35,7 @@ export class Inbox {
   readonly state: State;
   readonly connection: InboxConnection;
   readonly #session: Session;
-  readonly #rights: Rights;
+  readonly #drafts: Drafts;
   readonly #receiveMaximum: number;
   #aliases: string[] | undefined;
   /** The unsent answers, as a linked list. */
@@ -55,7 +55,7 @@ export class Inbox {
     this.state = state;
     this.connection = connection;
     this.#session = session;
-    this.#rights = rights;
+    this.#drafts = new Drafts(session.clientId, state.mapping, rights);
     this.#receiveMaximum = receiveMaximum;
   }
 
@@ -108,14 +108,14 @@ export class Inbox {
       if (topic === undefined) throw protocolError(`the topic alias ${alias} has no topic yet`);
       publish.topic = topic;
     } else {
-      requireTopic(publish.topic);
+      if (!this.#drafts.knows(publish.topic)) requireTopic(publish.topic);
       if (alias !== undefined) (this.#aliases ??= [])[alias] = publish.topic;
     }
   }
 
   #store(publish: Publish, answer: Answer): void {
-    const { mapping, retained, journal, confirmations } = this.state;
-    const draft = draftOf(publish, this.#session.clientId, mapping, this.#rights);
+    const { retained, journal, confirmations } = this.state;
+    const draft = this.#drafts.of(publish);
     const row = draft.retain ? retainedRowOf(this.state, draft) : undefined;
     throwIf(row && retained.refusalOf(row));
     if (row !== undefined) answer.awaitedCount++;

@@ -2,6 +2,7 @@
 /** Everything of the MQTT server but its connections: restores it from the log, maintains it and saves it. */
 import { getLogger } from "@logtape/logtape";
 import { eachSliced } from "../base/each_sliced.ts";
+import { TurnValue } from "../base/turn_value.ts";
 import { PropertyText } from "../protocol/message/properties.ts";
 import type { Broker } from "./broker_view.ts";
 import { Confirmations } from "./confirmations.ts";
@@ -40,6 +41,8 @@ export class State implements Broker {
   readonly counts: Counts;
   readonly mapping: TopicMapping;
   readonly filters = new Filters();
+  /** The monotonic time of this turn. */
+  readonly turnMs = new TurnValue(() => this.clock.monotonicMs());
   readonly payloads = new Payloads();
   readonly shares = new Map<string, Share>();
   readonly moved = new Set<Feed>();

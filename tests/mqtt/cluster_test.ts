@@ -76,9 +76,11 @@ test(
       for (const name of ["disabled", "denied", "allowed"]) {
         const user = await addUser(admin, name, "Allow Pub Topic:wills");
         clients.push(await open(name, { ...user, ...will("wills", name) }));
+        assert.equal(await clients.at(-1)!.publish("wills/x", "x"), 0);
       }
       await updateUser(admin, { username: "disabled", userStatus: "disable" });
       await putRules(admin, { username: "denied", rules: rulesOf("Deny Pub Topic:wills") });
+      assert.equal(await clients[1].publish("wills/x", "x"), 0x87);
       for (const client of clients) await client.disconnect({ reasonCode: 4 });
       assert.deepEqual(await watcher.received(1), ["allowed"]);
     }),

@@ -41,6 +41,40 @@ export function draftOf(publish: Publish, clientId: string, mapping: TopicMappin
   return { topic, storedTopic, properties, payload, retain };
 }
 
+/** The drafts of one connection. Most devices repeat their topic, and then only the rights are checked again. */
+export class Drafts {
+  /** Of the last message that had only a topic, a QoS and a payload. */
+  #topic: string | undefined;
+  #qos = 0;
+  #storedTopic = "";
+  #properties = "";
+
+  constructor(readonly clientId: string, readonly mapping: TopicMapping, readonly rights: Rights) {}
+
+  /** Whether the topic has been valid before. */
+  knows(topic: string): boolean {
+    return topic === this.#topic;
+  }
+
+  /** See `draftOf`. */
+  of(publish: Publish): Draft {
+    const { topic, qos, payload, retain } = publish;
+    const isPlain = publish.properties === undefined && !retain && payload.length > 0;
+    if (isPlain && topic === this.#topic && qos === this.#qos) {
+      const refusal = this.rights.refusalOf("Pub", topic, this.#storedTopic);
+      if (refusal !== undefined) throw refusal;
+      return { topic, storedTopic: this.#storedTopic, properties: this.#properties, payload, retain };
+    }
+    const draft = draftOf(publish, this.clientId, this.mapping, this.rights);
+    if (!isPlain) return draft;
+    this.#topic = topic;
+    this.#qos = qos;
+    this.#storedTopic = draft.storedTopic;
+    this.#properties = draft.properties;
+    return draft;
+  }
+}
+
 export function retainedRowOf(
   { clock, store }: Pick<Broker, "clock" | "store">,
   { topic, properties, payload }: Draft,

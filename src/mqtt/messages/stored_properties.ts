@@ -56,8 +56,7 @@ export function storedProperties(publish: Publish, tag: string, clientId: string
   if (retain) text += propertyItem(MqttProperty.RETAIN, "true");
   if (payload.length === 0) text += propertyItem(MqttProperty.IS_EMPTY, "true");
   if (qos === 0) text += propertyItem(Property.WAIT, "false");
-  if (properties === undefined) return text;
-  text += storedExtras(properties);
+  if (properties !== undefined) text += storedExtras(properties);
   if (Buffer.byteLength(text) <= MAX_PROPERTIES_BYTES) return text;
   throw new MqttError("quota_exceeded", `topic and properties need more than ${MAX_PROPERTIES_BYTES} bytes`);
 }

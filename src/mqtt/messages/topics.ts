@@ -70,12 +70,17 @@ export function startsWithWildcard(filter: string): boolean {
  * only the subscribers of the topic that it may send to.
  */
 export class TopicMapping {
+  /** Checking a name costs more than the rest of the mapping, and most messages repeat the last one. */
+  #lastValidName: string | undefined;
+
   constructor(readonly defaultTopic: string, readonly isSystemTopic: (topic: string) => boolean) {}
 
   /** Whether a RocketMQ topic is the first level of its messages. */
   isFirstLevel(topic: string): boolean {
-    return topic !== this.defaultTopic && topic[0] !== "%" && !this.isSystemTopic(topic) &&
-      topicNameProblem(topic) === undefined;
+    if (topic === this.defaultTopic || topic[0] === "%" || this.isSystemTopic(topic)) return false;
+    if (topic !== this.#lastValidName && topicNameProblem(topic) !== undefined) return false;
+    this.#lastValidName = topic;
+    return true;
   }
 
   /** The RocketMQ topic of an MQTT topic, or of a filter that does not start with a wildcard. */

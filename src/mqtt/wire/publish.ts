@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** PUBLISH and its acknowledgements. They are nearly all traffic, and `mqtt-packet` costs more than storing them. */
-import type { Buffer } from "node:buffer";
+import { Buffer } from "node:buffer";
 import { FieldReader, varintBytes, writeVarint } from "./fields.ts";
 import { type Frame, PacketType } from "./framer.ts";
 import type { Output } from "./output.ts";
@@ -15,11 +15,13 @@ export interface Publish {
   /** 0 with QoS 0. */
   readonly packetId: number;
   readonly properties: MessageProperties | undefined;
-  /** A view of the received bytes. */
+  /** May be a view of the received bytes. */
   readonly payload: Buffer;
 }
 
 const DUPLICATE = 0x08;
+/** On Bun, the first view of a small buffer costs more than a copy. */
+const SMALL_CHUNK_BYTES = 1000;
 
 /** @throws MqttError */
 export function readPublish({ bytes, start, bodyStart, end }: Frame, version: number): Publish {
@@ -31,7 +33,14 @@ export function readPublish({ bytes, start, bodyStart, end }: Frame, version: nu
   if (qos > 0 && packetId === 0) throw malformed("a PUBLISH has the packet id 0");
   const properties = version === 5 ? readProperties(fields, "PUBLISH") : undefined;
   const retain = (bytes[start] & 1) === 1;
-  return { topic, qos, retain, packetId, properties, payload: bytes.subarray(fields.at, end) };
+  return { topic, qos, retain, packetId, properties, payload: payloadOf(bytes, fields.at, end) };
+}
+
+function payloadOf(bytes: Buffer, start: number, end: number): Buffer {
+  if (bytes.length > SMALL_CHUNK_BYTES) return bytes.subarray(start, end);
+  const payload = Buffer.allocUnsafe(end - start);
+  bytes.copy(payload, 0, start, end);
+  return payload;
 }
 
 /** The packet id of a PUBACK or PUBREL. @throws MqttError */
