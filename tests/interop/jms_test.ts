@@ -9,7 +9,9 @@ import { RemotingClient } from "../../src/remoting/client.ts";
 import { startTestBroker } from "../../src/testing/mod.ts";
 import { ACCESS_CONTROL, createTopic, ROOT } from "../grpc/world.ts";
 import { until } from "../harness/until.ts";
+import { apacheMissing } from "./apache.ts";
 import { type Child, PATIENCE_MS } from "./child.ts";
+import { Driver } from "./driver.ts";
 import { type Api, fetchQpid, QPID_VERSIONS, startQpid } from "./jms/qpid.ts";
 import { freePort } from "./ports.ts";
 import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
@@ -141,6 +143,37 @@ test(
       ],
       ["from JMS", "1.1", "order-1", "textMessage"],
     );
+  },
+);
+
+const apacheSkip = skip ?? await apacheMissing("5.5.0");
+
+test(
+  "messages cross to and from Apache's Java client",
+  apacheSkip ? { skip: apacheSkip } : options,
+  async () => {
+    const { workspace, nameServer, admins } = await servers.get();
+    const { java } = await programs.get("jakarta")!.get();
+    const [from, to] = ["in", "out"].map((side) => `jakarta-apacheClient-${side}`);
+    for (const topic of [from, to]) await createTopic(admins[1], topic);
+    const driver = await Driver.start("5.5.0", workspace);
+    try {
+      const common = { namesrv: nameServer.address, ...ROOT };
+      await driver.mustRun("Contents", { ...common, topic: from, group: "contents" });
+      assert.equal(await run(java, "apacheClient"), "");
+      const result = await driver.mustRun("ConsumeSome", {
+        ...common,
+        topic: to,
+        group: "apache",
+        expect: 2,
+      });
+      assert.deepEqual(result.all("RECV").map(({ keys, tags, body }) => [keys, tags, body]).sort(), [
+        ["late", "", "raw"],
+        ["rich key-2 ключ", "Étiquette", "Grüße, 消息 🚀"],
+      ]);
+    } finally {
+      await driver.stop();
+    }
   },
 );
 

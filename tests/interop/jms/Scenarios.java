@@ -407,6 +407,33 @@ public class Scenarios {
         session.createProducer(session.createQueue(name + "-out")).send(reply);
     }
 
+    /** Reads what the scenario Contents has sent with Apache's Java client, and sends messages for that client. */
+    void apacheClient() throws Exception {
+        Session session = session(Session.AUTO_ACKNOWLEDGE);
+        MessageConsumer consumer = session.createConsumer(session.createQueue(name + "-in"));
+        java.util.Map<String, Message> byKeys = new java.util.HashMap<>();
+        while (byKeys.size() < 4) {
+            Message message = next(consumer);
+            byKeys.put(message.getStringProperty("KEYS"), message);
+        }
+        equal("abcdefghijklmnopqrstuvwxyz".repeat(3000).substring(0, 60_000), byKeys.get("compressed").getBody(String.class));
+        byte[] noise = new byte[100_000];
+        new java.util.Random(7).nextBytes(noise);
+        equal(true, Arrays.equals(noise, byKeys.get("noise").getBody(byte[].class)));
+        Message rich = byKeys.get("rich key-2 ключ");
+        equal(List.of("Grüße, 消息 🚀", "Étiquette", "値 🚀"),
+            List.of(rich.getBody(String.class), rich.getStringProperty("TAGS"), rich.getStringProperty("名前")));
+        equal(Set.of("TAGS", "KEYS", "color", "名前", "long", "JMSXDeliveryCount"), new HashSet<Object>(Collections.list(rich.getPropertyNames())));
+
+        MessageProducer producer = session.createProducer(session.createQueue(name + "-out"));
+        producer.send(rich);
+        BytesMessage bytes = session.createBytesMessage();
+        bytes.writeBytes(new byte[] {'r', 'a', 'w'});
+        bytes.setStringProperty("KEYS", "late");
+        producer.setDeliveryDelay(1000);
+        producer.send(bytes);
+    }
+
     static final CountDownLatch KILLS_DONE = new CountDownLatch(1);
 
     void killsDone() {
