@@ -6,6 +6,7 @@ import process from "node:process";
 import { appendOwn, BACKLOG_TOPIC, STATE_TOPIC } from "../../src/mqtt/broker_view.ts";
 import type { Change } from "../../src/mqtt/sessions/changes.ts";
 import { recordsOf } from "../../src/mqtt/sessions/records.ts";
+import { Restoration } from "../../src/mqtt/sessions/restoration.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { bodyOf } from "../harness/requests.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
@@ -101,7 +102,7 @@ mqttTest("messages that arrive while MQTT is off reach the kept sessions later",
 mqttTest("clients are served while sessions are restored, and no session misses a message", [
   "mqttPort=-1",
 ], async (world) => {
-  const count = 20_000;
+  const count = 1200;
   const position = world.operations.store.maxPhysicalOffset;
   const changes = numbered(count).map((id, index): Change => ["session", {
     ...{ clientId: id, expirySeconds: 3600, keepAliveSeconds: 0 },
@@ -113,16 +114,19 @@ mqttTest("clients are served while sessions are restored, and no session misses 
   await world.send({ topic: "cmd", body: "for the group", properties: { TAGS: "all" } });
   world.pairs = [`mqttMaxSessions=${count}`];
   await world.restart("stop");
-  const early = await world.connect("19998", KEPT);
+  // The background part never gets its turn before the next stop.
+  const { restoreAll } = Restoration.prototype;
+  Restoration.prototype.restoreAll = () => Promise.resolve(false);
+  const early = await world.connect("7", KEPT).finally(() => Restoration.prototype.restoreAll = restoreAll);
   assert.equal(early.connack.sessionPresent, true);
-  assert.ok(world.metric("subscriptions") < count);
+  assert.equal(world.metric("subscriptions"), 2);
   assert.equal((await world.open().connect("one too many", KEPT)).code, 0x97);
-  await early.publish("cmd/19997", "while it was a row");
+  await early.publish("cmd/8", "while it was a row");
   await world.restart("stop");
   const member = await world.connect("member");
   await member.subscribe("$share/g/cmd/all");
   assert.deepEqual(await member.received(1), ["for the group"]);
-  assert.deepEqual(await (await world.connect("19997", KEPT)).received(1), ["while it was a row"]);
+  assert.deepEqual(await (await world.connect("8", KEPT)).received(1), ["while it was a row"]);
   await world.sessions();
   assert.deepEqual([world.metric("kept_sessions"), world.metric("subscriptions")], [count, count + 1]);
 });
