@@ -6,13 +6,17 @@
 import { parentPort, Worker, workerData } from "node:worker_threads";
 import type { RunningWorker, Surroundings } from "../command/command.ts";
 
-type WorkerMessage = { print: string } | { complain: string } | { ready: string } | { ended: number };
+type WorkerMessage = { print: string } | { complain: string } | { ready: string } | { ended: number } | {
+  listening: true;
+};
 const STOP = "stop";
 
 /** @param program the module that the process was started with */
 export function startWorker(program: string, args: readonly string[], out: Surroundings): RunningWorker {
   const worker = new Worker(new URL(program), { workerData: { args } });
   const { promise: ended, resolve } = Promise.withResolvers<number>();
+  // Deno drops messages that arrive before the worker listens.
+  const listening = Promise.withResolvers<void>();
   const end = (status: number) => {
     resolve(status);
     void worker.terminate();
@@ -21,6 +25,7 @@ export function startWorker(program: string, args: readonly string[], out: Surro
     if ("print" in message) out.print(message.print);
     else if ("complain" in message) out.complain(message.complain);
     else if ("ready" in message) out.ready?.(message.ready);
+    else if ("listening" in message) listening.resolve();
     else end(message.ended);
   });
   worker.on("error", (error) => {
@@ -28,7 +33,7 @@ export function startWorker(program: string, args: readonly string[], out: Surro
     end(1);
   });
   worker.on("exit", () => resolve(1));
-  return { ended, stop: () => worker.postMessage(STOP) };
+  return { ended, stop: () => void listening.promise.then(() => worker.postMessage(STOP)) };
 }
 
 /** Inside a worker: its command line and its view of the process. */
@@ -44,6 +49,7 @@ export function workerSurroundings(): {
       if (asked === STOP) resolve();
     });
   });
+  post({ listening: true });
   return {
     args: (workerData as { args: readonly string[] }).args,
     surroundings: {
