@@ -16,3 +16,6 @@ export function listenProblem(error: unknown): string {
       return message;
   }
 }
+
+/** A port could not be opened. */
+export class ListenError extends Error {}

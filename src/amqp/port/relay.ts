@@ -37,7 +37,6 @@ const REVIEW_MS = 2000;
 const DRAIN_MS = 5000;
 /** How long a closed connection waits for its peer to read the last bytes. */
 const LINGER_MS = 5000;
-const KEEP_ALIVE_MS = 60_000;
 
 interface Client {
   readonly socket: Socket;
@@ -82,8 +81,6 @@ export class Relay {
       post({ kind: "received", id, bytes: postable([chunk]) });
       if ((client.unconsumedBytes += chunk.length) > MAX_UNCONSUMED_BYTES) socket.pause();
     };
-    // Until its open frame a client has no idle timeout.
-    socket.setKeepAlive(true, KEEP_ALIVE_MS);
     post({ kind: "opened", id, host: remote.host });
     if (first.length > 0) onData(first);
     socket.on("data", onData).on("end", () => socket.destroy()).on("close", () => {

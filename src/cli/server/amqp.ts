@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides whether and where a broker serves AMQP. */
 import { getLogger } from "@logtape/logtape";
+import { ListenError } from "../../base/listen_problem.ts";
 import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 
@@ -22,11 +23,11 @@ export function amqpServers(
   if (amqpPort === undefined ? !isDefaultOn || program === undefined : amqpPort < 0) return [];
   if (program === undefined) throw new Error("AMQP needs a worker thread, which can't be started from here");
   return [async (operations, dispatch) => {
-    const { listenAmqp, AmqpListenError } = await import("../../amqp/port/server.ts");
+    const { listenAmqp } = await import("../../amqp/port/server.ts");
     try {
       return await listenAmqp(operations, dispatch, amqpPort ?? defaultPort, program);
     } catch (error) {
-      if (!(error instanceof AmqpListenError) || amqpPort !== undefined) throw error;
+      if (!(error instanceof ListenError) || amqpPort !== undefined) throw error;
       logger.warn("{problem}; continuing without AMQP", { problem: error.message });
       return undefined;
     }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides whether and where a broker serves gRPC. */
 import { getLogger } from "@logtape/logtape";
+import { ListenError } from "../../base/listen_problem.ts";
 import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { brokerBackend } from "../../grpc/backend.ts";
@@ -20,11 +21,11 @@ export function grpcServers(
 ): NonNullable<ServerOptions["servers"]> {
   if (grpcPort === undefined ? byDefault === "off" : grpcPort < 0) return [];
   return [async (operations) => {
-    const { listenGrpc, GrpcListenError } = await import("../../grpc/server.ts");
+    const { listenGrpc } = await import("../../grpc/server.ts");
     try {
       return await listenGrpc(brokerBackend(operations), grpcPort ?? defaultPort);
     } catch (error) {
-      if (!(error instanceof GrpcListenError) || grpcPort !== undefined || byDefault !== "if-free") {
+      if (!(error instanceof ListenError) || grpcPort !== undefined || byDefault !== "if-free") {
         throw error;
       }
       logger.warn("{problem}; continuing without gRPC", { problem: error.message });

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides whether and where a broker serves MQTT. */
 import { getLogger } from "@logtape/logtape";
+import { ListenError } from "../../base/listen_problem.ts";
 import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { DEFAULT_MQTT_PORT } from "../../config/keys/mqtt.ts";
@@ -16,12 +17,12 @@ export function mqttServers(
   return [async (operations) => {
     // A closed port sends clients and load balancers on to the master.
     if (operations.settings().brokerRole === "SLAVE") return undefined;
-    const { listenMqtt, MqttListenError } = await import("../../mqtt/server.ts");
+    const { listenMqtt } = await import("../../mqtt/server.ts");
     try {
       // A broker that takes any free port does so for all its ports.
       return await listenMqtt(operations, mqttPort ?? (listenPort === 0 ? 0 : DEFAULT_MQTT_PORT));
     } catch (error) {
-      if (!(error instanceof MqttListenError) || mqttPort !== undefined) throw error;
+      if (!(error instanceof ListenError) || mqttPort !== undefined) throw error;
       logger.warn("{problem}; continuing without MQTT", { problem: error.message });
       return undefined;
     }

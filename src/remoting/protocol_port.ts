@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The listener that the gRPC, MQTT and AMQP ports have in common. */
+import { type AddressInfo, createServer, type Socket } from "node:net";
+import type { Logger } from "@logtape/logtape";
+import { listenOn } from "../base/hosts.ts";
+import { ListenError, listenProblem } from "../base/listen_problem.ts";
+import { Acceptor, type AcceptorOptions } from "../base/tls/acceptor.ts";
+import type { BrokerSettings } from "../config/broker_settings.ts";
+import { descriptorLimit } from "./descriptor_limit.ts";
+
+const BACKLOG = 4096;
+/** The rest of the file descriptors is left to the store and to other clients. */
+const DESCRIPTOR_SHARE = 0.6;
+
+interface PortOwner {
+  readonly clock: AcceptorOptions["clock"];
+  readonly acceptCounts: AcceptorOptions["counts"];
+  settings(): Pick<BrokerSettings, "bindAddress" | "tls">;
+}
+
+interface PortOptions extends Pick<AcceptorOptions, "alpn" | "silentTimeoutMs" | "onConnection"> {
+  readonly protocol: string;
+  /** The configuration key that sets `port`. */
+  readonly key: string;
+  readonly port: number;
+  readonly logger: Logger;
+  /** TCP keep-alive, which detects dead clients that the protocol does not. */
+  readonly keepAliveMs: number;
+  /** Runs before a socket is read, so that a server can load on first use. @returns false to close it */
+  prepare(socket: Socket): Promise<boolean>;
+}
+
+/** @throws ListenError */
+export async function openProtocolPort(owner: PortOwner, options: PortOptions) {
+  const { protocol, key, port, logger, keepAliveMs, prepare, ...accepting } = options;
+  const { bindAddress: host, tls } = owner.settings();
+  const acceptor = new Acceptor({
+    ...accepting,
+    clock: owner.clock,
+    tls: tls.server,
+    trustedProxies: tls.trustedProxies,
+    counts: owner.acceptCounts,
+  });
+
+  async function accept(socket: Socket): Promise<void> {
+    socket.on("error", destroy).setKeepAlive(true, keepAliveMs);
+    if (await prepare(socket) && server.listening && !socket.destroyed) acceptor.accept(socket);
+    else socket.destroy();
+  }
+
+  const server = createServer({ noDelay: true }, (socket) => void accept(socket));
+  server.maxConnections = Math.floor(descriptorLimit() * DESCRIPTOR_SHARE);
+  await listenOn(server, { host, port, backlog: BACKLOG }).catch((cause) => {
+    acceptor.close();
+    const message = `${protocol} can't listen on ${host}:${port} (${key}): ${listenProblem(cause)}`;
+    throw new ListenError(message, { cause });
+  });
+  server.on("error", (error) => logger.error(`${protocol} can't accept a connection: {error}`, { error }));
+  server.once(
+    "drop",
+    () => logger.error(`rejecting ${protocol} connections: too many are open; raise ulimit -n`),
+  );
+  return {
+    port: (server.address() as AddressInfo).port,
+    isOpen: () => server.listening,
+    /** Connections that were handed on stay open. */
+    close() {
+      server.close();
+      acceptor.close();
+    },
+  };
+}
+
+/** One listener for all sockets: a closure for each would cost thousands of idle clients memory. */
+function destroy(this: Socket): void {
+  this.destroy();
+}
