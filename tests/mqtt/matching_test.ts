@@ -44,7 +44,7 @@ test("the tree finds the filters of a topic and the topics of a filter", () => {
       }
       for (const filter of filters) {
         assert.deepEqual(
-          [...ofTopics.topicsOf(filter)].sort(),
+          [...ofTopics.topicsOf(filter)].filter((topic) => topic !== undefined).sort(),
           topics.filter((topic) => matches(filter, topic)).sort(),
         );
       }
@@ -93,4 +93,10 @@ test("PUBLISH packets are read alike however the stream is split", () => {
     }),
     { seed: 1, numRuns: 200 },
   );
+});
+
+test("a long search without a match can be paused", () => {
+  const tree = treeOf(Array.from({ length: 1000 }, (_, index) => `state/${index}/temp`), 0);
+  const steps = [...tree.topicsOf("state/+/other")];
+  assert.ok(steps.length >= 50 && steps.every((step) => step === undefined));
 });

@@ -40,7 +40,7 @@ export interface Deliveries {
   /** By packet id, in the order of sending. */
   inFlight: Map<number, Delivery> | undefined;
   /** The retained messages that new subscriptions still get. */
-  retained: Map<Subscription, Iterator<Message>> | undefined;
+  retained: Map<Subscription, Iterator<Message | undefined>> | undefined;
 }
 
 export interface OutboxOptions extends Pick<Connect, "receiveMaximum" | "maxPacketBytes" | "maxTopicAlias"> {
@@ -208,10 +208,10 @@ export class Outbox implements Receiver {
     return true;
   }
 
-  #sendRetained(all: Map<Subscription, Iterator<Message>>): boolean {
+  #sendRetained(all: Map<Subscription, Iterator<Message | undefined>>): boolean {
     for (const [subscription, messages] of all) {
       const { done, value } = messages.next();
-      if (!done) return this.#sendIfAllowed(subscription, value);
+      if (!done) return value === undefined || this.#sendIfAllowed(subscription, value);
       all.delete(subscription);
     }
     this.#session.retained = undefined;

@@ -67,10 +67,13 @@ export class Retained {
     counts.retainedMessages = this.#tree.size;
   }
 
-  /** Each message is looked up when its turn comes. */
-  *messagesOf(filter: string): Generator<Message> {
+  /** Each message is looked up when its turn comes. Undefined is a step of the search that found none. */
+  *messagesOf(filter: string): Generator<Message | undefined> {
     for (const row of this.#tree.topicsOf(filter)) {
-      if (this.removeIfGone(row)) continue;
+      if (row === undefined || this.removeIfGone(row)) {
+        yield undefined;
+        continue;
+      }
       const [topic, properties, payload, storeTimestampMs] = row;
       const place = { topic: this.#context.mapping.storedTopicOf(topic), physicalOffset: -1, totalBytes: 0 };
       yield new Message({

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A map from topics or filters to values, with MQTT's wildcard matching in both directions. */
 
+const CHILDREN_PER_STEP = 16;
+
 class Node<T> {
   value: T | undefined = undefined;
   /** Most nodes have one child, and a map costs several times as much as a node. */
@@ -86,8 +88,11 @@ export class TopicTree<T> {
     return found;
   }
 
-  /** In a tree of topics: the values of the topics that match a filter. The tree may change meanwhile. */
-  topicsOf(filter: string): Generator<T> {
+  /**
+   * In a tree of topics: the values of the topics that match a filter. The tree may change meanwhile. It also
+   * yields undefined now and then, so that the caller can pause a long search that finds little.
+   */
+  topicsOf(filter: string): Generator<T | undefined> {
     return matching(this.#root, filter.split("/"), 0);
   }
 
@@ -113,11 +118,13 @@ function collect<T>(node: Node<T>, topic: string, from: number, allowsWildcards:
   if (any !== undefined) collect(any, topic, end + 1, true, found);
 }
 
-function* matching<T>(node: Node<T>, levels: readonly string[], depth: number): Generator<T> {
+function* matching<T>(node: Node<T>, levels: readonly string[], depth: number): Generator<T | undefined> {
   const level = levels[depth];
   if ((level === undefined || level === "#") && node.value !== undefined) yield node.value;
   if (level === "+" || level === "#") {
+    let count = 0;
     for (const child of node.children) {
+      if (count++ % CHILDREN_PER_STEP === 1) yield undefined;
       // A leading wildcard does not match topics that start with $.
       if (depth === 0 && child.level[0] === "$") continue;
       yield* level === "#" ? all(child) : matching(child, levels, depth + 1);

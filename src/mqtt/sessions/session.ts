@@ -24,7 +24,7 @@ export class Session implements Subscriber, Deliveries {
   offlineSinceMs: number | undefined = undefined;
   will: WillRow | undefined = undefined;
   willDueMs = Infinity;
-  /** Of its last connection in this process. */
+  /** Of its connection in this process, until its will is settled. */
   source: HostAddress | undefined = undefined;
   /** The broker, not the client, has ended its last connection. */
   wasInterrupted = false;
@@ -37,7 +37,7 @@ export class Session implements Subscriber, Deliveries {
   /** By packet id: the checksums of the QoS 2 messages that are stored but not released. */
   received: Map<number, number> | undefined = undefined;
   inFlight: Map<number, Delivery> | undefined = undefined;
-  retained: Map<Subscription, Iterator<Message>> | undefined = undefined;
+  retained: Map<Subscription, Iterator<Message | undefined>> | undefined = undefined;
   client: Client | undefined = undefined;
   outbox: Outbox | undefined = undefined;
 

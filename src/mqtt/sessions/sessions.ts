@@ -147,6 +147,7 @@ export class Sessions {
       if (this.#context.publishWill(session, will)) session.will = undefined;
       else session.willDueMs = nowMs + WILL_RETRY_MS;
     }
+    if (session.will === undefined) session.source = undefined;
     if (session.will === undefined && session.expiresAtMs <= nowMs) return this.end(session), true;
     this.#watchIfSoon(session, nowMs);
     if (session.will !== will) this.#save(session);
