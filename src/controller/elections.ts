@@ -135,6 +135,9 @@ export function elect(view: View, request: ElectMasterRequest): Decision {
   }
   const known = { ...view, record };
   const { brokerId, designateElect } = request;
+  if (designateElect && (request.resignedEpoch ?? record.epoch) !== record.epoch) {
+    return refuse(ResponseCode.CONTROLLER_FENCED_MASTER_EPOCH, `the epoch is ${record.epoch}`);
+  }
   if (designateElect) return designate(known, brokerId, request.unclean ?? false);
   if (record.phase === "new" && memberOf(record, brokerId) !== undefined) {
     return elected(known, brokerId, "first election");

@@ -12,6 +12,7 @@ import { KnownSet } from "../../src/broker/member/known_set.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { eachSeed } from "./campaign.ts";
 import { SetLife } from "./set/life.ts";
+import type { Machine } from "./set/machine.ts";
 import { schedule } from "./set/schedule.ts";
 
 const timeout = 24 * 3_600_000;
@@ -80,48 +81,96 @@ for (const [defect, { plant, found }] of Object.entries(DEFECTS)) {
   });
 }
 
-/** A pair under ASYNC_FLUSH whose slave has just lost acknowledged messages in a power cut. The master is down. */
-async function afterPowerCut(run: (life: SetLife) => Promise<void>): Promise<void> {
+interface PowerCut {
+  readonly life: SetLife;
+  readonly master: Machine;
+  readonly slave: Machine;
+}
+
+/**
+ * Under ASYNC_FLUSH, a slave has just lost acknowledged messages in a power cut, and the master was killed.
+ * @param isElected whether the controllers elect that slave on its last heartbeat; otherwise they restart
+ */
+async function afterPowerCut(
+  { memberCount, isElected }: { memberCount: number; isElected: boolean },
+  run: (cut: PowerCut) => Promise<void>,
+): Promise<void> {
   for (let seed = 1;; seed++) {
-    const life = new SetLife(new SeededRandom(seed), { memberCount: 2, flushMode: "ASYNC" });
+    assert.ok(seed <= 50, "no seed has this order of events");
+    const life = new SetLife(new SeededRandom(seed), { memberCount, flushMode: "ASYNC" });
     try {
       for (const machine of life.machines) machine.start();
       await life.until("complete", () => life.isComplete);
+      for (let ms = 0; ms < 4000; ms += 250) await life.step(250);
       await life.until("acknowledging", () => (life.send(), life.counts.acknowledged >= 3));
       const master = life.master!;
-      const slave = life.machines.find((machine) => machine !== master)!;
+      const slave = life.pick(life.machines.filter((machine) => machine !== master));
+      if (!isElected) life.controllerHosts.forEach((host) => life.killController(host));
       slave.cutPower();
       master.kill();
-      if (life.invariants.acknowledged.every((message) => slave.has(message))) continue;
-      life.invariants.checkElectable = () => {};
+      if (!isElected) life.controllerHosts.forEach((host) => life.startController(host));
+      else await life.until("elected", () => life.master !== master);
+      const hasAll = life.invariants.acknowledged.every((message) => slave.has(message));
+      if (hasAll || (isElected && life.master !== slave)) continue;
       slave.start();
-      return await run(life);
+      return await run({ life, master, slave });
     } finally {
       life.end();
     }
   }
 }
 
-test(
-  "a member whose machine has crashed does not win by being back first",
-  { timeout },
-  () =>
-    afterPowerCut(async (life) => {
+for (const isElected of [false, true]) {
+  const pair = { memberCount: 2, isElected };
+  const member = `a member whose machine has crashed${isElected ? " as it was elected" : ""}`;
+
+  test(`${member} does not win by being back first`, { timeout }, () =>
+    afterPowerCut(pair, async ({ life, slave }) => {
       const { elections } = life.counts;
       for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
       // A restart of the process must not make it forget the crash.
-      const slave = life.machines.find(({ process }) => process !== undefined)!;
       slave.kill();
       slave.start();
       for (let ms = 0; ms < 20_000; ms += 250) await life.step(250);
       assert.equal(life.counts.elections, elections);
       await life.heal();
+    }));
+
+  test(`${member} is master in the end if no other member returns`, { timeout }, () =>
+    afterPowerCut(pair, async ({ life }) => {
+      life.invariants.acknowledged.length = 0;
+      const { elections } = life.counts;
+      await life.until("elected", () => life.counts.elections > elections);
+    }));
+}
+
+test(
+  "a member elected as it lost power hands over to the third, which has every message",
+  { timeout },
+  () =>
+    afterPowerCut({ memberCount: 3, isElected: true }, async ({ life, master, slave }) => {
+      const third = life.machines.find((machine) => machine !== master && machine !== slave)!;
+      await life.until("handed over", () => third.seat?.inSync);
+      const { epoch } = life.invariants.record!;
+      await life.heal();
+
+      // The same request, long delayed, must not elect a member that has fallen behind since.
+      life.order(slave.id!, epoch - 1);
+      for (let ms = 0; ms < 1000; ms += 250) await life.step(250);
+      assert.equal(life.master, third);
     }),
 );
 
-test("it is elected in the end if no other member returns", { timeout }, () =>
-  afterPowerCut(async (life) => {
-    life.invariants.acknowledged.length = 0;
-    const { elections } = life.counts;
-    await life.until("elected", () => life.counts.elections > elections);
-  }));
+test(
+  "after a power cut of all members, the longest log wins without the wait",
+  { timeout },
+  () =>
+    afterPowerCut({ memberCount: 2, isElected: false }, async ({ life, master }) => {
+      // As if the system had written the master's log back in time.
+      await master.files.syncFileSystem("/");
+      master.cutPower();
+      master.start();
+      await life.until("elected", () => master.seat?.inSync, 20_000);
+      await life.heal();
+    }),
+);

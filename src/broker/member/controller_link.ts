@@ -2,12 +2,18 @@
 /** A member's requests and heartbeats to its controllers, of either maker. */
 import { join } from "node:path";
 import { messageOf } from "../../base/message_of.ts";
+import { successful } from "../../client/answer.ts";
 import { ControllerApi } from "../../client/controller_api.ts";
 import { Controllers } from "../../client/controllers.ts";
+import { asArray, asInteger, asObject } from "../../protocol/bodies/json_fields.ts";
 import type { SetState } from "../../protocol/bodies/sync_state.ts";
 import type { MemberHeartbeat } from "../../protocol/headers/controller.ts";
+import { parseJsonObject } from "../../protocol/java_json.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import { type LogEnd, logEndOf } from "../../replication/set/epochs.ts";
+import type { OtherMembers } from "./candidacy.ts";
 import type { PeerClient } from "./following.ts";
 import { type HeartbeatClient, Heartbeats } from "./heartbeats.ts";
 import { Identity } from "./identity.ts";
@@ -26,7 +32,7 @@ export interface LinkOptions extends Surroundings {
 /** What a heartbeat says about the log and the set. */
 export type LogFacts = Pick<MemberHeartbeat, "epoch" | "maxOffset" | "confirmOffset" | "syncStateSetEpoch">;
 
-export class ControllerLink {
+export class ControllerLink implements OtherMembers {
   /** The broker's `host:port`; set before the first request. */
   address = "";
   readonly heartbeats: Heartbeats;
@@ -113,6 +119,33 @@ export class ControllerLink {
       this.heartbeats.vanish();
     }
     return answer;
+  }
+
+  async logEnds(): Promise<ReadonlyMap<number, LogEnd | undefined>> {
+    const { brokerName } = this.#options.settings;
+    const set = (await this.#reading.replicas([brokerName])).get(brokerName);
+    if (set === undefined) throw new Error(`the controller knows no members of ${brokerName}`);
+    const ends = set.replicas.filter(({ brokerId }) => brokerId !== this.id).map(async (member) =>
+      [member.brokerId, await this.#logEndAt(member.brokerAddress).catch(() => undefined)] as const
+    );
+    return new Map(await Promise.all(ends));
+  }
+
+  handOver(brokerId: number, resignedEpoch: number): Promise<unknown> {
+    const { clusterName, brokerName } = this.#options.settings;
+    const request = { clusterName, brokerName, brokerId, resignedEpoch };
+    return this.changing.elect({ ...request, designateElect: true, unclean: true });
+  }
+
+  /** [RMQ EpochEntryCache] */
+  async #logEndAt(address: string): Promise<LogEnd> {
+    const request = { code: RequestCode.GET_BROKER_EPOCH_CACHE };
+    const cache = parseJsonObject(successful(await this.#client.request(address, request, READ_TIMEOUT_MS)).body);
+    const epochs = asArray(cache.epochList).map(asObject).map((entry) => ({
+      epoch: asInteger(entry.epoch, -1),
+      startOffset: asInteger(entry.startOffset, 0),
+    }));
+    return logEndOf({ epochs, endOffset: asInteger(cache.maxOffset, 0) });
   }
 
   /** Controllers count this member as dead at once. */

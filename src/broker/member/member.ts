@@ -12,7 +12,7 @@ import { messageOf } from "../../base/message_of.ts";
 import type { SetState } from "../../protocol/bodies/sync_state.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Network } from "../../replication/mod.ts";
-import { epochAt } from "../../replication/set/epochs.ts";
+import { logEndOf } from "../../replication/set/epochs.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { Candidacy } from "./candidacy.ts";
 import { ControllerLink, type LinkOptions, type LogFacts } from "./controller_link.ts";
@@ -69,7 +69,7 @@ export class Member {
   constructor(options: MemberOptions) {
     this.#options = options;
     this.#link = new ControllerLink(options, () => this.#logFacts());
-    this.#candidacy = new Candidacy(options.clock);
+    this.#candidacy = new Candidacy(options.clock, this.#link);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.firstAttempt = promise;
     this.#onFirstAttempt = resolve;
@@ -140,15 +140,15 @@ export class Member {
 
   async #step(): Promise<void> {
     if (this.#broker === undefined || this.#cutOffset !== undefined) await this.#reopenAfterTrouble();
-    const state = await this.#link.state().catch((error: Error) => {
+    const state = await this.#link.state().catch(async (error: Error) => {
       const mayBeSilent = this.#state === undefined || this.#seat.note.mayLackEnd;
-      if (error.cause instanceof ResponseError && mayBeSilent) this.#beatForRepair();
+      if (error.cause instanceof ResponseError && mayBeSilent) await this.#beatForRepair();
       throw error;
     });
     const { note, epochs } = this.#seat;
     const knownEpoch = Math.max(note.masterEpoch, epochs.lastEpoch, this.#state?.masterEpoch ?? 0);
     if (state.masterEpoch < knownEpoch) {
-      this.#beatForRepair();
+      await this.#beatForRepair();
       throw new Error(
         `the controller is at epoch ${state.masterEpoch}, but this broker has seen epoch ${knownEpoch}, so it ` +
           "keeps its role. The controller's data may have been lost or restored from a backup",
@@ -170,7 +170,9 @@ export class Member {
         return this.#beatIf(this.#candidacy.obstacle(seat, id, state.syncStateSet) === undefined);
       }
     }
-    const isElected = isNamed && masterEpoch > Math.max(seat.note.masterEpoch, seat.epochs.lastEpoch) &&
+    await this.#candidacy.review(seat, id, state);
+    const isElected = isNamed && !seat.note.mayLackEnd &&
+      masterEpoch > Math.max(seat.note.masterEpoch, seat.epochs.lastEpoch) &&
       state.syncStateSet.every((member) => member === id);
     if (isElected) {
       this.#link.heartbeats.start();
@@ -194,11 +196,11 @@ export class Member {
   }
 
   /** An rmq controller rebuilds a lost or outdated record from heartbeats. */
-  #beatForRepair(): void {
+  async #beatForRepair(): Promise<void> {
     const { id, heartbeats } = this.#link;
-    if (id !== undefined && this.#candidacy.obstacle(this.#seat, id, undefined) === undefined) {
-      heartbeats.start();
-    }
+    if (id === undefined) return;
+    await this.#candidacy.review(this.#seat, id, undefined);
+    if (this.#candidacy.obstacle(this.#seat, id, undefined) === undefined) heartbeats.start();
   }
 
   #beatIf(mayBeElected: boolean): void {
@@ -264,8 +266,7 @@ export class Member {
   #logFacts(): LogFacts {
     const { store, epochs, inSync } = this.#seat;
     return {
-      epoch: epochAt(epochs.entries, store.writtenOffset)?.epoch ?? -1,
-      maxOffset: store.writtenOffset,
+      ...logEndOf({ epochs: epochs.entries, endOffset: store.writtenOffset }),
       confirmOffset: Math.min(store.confirmedOffset, store.writtenOffset),
       syncStateSetEpoch: inSync?.known.setEpoch ?? this.#state?.syncStateSetEpoch,
     };

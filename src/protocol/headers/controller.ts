@@ -27,7 +27,10 @@ export const electMasterRequest = header({
   designateElect: bool,
   /** An rmq extension, ignored by Apache: the designated broker may be outside the in-sync set. */
   unclean: optional(bool),
-  /** An rmq extension: if the requesting broker is master of this epoch, it wants to be so in a new one. */
+  /**
+   * An rmq extension: if the requesting broker is master of this epoch, it wants to be so in a new one. With
+   * `designateElect`, the request is valid only in this epoch.
+   */
   resignedEpoch: optional(int),
 });
 export type ElectMasterRequest = Extended<HeaderOf<typeof electMasterRequest>, "unclean" | "resignedEpoch">;

@@ -31,6 +31,21 @@ export function epochAt(epochs: readonly Epoch[], offset: number): Epoch | undef
   return undefined;
 }
 
+/** How far a log goes. Of two logs, the later has every confirmed message of the earlier. */
+export interface LogEnd {
+  /** -1 if the log has none. */
+  readonly epoch: number;
+  readonly maxOffset: number;
+}
+
+export function logEndOf({ epochs, endOffset }: EpochHistory): LogEnd {
+  return { epoch: epochAt(epochs, endOffset)?.epoch ?? -1, maxOffset: endOffset };
+}
+
+export function compareEnds(one: LogEnd, other: LogEnd): number {
+  return one.epoch - other.epoch || one.maxOffset - other.maxOffset;
+}
+
 /** The offset up to which two logs are equal by their epochs; undefined if they share no entry. */
 export function commonEnd(one: EpochHistory, other: EpochHistory): number | undefined {
   for (let index = one.epochs.length - 1; index >= 0; index--) {

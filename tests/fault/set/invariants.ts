@@ -65,7 +65,7 @@ export class Invariants {
     if (message === undefined) return;
     for (const machine of this.#machines) {
       this.require(
-        !this.record!.inSync.includes(machine.id!) || machine.has(message),
+        !this.record!.inSync.includes(machine.id!) || machine.mayLackEnd || machine.has(message),
         () => `${machine.name} is electable without the acknowledged ${name(message)}`,
       );
     }

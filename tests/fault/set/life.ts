@@ -132,6 +132,13 @@ export class SetLife {
     return id === undefined ? undefined : this.machines.find((machine) => machine.id === id);
   }
 
+  /** Whether no acknowledged message may be lost if `machine` loses power now. */
+  maySurvive(machine: Machine): boolean {
+    const isSurvivor = (other: Machine) =>
+      other !== machine && !other.mayLackEnd && this.invariants.record?.inSync.includes(other.id!);
+    return this.options.flushMode === "SYNC" || this.machines.some(isSurvivor);
+  }
+
   tell(event: string): void {
     this.story.push(`${(this.#time.monotonicMs() / 1000).toFixed(2)} ${event}`);
   }
@@ -170,12 +177,12 @@ export class SetLife {
   }
 
   /** An operator names a master. The controller refuses one that is not in sync. */
-  order(brokerId: number): void {
+  order(brokerId: number, resignedEpoch?: number): void {
     const client = this.#requests.clientOf(new Process("operator", this.#time));
     const address = `${this.pick(CONTROLLERS)}:${PORT}`;
     const api = new ControllerApi({ request: (...call) => client.request(address, ...call) });
-    api.elect({ clusterName: "DefaultCluster", brokerName: "broker-a", brokerId, designateElect: true })
-      .catch(() => {});
+    const set = { clusterName: "DefaultCluster", brokerName: "broker-a" };
+    api.elect({ ...set, brokerId, resignedEpoch, designateElect: true }).catch(() => {});
   }
 
   /** Sends to every broker that considers itself master. */

@@ -11,6 +11,7 @@ import type { Seat } from "../../../src/broker/member/seat.ts";
 import { queryMessageHandlers } from "../../../src/broker/pull/query_message.ts";
 import type { BrokerSettings } from "../../../src/config/broker_settings.ts";
 import { encodeKvTable } from "../../../src/protocol/bodies/kv_table.ts";
+import { encodeJson } from "../../../src/protocol/java_json.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { Dispatch } from "../../../src/remoting/dispatch.ts";
 import type { Handler } from "../../../src/remoting/request.ts";
@@ -60,6 +61,8 @@ export class Machine {
   #member: Member | undefined;
   #durability: Durability | undefined;
   #bootCount = 0;
+  /** What its member believes; true from a power cut under ASYNC_FLUSH until the member has started. */
+  #note = { mayLackEnd: false };
 
   constructor(name: string, world: World) {
     this.name = name;
@@ -72,6 +75,10 @@ export class Machine {
 
   get isRunning(): boolean {
     return this.process !== undefined && !this.process.isPaused && !this.files.isDead;
+  }
+
+  get mayLackEnd(): boolean {
+    return this.#world.settings.flushMode === "ASYNC" && this.#note.mayLackEnd;
   }
 
   get problem(): string | undefined {
@@ -106,6 +113,7 @@ export class Machine {
 
   cutPower(): void {
     this.#bootCount++;
+    this.#note = { mayLackEnd: true };
     this.#die(true, this.files.crash(this.#world.random));
   }
 
@@ -174,6 +182,7 @@ export class Machine {
     const stopListening = world.requests.listen(address, clock, this.#dispatch(seat));
     this.seat = seat;
     this.id = seat.id;
+    this.#note = seat.note;
     world.onOpened(this, seat);
     return {
       address,
@@ -189,7 +198,7 @@ export class Machine {
     };
   }
 
-  #dispatch({ store, inSync }: Seat): Dispatch {
+  #dispatch({ store, inSync, epochs }: Seat): Dispatch {
     const { haListenPort } = this.#world.settings;
     const extent = () =>
       new Map([["commitLogMinOffset", `${store.minPhysicalOffset}`], [
@@ -200,6 +209,10 @@ export class Machine {
       new Map<number, Handler>([
         ...queryMessageHandlers({ store, queryMaxCount: 1, indexQueryMaxCount: 1 }),
         [RequestCode.GET_BROKER_RUNTIME_INFO, () => ({ code: 0, body: encodeKvTable(extent()) })],
+        [
+          RequestCode.GET_BROKER_EPOCH_CACHE,
+          () => ({ code: 0, body: encodeJson({ epochList: epochs.entries, maxOffset: store.writtenOffset }) }),
+        ],
         [RequestCode.GET_BROKER_CONFIG, () => ({ code: 0 })],
         [RequestCode.NOTIFY_BROKER_ROLE_CHANGED, () => (this.#member!.wake(), { code: 0 })],
         [

@@ -18,9 +18,15 @@ const MEMBER_FAULTS: readonly Fault[] = [
     machine.start();
     return `${machine.name} is killed with a message in flight, and restarts`;
   },
-  // Under ASYNC_FLUSH a power cut may lose acknowledged messages; `set_test.ts` has the cases where it must not.
-  ({ options }, machine) =>
-    options.flushMode === "SYNC" && (machine.cutPower(), `${machine.name} loses power`),
+  (life, machine) => life.maySurvive(machine) && (machine.cutPower(), `${machine.name} loses power`),
+  (life) => {
+    const { master } = life;
+    const slave = life.pick(life.machines);
+    if (master === undefined || slave === master || !life.maySurvive(slave)) return undefined;
+    slave.cutPower();
+    master.kill();
+    return `${slave.name} loses power as ${master.name} is killed`;
+  },
   ({ random }, machine) => {
     if (machine.process === undefined) return undefined;
     machine.files.dieAt(machine.files.changeCount + random.between(0, 40));
