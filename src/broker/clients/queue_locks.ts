@@ -35,12 +35,17 @@ interface Lock {
   refreshedMs: number;
 }
 
+export type HeldLock = [group: string, key: string, clientId: string];
+
 export class QueueLocks {
+  /** Rises whenever a queue changes hands. */
+  changeCount = 0;
   readonly #clock: Clock;
   readonly #maxLocks: number;
   readonly #file: JsonFile | undefined;
   readonly #groups = new Map<string, Map<string, Lock>>();
   #count = 0;
+  #maxKeptMs = CLIENT_TTL_MS;
   /** The file exists and may hold stale locks. */
   #isInFile = false;
 
@@ -60,11 +65,26 @@ export class QueueLocks {
     const locks: [group: string, key: string, clientId: string, leftMs: string][] = [];
     for (const [group, ofGroup] of this.#groups) {
       for (const [key, { clientId, refreshedMs }] of ofGroup) {
-        const leftMs = Math.min(Math.ceil(refreshedMs + LOCK_TTL_MS - nowMs), CLIENT_TTL_MS);
+        const leftMs = Math.min(Math.ceil(refreshedMs + LOCK_TTL_MS - nowMs), this.#maxKeptMs);
         if (leftMs > 0) locks.push([group, key, clientId, String(leftMs)]);
       }
     }
     if (locks.length > 0 || this.#isInFile) this.#file?.write({ keptAtMs: this.#clock.nowMs(), locks });
+  }
+
+  *held(): Iterable<HeldLock> {
+    for (const [group, locks] of this.#groups) {
+      for (const [key, lock] of locks) if (!this.#isExpired(lock)) yield [group, key, lock.clientId];
+    }
+  }
+
+  /** Replaces all locks with a master's. `keep` saves them for `keptMs`. */
+  adopt(locks: readonly HeldLock[], keptMs: number): void {
+    const refreshedMs = this.#clock.monotonicMs();
+    this.#groups.clear();
+    this.#count = 0;
+    this.#maxKeptMs = keptMs;
+    for (const [group, key, clientId] of locks) this.#put(group, key, { clientId, refreshedMs });
   }
 
   /** Acquires or refreshes locks. Returns the queues that the client now holds. */
@@ -133,6 +153,7 @@ export class QueueLocks {
       });
       lock.clientId = clientId;
     }
+    if (this.#isExpired(lock)) this.changeCount++;
     lock.refreshedMs = this.#clock.monotonicMs();
     return true;
   }
@@ -154,11 +175,13 @@ export class QueueLocks {
     if (locks === undefined) this.#groups.set(group, locks = new Map());
     locks.set(key, lock);
     this.#count++;
+    this.changeCount++;
   }
 
   #remove(group: string, locks: Map<string, Lock>, key: string): void {
     locks.delete(key);
     this.#count--;
+    this.changeCount++;
     if (locks.size === 0) this.#groups.delete(group);
   }
 

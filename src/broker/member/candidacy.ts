@@ -81,10 +81,14 @@ export class Candidacy {
       const isComplete = ends.every(([, end]) => end !== undefined);
       if (ahead === undefined && isComplete) return undefined;
       if (ahead !== undefined) this.#behindMs = nowMs;
-      if (ahead !== undefined && (isComplete || hasWaited)) return await this.#yieldTo(ahead.other, id, state);
+      if (ahead !== undefined && (isComplete || hasWaited)) {
+        return await this.#yieldTo(ahead.other, id, state);
+      }
     }
     if (!hasWaited || nowMs - this.#behindMs < WAIT_MS) return WAITING;
-    logger.error("not all members are back: this one can be elected, without the messages that it had not flushed");
+    logger.error(
+      "not all members are back: this one can be elected, without the messages that it had not flushed",
+    );
     return undefined;
   }
 

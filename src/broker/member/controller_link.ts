@@ -140,7 +140,9 @@ export class ControllerLink implements OtherMembers {
   /** [RMQ EpochEntryCache] */
   async #logEndAt(address: string): Promise<LogEnd> {
     const request = { code: RequestCode.GET_BROKER_EPOCH_CACHE };
-    const cache = parseJsonObject(successful(await this.#client.request(address, request, READ_TIMEOUT_MS)).body);
+    const cache = parseJsonObject(
+      successful(await this.#client.request(address, request, READ_TIMEOUT_MS)).body,
+    );
     const epochs = asArray(cache.epochList).map(asObject).map((entry) => ({
       epoch: asInteger(entry.epoch, -1),
       startOffset: asInteger(entry.startOffset, 0),

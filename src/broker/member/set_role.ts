@@ -10,6 +10,7 @@ import { isLightName } from "../../protocol/topic_name.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Dispatch } from "../../remoting/dispatch.ts";
 import type { ReplicationMaster } from "../../replication/mod.ts";
+import type { QueueLocks } from "../clients/queue_locks.ts";
 import type { Ground } from "../ground.ts";
 import { memberAddresses } from "../ha/cluster_members.ts";
 import { haStatus } from "../ha/ha_status.ts";
@@ -23,6 +24,7 @@ import type { NameServers } from "../registration/open.ts";
 import type { Schedule } from "../schedule/open.ts";
 import { lacksCompacted } from "../slave/compacted_copy.ts";
 import { copySteps } from "../slave/metadata_copy.ts";
+import { inheritLocks } from "./lock_copy.ts";
 import type { Member } from "./member.ts";
 import type { Seat } from "./seat.ts";
 import { TableCopy } from "./table_copy.ts";
@@ -44,7 +46,7 @@ export type SetParts =
     ReplicaSetOptions,
     "topics" | "groups" | "offsets" | "resets" | "deletedTopics" | "modes" | "accessCopySteps"
   >
-  & { readonly serving: Pick<ReplicationMaster, "slaves"> };
+  & { readonly serving: Pick<ReplicationMaster, "slaves">; readonly locks: QueueLocks };
 
 export class SetRole implements ReplicaRole {
   readonly otherMasterCount = 0;
@@ -72,6 +74,7 @@ export class SetRole implements ReplicaRole {
         store,
         clock,
         set: inSync,
+        locks: parts.locks,
         epoch: seat.masterEpoch!,
         slaveTimeoutMs,
       });
@@ -169,6 +172,7 @@ export class SetRole implements ReplicaRole {
     this.#feed?.stop();
     this.#seat.following?.close();
     await this.#copy?.stop();
+    inheritLocks(this.#parts.locks, this.#copy?.locks);
   }
 
   #onHint(): Response {

@@ -6,8 +6,10 @@ import { successful } from "../../client/answer.ts";
 import { MasterApi } from "../../client/master_api.ts";
 import { tablesCopied, tablesOffered } from "../../protocol/headers/member.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
+import type { HeldLock } from "../clients/queue_locks.ts";
 import { type CopyStep, MetadataCopy, OFFSETS_STEP, TOPICS_STEP } from "../slave/metadata_copy.ts";
 import type { FollowedMaster, Following } from "./following.ts";
+import { decodeLocks } from "./lock_copy.ts";
 
 const logger = getLogger(["rmq", "member"]);
 
@@ -38,6 +40,8 @@ export interface TableCopyOptions {
 }
 
 export class TableCopy {
+  /** The master's queue locks; undefined before the first copy. */
+  locks: readonly HeldLock[] | undefined;
   readonly #options: TableCopyOptions;
   #running: Promise<void> | undefined;
   #isStopped = false;
@@ -82,6 +86,8 @@ export class TableCopy {
     const bulk = copyOf((what) => BULK.includes(what));
     const progress = copyOf((what) => !TABLES.includes(what) && !BULK.includes(what));
     let copied = { tablesEpoch: -1, tablesVersion: -1 };
+    // A table that could be copied once has only failed for the moment.
+    const required = new Set(REQUIRED_TABLES);
     bulk.start();
     const timer = clock.every(PROGRESS_MS, () => void progress.copy());
     while (isCurrent()) {
@@ -89,7 +95,8 @@ export class TableCopy {
         const { tablesEpoch, tablesVersion = -1, offsetsVersion = -1 } = await this.#report(master, copied);
         const { hasCaughtUp } = following;
         const done = await tables.copy();
-        if (!REQUIRED_TABLES.every((what) => done.has(what))) throw new Error("a table is missing");
+        for (const what of done) required.add(what);
+        if (done.size < required.size) throw new Error("a table is missing");
         const needsOffsets = offsetsVersion > copied.tablesVersion && hasCaughtUp;
         if (needsOffsets && !(await progress.copyAnew()).has(OFFSETS_STEP)) {
           throw new Error("offsets are missing");
@@ -112,7 +119,9 @@ export class TableCopy {
   async #report({ client, address }: FollowedMaster, copied: { tablesEpoch: number; tablesVersion: number }) {
     const fields = tablesCopied.encode({ memberId: this.#options.memberId, ...copied });
     const request = { code: RequestCode.EXCHANGE_BROKER_HA_INFO, fields };
-    return tablesOffered.decode(successful(await client.request(address, request, TIMEOUT_MS)).fields);
+    const offer = successful(await client.request(address, request, TIMEOUT_MS));
+    if (offer.body?.length) this.locks = decodeLocks(offer.body);
+    return tablesOffered.decode(offer.fields);
   }
 
   async #pause(ms: number, isOver = () => this.#isStopped): Promise<void> {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A master confirms a change to topics, groups or users only when its in-sync slaves have copied it. Each slave
+ * A master confirms a change to topics, groups, users or locks only when its in-sync slaves have copied it. Each slave
  * keeps one request waiting here, which states the version that it has and is answered at the next change.
  * Apache slaves take no part: they copy every ten seconds.
  */
@@ -13,8 +13,10 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Dispatch } from "../../remoting/dispatch.ts";
 import { LATER, type Request } from "../../remoting/request.ts";
+import type { QueueLocks } from "../clients/queue_locks.ts";
 import { asResponseError } from "../durability/put_outcome.ts";
 import type { InSyncSet } from "./in_sync_set.ts";
+import { encodeLocks, RENEWAL_MS } from "./lock_copy.ts";
 
 const HOLD_MS = 2000;
 /** Gathers the topics that clients create by sending. */
@@ -38,9 +40,10 @@ const CHANGES_TABLES = [
   RequestCode.AUTH_DELETE_ACL,
 ];
 
+const DELETES_TOPICS = [RequestCode.DELETE_TOPIC_IN_BROKER, RequestCode.DELETE_TOPIC_IN_BROKER_LIST];
+
 const CHANGES_OFFSETS = [
-  RequestCode.DELETE_TOPIC_IN_BROKER,
-  RequestCode.DELETE_TOPIC_IN_BROKER_LIST,
+  ...DELETES_TOPICS,
   RequestCode.DELETE_SUBSCRIPTIONGROUP,
   RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST,
   RequestCode.INVOKE_BROKER_TO_RESET_OFFSET,
@@ -51,6 +54,7 @@ export interface TableFeedOptions {
   clock: Clock;
   set: InSyncSet;
   store: { readonly maxPhysicalOffset: number };
+  locks: Pick<QueueLocks, "held" | "changeCount">;
   epoch: number;
   slaveTimeoutMs: number;
 }
@@ -60,11 +64,16 @@ export class TableFeed {
   /** By member id: a function that answers its request. */
   readonly #held = new Map<number, () => void>();
   #offsetsVersion = 0;
+  /** The last version that changed locks. */
+  #locks: { readonly version: number; readonly changeCount: number; body?: Uint8Array };
+  /** The version that the answers to lock requests wait for. */
+  #renewal = { version: 0, sinceMs: -Infinity };
   #soon: Timer | undefined;
   #isStopped = false;
 
   constructor(options: TableFeedOptions) {
     this.#options = options;
+    this.#locks = { version: 0, changeCount: options.locks.changeCount };
   }
 
   serve(dispatch: Dispatch): void {
@@ -79,6 +88,19 @@ export class TableFeed {
         return outcome === LATER ? outcome : this.#whenCopied(outcome, withOffsets);
       });
     }
+    // The next master's tables undo any other change, but bring back no deleted queues.
+    dispatch.wrap(DELETES_TOPICS, (handler) => async (request) => {
+      await this.#requireCopied(false, "nothing is deleted, because not every in-sync slave answered");
+      return await handler(request) as Response;
+    });
+    dispatch.wrap([RequestCode.LOCK_BATCH_MQ], (handler) => (request) => {
+      const outcome = handler(request);
+      return outcome === LATER ? outcome : this.#whenLocksCopied(outcome);
+    });
+    dispatch.wrap([RequestCode.UNLOCK_BATCH_MQ], (handler) => (request) => {
+      this.changeSoon();
+      return handler(request);
+    });
   }
 
   /** For changes that no client waits for. */
@@ -105,14 +127,37 @@ export class TableFeed {
   async #whenCopied(outcome: Response | Promise<Response>, withOffsets: boolean): Promise<Response> {
     const response = await outcome;
     if (response.code !== ResponseCode.SUCCESS) return response;
+    await this.#requireCopied(
+      withOffsets,
+      "the change is made on the master, but a failover could undo it: not every in-sync slave has copied it",
+    );
+    return response;
+  }
+
+  async #requireCopied(withOffsets: boolean, problem: string): Promise<void> {
     const timeoutMs = this.#options.slaveTimeoutMs + CONFIRM_MARGIN_MS;
     if (await this.confirm(withOffsets, timeoutMs).catch((error) => Promise.reject(asResponseError(error)))) {
-      return response;
+      return;
     }
     throw new ResponseError(
       ResponseCode.FLUSH_SLAVE_TIMEOUT,
-      `the change is made on the master, but not every in-sync slave has copied it within ${timeoutMs} ms, so a ` +
-        "failover could undo it; see rmq broker set",
+      `${problem} within ${timeoutMs} ms; see rmq broker set`,
+    );
+  }
+
+  async #whenLocksCopied(outcome: Response | Promise<Response>): Promise<Response> {
+    const response = await outcome;
+    const { clock, locks, slaveTimeoutMs, set: { confirmation: { tables } } } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (locks.changeCount !== this.#locks.changeCount || nowMs - this.#renewal.sinceMs >= RENEWAL_MS) {
+      this.#renewal = { version: this.#change(false), sinceMs: nowMs };
+    }
+    const version = Math.max(this.#renewal.version, this.#locks.version);
+    await atMost(clock, slaveTimeoutMs, tables.reach(version)).catch(() => {});
+    if (tables.value >= version) return response;
+    throw new ResponseError(
+      ResponseCode.SERVICE_NOT_AVAILABLE,
+      "not every in-sync slave has copied the queue locks; see rmq broker set",
     );
   }
 
@@ -121,6 +166,8 @@ export class TableFeed {
     this.#soon = undefined;
     const version = this.#options.set.changeTables();
     if (withOffsets) this.#offsetsVersion = version;
+    const { changeCount } = this.#options.locks;
+    if (changeCount !== this.#locks.changeCount) this.#locks = { version, changeCount };
     this.#release();
     return version;
   }
@@ -130,7 +177,7 @@ export class TableFeed {
   }
 
   #hold(request: Request): Response | typeof LATER {
-    const { clock, set, epoch } = this.#options;
+    const { clock, set, epoch, locks } = this.#options;
     const { memberId, tablesEpoch, tablesVersion } = tablesCopied.decode(request.fields);
     if (this.#isStopped) {
       throw new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, "this master is stopping");
@@ -142,6 +189,7 @@ export class TableFeed {
       return {
         code: ResponseCode.SUCCESS,
         fields: tablesOffered.encode({ tablesEpoch: epoch, ...versions }),
+        body: copied < this.#locks.version ? this.#locks.body ??= encodeLocks(locks) : undefined,
       };
     };
     if (copied !== set.tableVersion) return offer();

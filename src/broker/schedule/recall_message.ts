@@ -28,6 +28,7 @@ export interface RecallOptions {
   /** @throws ResponseError if the draft's delivery time is not allowed */
   timed: (draft: MessageDraft) => void;
   settings: () => {
+    readonly controllerMode?: boolean;
     readonly recallEnabled: boolean;
     readonly recallWhenNotWritable: boolean;
     readonly recallKeyNamesTopic: boolean;
@@ -71,7 +72,12 @@ function recall(options: RecallOptions, message: RecallRequest, call: Call<Recal
   }
   options.durability.when(appended.endOffset, true, (outcome) => {
     if (outcome instanceof Error) call.fail(failed(outcome));
-    else call.answer({ msgId: handle.uniqueKey });
+    else if (outcome === "SLAVE_TIMEOUT" && options.settings().controllerMode) {
+      // A failover may remove the tombstone, and the message would be delivered after all.
+      call.fail(
+        new ResponseError(ResponseCode.FLUSH_SLAVE_TIMEOUT, "recall failed, no slave confirmed it in time"),
+      );
+    } else call.answer({ msgId: handle.uniqueKey });
   });
 }
 

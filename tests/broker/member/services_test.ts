@@ -74,3 +74,44 @@ test(
     assert.deepEqual((await bodiesAt(two)).sort(), ["committed", "delayed", "plain", "timed"]);
   }),
 );
+
+const HASTY = ["slaveTimeout=1500", "controllerHeartBeatTimeoutMills=2000"];
+
+test(
+  "a deposed master confirms no recall",
+  { timeout },
+  withSet({ pairs: [...HASTY, "recallMessageEnable=true"] }, async (steps) => {
+    const { members: [one], send, ask, settled } = steps;
+    await steps.startAll();
+    const timed = await send(one, "timed", { properties: { TIMER_DELAY_MS: "600000", UNIQ_KEY: "0A" } });
+    await settled(1, [1, 2]);
+    one.cutController();
+    await settled(2, [2]);
+    const fields = { topic: "T", recallHandle: timed.fields!.recallHandle };
+    assert.match(
+      (await ask(one, { code: RequestCode.RECALL_MESSAGE, fields })).remark ?? "",
+      /^recall failed/,
+    );
+  }),
+);
+
+test(
+  "a deposed master deletes no topic that its successor keeps",
+  { timeout },
+  withSet({ pairs: HASTY }, async (steps) => {
+    const { members: [one], send, ask, settled, bodiesAt } = steps;
+    await steps.startAll();
+    await one.member.admin.createTopic("T", 1);
+    await send(one, "kept");
+    await settled(1, [1, 2]);
+    one.cutController();
+    await settled(2, [2]);
+    const deletion = await ask(one, { code: RequestCode.DELETE_TOPIC_IN_BROKER, fields: { topic: "T" } });
+    assert.notEqual(deletion.code, ResponseCode.SUCCESS);
+    one.heal();
+    await settled(2, [1, 2]);
+    await steps.elect(1);
+    await settled(1, [1, 2]);
+    assert.deepEqual(await bodiesAt(one), ["kept"]);
+  }),
+);

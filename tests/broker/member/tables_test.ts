@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { decodeLockedQueues, encodeLockBatch } from "../../../src/protocol/bodies/lock_batch.ts";
 import { encodeJson } from "../../../src/protocol/java_json.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
@@ -13,7 +14,7 @@ import { CLOSED, passwordOf, signed } from "../../access/closed_broker.ts";
 import { positionAt } from "../../harness/broker_set.ts";
 import { logged } from "../../harness/logged.ts";
 import { eventually, until } from "../../harness/until.ts";
-import { TIMEOUT_MS, withSet } from "./set_steps.ts";
+import { type CuttableMember, TIMEOUT_MS, withSet } from "./set_steps.ts";
 
 const timeout = TIMEOUT_MS;
 /** On a busy machine, a slave must not leave the set instead of being waited for. */
@@ -140,5 +141,31 @@ test(
     await settled(1, [1]);
     assert.deepEqual(await bodiesAt(one), ["created its topic"]);
     assert.ok(!(await one.member.api.topics()).topics.has("Gone"));
+  }),
+);
+
+test(
+  "a new master keeps a locked queue for its holder, and the deposed one stops renewing",
+  { timeout },
+  withSet({ pairs: ["slaveTimeout=4000", "controllerHeartBeatTimeoutMills=2000"] }, async (steps) => {
+    const { members: [one, two], ask, settled } = steps;
+    const request = (code: number, clientId: string, queueIds: number[]) => {
+      const queues = queueIds.map((queueId) => ({ topic: "T", brokerName: "broker-a", queueId }));
+      return { code, body: encodeLockBatch({ consumerGroup: "G", clientId, onlyThisBroker: false, queues }) };
+    };
+    const lock = async (member: CuttableMember, clientId: string, ...queueIds: number[]) => {
+      const { code, body } = await ask(member, request(RequestCode.LOCK_BATCH_MQ, clientId, queueIds));
+      return code === 0 ? decodeLockedQueues(body).map(({ queueId }) => queueId).join() : "refused";
+    };
+    await steps.startAll();
+    await eventually(async () => await lock(one, "first", 0, 1) === "0,1");
+    await ask(one, request(RequestCode.UNLOCK_BATCH_MQ, "first", [1]));
+    await eventually(async () => await lock(one, "first", 2) === "2");
+    await settled(1, [1, 2]);
+    one.cutController();
+    await settled(2, [2]);
+    assert.equal(await lock(two, "second", 0, 1, 2, 3), "1,3");
+    assert.equal(await lock(two, "first", 0, 2), "0,2");
+    await eventually(async () => await lock(one, "first", 0) === "refused");
   }),
 );

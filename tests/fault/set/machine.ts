@@ -211,7 +211,10 @@ export class Machine {
         [RequestCode.GET_BROKER_RUNTIME_INFO, () => ({ code: 0, body: encodeKvTable(extent()) })],
         [
           RequestCode.GET_BROKER_EPOCH_CACHE,
-          () => ({ code: 0, body: encodeJson({ epochList: epochs.entries, maxOffset: store.writtenOffset }) }),
+          () => ({
+            code: 0,
+            body: encodeJson({ epochList: epochs.entries, maxOffset: store.writtenOffset }),
+          }),
         ],
         [RequestCode.GET_BROKER_CONFIG, () => ({ code: 0 })],
         [RequestCode.NOTIFY_BROKER_ROLE_CHANGED, () => (this.#member!.wake(), { code: 0 })],

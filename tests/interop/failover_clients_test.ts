@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Stock clients of each protocol, while the master of a broker set is killed. */
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { adminPeer } from "../../src/client/admin/ask.ts";
+import { etcdMissing } from "../failover/etcd.ts";
+import { SET, Site } from "../failover/site.ts";
+import { createGroup, createTopic, ROOT } from "../grpc/world.ts";
+import { PATIENCE_MS } from "./child.ts";
+import { Driver } from "./driver.ts";
+import { installJava } from "./grpc/driver.ts";
+import { startQpid } from "./jms/qpid.ts";
+import { freePort } from "./ports.ts";
+import { startRmq } from "./rmq.ts";
+
+const skip = process.env.RMQ_LONG === "1" ? etcdMissing : "it takes long: RMQ_LONG=1 runs it";
+const options = skip ? { skip } : { timeout: 900_000 };
+
+/** @param portKey a key whose port each broker opens; `run` gets those addresses */
+function withPair(portKey: string | undefined, run: (site: Site, addresses: string[]) => Promise<void>) {
+  return async () => {
+    const ports = [await freePort(), await freePort()];
+    const brokerProperties = (index: number) => ({
+      ...{ slaveReadEnable: false, autoCreateTopicEnable: true, amqpInvisibleTimeMs: 10_000 },
+      ...portKey && { [portKey]: ports[index] },
+    });
+    await Site.with(
+      { size: 1, brokers: ["rmq", "rmq"], brokerProperties },
+      (site) => run(site, ports.map((port) => `127.0.0.1:${port}`)),
+    );
+  };
+}
+
+async function killMaster(site: Site): Promise<void> {
+  const master = await site.inSync();
+  await master.kill();
+  await site.master(master);
+}
+
+test(
+  "Java consumers get every message, in order where they ask for it",
+  options,
+  withPair(undefined, async (site) => {
+    const driver = await Driver.start("5.5.0", site.workspace, {
+      "rocketmq.client.rebalance.waitInterval": "1000",
+      "rocketmq.client.rebalance.lockInterval": "1000",
+    });
+    try {
+      const namesrv = site.namesrvAddr;
+      const runs = ["ordered", "retry", "broadcast"].map((kind) =>
+        driver.hold("ThroughKill", { namesrv, topic: kind, group: kind, kind })
+      );
+      await Promise.all(runs.map((run) => run.printed("HALFWAY")));
+      await killMaster(site);
+      // The scenarios do not repeat a send, so their producers must have polled the new route.
+      await site.heal();
+      await site.inSync();
+      for (const run of runs) run.release();
+      const results = await Promise.all(runs.map(({ result }) => result));
+      assert.deepEqual(results.map(({ failure }) => failure), [undefined, undefined, undefined]);
+      for (const queueId of new Set(results[0].column("RECV", "queueId"))) {
+        const offsets = [...new Set(results[0].column("RECV", "queueOffset", { queueId }))].map(Number);
+        assert.deepEqual(offsets, offsets.toSorted((a, b) => a - b));
+      }
+    } finally {
+      await driver.stop();
+    }
+  }),
+);
+
+async function checkGrpc(site: Site, endpoints: string): Promise<void> {
+  const admin = adminPeer(site.client, (await site.master()).address, PATIENCE_MS);
+  await createTopic(admin, "T");
+  await createGroup(admin, "G", {});
+  const driver = (await installJava())(site.workspace.path, endpoints, "T");
+  try {
+    await driver.send("T", "before");
+    await driver.run("push", "T", "G");
+    await driver.received("G", "before");
+    await driver.send("T", "last");
+    await killMaster(site);
+    await site.until("a send", () => driver.send("T", "after"));
+    await driver.received("G", "before", "last", "after");
+  } finally {
+    await driver.child.kill();
+  }
+}
+
+test(
+  "the Java gRPC client follows the master",
+  options,
+  withPair("grpcServerPort", (site, addresses) => checkGrpc(site, addresses.join(";"))),
+);
+
+test(
+  "rmq proxy follows the master",
+  options,
+  withPair(undefined, async (site) => {
+    const port = await freePort();
+    const file = join(site.workspace.path, "rmq-proxy.json");
+    const keys = { rocketMQClusterName: SET.clusterName, bindAddress: "127.0.0.1", grpcServerPort: port };
+    writeFileSync(file, JSON.stringify(keys));
+    const words = ["proxy", "-n", site.namesrvAddr, "-pc", file, "-pm", "cluster", "--log-dir", "none"];
+    const proxy = await startRmq(words, { name: "proxy", port });
+    await checkGrpc(site, `127.0.0.1:${port}`).finally(() => proxy.kill());
+  }),
+);
+
+test(
+  "Qpid JMS loses no message that was sent, and gets none that was rolled back",
+  options,
+  withPair("amqpPort", async (site, addresses) => {
+    const source = new URL("jms/Scenarios.java", import.meta.url);
+    const words = [addresses.join(",amqp://"), "-", ROOT.accessKey, ROOT.secretKey, "jakarta"];
+    const java = await startQpid("jakarta", source, await site.workspace.directory("jms"), ...words);
+    try {
+      let movedCount = 0;
+      java.onLine((line) => movedCount = Number(/^moved (\d+)/.exec(line)?.[1] ?? movedCount));
+      java.write("kills\n");
+      await site.until("messages", () => movedCount >= 200);
+      await killMaster(site);
+      const before = movedCount;
+      await site.until("more messages", () => movedCount >= before + 400);
+      java.write("killsDone\n");
+      assert.match(await java.waitForLine(/^(ok|failed) kills\b/), /^ok/);
+    } finally {
+      await java.kill();
+    }
+  }),
+);
