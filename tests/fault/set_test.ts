@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
+import { Candidacy } from "../../src/broker/member/candidacy.ts";
 import { EpochFile } from "../../src/broker/member/epoch_file.ts";
 import { KnownSet } from "../../src/broker/member/known_set.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
@@ -49,7 +50,7 @@ const DEFECTS: Record<string, { plant: () => () => void; found: RegExp; firstSee
     found: /is electable without the acknowledged|two masters acknowledge|given twice/,
   },
   "believes a read that shows the old set epoch": {
-    firstSeed: 113,
+    firstSeed: 199,
     plant: () =>
       plant(KnownSet.prototype, "learn", (learn) =>
         function (this: KnownSet, stated) {
@@ -57,6 +58,16 @@ const DEFECTS: Record<string, { plant: () => () => void; found: RegExp; firstSee
           return learn.call(this, stated);
         }),
     found: /is electable without the acknowledged/,
+  },
+  "trusts its log after a power cut if it is the whole in-sync set": {
+    firstSeed: 31,
+    plant: () =>
+      plant(Candidacy.prototype, "review", (review) =>
+        async function (this: Candidacy, seat, id, state) {
+          if (seat.note.mayLackEnd && state?.syncStateSet.join() === `${id}`) seat.note.clearDoubt();
+          await review.call(this, seat, id, state);
+        }),
+    found: /electable without the acknowledged|lacks the acknowledged/,
   },
   "keeps the older of two epochs with the same start": {
     plant: () =>
@@ -91,7 +102,7 @@ interface PowerCut {
 
 /**
  * Under ASYNC_FLUSH, a slave has just lost acknowledged messages in a power cut, and the master was killed.
- * @param isElected whether the controllers elect that slave on its last heartbeat; otherwise they restart
+ * @param isElected whether that slave loses power only as it is elected
  */
 async function afterPowerCut(
   { memberCount, isElected }: { memberCount: number; isElected: boolean },
@@ -106,14 +117,15 @@ async function afterPowerCut(
       for (let ms = 0; ms < 4000; ms += 250) await life.step(250);
       await life.until("acknowledging", () => (life.send(), life.counts.acknowledged >= 3));
       const master = life.master!;
-      const slave = life.pick(life.machines.filter((machine) => machine !== master));
-      if (!isElected) life.controllerHosts.forEach((host) => life.killController(host));
-      slave.cutPower();
+      let slave = life.machines.find((machine) => machine !== master)!;
+      if (isElected) life.cutsPowerOfElected = true;
+      else slave.cutPower();
       master.kill();
-      if (!isElected) life.controllerHosts.forEach((host) => life.startController(host));
-      else await life.until("elected", () => life.master !== master);
-      const hasAll = life.invariants.acknowledged.every((message) => slave.has(message));
-      if (hasAll || (isElected && life.master !== slave)) continue;
+      if (isElected) {
+        await life.until("elected", () => life.master !== master);
+        slave = life.master!;
+      }
+      if (life.invariants.acknowledged.every((message) => slave.has(message))) continue;
       slave.start();
       return await run({ life, master, slave });
     } finally {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Decides whether a member may be master. One that may not sends no heartbeats, so no controller considers it.
- * A controller can still elect it on a heartbeat from before a power cut, which makes it the whole in-sync set.
+ * A controller can still have elected it just before a power cut, which makes it the whole in-sync set.
  * It then compares its log with those of all other members, and hands over to one that has more.
  */
 import { getLogger } from "@logtape/logtape";

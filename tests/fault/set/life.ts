@@ -63,6 +63,8 @@ export class SetLife {
   readonly blocked = new Set<string>();
   /** The share of requests and answers that are late or lost. */
   trouble = 0;
+  /** The next master loses power as its election is stored. */
+  cutsPowerOfElected = false;
   readonly #time = new ManualClock();
   readonly #requests: Requests;
   readonly #controllers = new Map<string, { process: Process; controller: Controller }>();
@@ -113,6 +115,12 @@ export class SetLife {
       this.tell(
         `record: epoch ${record.epoch}, master ${record.master}, set ${record.inSync} (${record.setEpoch})`,
       );
+      const elected = this.machines.find(({ id }) => id !== undefined && id === record.master);
+      if (this.cutsPowerOfElected && elected && elected !== this.master && this.maySurvive(elected)) {
+        this.cutsPowerOfElected = false;
+        this.tell(`${elected.name} loses power as it is elected`);
+        elected.cutPower();
+      }
       this.invariants.onRecord(record);
     };
     for (const host of CONTROLLERS) this.startController(host);
@@ -234,6 +242,7 @@ export class SetLife {
     this.tell("healing");
     this.blocked.clear();
     this.trouble = 0;
+    this.cutsPowerOfElected = false;
     for (const host of CONTROLLERS) this.controllerAt(host)?.resume();
     for (const host of CONTROLLERS) if (this.controllerAt(host) === undefined) this.startController(host);
     for (const machine of this.machines) {

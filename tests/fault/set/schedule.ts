@@ -19,13 +19,11 @@ const MEMBER_FAULTS: readonly Fault[] = [
     return `${machine.name} is killed with a message in flight, and restarts`;
   },
   (life, machine) => life.maySurvive(machine) && (machine.cutPower(), `${machine.name} loses power`),
-  (life) => {
-    const { master } = life;
-    const slave = life.pick(life.machines);
-    if (master === undefined || slave === master || !life.maySurvive(slave)) return undefined;
-    slave.cutPower();
-    master.kill();
-    return `${slave.name} loses power as ${master.name} is killed`;
+  (life, machine) => {
+    if (machine !== life.master) return undefined;
+    life.cutsPowerOfElected = true;
+    machine.kill();
+    return `${machine.name} is killed, and its successor will lose power`;
   },
   ({ random }, machine) => {
     if (machine.process === undefined) return undefined;
