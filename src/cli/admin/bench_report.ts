@@ -7,6 +7,7 @@ import { counted, formatBytes, formatRate } from "../command/text.ts";
 
 /** The benchmark has one thread, so near one core it is the limit. */
 const SATURATED_CORES = 0.9;
+const REACHED_SHARE = 0.9;
 
 const numbers = (...heads: string[]) => heads.map((head) => ({ head, isNumber: true } as const));
 
@@ -37,6 +38,9 @@ export async function printBench(out: Output, plan: Plan, result: BenchResult): 
       memoryBytes === null ? "-" : formatBytes(memoryBytes),
     ]),
   });
+  if (send && plan.perSecond < Infinity && send.messagesPerSecond < plan.perSecond * REACHED_SHARE) {
+    await out.line(`\n--rate ${plan.perSecond} was not reached, so the figures are not those of that rate.`);
+  }
   const advice = clientCores < SATURATED_CORES
     ? ""
     : " and may be the limit; run several at once to load the brokers further";

@@ -97,3 +97,8 @@ benchTest("bench does not count a send that no slave confirms", ["brokerRole=SYN
   assert.deepEqual([status, JSON.parse(out).send.messages], [1, 0]);
   assert.match(err, /10 not confirmed: SLAVE_NOT_AVAILABLE/);
 });
+
+benchTest("bench reports a rate that it did not reach", [], async (rmq) => {
+  const { out } = await rmq.run(["bench", "send", "--rate", "1000000000", "--count", "10", ...PATIENT]);
+  assert.match(out, /--rate 1000000000 was not reached/);
+});
