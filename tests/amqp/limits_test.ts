@@ -38,3 +38,19 @@ amqpTest("the selectors of all consumers have a limit together", [], async ({ ra
   const other = raw().begin().write("attach", { name: "c", handle: 0, role: true, source });
   assert.ok((await other.next("attach")).fields.source);
 });
+
+amqpTest(
+  "a handle is not used again while its detach waits for the window",
+  [],
+  async ({ raw, connect, metricIs }) => {
+    await connect().send("q", { body: "x".repeat(200_000) });
+    const narrow = { ...WINDOWS, incoming_window: 1 };
+    const client = raw().begin({}, narrow).consumer(0, "q", 1, narrow);
+    const first = await client.next("attach");
+    await client.next("transfer");
+    client.write("detach", { handle: 0, closed: true });
+    await metricIs(0, "links", { role: "consumer" });
+    await client.producer(1, "q");
+    assert.notEqual((await client.next("attach")).fields.handle, first.fields.handle);
+  },
+);

@@ -51,8 +51,12 @@ export class RawClient {
     return this;
   }
 
-  async next(name: string): Promise<Frame> {
-    const find = () => this.frames.findIndex((frame) => frame.name === name);
+  /** @param first the delivery id of a disposition */
+  async next(name: string, first?: number): Promise<Frame> {
+    const find = () =>
+      this.frames.findIndex((frame) =>
+        frame.name === name && (first === undefined || frame.fields.first === first)
+      );
     await until(() => find() >= 0);
     return this.frames.splice(find(), 1)[0];
   }
@@ -88,8 +92,8 @@ export class RawClient {
   }
 
   /** The next outcome: "accepted", or the condition and description of a rejection. */
-  async outcome(): Promise<string> {
-    let { state } = (await this.next("disposition")).fields;
+  async outcome(deliveryId?: number): Promise<string> {
+    let { state } = (await this.next("disposition", deliveryId)).fields;
     if (state.descriptor.value === Code["amqp:transactional-state:list"]) state = state.value[1];
     return state.value[0]?.value.slice(0, 2).join(" ") ?? "accepted";
   }
@@ -97,11 +101,14 @@ export class RawClient {
   /** @returns the id */
   async declare(handle: number): Promise<Buffer> {
     this.transfer(handle, command(describedList(Code["amqp:declare:list"], [])));
-    return (await this.next("disposition")).fields.state.value[0].value;
+    return (await this.next("disposition", this.#lastDeliveryId)).fields.state.value[0].value;
   }
 
-  commit(handle: number, id: Buffer): void {
-    this.transfer(handle, command(describedList(Code["amqp:discharge:list"], [types.wrap_binary(id)])));
+  /** @returns the delivery id */
+  commit(handle: number, id: Buffer, isRollback = false): number {
+    const fields = [types.wrap_binary(id), types.wrap_boolean(isRollback)];
+    this.transfer(handle, command(describedList(Code["amqp:discharge:list"], fields)));
+    return this.#lastDeliveryId;
   }
 }
 

@@ -37,13 +37,20 @@ function definitionOf(config: GroupConfig | undefined): Definition | undefined {
   }
 }
 
-/** The newest definition on the masters that respond. @throws the first error if none does */
+/**
+ * The newest definition on the masters that respond.
+ * @param mustBeSure whether only all masters together can tell that there is none
+ * @throws the first error if too few respond
+ */
 export async function findDefinition(
   masters: readonly AdminPeer[],
   group: string,
+  mustBeSure = false,
 ): Promise<Definition | undefined> {
-  const configs = await fromAny(masters.map((master) => findGroup(master, group)));
-  return configs.flatMap((config) => definitionOf(config) ?? []).sort((a, b) => b.sinceMs - a.sinceMs)[0];
+  const lookups = masters.map((master) => findGroup(master, group));
+  const definitions = (await fromAny(lookups)).flatMap((config) => definitionOf(config) ?? []);
+  if (mustBeSure && definitions.length === 0) await Promise.all(lookups);
+  return definitions.sort((a, b) => b.sinceMs - a.sinceMs)[0];
 }
 
 /** The results of those that succeed. @throws the first error if all fail */

@@ -90,7 +90,7 @@ export class Feeds {
     await client.authorize(onGroup(group, "Sub"));
     return await this.#inTurn(group, async () => {
       const peers = await this.#peers();
-      const found = await findDefinition(peers, group);
+      const found = await findDefinition(peers, group, true);
       if (found !== undefined) {
         return {
           ...found,

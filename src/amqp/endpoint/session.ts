@@ -220,7 +220,8 @@ export class Session {
       this.#end(link, true, isClosed).then(async (error) => {
         await earlier;
         link.detach(isClosed, error);
-        this.#handles.free(link.handle);
+        // The detach may wait for the window, and an attach does not.
+        this.#enqueue({ isTransfer: false, byteCount: 0, send: () => this.#handles.free(link.handle) });
       }),
     );
   }
