@@ -166,7 +166,7 @@ async function serve(parts: Awaited<ReturnType<typeof openParts>>, options: Brok
     otherMasterCount: () => replicaSet.otherMasterCount,
     isCopy: () => replicaSet.isCopy,
   });
-  onStop(() => metrics?.stop());
+  onStop(() => parts.membership ? parts.membership.hurry(metrics?.stop()) : metrics?.stop());
   options.stopping?.throwIfAborted();
   await openServers(parts, dispatch, operations, options);
   // Answer the long polls before the ports close.

@@ -38,13 +38,14 @@ await Site.with({ brokers: ["rmq", "rmq", "rmq"] }, async (site) => {
     await run(["broker", "set", "-n", site.namesrvAddr], surroundings);
     print("\n");
   };
+  const masterName = async () => `member ${(await site.state())!.masterBrokerId}`;
   await show();
   const load = new Load(site, { senders: 4, pauseMs: 1 });
   for (const name of FAULTS) {
-    say(`${name} (${(await site.master()).name})`);
+    say(`${name} (${await masterName()})`);
     const gapMs = await suffer(site, load, PROCESS_FAULTS[name]);
     say(
-      `${(await site.master()).name} took over after ${
+      `${await masterName()} took over after ${
         (gapMs / 1000).toFixed(2)
       } s without service; all three are in sync again`,
     );

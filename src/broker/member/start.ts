@@ -26,7 +26,10 @@ const HURRIED_CLOSE_MS = 50;
 const MAX_HA_HEARTBEAT_MS = 500;
 
 /** What the parts of a broker need from its set. */
-export type Membership = ReturnType<typeof membershipOf>;
+export type Membership = ReturnType<typeof membershipOf> & {
+  /** For a stop that waits for a peer, which may have failed together with the master. A role change goes on. */
+  hurry(stopping: unknown): unknown;
+};
 
 export interface MemberBrokerOptions extends ServerOptions {
   settings: () => BrokerSettings;
@@ -59,7 +62,11 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
       ...hurriedServers(options, clock, () => isHurried),
       settings: inRole,
       config: configInRole(options.config, inRole),
-      join: (...given) => membershipOf(member, opening, (opened) => role = opened, ...given),
+      join: (...given) => ({
+        ...membershipOf(member, opening, (opened) => role = opened, ...given),
+        hurry: (stopping) =>
+          isHurried ? atMost(clock, HURRIED_CLOSE_MS, Promise.resolve(stopping)) : stopping,
+      }),
     });
     current = { broker, role: role! };
     return {

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Settings that change whom a master waits for, and how members connect. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createServer, type Socket } from "node:net";
 import { test } from "node:test";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { mutualTlsKeys, opensslTest, pairsOf, withAuthority } from "../../harness/certificates.ts";
@@ -66,3 +68,23 @@ opensslTest("members replicate over TLS in either role", { timeout }, () =>
       assert.deepEqual(await bodiesAt(two), ["first", "second"]);
     })();
   }));
+
+test("a silent metrics collector does not hold up a role change", { timeout }, async () => {
+  const sockets: Socket[] = [];
+  const collector = createServer((socket) => sockets.push(socket.on("error", () => {})));
+  await once(collector.listen(0, "127.0.0.1"), "listening");
+  const otlp = [
+    "metricsExporterType=OTLP_GRPC",
+    `metricsGrpcExporterTarget=http://127.0.0.1:${(collector.address() as AddressInfo).port}`,
+    `metricGrpcExporterTimeOutInMills=${2 * timeout}`,
+  ];
+  await withSet({ count: 1 }, async ({ members: [one], settled }) => {
+    try {
+      await one.start(...otlp);
+      await settled(1, [1]);
+    } finally {
+      collector.close();
+      for (const socket of sockets) socket.destroy();
+    }
+  })();
+});
