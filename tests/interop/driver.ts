@@ -60,6 +60,7 @@ interface Pending {
   readonly lines: Line[];
   readonly listeners: Set<() => void>;
   readonly resolve: (result: Result) => void;
+  failure?: string;
 }
 
 export class Driver {
@@ -160,7 +161,9 @@ export class Driver {
     return new Promise((resolve, reject) => {
       const look = () => {
         if (pending?.lines.some((line) => line.kind === kind)) resolve();
-        else if (this.#pending.get(id) === undefined) reject(new Error(`it ended without printing ${kind}`));
+        else if (this.#pending.get(id) === undefined) {
+          reject(new Error(`it ended without printing ${kind}: ${pending?.failure ?? "no failure"}`));
+        }
       };
       pending?.listeners.add(look);
       look();
@@ -181,8 +184,9 @@ export class Driver {
       return;
     }
     this.#pending.delete(id);
+    pending.failure = kind === "FAILED" ? fields.reason : undefined;
     for (const listener of pending.listeners) listener();
-    pending.resolve(new Result(pending.lines, kind === "FAILED" ? fields.reason : undefined));
+    pending.resolve(new Result(pending.lines, pending.failure));
   }
 
   #failAll(reason: string): void {

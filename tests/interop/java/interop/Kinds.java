@@ -27,7 +27,7 @@ public class Kinds implements Scenario {
     private static final Set<String> ACTED_ON = Set.of("KEYS", "TAGS", "WAIT", "DELAY", "TRAN_MSG", "POP_CK", "INNER_NUM",
         "INNER_MULTI_DISPATCH", "INNER_MULTI_QUEUE_OFFSET", "TIMER_DELAY_SEC", "TIMER_DELAY_MS", "TIMER_DELIVER_MS",
         "TIMER_DEL_UNIQKEY", "TIMER_OUT_MS", "MSG_REGION", "TRACE_ON", "CLUSTER", "UNIQ_KEY", "MIN_OFFSET", "MAX_OFFSET",
-        "_SYS_MSG_PRIORITY_", "__CRC32#", "__transactionId__");
+        "_SYS_MSG_PRIORITY_", "__CRC32#", "__transactionId__", "__LITE_TOPIC");
 
     @Override
     @SuppressWarnings("deprecation")
