@@ -24,7 +24,9 @@ interopTest("a limited group gets every old message once", {
   });
   await withBroker(world, "rmq", site, "stop", async () => {
     const read = await driver.mustRun("ConsumeSome", { ...args, expect: 40 });
-    assert.deepEqual(read.column("RECV", "queueOffset").map(Number).sort((a, b) => a - b), [...Array(40).keys()]);
+    assert.deepEqual(read.column("RECV", "queueOffset").map(Number).sort((a, b) => a - b), [
+      ...Array(40).keys(),
+    ]);
     const info = await driver.admin("getColdDataFlowCtrInfo", ...broker);
     assert.match(info, /"slow":30000/);
     // All 40 messages have more bytes: a period has ended in between.

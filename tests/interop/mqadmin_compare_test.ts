@@ -110,9 +110,10 @@ async function filesFor(workspace: Workspace): Promise<string> {
 async function startWorld(): Promise<World> {
   const workspace = await Workspace.create();
   const comparisons = new Map<ApacheVersion, Comparison>();
-  const add = async (version: ApacheVersion) => void comparisons.set(version, await compare(version, workspace));
+  const add = async (version: ApacheVersion) =>
+    void comparisons.set(version, await compare(version, workspace));
   // Three Apache clusters at once need too much memory.
-  if (isLong) for (const version of ALL_VERSIONS) await add(version);
+  if (isLong) { for (const version of ALL_VERSIONS) await add(version); }
   else await Promise.all(ALL_VERSIONS.map(add));
   return { workspace, comparisons };
 }

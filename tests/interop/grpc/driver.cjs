@@ -2,7 +2,9 @@
 /** Drives the official Node.js client. `driver.ts` describes the commands. */
 const { createInterface } = require("node:readline");
 const { setTimeout } = require("node:timers/promises");
-const { ConsumeResult, LitePushConsumerBuilder, Producer, PushConsumer, SimpleConsumer } = require("rocketmq-client-nodejs");
+const { ConsumeResult, LitePushConsumerBuilder, Producer, PushConsumer, SimpleConsumer } = require(
+  "rocketmq-client-nodejs",
+);
 const { TransactionResolution } = require("rocketmq-client-nodejs/proto/apache/rocketmq/v2/definition_pb");
 
 const [endpoints, accessKey, accessSecret, checkedTopic] = process.argv.slice(2);
@@ -58,7 +60,10 @@ const commands = {
   },
   async lite(parent, group) {
     const builder = new LitePushConsumerBuilder().setClientConfiguration(options).bindTopic(parent);
-    liteConsumers.set(group, await builder.setConsumerGroup(group).setMessageListener(listenerOf(group)).build());
+    liteConsumers.set(
+      group,
+      await builder.setConsumerGroup(group).setMessageListener(listenerOf(group)).build(),
+    );
   },
   subscribe: (group, child) => liteConsumers.get(group).subscribeLite(child),
   subscribed: (group) => `[${[...liteConsumers.get(group).getLiteTopicSet()]}]`,
