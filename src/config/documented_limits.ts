@@ -21,13 +21,13 @@ export const LIMITS: readonly Limit[] = [
     what: "gRPC connections, as a share of `ulimit -n`",
     value: 0.6,
     beyond: "New connections are closed.",
-    source: ["grpc/server.ts", "DESCRIPTOR_SHARE"],
+    source: ["remoting/protocol_port.ts", "DESCRIPTOR_SHARE"],
   },
   {
     what: "AMQP connections, as a share of `ulimit -n`",
     value: 0.6,
     beyond: "New connections are closed. See also [the limits of JMS](jms.md#limits).",
-    source: ["amqp/port/server.ts", "DESCRIPTOR_SHARE"],
+    source: ["remoting/protocol_port.ts", "DESCRIPTOR_SHARE"],
   },
   {
     what: "Bytes in a remoting request or response",
