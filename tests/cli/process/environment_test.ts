@@ -14,7 +14,13 @@ import { withDirectory } from "../../config/temp_directory.ts";
 import { Child, PATIENCE_MS } from "../../interop/child.ts";
 
 const MAIN = fileURLToPath(new URL("../../../src/main.ts", import.meta.url));
-const RMQ = [process.execPath, "run", ..."Deno" in globalThis ? ["-A"] : [], MAIN];
+/** Deno takes over SIGHUP when it waits for the lock on node_modules, which the manual mode does not need. */
+const RMQ = [
+  process.execPath,
+  "run",
+  ..."Deno" in globalThis ? ["-A", "--node-modules-dir=manual"] : [],
+  MAIN,
+];
 const ON_LINUX = { timeout: PATIENCE_MS, skip: process.platform !== "linux" };
 const KOLKATA = "/usr/share/zoneinfo/Asia/Kolkata";
 
