@@ -10,10 +10,13 @@ import { type Child, PATIENCE_MS } from "../../interop/child.ts";
 import { freePort } from "../../interop/ports.ts";
 import { startRmq } from "../../interop/rmq.ts";
 import { startNameServer, Workspace } from "../../interop/servers.ts";
-import { APACHE_VERSION, writeBrokerFile } from "../peers.ts";
+import { writeBrokerFile } from "../peers.ts";
 import { Channel } from "./channel.ts";
 import { QUEUE_COUNT } from "./loads.ts";
 import { BROKER_NAME, OK, routeRequest, statusOf } from "./messages.ts";
+
+/** The proxy of 5.5.0 ends the Telemetry stream of this benchmark's consumers without an answer. */
+const APACHE_VERSION = "5.4.0";
 
 export type Make = "rmq" | "apache";
 
