@@ -75,6 +75,15 @@ export class AsciiWriter {
     return this;
   }
 
+  /** Overwrites a number. Unless `value` has `length` characters too, it returns false and the text is invalid. */
+  replaceDecimal(start: number, length: number, value: number): boolean {
+    const end = this.length;
+    this.length = start;
+    const fits = this.decimal(value).length === start + length;
+    this.length = end;
+    return this.#isPlain &&= fits;
+  }
+
   #hasRoom(count: number): boolean {
     return this.#isPlain &&= this.length + count <= this.bytes.length;
   }

@@ -121,9 +121,9 @@ export class GrpcCall implements StreamListener {
     return String(error);
   }
 
-  onData(chunk: Buffer): void {
+  onData(bytes: Buffer, start: number, end: number): void {
     try {
-      this.#buffer.add(chunk);
+      this.#buffer.add(bytes, start, end);
       if (!this.method.isClientStream) return;
       for (let request; (request = this.#buffer.take()) !== undefined;) this.method.serve(this, request);
     } catch (error) {

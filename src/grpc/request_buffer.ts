@@ -10,7 +10,7 @@ export interface RequestBudget {
   freeBytes: number;
   /** The budget that it shares with other connections. */
   shared: { freeBytes: number };
-  /** The only buffer that may hold a view of a socket's chunk, which keeps the whole chunk alive. */
+  /** The only buffer that may refer to a socket's chunk, which keeps the whole chunk alive. */
   borrower: RequestBuffer | undefined;
 }
 
@@ -33,16 +33,18 @@ export class RequestBuffer {
   }
 
   /** @throws GrpcError if a limit is exceeded */
-  add(chunk: Buffer): void {
+  add(chunk: Buffer, start = 0, end = chunk.length): void {
     if (this.isEmpty) {
       if (this.#budget.borrower !== undefined) this.#budget.borrower.#moveToOwnBuffer(0);
       this.#budget.borrower = this;
       this.#bytes = chunk;
+      this.#start = start;
+      this.#end = end;
     } else {
-      if (this.#end + chunk.length > this.#bytes.length) this.#grow(chunk.length);
-      this.#bytes.set(chunk, this.#end);
+      const isBorrowed = this.#budget.borrower === this;
+      if (isBorrowed || this.#end + end - start > this.#bytes.length) this.#grow(end - start);
+      this.#end += chunk.copy(this.#bytes, this.#end, start, end);
     }
-    this.#end += chunk.length;
     this.#frameBytes();
     if (this.#budget.freeBytes < 0 || this.#budget.shared.freeBytes < 0) {
       throw new GrpcError("RESOURCE_EXHAUSTED", "the broker holds too many incomplete requests");

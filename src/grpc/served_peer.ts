@@ -18,6 +18,9 @@ const SHARED_SPARE_REQUEST_BYTES = 512 << 20;
 /** A separate budget for connections without an admitted call, so that they can't starve the others. */
 const STRANGERS_SPARE_REQUEST_BYTES = 16 << 20;
 
+/** The official clients send a new id with every call. */
+const UNREAD_HEADERS = ["x-mq-request-id"];
+
 /** What the connections of a port share. */
 export interface PeerShared extends ReturnType<typeof requestBudgets> {
   readonly broker: Backend;
@@ -51,6 +54,10 @@ export class ServedPeer implements Peer, ConnectionListener {
     this.connection = new Http2Connection(socket, this, {
       idleTimeoutMs: port.broker.settings().grpcIdleTimeoutMs,
     });
+  }
+
+  get unreadHeaders(): readonly string[] {
+    return UNREAD_HEADERS;
   }
 
   get broker(): Backend {

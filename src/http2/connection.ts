@@ -9,6 +9,7 @@ import { type ControlSink, FrameParser } from "./frame_parser.ts";
 import { FrameSplitter } from "./frame_splitter.ts";
 import { FrameWriter, NO_PAYLOAD } from "./frame_writer.ts";
 import { DEFAULT_WINDOW_BYTES, Flag, FrameType, MAX_STREAM_ID, Setting } from "./frames.ts";
+import { HpackDecoder } from "./hpack_decoder.ts";
 import { CHECK_PERIOD_MS, DEFAULT_LIMITS, type Http2Limits } from "./limits.ts";
 import { SOCKET_FULL_BYTES } from "./outflow.ts";
 import { type ClientSettings, encodeSettings } from "./settings.ts";
@@ -22,6 +23,8 @@ const ROUND_TRIP_TIMEOUT_MS = 1000;
 const MAX_UNSENT_BYTES = 2 * SOCKET_FULL_BYTES;
 
 export interface ConnectionListener extends StreamAcceptor {
+  /** Names of ordinary headers whose values are never read. They arrive empty, which saves making a string. */
+  readonly unreadHeaders?: readonly string[];
   /**
    * Called once, after all streams were aborted. `error` is a `ConnectionError` or what a callback threw. A
    * lost socket is no error.
@@ -66,7 +69,8 @@ export class Http2Connection implements ControlSink {
     this.#guard = new FloodGuard(this.#limits);
     this.#writer = new FrameWriter(socket, this);
     this.#streams = new StreamTable(listener, this.#writer, this.#guard, this.#limits);
-    this.#parser = new FrameParser(this, this.#streams, this.#guard, this.#limits.maxHeaderBytes);
+    const hpack = new HpackDecoder(this.#limits.maxHeaderBytes, listener.unreadHeaders);
+    this.#parser = new FrameParser(this, this.#streams, this.#guard, hpack);
     this.#splitter = new FrameSplitter(this.#parser);
     this.#checks = clock.every(CHECK_PERIOD_MS, () => this.#check());
     this.#sendPreface();

@@ -3,7 +3,6 @@
 /** What HPACK adds to the size of every field. */
 const OVERHEAD_BYTES = 32;
 const VALID_NAME = /^[a-z0-9!#$%&'*+.^_`|~-]+$/;
-const INVALID_IN_VALUE = /[\0\r\n]/;
 
 /** What a name means in a request. The pseudo-headers are bits, so that a number can hold a set of them. */
 export const Role = {
@@ -35,16 +34,29 @@ function roleOf(name: string): number {
   return ROLES.get(name) ?? (VALID_NAME.test(name) ? Role.ORDINARY : Role.FORBIDDEN);
 }
 
+/** False with NUL, LF or CR. */
+function isValidValue(value: string): boolean {
+  for (let at = 0; at < value.length; at++) {
+    const char = value.charCodeAt(at);
+    if (char === 0 || char === 0x0a || char === 0x0d) return false;
+  }
+  return true;
+}
+
 /** A header field. It is validated once, however many requests take it from HPACK's table. */
 export class Field {
   readonly isValid: boolean;
   readonly byteCount: number;
 
-  constructor(readonly name: string, readonly value: string, readonly role = roleOf(name)) {
-    this.isValid = role === Role.TE
-      ? value === "trailers"
-      : role !== Role.FORBIDDEN && !INVALID_IN_VALUE.test(value);
-    this.byteCount = name.length + value.length + OVERHEAD_BYTES;
+  /** @param valueBytes the length that the client sent, if `value` was left out */
+  constructor(
+    readonly name: string,
+    readonly value: string,
+    readonly role = roleOf(name),
+    valueBytes = value.length,
+  ) {
+    this.isValid = role === Role.TE ? value === "trailers" : role !== Role.FORBIDDEN && isValidValue(value);
+    this.byteCount = name.length + valueBytes + OVERHEAD_BYTES;
   }
 }
 
@@ -62,7 +74,7 @@ export function shared(field: Field): Field {
     if (recent.size >= MAX_SHARED_NAMES) recent.clear();
     recent.set(field.name, fields = []);
   }
-  const known = fields.find(({ value }) => value === field.value);
+  const known = fields.find(({ value, byteCount }) => value === field.value && byteCount === field.byteCount);
   if (known === undefined && fields.push(field) > MAX_SHARED_VALUES) fields.shift();
   return known ?? field;
 }

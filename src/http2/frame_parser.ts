@@ -4,7 +4,7 @@ import { frameSizeError, limitError, protocolError } from "./errors.ts";
 import type { FloodGuard } from "./flood_guard.ts";
 import { type FrameSink, uint31 } from "./frame_splitter.ts";
 import { Flag, FrameType, PING_BYTES, SETTING_BYTES } from "./frames.ts";
-import { HpackDecoder } from "./hpack_decoder.ts";
+import type { HpackDecoder } from "./hpack_decoder.ts";
 import { type ClientSettings, parseSettings } from "./settings.ts";
 import type { StreamTable } from "./stream_table.ts";
 
@@ -32,16 +32,14 @@ export class FrameParser implements FrameSink {
   readonly #control: ControlSink;
   readonly #streams: StreamTable;
   readonly #guard: FloodGuard;
-  readonly #maxHeaderBytes: number;
   readonly #hpack: HpackDecoder;
   #block: OpenBlock | undefined;
 
-  constructor(control: ControlSink, streams: StreamTable, guard: FloodGuard, maxHeaderBytes: number) {
+  constructor(control: ControlSink, streams: StreamTable, guard: FloodGuard, hpack: HpackDecoder) {
     this.#control = control;
     this.#streams = streams;
     this.#guard = guard;
-    this.#maxHeaderBytes = maxHeaderBytes;
-    this.#hpack = new HpackDecoder(maxHeaderBytes);
+    this.#hpack = hpack;
   }
 
   onFrame(type: number, flags: number, id: number, bytes: Buffer, start: number, end: number): void {
@@ -63,7 +61,7 @@ export class FrameParser implements FrameSink {
       end -= bytes[start++];
     }
     if (type === FrameType.HEADERS) this.#headers(flags, id, bytes, start, end);
-    else this.#streams.onData(id, bytes.subarray(start, end), payloadBytes, (flags & Flag.END_STREAM) !== 0);
+    else this.#streams.onData(id, bytes, start, end, payloadBytes, (flags & Flag.END_STREAM) !== 0);
   }
 
   #headers(flags: number, id: number, bytes: Buffer, start: number, end: number): void {
@@ -73,20 +71,15 @@ export class FrameParser implements FrameSink {
     }
     const endsStream = (flags & Flag.END_STREAM) !== 0;
     if (flags & Flag.END_HEADERS) {
-      this.#streams.onHeaders(id, this.#hpack.decode(bytes, start, end), endsStream);
-    } else {this.#block = {
-        streamId: id,
-        endsStream,
-        bytes: Buffer.from(bytes.subarray(start, end)),
-        frameCount: 1,
-      };}
+      return this.#streams.onHeaders(id, this.#hpack.decode(bytes, start, end), endsStream);
+    }
+    this.#block = { streamId: id, endsStream, bytes: Buffer.from(bytes.subarray(start, end)), frameCount: 1 };
   }
 
   #continueBlock(block: OpenBlock, flags: number, payload: Buffer): void {
-    if (
-      ++block.frameCount > MAX_HEADER_FRAMES || block.bytes.length + payload.length > this.#maxHeaderBytes
-    ) {
-      throw limitError(`headers exceed ${this.#maxHeaderBytes} bytes or ${MAX_HEADER_FRAMES} frames`);
+    const { maxHeaderBytes } = this.#hpack;
+    if (++block.frameCount > MAX_HEADER_FRAMES || block.bytes.length + payload.length > maxHeaderBytes) {
+      throw limitError(`headers exceed ${maxHeaderBytes} bytes or ${MAX_HEADER_FRAMES} frames`);
     }
     block.bytes = Buffer.concat([block.bytes, payload]);
     if (!(flags & Flag.END_HEADERS)) return;

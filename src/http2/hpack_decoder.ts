@@ -2,9 +2,9 @@
 import type { Buffer } from "node:buffer";
 import { recurringText } from "../base/recurring_text.ts";
 import { hpackError, limitError } from "./errors.ts";
-import { Field, shared } from "./field.ts";
+import { Field, Role, shared } from "./field.ts";
 import { HpackTable } from "./hpack_table.ts";
-import { decodeHuffman, type ToText } from "./huffman.ts";
+import { type Convert, decodeHuffman } from "./huffman.ts";
 
 // The first set bit says what follows. The bits below it begin an integer.
 const INDEXED = 0x80;
@@ -14,18 +14,19 @@ const NEVER_INDEXED = 0x10;
 const HUFFMAN = 0x80;
 const MAX_INTEGER_BITS = 28;
 
-const toName: ToText = (bytes, start, end) => recurringText(bytes, "latin1", start, end);
-const toValue: ToText = (bytes, start, end) => bytes.toString("latin1", start, end);
+const toName: Convert<string> = (bytes, start, end) => recurringText(bytes, "latin1", start, end);
+const toLength: Convert<number> = (_bytes, start, end) => end - start;
+const toValue: Convert<string> = (bytes, start, end) => bytes.toString("latin1", start, end);
 
 /** Decodes the header blocks of one connection, which must all pass through it in order (RFC 7541). */
 export class HpackDecoder {
   readonly #table = new HpackTable();
-  readonly #maxHeaderBytes: number;
+  readonly #unreadNames: readonly string[];
   #at = 0;
   #end = 0;
 
-  constructor(maxHeaderBytes: number) {
-    this.#maxHeaderBytes = maxHeaderBytes;
+  constructor(readonly maxHeaderBytes: number, unreadNames: readonly string[] = []) {
+    this.#unreadNames = unreadNames;
   }
 
   /** @throws ConnectionError */
@@ -39,7 +40,7 @@ export class HpackDecoder {
     for (let byteCount = 0; this.#at < end;) {
       const field = this.#field(bytes);
       byteCount += field.byteCount;
-      if (byteCount > this.#maxHeaderBytes) throw limitError(`headers exceed ${this.#maxHeaderBytes} bytes`);
+      if (byteCount > this.maxHeaderBytes) throw limitError(`headers exceed ${this.maxHeaderBytes} bytes`);
       fields.push(field);
     }
     return fields;
@@ -64,15 +65,18 @@ export class HpackDecoder {
 
   #literal(bytes: Buffer, indexMask: number): Field {
     const index = this.#integer(bytes, indexMask);
-    if (index === 0) return new Field(this.#string(bytes, toName), this.#string(bytes, toValue));
-    const { name, role } = this.#table.at(index);
-    return new Field(name, this.#string(bytes, toValue), role);
+    const known = index === 0 ? undefined : this.#table.at(index);
+    const name = known?.name ?? this.#string(bytes, toName);
+    if (this.#unreadNames.includes(name)) {
+      return new Field(name, "", Role.ORDINARY, this.#string(bytes, toLength));
+    }
+    return new Field(name, this.#string(bytes, toValue), known?.role);
   }
 
-  #string(bytes: Buffer, toText: ToText): string {
+  #string<T>(bytes: Buffer, convert: Convert<T>): T {
     const isHuffman = bytes[this.#at] & HUFFMAN;
     const start = this.#advance(this.#integer(bytes, HUFFMAN - 1));
-    return isHuffman ? decodeHuffman(bytes, start, this.#at, toText) : toText(bytes, start, this.#at);
+    return isHuffman ? decodeHuffman(bytes, start, this.#at, convert) : convert(bytes, start, this.#at);
   }
 
   #integer(bytes: Buffer, mask: number): number {

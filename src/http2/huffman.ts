@@ -69,10 +69,10 @@ for (let bits = 0, state = 0; bits <= MAX_PADDING_BITS; bits++, state = TREE[sta
 
 let scratch = Buffer.allocUnsafeSlow(1024);
 
-export type ToText = (bytes: Buffer, start: number, end: number) => string;
+export type Convert<T> = (bytes: Buffer, start: number, end: number) => T;
 
 /** @throws ConnectionError */
-export function decodeHuffman(bytes: Uint8Array, start: number, end: number, toText: ToText): string {
+export function decodeHuffman<T>(bytes: Uint8Array, start: number, end: number, convert: Convert<T>): T {
   const maxLength = Math.ceil((end - start) * 8 / MIN_CODE_BITS);
   if (maxLength > scratch.length) scratch = Buffer.allocUnsafeSlow(maxLength * 2);
   const text = scratch;
@@ -86,5 +86,5 @@ export function decodeHuffman(bytes: Uint8Array, start: number, end: number, toT
     flags |= high | low;
   }
   if (flags & FAILS || !MAY_END[state]) throw hpackError("invalid Huffman code in a header");
-  return toText(text, 0, length);
+  return convert(text, 0, length);
 }

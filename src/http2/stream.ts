@@ -10,10 +10,10 @@ import type { Outflow, Sender } from "./outflow.ts";
 /** Receives a request's body. Nothing is called once the stream is closed. */
 export interface StreamListener {
   /**
-   * `chunk` is never overwritten, but keeps a whole socket read in memory. Windows are refilled at once, so
-   * the listener must limit what it collects.
+   * The data lies from `start` to `end` in a whole socket read, which is never overwritten. Windows are refilled
+   * at once, so the listener must limit what it collects.
    */
-  onData(chunk: Buffer): void;
+  onData(bytes: Buffer, start: number, end: number): void;
   onEnd(): void;
   /** The client cancelled, the connection was lost, or a `write` exceeded `maxQueuedBytes`. */
   onAbort(): void;

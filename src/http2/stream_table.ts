@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Buffer } from "node:buffer";
-import { ChurnMap } from "../base/churn_map.ts";
 import { ErrorCode, flowError, protocolError } from "./errors.ts";
 import type { Field } from "./field.ts";
 import type { FloodGuard } from "./flood_guard.ts";
 import type { FrameWriter } from "./frame_writer.ts";
 import { MAX_WINDOW_BYTES } from "./frames.ts";
 import type { Http2Limits } from "./limits.ts";
+import { OpenStreams } from "./open_streams.ts";
 import { Outflow } from "./outflow.ts";
 import { isRegular, RequestHead } from "./request_head.ts";
 import { type Http2Stream, Stream, type StreamHost, type StreamListener } from "./stream.ts";
@@ -29,7 +29,7 @@ export class StreamTable implements StreamHost {
   isAccepting = true;
   readonly #acceptor: StreamAcceptor;
   readonly #guard: FloodGuard;
-  readonly #open = new ChurnMap<number, Stream>();
+  readonly #open = new OpenStreams<Stream>();
   #highestId = 0;
   /** Frames may be in flight for a stream that the server reset. Closed streams up to this one ignore them. */
   #highestResetId = 0;
@@ -67,18 +67,25 @@ export class StreamTable implements StreamHost {
   }
 
   /** @param payloadBytes the size with padding, which counts for flow control */
-  onData(id: number, chunk: Buffer, payloadBytes: number, endsStream: boolean): void {
+  onData(
+    id: number,
+    bytes: Buffer,
+    start: number,
+    end: number,
+    payloadBytes: number,
+    endsStream: boolean,
+  ): void {
     const stream = this.#find(id);
     this.#consumedBytes = this.#refill(0, this.#consumedBytes + payloadBytes);
     if (stream === undefined && id <= this.#highestResetId) return this.#guard.countOverhead();
     if (stream === undefined || stream.hasRequestEnded) return this.#fail(id, ErrorCode.STREAM_CLOSED);
     if (stream.expectedBytes !== undefined) {
-      const rest = stream.expectedBytes -= chunk.length;
+      const rest = stream.expectedBytes -= end - start;
       if (rest < 0 || endsStream && rest > 0) return this.#fail(id, ErrorCode.PROTOCOL_ERROR);
     }
     if (endsStream) stream.hasRequestEnded = true;
     else stream.consumedBytes = this.#refill(id, stream.consumedBytes + payloadBytes);
-    if (chunk.length > 0) stream.listener?.onData(chunk);
+    if (end > start) stream.listener?.onData(bytes, start, end);
     else this.#guard.countOverhead();
     if (endsStream) stream.listener?.onEnd();
   }
@@ -123,7 +130,7 @@ export class StreamTable implements StreamHost {
   }
 
   remove(stream: Stream): void {
-    this.#open.delete(stream.id);
+    this.#open.delete(stream);
   }
 
   /** Aborts every stream, even if listeners throw. Returns the first exception. */
@@ -152,7 +159,7 @@ export class StreamTable implements StreamHost {
     const stream = new Stream(this, id);
     stream.hasRequestEnded = endsStream;
     stream.expectedBytes = head.contentLength;
-    this.#open.set(id, stream);
+    this.#open.add(stream);
     this.lastAcceptedId = id;
     this.#guard.countUsefulFrame();
     const listener = this.#acceptor.onStream(stream, head);

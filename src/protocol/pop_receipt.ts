@@ -84,12 +84,46 @@ export function decodeReceipt(text: string): CheckPointName {
   };
 }
 
-export function startOffsetItem(retry: string, queueId: number, startOffset: number): string {
-  return `${retry} ${queueId} ${startOffset}`;
+/** A receipt as a remoting client sends it, or already decoded. */
+export type AnyReceipt = string | PopReceipt;
+
+/** @throws MalformedError */
+export function checkPointOf(receipt: AnyReceipt): CheckPointName {
+  return typeof receipt === "string" ? decodeReceipt(receipt) : receipt;
 }
 
-export function messageOffsetsItem(retry: string, queueId: number, offsets: readonly number[]): string {
-  return `${retry} ${queueId} ${offsets.join(",")}`;
+/** What a pop took from one queue. */
+export interface PoppedQueue {
+  /** One of `RetryFlag`. */
+  readonly retry: string;
+  readonly queueId: number;
+  readonly startOffset: number;
+  readonly offsets: readonly number[];
+}
+
+interface OffsetInfos {
+  startOffsetInfo: string | undefined;
+  msgOffsetInfo: string | undefined;
+}
+
+export function encodePoppedQueues(queues: readonly PoppedQueue[] | undefined): OffsetInfos {
+  const info = (valueOf: (queue: PoppedQueue) => string | number) =>
+    queues && joinItems(queues.map((queue) => `${queue.retry} ${queue.queueId} ${valueOf(queue)}`));
+  return {
+    startOffsetInfo: info(({ startOffset }) => startOffset),
+    msgOffsetInfo: info(({ offsets }) => offsets.join(",")),
+  };
+}
+
+/** @throws MalformedError */
+export function decodePoppedQueues({ startOffsetInfo, msgOffsetInfo }: OffsetInfos): PoppedQueue[] {
+  const starts = decodeOffsetInfo(startOffsetInfo ?? "");
+  return [...decodeOffsetInfo(msgOffsetInfo ?? "")].map(([queue, offsets]) => {
+    const [retry, queueId] = queue.split("@");
+    const startOffset = starts.get(queue)?.[0];
+    if (startOffset === undefined) throw new MalformedError(`the queue ${queue} has no start offset`);
+    return { retry, queueId: Number(queueId), startOffset, offsets };
+  });
 }
 
 /** The lowest redelivery count among a queue's messages in the response. */

@@ -18,6 +18,7 @@ import {
 import { viewMessageRequest } from "../protocol/headers/query.ts";
 import { sendBackRequest } from "../protocol/headers/send.ts";
 import { requireRecord } from "../protocol/message/records.ts";
+import { decodePoppedQueues, encodeReceipt } from "../protocol/pop_receipt.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { refused } from "../protocol/response_error.ts";
@@ -41,8 +42,15 @@ export interface Upstream {
 }
 
 export function emptyPop(code: number = ResponseCode.POLLING_TIMEOUT): PopResult {
-  const none = { startOffsetInfo: undefined, msgOffsetInfo: undefined, orderCountInfo: undefined };
-  return { code, records: [], popTime: 0, invisibleTime: 0, reviveQid: 0, restNum: 0, ...none };
+  return {
+    code,
+    records: [],
+    popTime: 0,
+    invisibleTime: 0,
+    reviveQid: 0,
+    restNum: 0,
+    orderCountInfo: undefined,
+  };
 }
 
 /** Settles a call with the outcome of `serve`. */
@@ -72,10 +80,11 @@ export function remoteQueues(
     const { code, body } = response;
     if (EMPTY_CODES.includes(code)) return emptyPop(code);
     if (code !== ResponseCode.SUCCESS) throw refusal(response);
+    if (body === null) return emptyPop();
     // The response to a lite pop has no `restNum`.
-    return body === null
-      ? emptyPop()
-      : { ...popResponse.decode({ restNum: "0", ...response.fields }), code, records: [body] };
+    const header = popResponse.decode({ restNum: "0", ...response.fields });
+    const queues = requestCode === RequestCode.POP_MESSAGE ? decodePoppedQueues(header) : undefined;
+    return { ...header, code, records: [body], queues };
   }
 
   function held<Q extends { pollTime: number }>(
@@ -94,7 +103,11 @@ export function remoteQueues(
   }
 
   const ack: Queues["ack"] = forwarded(async (message) => {
-    successful(await request(RequestCode.ACK_MESSAGE, withExtras(ackRequest).encode(message)));
+    const { extraInfo: receipt } = message;
+    const extraInfo = typeof receipt === "string" ? receipt : encodeReceipt(receipt);
+    successful(
+      await request(RequestCode.ACK_MESSAGE, withExtras(ackRequest).encode({ ...message, extraInfo })),
+    );
   });
   return {
     brokerName,

@@ -16,7 +16,7 @@ export function echo(stream: Http2Stream, head: RequestHead): StreamListener {
   const chunks: Buffer[] = [GREETING];
   const own = head.fields.filter(({ name }) => name.startsWith("x-")).map(({ name, value }) => [name, value]);
   return {
-    onData: (chunk) => chunks.push(chunk),
+    onData: (bytes, start, end) => chunks.push(bytes.subarray(start, end)),
     onAbort() {},
     onEnd() {
       stream.respond(OK);

@@ -9,6 +9,7 @@ import fc from "fast-check";
 import { ConnectionError } from "../../src/http2/errors.ts";
 import { Flag, FrameType } from "../../src/http2/frames.ts";
 import { HpackDecoder } from "../../src/http2/hpack_decoder.ts";
+import { OpenStreams } from "../../src/http2/open_streams.ts";
 import { echo, GREETING, startEchoServer } from "./echo_server.ts";
 import { begin, frame, HELLO, initialWindow, POST, request, widen, Wire } from "./wire.ts";
 
@@ -130,5 +131,62 @@ test("a header block decodes or is rejected regardless of the bytes after it", (
   fc.assert(
     fc.property(fc.uint8Array(), (block) => assert.deepEqual(outcome(block, 0), outcome(block, 0xff))),
     { seed: SEED, numRuns: 2000 },
+  );
+});
+
+test("an unread header is empty, but takes its full size in the table", () => {
+  const added = (name: string, value: string) =>
+    Buffer.from(
+      String.fromCharCode(0x40, name.length) + name + String.fromCharCode(value.length) + value,
+      "latin1",
+    );
+  const [reading, skipping] = [new HpackDecoder(1 << 16), new HpackDecoder(1 << 16, ["x-id"])];
+  const outcome = (decoder: HpackDecoder, block: Buffer) => {
+    try {
+      return decoder.decode(block, 0, block.length).map(({ name, value }) => [name, value]);
+    } catch (error) {
+      return (error as ConnectionError).message;
+    }
+  };
+  const blocks = fc.oneof(
+    fc.tuple(fc.constantFrom("x-id", "x-other"), fc.string({ maxLength: 120, size: "max" })).map((field) =>
+      added(...field)
+    ),
+    fc.integer({ min: 62, max: 126 }).map((index) => Buffer.of(0x80 | index)),
+  );
+  for (const block of fc.sample(blocks, { seed: SEED, numRuns: 2000 })) {
+    const read = outcome(reading, block);
+    const expected = typeof read === "string"
+      ? read
+      : read.map(([name, value]) => [name, name === "x-id" ? "" : value]);
+    assert.deepEqual(outcome(skipping, block), expected);
+  }
+});
+
+test("open streams behave like a map in the order of their ids", () => {
+  const steps = fc.array(fc.record({ adds: fc.boolean(), number: fc.nat(70) }), {
+    maxLength: 300,
+    size: "max",
+  });
+  fc.assert(
+    fc.property(steps, (steps) => {
+      const open = new OpenStreams<{ id: number }>();
+      const all: { id: number }[] = [];
+      const model = new Set<{ id: number }>();
+      for (const { adds, number } of steps) {
+        if (adds || all.length === 0) {
+          const stream = { id: (all.at(-1)?.id ?? -1) + 2 + 2 * number };
+          all.push(stream);
+          model.add(stream);
+          open.add(stream);
+        } else {
+          model.delete(all[number % all.length]);
+          open.delete(all[number % all.length]);
+        }
+      }
+      assert.deepEqual([open.size, ...open.values()], [model.size, ...model]);
+      for (const stream of all) assert.equal(open.get(stream.id), model.has(stream) ? stream : undefined);
+    }),
+    { seed: SEED, numRuns: 100 },
   );
 });

@@ -4,14 +4,13 @@ import { test } from "node:test";
 import { MalformedError } from "../../src/protocol/header.ts";
 import {
   decodeOffsetInfo,
+  decodePoppedQueues,
   decodeReceipt,
+  encodePoppedQueues,
   encodeReceipt,
-  joinItems,
-  messageOffsetsItem,
   offsetCountItem,
   queueCountItem,
   retryFlagOf,
-  startOffsetItem,
   topicOfFlag,
 } from "../../src/protocol/pop_receipt.ts";
 
@@ -39,8 +38,14 @@ test("a receipt that can't be read is rejected", () => {
 });
 
 test("info strings name each queue with its kind of topic", () => {
-  assert.equal(joinItems([startOffsetItem("0", 1, 10), startOffsetItem("1", 0, 3)]), "0 1 10;1 0 3");
-  assert.equal(messageOffsetsItem("0", 1, [10, 12]), "0 1 10,12");
+  const queues = [
+    { retry: "0", queueId: 1, startOffset: 10, offsets: [10, 12] },
+    { retry: "1", queueId: 0, startOffset: 3, offsets: [4] },
+  ];
+  const infos = { startOffsetInfo: "0 1 10;1 0 3", msgOffsetInfo: "0 1 10,12;1 0 4" };
+  assert.deepEqual(encodePoppedQueues(queues), infos);
+  assert.deepEqual(decodePoppedQueues(infos), queues);
+  assert.throws(() => decodePoppedQueues({ ...infos, startOffsetInfo: "0 1 10" }), MalformedError);
   assert.equal(queueCountItem("0", 1, 0), "0 1 0");
   assert.equal(offsetCountItem("0", 1, 10, 2), "0 qo1%10 2");
 });

@@ -84,7 +84,7 @@ class LitePop implements HeldPop {
     this.#call.answer({
       code: popped.messageCount > 0 ? ResponseCode.SUCCESS : empty,
       ...{ records: popped.records, popTime: query.popTimeMs, invisibleTime: query.invisibleMs, restNum: 0 },
-      ...{ reviveQid: ORDER_REVIVE_QUEUE, startOffsetInfo: undefined, msgOffsetInfo: undefined },
+      reviveQid: ORDER_REVIVE_QUEUE,
       orderCountInfo: counts.join(";"),
     });
   }

@@ -3,7 +3,7 @@
 import { decodeLiteChanges, type LiteSubscriptionChange } from "../../protocol/bodies/lite_subscription.ts";
 import { type PopLiteRequest, popLiteRequest } from "../../protocol/headers/lite.ts";
 import { liteQueueOf } from "../../protocol/lite.ts";
-import { decodeReceipt, ORDER_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
+import { type AnyReceipt, checkPointOf, ORDER_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { type Handler, LATER } from "../../remoting/request.ts";
 import { encodeSuccess, handlerOf, type Operation, operationOf, RequestCall } from "../call.ts";
@@ -24,7 +24,7 @@ interface Receipted {
   readonly consumerGroup: string;
   readonly topic: string;
   readonly queueId: number;
-  readonly extraInfo: string;
+  readonly extraInfo: AnyReceipt;
   readonly liteTopic?: string | undefined;
 }
 
@@ -34,7 +34,7 @@ export function withLiteOperations(lite: LiteTopics, pops: PopOperations): PopOp
     const serve = operationOf<LiteTopics, I, R>(lite, (_, message, call) => {
       const { consumerGroup: group, topic, queueId, extraInfo, liteTopic } = message;
       lite.requireGroup(group, topic);
-      if (queueId !== 0 || decodeReceipt(extraInfo).reviveQueueId !== ORDER_REVIVE_QUEUE) {
+      if (queueId !== 0 || checkPointOf(extraInfo).reviveQueueId !== ORDER_REVIVE_QUEUE) {
         throw invalid("the receipt is not that of a lite topic");
       }
       const queue = liteQueueOf(topic, liteTopic!);

@@ -3,7 +3,11 @@
  * gRPC clients acknowledge each message in a call of its own. Acks of one checkpoint that arrive in one socket
  * read are stored as one record, which saves most of their cost. None is answered before it is stored.
  */
-import { MAX_CHECK_POINT_MESSAGES, type PoppedBatch } from "../../protocol/bodies/check_point.ts";
+import {
+  isSameBatch,
+  MAX_CHECK_POINT_MESSAGES,
+  type PoppedBatch,
+} from "../../protocol/bodies/check_point.ts";
 import type { Call } from "../call.ts";
 
 /** How many checkpoints may interleave and still be merged. Bounds the search. */
@@ -60,10 +64,4 @@ function canMerge(one: Acks, other: Acks): boolean {
   return one.offsets.length + other.offsets.length <= MAX_CHECK_POINT_MESSAGES &&
     one.invisibleMs === other.invisibleMs && one.reviveQueueId === other.reviveQueueId &&
     isSameBatch(one.batch, other.batch);
-}
-
-function isSameBatch(one: PoppedBatch, other: PoppedBatch): boolean {
-  return one.startOffset === other.startOffset && one.queueId === other.queueId &&
-    one.popTimeMs === other.popTimeMs && one.topic === other.topic && one.group === other.group &&
-    one.brokerName === other.brokerName;
 }

@@ -9,8 +9,8 @@ import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import { ackRequest, type LeaseExtras, withExtras } from "../../protocol/headers/pop.ts";
 import {
-  type CheckPointName,
-  decodeReceipt,
+  type AnyReceipt,
+  checkPointOf,
   ORDER_REVIVE_QUEUE,
   topicOfFlag,
 } from "../../protocol/pop_receipt.ts";
@@ -33,9 +33,8 @@ export interface PopAckOptions {
   pop: PopConsumption;
 }
 
-export type AckRequest = HeaderOf<typeof ackRequest> & LeaseExtras & {
-  /** `extraInfo` decoded, if the caller has done that already. */
-  readonly receipt?: CheckPointName;
+export type AckRequest = Omit<HeaderOf<typeof ackRequest>, "extraInfo"> & LeaseExtras & {
+  extraInfo: AnyReceipt;
 };
 export type BatchAcks = ReturnType<typeof decodeBatchAckRequest>;
 
@@ -65,8 +64,7 @@ export function ack(options: PopAckOptions, message: AckRequest, call: Call<void
       `offset is illegal, key:${topic}@${queueId}, commit:${offset}, store:${minOffset}~${maxOffset}`,
     );
   }
-  const { startOffset, popTimeMs, invisibleMs, reviveQueueId, brokerName } = message.receipt ??
-    decodeReceipt(extraInfo);
+  const { startOffset, popTimeMs, invisibleMs, reviveQueueId, brokerName } = checkPointOf(extraInfo);
   const batch = { topic, group, queueId, startOffset, popTimeMs, brokerName };
   if (reviveQueueId === ORDER_REVIVE_QUEUE) {
     ackInOrder(options, batch, offset);

@@ -3,9 +3,16 @@
  * The fast path of `ReviveLog`, which most clients use once per message. It writes the same bytes, without strings
  * or maps; `fast_entries_test.ts` compares the two.
  */
+import { Buffer } from "node:buffer";
 import { AsciiWriter } from "../../base/ascii_writer.ts";
 import type { Clock } from "../../base/clock.ts";
-import { type PoppedBatch, ReviveTag } from "../../protocol/bodies/check_point.ts";
+import {
+  ACK_START,
+  isSameBatch,
+  type PoppedBatch,
+  ReviveTag,
+  writeAck,
+} from "../../protocol/bodies/check_point.ts";
 import { itemStart, Property } from "../../protocol/message/properties.ts";
 import { type Appended, blankMessage, type EncodedMessage, type StoredHost } from "../../store/types.ts";
 import type { TimerNote } from "../schedule/timer_notes.ts";
@@ -45,34 +52,108 @@ const OUT_MS = `\x02${itemStart(Property.TIMER_OUT_MS)}`;
 const REAL_TOPIC = `\x02${itemStart(Property.REAL_TOPIC)}`;
 const REAL_QUEUE_ID = `\x02${itemStart(Property.REAL_QUEUE_ID)}`;
 
+/** A prime, so that the start offsets of equal batches spread. */
+const KEPT_ACK_COUNT = 257;
+
+/** The body and the properties of an entry. */
+class EntryText {
+  readonly body = new AsciiWriter(TEXT_BYTES);
+  readonly properties = new AsciiWriter(TEXT_BYTES);
+  tagsStart = 0;
+  tagsEnd = 0;
+  uniqueKeyStart = 0;
+  uniqueKeyEnd = 0;
+  #head: EntryHead | undefined;
+  #slotMs = 0;
+  #offsetStart = 0;
+  #offsetEnd = 0;
+
+  writeProperties(head: EntryHead, slotMs: number, reviveTopic: string): void {
+    const { batch, tag, offset, reviveQueueId, dueMs } = this.#head = head;
+    this.#slotMs = slotMs;
+    const text = this.properties.clear();
+    this.tagsStart = text.literal(DELIVER_MS).decimal(dueMs).literal(TAGS).length;
+    this.tagsEnd = text.literal(tag).length;
+    this.uniqueKeyStart = text.literal(UNIQUE_KEY).length;
+    this.#offsetStart = text.name(batch.topic).literal("@").decimal(batch.queueId).literal("@").length;
+    this.#offsetEnd = text.decimal(offset).length;
+    text.literal("@").name(batch.group).literal("@").decimal(batch.popTimeMs).literal("@").name(
+      batch.brokerName,
+    );
+    this.uniqueKeyEnd = text.literal("@").literal(keyTagOf(tag)).length;
+    text.literal(OUT_MS).decimal(slotMs).literal(REAL_TOPIC).name(reviveTopic);
+    text.literal(REAL_QUEUE_ID).decimal(reviveQueueId).literal("\x02");
+  }
+
+  /** Turns an ack into another of its checkpoint. If that returns false, the text must be written again. */
+  changeAck({ batch, offset, reviveQueueId, dueMs }: EntryHead, slotMs: number): boolean {
+    const last = this.#head;
+    const digitCount = this.#offsetEnd - this.#offsetStart;
+    return last !== undefined && isSameBatch(last.batch, batch) && last.dueMs === dueMs &&
+      last.reviveQueueId === reviveQueueId && this.#slotMs === slotMs &&
+      this.properties.replaceDecimal(this.#offsetStart, digitCount, offset) &&
+      this.body.replaceDecimal(ACK_START.length, digitCount, offset);
+  }
+}
+
 export class FastEntries {
   readonly #options: FastEntryOptions;
-  readonly #body = new AsciiWriter(TEXT_BYTES);
-  readonly #properties = new AsciiWriter(TEXT_BYTES);
+  readonly #text = new EntryText();
+  /** The last ack of recent checkpoints. A consumer that acks in turn needs it again for each message. */
+  readonly #acks: (EntryText | undefined)[] = Array(KEPT_ACK_COUNT).fill(undefined);
   readonly #message: EncodedMessage;
 
   constructor(options: FastEntryOptions) {
     this.#options = options;
     const message = this.#message = blankMessage(options.storeHost);
     message.knownTopic = { text: TIMER_TOPIC };
-    message.topic = new TextEncoder().encode(TIMER_TOPIC);
-    message.body = this.#body.bytes;
-    message.properties = this.#properties.bytes;
+    message.topic = Buffer.from(TIMER_TOPIC);
   }
 
-  /** Where the caller writes the body of the next entry. */
+  /** Where the caller of `append` writes the body first. */
   newBody(): AsciiWriter {
-    return this.#body.clear();
+    return this.#text.body.clear();
   }
 
   /** @returns undefined, without side effects, to leave the entry and every rejection to the ordinary path */
   append(head: EntryHead): Appended | undefined {
-    const { store, timers, clock, reviveTopic } = this.#options;
-    const message = this.#message;
+    const { timers, clock, reviveTopic } = this.#options;
     const bornMs = clock.nowMs();
     const slotMs = timers.slotFor(head.dueMs, bornMs);
-    if (slotMs === undefined || !this.#body.isValid || !this.#writeProperties(head, slotMs)) return undefined;
-    message.bodyEnd = this.#body.length;
+    if (slotMs === undefined) return undefined;
+    this.#text.writeProperties(head, slotMs, reviveTopic);
+    return this.#store(this.#text, slotMs, bornMs);
+  }
+
+  /** Like `append`, for the ack of one message, whose body follows from its head. */
+  appendAck(head: EntryHead): Appended | undefined {
+    const { timers, clock, reviveTopic } = this.#options;
+    const bornMs = clock.nowMs();
+    const slotMs = timers.slotFor(head.dueMs, bornMs);
+    if (slotMs === undefined) return undefined;
+    const { batch } = head;
+    const text = this.#acks[((batch.startOffset << 4) + batch.queueId >>> 0) % KEPT_ACK_COUNT] ??=
+      new EntryText();
+    if (!text.changeAck(head, slotMs)) {
+      writeAck(text.body.clear(), batch, head.offset);
+      text.writeProperties(head, slotMs, reviveTopic);
+    }
+    return this.#store(text, slotMs, bornMs);
+  }
+
+  #store(text: EntryText, slotMs: number, bornMs: number): Appended | undefined {
+    const { store, timers, reviveTopic } = this.#options;
+    const { body, properties } = text;
+    if (!body.isValid || !properties.isValid) return undefined;
+    const message = this.#message;
+    message.body = body.bytes;
+    message.bodyEnd = body.length;
+    message.properties = properties.bytes;
+    message.propertiesEnd = properties.length;
+    message.tagsStart = text.tagsStart;
+    message.tagsEnd = text.tagsEnd;
+    message.uniqueKeyStart = text.uniqueKeyStart;
+    message.uniqueKeyEnd = text.uniqueKeyEnd;
     message.bornTimestampMs = bornMs;
     let appended: Appended;
     try {
@@ -84,20 +165,6 @@ export class FastEntries {
     const messageBytes = endOffset - physicalOffset;
     timers.onAppended({ queueOffset, physicalOffset, messageBytes, realTopic: reviveTopic, slotMs, bornMs });
     return appended;
-  }
-
-  #writeProperties({ batch, tag, offset, reviveQueueId, dueMs }: EntryHead, slotMs: number): boolean {
-    const message = this.#message;
-    const text = this.#properties.clear();
-    message.tagsStart = text.literal(DELIVER_MS).decimal(dueMs).literal(TAGS).length;
-    message.tagsEnd = text.literal(tag).length;
-    message.uniqueKeyStart = text.literal(UNIQUE_KEY).length;
-    text.name(batch.topic).literal("@").decimal(batch.queueId).literal("@").decimal(offset).literal("@")
-      .name(batch.group).literal("@").decimal(batch.popTimeMs).literal("@").name(batch.brokerName);
-    message.uniqueKeyEnd = text.literal("@").literal(keyTagOf(tag)).length;
-    text.literal(OUT_MS).decimal(slotMs).literal(REAL_TOPIC).name(this.#options.reviveTopic);
-    message.propertiesEnd = text.literal(REAL_QUEUE_ID).decimal(reviveQueueId).literal("\x02").length;
-    return text.isValid;
   }
 }
 

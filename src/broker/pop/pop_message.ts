@@ -8,7 +8,12 @@ import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import { ALL_QUEUES, type PopRequest, popRequest, popResponse } from "../../protocol/headers/pop.ts";
 import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
-import { joinItems, ORDER_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
+import {
+  encodePoppedQueues,
+  joinItems,
+  ORDER_REVIVE_QUEUE,
+  type PoppedQueue,
+} from "../../protocol/pop_receipt.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -77,11 +82,13 @@ interface SourceQueue {
   readonly ifRoom: boolean;
 }
 
-export interface PopResult extends HeaderOf<typeof popResponse> {
+export interface PopResult extends Omit<HeaderOf<typeof popResponse>, "startOffsetInfo" | "msgOffsetInfo"> {
   /** SUCCESS with messages; otherwise POLLING_TIMEOUT, or POLLING_FULL if too many pops are held. */
   code: number;
   /** The stored records; one element may hold several. */
   records: readonly Uint8Array[];
+  /** Where `records` came from, in their order. Peeks and lite pops name no queues. */
+  queues?: readonly PoppedQueue[] | undefined;
   /** Lets the store reuse the memory of `records`. Optional; call it at most once. */
   giveBack?(): void;
 }
@@ -96,8 +103,9 @@ export function popHandlers(pop: Operation<PopRequest, PopResult>): [number, Han
 }
 
 export function encodePopResult(result: PopResult): Response {
-  const { code, records } = result;
-  const fields = popResponse.encode(result);
+  const { code, records, popTime, invisibleTime, reviveQid, restNum, orderCountInfo } = result;
+  const infos = encodePoppedQueues(result.queues);
+  const fields = popResponse.encode({ popTime, invisibleTime, reviveQid, restNum, orderCountInfo, ...infos });
   return code === ResponseCode.SUCCESS
     ? { code, remark: "FOUND", fields, body: records }
     : { code, remark: "NO_MESSAGE_IN_QUEUE", fields };
@@ -318,8 +326,7 @@ class Pop implements HeldPop {
       invisibleTime: query.invisibleMs,
       reviveQid: query.reviveQueueId,
       restNum: popped.restCount,
-      startOffsetInfo: joinItems(popped.startOffsets),
-      msgOffsetInfo: joinItems(popped.messageOffsets),
+      queues: popped.queues,
       orderCountInfo: query.isOrdered ? joinItems(popped.orderCounts) : undefined,
     };
   }

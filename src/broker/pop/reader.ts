@@ -8,9 +8,8 @@ import { Buffer } from "node:buffer";
 import {
   type CheckPointName,
   encodeReceipt,
-  messageOffsetsItem,
+  type PoppedQueue,
   retryFlagOf,
-  startOffsetItem,
 } from "../../protocol/pop_receipt.ts";
 import { encodeProperties, parseProperties, Property } from "../../protocol/message/properties.ts";
 import { measureRecord, type MessageRecord, writeRecord } from "../../protocol/message/record.ts";
@@ -105,8 +104,7 @@ export class Popped {
   byteCount = 0;
   /** Messages left in the queues. */
   restCount = 0;
-  readonly startOffsets: string[] = [];
-  readonly messageOffsets: string[] = [];
+  readonly queues: PoppedQueue[] = [];
   readonly orderCounts: string[] = [];
   /** End of the last checkpoint in the log. */
   endOffset = 0;
@@ -286,9 +284,7 @@ export class PopReader {
         popped.restCount += result.messageCount;
         return;
       }
-      const retry = retryFlagOf(topic);
-      popped.startOffsets.push(startOffsetItem(retry, queueId, start));
-      popped.messageOffsets.push(messageOffsetsItem(retry, queueId, offsets));
+      popped.queues.push({ retry: retryFlagOf(topic), queueId, startOffset: start, offsets });
       popped.messageCount += result.messageCount;
       this.#options.inFlight.add(topic, query.group, queueId, result.messageCount);
       popped.byteCount += result.byteCount;

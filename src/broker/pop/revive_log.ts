@@ -13,7 +13,6 @@ import {
   type PoppedBatch,
   ReviveTag,
   reviveTimeMs,
-  writeAck,
   writeBatchAck,
   writeCheckPoint,
 } from "../../protocol/bodies/check_point.ts";
@@ -66,15 +65,14 @@ export class ReviveLog {
     const head = { batch, tag: ReviveTag.CHECK_POINT, offset: batch.startOffset, reviveQueueId, dueMs };
     const { fast } = this.#options;
     if (fast !== undefined) writeCheckPoint(fast.newBody(), batch);
-    return this.#appendFast(head) ?? this.#append(head, encodeCheckPoint(batch));
+    return this.#counted(head, fast?.append(head)) ?? this.#append(head, encodeCheckPoint(batch));
   }
 
   /** Acknowledges one message. @throws StoreRefusedError, MessageIllegalError */
   appendAck(batch: PoppedBatch, invisibleMs: number, offset: number, reviveQueueId: number): Appended {
     const head = { batch, tag: ReviveTag.ACK, offset, reviveQueueId, dueMs: batch.popTimeMs + invisibleMs };
-    const { fast } = this.#options;
-    if (fast !== undefined) writeAck(fast.newBody(), batch, offset);
-    return this.#appendFast(head) ?? this.#append(head, encodeAck(batch, offset));
+    return this.#counted(head, this.#options.fast?.appendAck(head)) ??
+      this.#append(head, encodeAck(batch, offset));
   }
 
   /** Acknowledges messages of one checkpoint. @throws StoreRefusedError, MessageIllegalError */
@@ -88,12 +86,12 @@ export class ReviveLog {
     const head = { batch, tag: ReviveTag.BATCH_ACK, offset: -1, reviveQueueId, dueMs };
     const { fast } = this.#options;
     if (fast !== undefined) writeBatchAck(fast.newBody(), batch, offsets);
-    return this.#appendFast(head) ?? this.#append(head, encodeBatchAck(batch, offsets));
+    return this.#counted(head, fast?.append(head)) ?? this.#append(head, encodeBatchAck(batch, offsets));
   }
 
-  #appendFast(head: EntryHead): Appended | undefined {
-    const { fast, counts } = this.#options;
-    const appended = fast?.append(head);
+  /** Counts what the fast path has stored. */
+  #counted(head: EntryHead, appended: Appended | undefined): Appended | undefined {
+    const { counts } = this.#options;
     if (appended !== undefined) counts.onPut(head.batch.topic, head.batch.group, kindOf(head), "PUT_OK");
     return appended;
   }

@@ -10,7 +10,8 @@ import { Reader } from "../wire/reader.ts";
 import { CallConnection } from "./broker_call.ts";
 import { authorize, consumerNeeds } from "./caller.ts";
 import type { Context } from "./context.ts";
-import { asHandleError, parseLease, queuesOf, requireLive, targetOf } from "./lease.ts";
+import { parseHandle, readHandle } from "./handles.ts";
+import { asHandleError, queuesOf, requireLive, targetOf } from "./lease.ts";
 import { RESOURCE_NAME, validGroup, validTopic } from "./resources.ts";
 import { commonStatus, OK, respond, startResponse, StatusError, statusOf, writeStatus } from "./status.ts";
 
@@ -19,16 +20,25 @@ const EntryField = { MESSAGE_ID: 1, RECEIPT_HANDLE: 2, STATUS: 3 } as const;
 const RESPONSE_ENTRIES = 2;
 const MAX_ENTRIES = 4096;
 
-export function ackMessage({ broker, renewals }: Context, call: GrpcCall, bytes: Buffer): void {
+export function ackMessage(context: Context, call: GrpcCall, bytes: Buffer): void {
+  const { broker, renewals } = context;
   const acking = new Acking(call, bytes);
   const { topic, group, entries } = acking;
   authorize(broker, call, AckMessageRequestSchema, () => consumerNeeds(topic, group));
   for (let at = 0; at < entries.length; at++) {
     const entry = entries[at];
-    const newest = renewals.take(topic, group, entry.handle);
-    if (typeof newest === "string") entry.ack(broker, newest);
-    else void newest.then((handle) => entry.ack(broker, handle));
+    if (renewals.isEmpty) entry.ack(broker);
+    else ackNewest(context, entry);
   }
+}
+
+/** The broker may have replaced the handle of a push consumer's message. */
+function ackNewest({ broker, renewals }: Context, entry: Entry): void {
+  const { request, topic, group } = entry.acking;
+  const handle = request.toString("utf8", entry.handleStart, entry.handleEnd);
+  const newest = renewals.take(topic, group, handle);
+  if (typeof newest === "string") entry.ack(broker, newest === handle ? undefined : newest);
+  else void newest.then((changed) => entry.ack(broker, changed));
 }
 
 /** The entries of one call. The response waits for the last of them. */
@@ -37,13 +47,11 @@ class Acking {
   readonly topic: string;
   readonly group: string;
   readonly entries: Entry[] = [];
-  readonly #request: Buffer;
   #settledCount = 0;
 
   /** @throws GrpcError, StatusError */
-  constructor(call: GrpcCall, request: Buffer) {
+  constructor(call: GrpcCall, readonly request: Buffer) {
     this.connection = new CallConnection(call);
-    this.#request = request;
     const { entries } = this;
     let topic = "";
     let group = "";
@@ -65,12 +73,10 @@ class Acking {
     const overall = commonStatus(entries);
     const writer = startResponse(overall);
     for (let at = 0; at < entries.length; at++) {
-      const { idStart, idEnd, handle, status } = entries[at];
+      const { idStart, idEnd, handleStart, handleEnd, status } = entries[at];
       const start = writer.begin(RESPONSE_ENTRIES);
-      writer.range(EntryField.MESSAGE_ID, this.#request, idStart, idEnd).string(
-        EntryField.RECEIPT_HANDLE,
-        handle,
-      );
+      writer.range(EntryField.MESSAGE_ID, this.request, idStart, idEnd)
+        .range(EntryField.RECEIPT_HANDLE, this.request, handleStart, handleEnd);
       writeStatus(writer, EntryField.STATUS, status).end(start);
     }
     respond(this.connection.call, overall, writer);
@@ -79,17 +85,21 @@ class Acking {
 
 class Entry implements Call<void> {
   status = OK;
-  /** The message id, which is only echoed, in the request. */
+  /** Where the message id and the receipt handle are in the request. */
   idStart = 0;
   idEnd = 0;
-  handle = "";
+  handleStart = 0;
+  handleEnd = 0;
 
   constructor(readonly acking: Acking, reader: Reader) {
     while (reader.next()) {
-      if (reader.field === EntryField.RECEIPT_HANDLE) this.handle = reader.string();
-      if (reader.field !== EntryField.MESSAGE_ID) continue;
-      this.idStart = reader.start;
-      this.idEnd = reader.end;
+      if (reader.field === EntryField.MESSAGE_ID) {
+        this.idStart = reader.start;
+        this.idEnd = reader.end;
+      } else if (reader.field === EntryField.RECEIPT_HANDLE) {
+        this.handleStart = reader.start;
+        this.handleEnd = reader.end;
+      }
     }
   }
 
@@ -97,10 +107,14 @@ class Entry implements Call<void> {
     return this.acking.connection;
   }
 
-  /** @param handle the newest one of this message */
-  ack(broker: Backend, handle: string): void {
+  /** @param renewed the handle that has replaced the request's */
+  ack(broker: Backend, renewed?: string): void {
     try {
-      const lease = requireLive(broker, parseLease(this.acking.topic, this.acking.group, handle));
+      const { request, topic, group } = this.acking;
+      const receipt = renewed === undefined
+        ? readHandle(request, this.handleStart, this.handleEnd)
+        : parseHandle(renewed);
+      const lease = requireLive(broker, { topic, group, receipt });
       queuesOf(broker, lease).mergedAck(targetOf(lease), this);
     } catch (error) {
       this.fail(error);

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Encodes a stored record as a `Message`. [RMQ GrpcConverter] */
 import type { Buffer } from "node:buffer";
-import { hash } from "node:crypto";
 import { formatHost } from "../../base/hosts.ts";
+import { md5Into } from "../../base/runtime/digests.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import {
   bornHostAt,
@@ -128,14 +128,15 @@ export class DeliveredMessage {
 }
 
 const HEX_DIGITS = new TextEncoder().encode("0123456789ABCDEF");
+const md5 = new Uint8Array(16);
 const md5Text = new Uint8Array(32);
 
 /** In upper-case hex; valid until the next call. */
 function md5Of(body: Uint8Array): Uint8Array {
-  const digest = hash("md5", body, "binary");
-  for (let at = 0; at < digest.length; at++) {
-    md5Text[2 * at] = HEX_DIGITS[digest.charCodeAt(at) >> 4];
-    md5Text[2 * at + 1] = HEX_DIGITS[digest.charCodeAt(at) & 0xf];
+  md5Into(body, md5);
+  for (let at = 0; at < md5.length; at++) {
+    md5Text[2 * at] = HEX_DIGITS[md5[at] >> 4];
+    md5Text[2 * at + 1] = HEX_DIGITS[md5[at] & 0xf];
   }
   return md5Text;
 }

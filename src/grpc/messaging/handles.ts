@@ -3,7 +3,9 @@
  * Receipt handles: a pop receipt followed by the message's physical offset, and by `$name` for a lite topic.
  * [RMQ ReceiptHandle]
  */
+import { Buffer } from "node:buffer";
 import { AsciiWriter } from "../../base/ascii_writer.ts";
+import { recurringText } from "../../base/recurring_text.ts";
 import { encodeReceipt, type PopReceipt, RetryFlag } from "../../protocol/pop_receipt.ts";
 import { Code } from "../generated/definition_pb.ts";
 import type { Writer } from "../wire/writer.ts";
@@ -50,40 +52,41 @@ export class Handles {
   }
 }
 
-/** The words of a handle, in turn. Every ack has one, so no regular expression is used. */
+/** The words of a handle, in turn. Every ack has one, so they are read where they lie in the request. */
 class Words {
-  #at = 0;
+  #at: number;
 
-  constructor(readonly text: string) {}
+  constructor(readonly bytes: Buffer, start: number, readonly end: number) {
+    this.#at = start;
+  }
 
   get isOver(): boolean {
-    return this.#at > this.text.length;
+    return this.#at > this.end;
   }
 
-  /** The first character of the next word. */
+  /** The first byte of the next word; -1 at the end. */
   get first(): number {
-    return this.text.charCodeAt(this.#at);
+    return this.#at < this.end ? this.bytes[this.#at] : -1;
   }
 
-  /** @param expected returned instead of an equal string @throws StatusError */
-  word(expected = ""): string {
+  /** @throws StatusError */
+  word(): string {
+    const { bytes } = this;
     const start = this.#at;
-    const space = this.text.indexOf(" ", start);
-    const end = space < 0 ? this.text.length : space;
-    if (end <= start) throw invalidHandle("is malformed");
+    let end = start;
+    while (end < this.end && bytes[end] !== SPACE) end++;
+    if (end === start) throw invalidHandle("is malformed");
     this.#at = end + 1;
-    return end - start === expected.length && this.text.startsWith(expected, start)
-      ? expected
-      : this.text.slice(start, end);
+    return recurringText(bytes, "utf8", start, end);
   }
 
   /** @throws StatusError */
   number(maxDigits: number): number {
-    const { text } = this;
+    const { bytes, end } = this;
     let at = this.#at;
     let value = 0;
-    for (; at < text.length && text.charCodeAt(at) !== SPACE; at++) {
-      const digit = text.charCodeAt(at) - 0x30;
+    for (; at < end && bytes[at] !== SPACE; at++) {
+      const digit = bytes[at] - 0x30;
       if (digit < 0 || digit > 9) throw invalidHandle("is malformed");
       value = value * 10 + digit;
     }
@@ -93,19 +96,22 @@ class Words {
   }
 }
 
-/** A slice of a handle would be copied again each time that it is compared or written. */
-let lastBrokerName = "";
-
 /** @throws StatusError */
 export function parseHandle(text: string): Handle {
-  const words = new Words(text);
+  const bytes = Buffer.from(text);
+  return readHandle(bytes, 0, bytes.length);
+}
+
+/** @throws StatusError */
+export function readHandle(bytes: Buffer, start: number, end: number): Handle {
+  const words = new Words(bytes, start, end);
   const handle = {
     startOffset: words.number(15),
     popTimeMs: words.number(15),
     invisibleMs: words.number(15),
     reviveQueueId: words.number(4),
     retry: RETRY_FLAGS[words.number(1)],
-    brokerName: lastBrokerName = words.word(lastBrokerName),
+    brokerName: words.word(),
     queueId: words.number(9),
     queueOffset: words.number(15),
     physicalOffset: physicalOffsetIn(words),

@@ -12,12 +12,16 @@ import type { GrpcCall } from "../call.ts";
 import { perform } from "./broker_call.ts";
 import { type Handle, Handles, invalidHandle, parseHandle } from "./handles.ts";
 
-export interface Lease {
+/** All that an ack needs of a lease. */
+interface Leased {
   readonly topic: string;
   readonly group: string;
-  readonly handle: string;
   /** What the handle says. */
   readonly receipt: Handle;
+}
+
+export interface Lease extends Leased {
+  readonly handle: string;
 }
 
 /** How soon a message is visible again when its consumer has gone. */
@@ -36,14 +40,14 @@ export function parseLease(topic: string, group: string, handle: string): Lease 
 }
 
 /** @throws StatusError */
-export function requireLive(broker: Backend, lease: Lease): Lease {
+export function requireLive<L extends Leased>(broker: Backend, lease: L): L {
   const { popTimeMs, invisibleMs } = lease.receipt;
   if (popTimeMs + invisibleMs <= broker.clock.nowMs()) throw invalidHandle("has expired");
   return lease;
 }
 
 /** @throws StatusError */
-export function queuesOf(broker: Backend, { topic, receipt }: Lease): Queues {
+export function queuesOf(broker: Backend, { topic, receipt }: Leased): Queues {
   const queues = broker.queuesOf(topic, receipt.brokerName);
   if (queues === undefined) throw invalidHandle("belongs to another broker");
   return queues;
@@ -57,15 +61,14 @@ export function asHandleError(error: unknown): unknown {
 }
 
 /** The message of a lease, as the broker's operations name it. */
-export function targetOf({ topic, group, handle, receipt }: Lease) {
+export function targetOf({ topic, group, receipt }: Leased) {
   const { retry, queueId, queueOffset, liteTopic } = receipt;
   return {
     consumerGroup: group,
     topic: topicOfFlag(topic, group, retry)!,
     queueId,
     offset: queueOffset,
-    extraInfo: handle,
-    receipt,
+    extraInfo: receipt,
     liteTopic,
   };
 }
@@ -80,6 +83,7 @@ export async function changeLease(
 ): Promise<string> {
   const result = await perform(call, queuesOf(broker, lease).changeInvisibleTime, {
     ...targetOf(lease),
+    extraInfo: lease.handle,
     invisibleTime: invisibleMs,
     suspend,
   });

@@ -6,24 +6,21 @@ import { decodeOffsetInfo, RetryFlag, retryFlagOf } from "../../protocol/pop_rec
 import { DeliveredMessage } from "./delivered_message.ts";
 import { Handles } from "./handles.ts";
 
-/** The records are in the order of `msgOffsetInfo`. */
 export function poppedMessages(topic: string, brokerName: string, result: PopResult): DeliveredMessage[] {
   const messages = mapRecords(result.records, (bytes, at) => new DeliveredMessage(topic, bytes, at));
-  const starts = decodeOffsetInfo(result.startOffsetInfo ?? "");
   // An ordered message is redelivered from its place in the queue, so its record does not count deliveries.
   const orderCounts = result.orderCountInfo ? decodeOffsetInfo(result.orderCountInfo) : undefined;
   let count = 0;
-  for (const [queue, offsets] of decodeOffsetInfo(result.msgOffsetInfo ?? "")) {
-    const [retry, queueId] = queue.split("@");
+  for (const { retry, queueId, startOffset, offsets } of result.queues ?? []) {
     const handles = new Handles({
-      startOffset: starts.get(queue)![0],
+      startOffset,
       popTimeMs: result.popTime,
       invisibleMs: result.invisibleTime,
       reviveQueueId: result.reviveQid,
       // The flag is relative to the requested topic, which may itself be a retry topic.
       retry: retry === retryFlagOf(topic) ? RetryFlag.NORMAL : retry,
       brokerName,
-      queueId: Number(queueId),
+      queueId,
       queueOffset: 0,
     });
     for (const offset of offsets) {

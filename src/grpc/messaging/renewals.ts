@@ -63,6 +63,10 @@ export class Renewals {
     });
   }
 
+  get isEmpty(): boolean {
+    return this.#renewals.size === 0;
+  }
+
   get isFull(): boolean {
     return this.#renewals.size >= MAX_LEASES;
   }
@@ -86,7 +90,6 @@ export class Renewals {
 
   /** Ends the renewal of a handle, if it has one. @returns the newest handle */
   take(topic: string, group: string, handle: string): string | Promise<string> {
-    if (this.#renewals.size === 0) return handle;
     const key = keyOf(topic, group, handle);
     const renewal = this.#renewals.get(key);
     if (renewal === undefined) return handle;

@@ -58,6 +58,13 @@ export function checkPointKey(batch: PoppedBatch): string {
   return `${topic}@${group}@${queueId}@${startOffset}@${popTimeMs}@${brokerName}`;
 }
 
+/** Whether both have the same `checkPointKey`. */
+export function isSameBatch(one: PoppedBatch, other: PoppedBatch): boolean {
+  return one.startOffset === other.startOffset && one.queueId === other.queueId &&
+    one.popTimeMs === other.popTimeMs && one.topic === other.topic && one.group === other.group &&
+    one.brokerName === other.brokerName;
+}
+
 export function encodeCheckPoint(checkPoint: CheckPoint): Uint8Array {
   const { topic, group, queueId, startOffset, popTimeMs, invisibleMs, offsets, rePutTimes } = checkPoint;
   return encodeJson({
@@ -126,8 +133,11 @@ export function writeCheckPoint(text: AsciiWriter, checkPoint: CheckPoint): void
     .name(checkPoint.topic).literal('"}');
 }
 
+/** What precedes the offset of an ack. */
+export const ACK_START = '{"ao":';
+
 export function writeAck(text: AsciiWriter, batch: PoppedBatch, offset: number): void {
-  writeNames(text.literal('{"ao":').decimal(offset), batch);
+  writeNames(text.literal(ACK_START).decimal(offset), batch);
 }
 
 export function writeBatchAck(text: AsciiWriter, batch: PoppedBatch, offsets: readonly number[]): void {

@@ -42,7 +42,21 @@ test("the fast path stores what the ordinary path stores", async () => {
     storeHost: hostAddress("10.1.2.3", 10911),
     timed: (draft) => slow.parts.timers.draftFor(draft),
   });
-  const samples = fc.sample(entries, { seed: 1, numRuns: 400 });
+  // Acks of one checkpoint reuse a text: repeat each with other offsets, and with one other field.
+  const samples = fc.sample(entries, { seed: 1, numRuns: 400 }).flatMap((entry) => {
+    if (entry.kind !== "ack") return [entry];
+    const [first] = entry.offsets;
+    const others = [first % 1e15 + 1, ...entry.offsets.slice(1, 4), 9, 10, 99, 98].map((one) => ({
+      offsets: [one],
+    }));
+    const changes = [{ group: "other" }, { invisibleMs: entry.invisibleMs + 1 }, {
+      reviveQueueId: 7 - entry.reviveQueueId,
+    }];
+    return [...others, ...changes.flatMap((change) => [{}, change])].map((change) => ({
+      ...entry,
+      ...change,
+    }));
+  });
   const run = async (parts: PopParts, log: ReviveLog) => {
     const { store, clock } = parts.parts;
     const results = samples.map(({ kind, reviveQueueId, ...rest }): Appended | string => {

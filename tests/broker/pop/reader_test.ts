@@ -128,7 +128,7 @@ test("messages are not delivered if their checkpoint can't be stored", async () 
   const reading = reader.read(wish, "T", 0, popped);
   pending[0].resolve();
   await reading;
-  assert.deepEqual([popped.messageCount, popped.records.length, popped.startOffsets.length], [0, 0, 0]);
+  assert.deepEqual([popped.messageCount, popped.records.length, popped.queues.length], [0, 0, 0]);
   assert.equal(popped.restCount, 1);
   assert.deepEqual(advanced, []);
 });
