@@ -66,10 +66,12 @@ async function measure(make: Make, directory: string, plan: Plan): Promise<Resul
     console.log(`${make}, ${isWarmUp ? "warm-up" : "measured"}: ${rates.join(", ")} msgs/s`);
     if (!isWarmUp) rounds.push(results);
   }
-  return Object.fromEntries(Object.keys(rounds[0]).map((name) => {
-    const runs = rounds.map((round) => round[name]);
-    return [name, { ...median(runs), failedCount: runs.reduce((sum, run) => sum + run.failedCount, 0) }];
-  }));
+  return Object.fromEntries(
+    Object.keys(rounds[0]).map((name) => {
+      const runs = rounds.map((round) => round[name]);
+      return [name, { ...median(runs), failedCount: runs.reduce((sum, run) => sum + run.failedCount, 0) }];
+    }),
+  );
 }
 
 function cells(result: Result): string[] {
