@@ -47,14 +47,14 @@ export const producerSettings = (topic: string) =>
 export const simpleConsumerSettings = (topic: string, group: string) =>
   request({ 2: { 1: 3, 4: seconds(3), 6: { 1: resource(group), 2: { 1: resource(topic), 2: ALL_TAGS } } } });
 
-/** One batch, invisible for 5 minutes, with a long poll of 20 seconds. */
+/** One batch, invisible for longer than a run, with a long poll of 20 seconds. */
 export const receiveRequest = (topic: string, group: string) =>
   request({
     1: resource(group),
     2: { 1: resource(topic), 4: { 1: BROKER_NAME } },
     3: ALL_TAGS,
     4: BATCH_SIZE,
-    5: seconds(300),
+    5: seconds(1800),
     7: seconds(20),
   });
 
