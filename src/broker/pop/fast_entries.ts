@@ -53,7 +53,9 @@ const REAL_TOPIC = `\x02${itemStart(Property.REAL_TOPIC)}`;
 const REAL_QUEUE_ID = `\x02${itemStart(Property.REAL_QUEUE_ID)}`;
 
 /** A prime, so that the start offsets of equal batches spread. */
-const KEPT_ACK_COUNT = 257;
+const KEPT_ACK_COUNT = 509;
+/** Keeps apart the queues of a topic, whose offsets advance together. */
+const QUEUE_STRIDE = 4099;
 
 /** The body and the properties of an entry. */
 class EntryText {
@@ -132,7 +134,7 @@ export class FastEntries {
     const slotMs = timers.slotFor(head.dueMs, bornMs);
     if (slotMs === undefined) return undefined;
     const { batch } = head;
-    const text = this.#acks[((batch.startOffset << 4) + batch.queueId >>> 0) % KEPT_ACK_COUNT] ??=
+    const text = this.#acks[(batch.startOffset + batch.queueId * QUEUE_STRIDE >>> 0) % KEPT_ACK_COUNT] ??=
       new EntryText();
     if (!text.changeAck(head, slotMs)) {
       writeAck(text.body.clear(), batch, head.offset);

@@ -10,7 +10,7 @@ export const PREFIX_BYTES = 5;
 const FIELD_HEAD_BYTES = 12;
 /** Up to these lengths, a loop copies faster than a native call. */
 const SHORT_STRING_LENGTH = 24;
-const SHORT_BYTES = 12;
+const SHORT_BYTES = 24;
 const scratch = Buffer.allocUnsafeSlow(256 << 10);
 /** Views of the start of `scratch` by length, since making one costs as much as encoding a short response. */
 const shortViews: (Buffer | undefined)[] = Array(512).fill(undefined);
