@@ -10,7 +10,9 @@ import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
+import org.apache.rocketmq.common.message.MessageDecoder;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
@@ -19,17 +21,24 @@ import org.apache.rocketmq.common.message.MessageQueue;
  */
 @SuppressWarnings("deprecation")
 public final class ConsumeFrom implements Scenario {
+    private static final int LOG_FILE_BYTES = 1 << 20;
+
     @Override
     public void run(Run run) throws Exception {
         DefaultMQProducer producer = run.producer();
         var old = run.messages("old", 400);
+        long firstOfLastFile = 0;
         for (var message : old) {
             message.setBody(Run.noise(8192, message.getKeys().hashCode()));
-            producer.send(message);
+            SendResult sent = producer.send(message);
+            long physicalOffset = MessageDecoder.decodeMessageId(sent.getOffsetMsgId()).getOffset();
+            if (physicalOffset % LOG_FILE_BYTES == 0) firstOfLastFile = sent.getQueueOffset();
         }
         DefaultMQPullConsumer admin = run.pullConsumer("g_" + run.topic());
         MessageQueue queue = run.queues(admin, run.topic()).iterator().next();
-        run.await("deletion of the oldest messages", () -> admin.minOffset(queue) > 0);
+        // A file that is deleted later would leave a gap in what the consumer reads.
+        long firstKept = firstOfLastFile;
+        run.await("deletion of all files but the last", () -> admin.minOffset(queue) >= firstKept);
 
         Thread.sleep(1100 - System.currentTimeMillis() % 1000); // timestamps of groups are in whole seconds
         String timestamp = new SimpleDateFormat("yyyyMMddHHmmss").format(new Date());
