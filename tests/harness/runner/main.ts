@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * The test runner: `deno task test [--bun] [--quick] [FILE or FOLDER]…`. The runtimes' own runners give each
- * file a core, although the slow files mostly wait. This one overlaps them, with a process for each file.
+ * file a core, although the slow files mostly wait. This one overlaps them in several processes.
  */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { dirname } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { apacheMissing } from "../../interop/apache.ts";
 import { compileDriver } from "../../interop/driver.ts";
-import { findJobs, type Job, quickJobs, schedule } from "./plan.ts";
+import { findJobs, type Job, schedule } from "./plan.ts";
 import { type Counts, countTests } from "./summary.ts";
 
 const BUN = "bun@1.4.5";
@@ -46,8 +45,13 @@ function killGroup(pid: number): void {
   }
 }
 
+function fileArgs({ files }: Job): string[] {
+  const paths = files.map((file) => `./${file}`);
+  return options.bun || paths.length === 1 ? paths : ["./tests/harness/runner/together.ts", "--", ...paths];
+}
+
 function nameOf({ files }: Job): string {
-  return files.length > 1 ? `${dirname(files[0])}/` : files[0];
+  return files.length > 1 ? `${files[0]} and ${files.length - 1} more` : files[0];
 }
 
 function describe({ passed, failed, skipped }: Counts, startMs: number): string {
@@ -60,7 +64,7 @@ async function runJob(job: Job): Promise<Counts> {
   const startMs = performance.now();
   const level = interop === "smoke" && !SMOKE.test(job.files[0]) ? "none" : interop;
   const tuning = job.kind === "interop" || job.kind === "simulation" ? {} : SHORT_LIVED;
-  const child = spawn(runtime, [...testArgs, ...job.files.map((file) => `./${file}`)], {
+  const child = spawn(runtime, [...testArgs, ...fileArgs(job)], {
     env: { ...tuning, ...process.env, NO_COLOR: "1", RMQ_INTEROP: level },
     stdio: ["ignore", "pipe", "pipe"],
     detached: true,
@@ -105,7 +109,7 @@ process.on("exit", () => groups.forEach(killGroup));
 const paths = positionals.length > 0 ? positionals : ["tests"];
 for (const path of paths) if (!existsSync(path)) usageError(`no such file or folder: ${path}`);
 const cores = Number(process.env.RMQ_TEST_CORES) || Math.min(availableParallelism(), 8);
-const jobs = options.quick ? quickJobs(findJobs(paths)) : findJobs(paths);
+const jobs = findJobs(paths, { isQuick: options.quick === true, scopesHooks: options.bun === true });
 if (jobs.length === 0) usageError(`no *_test.ts files to run in ${paths.join(", ")}`);
 if (interop !== "none" && jobs.some((job) => job.kind === "interop")) await prepareJava();
 

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 
 /** Estimated cores that a file of each kind keeps busy. Kinds start in this order, the longest first. */
-const CORES = { interop: 0.4, servers: 0.3, simulation: 0.65, unit: 0.65 };
+const CORES = { interop: 0.4, servers: 0.3, simulation: 0.65, unit: 0.5 };
 type Kind = keyof typeof CORES;
 
 /** Test files that run in one process. */
@@ -13,52 +13,69 @@ export interface Job {
   readonly kind: Kind;
 }
 
-/** One job for each `*_test.ts` in these files and folders. Within a kind, larger files come first. */
-export function findJobs(paths: readonly string[]): Job[] {
-  const rank = (job: Job) => Object.keys(CORES).indexOf(job.kind);
-  return [...new Set(paths.flatMap((path) => testFiles(relative(".", path) || "tests")))]
-    .map((file) => {
-      const source = readFileSync(file, "utf8");
-      return { files: [file], kind: kindOf(file, source), length: source.length };
+/** Loading and compiling the broker costs more than most files' tests, so this many share a process. */
+const FILES_PER_JOB = 10;
+
+interface TestFile {
+  readonly path: string;
+  readonly source: string;
+  readonly kind: Kind;
+}
+
+export interface PlanOptions {
+  /** Leaves out Java and the slow files. */
+  readonly isQuick: boolean;
+  /** Whether the runtime applies a top-level hook only to the tests of its own file. */
+  readonly scopesHooks: boolean;
+}
+
+/** The jobs for every `*_test.ts` in these files and folders. Within a kind, larger jobs come first. */
+export function findJobs(paths: readonly string[], { isQuick, scopesHooks }: PlanOptions): Job[] {
+  const files = [...new Set(paths.flatMap((path) => testFiles(relative(".", path) || "tests")))]
+    .map((path): TestFile => {
+      const source = readFileSync(path, "utf8");
+      return { path, source, kind: kindOf(path, source) };
     })
-    .sort((a, b) => rank(a) - rank(b) || b.length - a.length);
+    .filter((file) => !isQuick || !isSlow(file));
+  const runsAlone = (file: TestFile) =>
+    isSlow(file) || !scopesHooks && /^(before|after)(Each)?\(/m.test(file.source);
+  const folders = Map.groupBy(
+    files,
+    (file) => runsAlone(file) ? file.path : `${file.kind} ${dirname(file.path)}`,
+  );
+  const rank = ([{ kind }]: TestFile[]) => Object.keys(CORES).indexOf(kind);
+  const size = (group: TestFile[]) => group.reduce((sum, { source }) => sum + source.length, 0);
+  return [...folders.values()].flatMap(evenGroups)
+    .sort((a, b) => rank(a) - rank(b) || size(b) - size(a))
+    .map((group) => ({ files: group.map(({ path }) => path), kind: group[0].kind }));
+}
+
+function evenGroups(files: TestFile[]): TestFile[][] {
+  const count = Math.ceil(files.length / FILES_PER_JOB);
+  return [...Map.groupBy(files, (_, index) => index % count).values()];
 }
 
 function testFiles(path: string): string[] {
   if (!statSync(path).isDirectory()) return path.endsWith("_test.ts") ? [path] : [];
-  return readdirSync(path).filter((name) => name !== "node_modules")
+  return readdirSync(path).sort().filter((name) => name !== "node_modules")
     .flatMap((name) => testFiles(join(path, name)));
 }
 
 function kindOf(file: string, source: string): Kind {
   if (/^tests\/(interop|examples)\//.test(file)) return "interop";
-  // Tests with real servers or child processes mostly wait.
+  // Tests of protocols, and those with real servers or child processes, mostly wait.
+  if (/^tests\/(amqp|grpc|proxy)\//.test(file)) return "servers";
   if (/from ".*(interop\/|\/cluster\.ts|\/broker_set\.ts|child_process)/.test(source)) return "servers";
   return /^tests\/(fault|fuzz)\//.test(file) ? "simulation" : "unit";
 }
 
-/** Whether a file kills processes or brokers, or runs a campaign of crashes, random input or measurements. */
-function isSlow(file: string): boolean {
-  return /^tests\/(fault|failover|fuzz|bench)\/|(power_cut|mqtt\/durability|compaction|queue_states)_test/
-    .test(
-      file,
-    ) ||
-    /from ".*(\/set_steps\.ts|\/two_sets\.ts|interop\/|child_process)/.test(readFileSync(file, "utf8"));
-}
+const CAMPAIGNS =
+  /^tests\/(fault|failover|fuzz|bench)\/|(power_cut|mqtt\/durability|compaction|queue_states)_test/;
+const WITH_PROCESSES = /from ".*(\/set_steps\.ts|\/two_sets\.ts|interop\/|child_process)/;
 
-/**
- * Leaves out Java and the slow files, and loads the modules once for the files of a folder. Such a job alternates
- * between work and waiting, like a test with servers.
- */
-export function quickJobs(jobs: readonly Job[]): Job[] {
-  const kept = jobs.filter(({ kind, files }) => kind !== "interop" && !isSlow(files[0]));
-  const groups = Map.groupBy(kept, ({ kind, files }) => `${kind} ${dirname(files[0])}`);
-  // Tests of protocols wait the longest, so they start first.
-  const waits = ([{ kind, files }]: Job[]) =>
-    Number(kind === "servers" || /^tests\/(amqp|grpc|proxy)\//.test(files[0]));
-  return [...groups.values()]
-    .sort((a, b) => waits(b) - waits(a) || b.length - a.length)
-    .map((group): Job => ({ kind: "servers", files: group.flatMap((job) => job.files) }));
+/** Whether a file needs Java, kills processes or brokers, or runs a campaign of crashes, random input or measurements. */
+function isSlow({ path, source, kind }: TestFile): boolean {
+  return kind === "interop" || CAMPAIGNS.test(path) || WITH_PROCESSES.test(source);
 }
 
 /** Starts the jobs in order, each as soon as it fits on the cores. */
