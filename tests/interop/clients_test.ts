@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Stock Java clients of two generations against one name server and broker. One JVM per version runs all its scenarios
- * at once, each with a topic and a group of its own; then the broker is restarted for what must survive that.
+ * Stock Java clients of two generations against one name server and broker. One JVM per version runs its scenarios,
+ * several at once, each with a topic and a group of its own; then the broker is restarted for what must survive that.
  */
 import assert from "node:assert/strict";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
@@ -574,8 +574,8 @@ async function startWorld(): Promise<World> {
   return world;
 }
 
-/** So that a cold JVM on either side is not met by all clients in the same instant. */
-const START_GAP_MS = 300;
+/** Each client has dozens of threads. With all scenarios at once, they keep the broker waiting for a core for seconds. */
+const SCENARIOS_AT_ONCE = 4;
 
 /** Scenarios on the OLD broker take turns: the sends of one would expire the messages of another. */
 let oldBrokerFree: Promise<unknown> = Promise.resolve();
@@ -583,19 +583,20 @@ let oldBrokerFree: Promise<unknown> = Promise.resolve();
 function startScenarios(driver: Driver, namesrv: string): Map<string, Promise<Result>> {
   const results = new Map<string, Promise<Result>>();
   const suffix = driver.version.replaceAll(".", "_");
+  const lanes: Promise<unknown>[] = Array(SCENARIOS_AT_ONCE).fill(Promise.resolve());
   for (const { scenario, args, only5x, onlyRmq } of CASES) {
     if (only5x && driver.version.startsWith("4.") || onlyRmq && underTest !== "rmq") continue;
     const key = caseKey(scenario, args);
     if (results.has(key)) continue;
-    const startAfterMs = results.size * START_GAP_MS;
+    const lane = results.size % lanes.length;
     const name = `${scenario}_${args?.model ?? ""}${suffix}`;
     const run = async () => {
-      await new Promise((resolve) => setTimeout(resolve, startAfterMs));
       if (args?.cluster) await createTopic(driver, namesrv, String(args.cluster), name);
       return driver.run(scenario, { namesrv, topic: name, group: `group_${name}`, ...args });
     };
-    const result = args === OLD ? oldBrokerFree.then(run, run) : run();
+    const result = (args === OLD ? oldBrokerFree : lanes[lane]).then(run, run);
     if (args === OLD) oldBrokerFree = result;
+    else lanes[lane] = result;
     results.set(key, result);
   }
   return results;
