@@ -33,6 +33,11 @@ export const QUICK = [
 ];
 const SMALL = ["-Xms256m", "-Xmx512m", "-XX:MaxDirectMemorySize=512m", ...QUICK];
 
+/** Apache's idle threads poll up to 1,000 times a second. Linux may wake these 10 ms late, and so less often. */
+const DROWSY_JAVA = existsSync("/proc/self/timerslack_ns")
+  ? ["sh", "-c", 'echo 10000000 >/proc/self/timerslack_ns; exec java "$@"', "java"]
+  : ["java"];
+
 /** A killed JVM would leave its performance data file behind. */
 const NO_TRACES = "-XX:-UsePerfData";
 
@@ -95,9 +100,10 @@ export async function startJava(
     ...options.systemProperties,
   };
   const defines = Object.entries(properties).map(([key, value]) => `-D${key}=${value}`);
+  const [command, ...prefix] = options.jvm === undefined ? DROWSY_JAVA : ["java"];
   return new Child(
-    "java",
-    [...jvm, NO_TRACES, ...OPENS, ...defines, "-cp", path, mainClass, ...args],
+    command,
+    [...prefix, ...jvm, NO_TRACES, ...OPENS, ...defines, "-cp", path, mainClass, ...args],
     {
       name: options.name,
       // Some tools write to their working directory.

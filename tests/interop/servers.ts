@@ -131,6 +131,9 @@ const APACHE_PROPERTIES = {
   transactionMetricFlushInterval: 300,
   // Each flush compares the whole 37 MB timer wheel byte by byte. A clean stop always flushes.
   timerFlushIntervalMs: 20_000,
+  // Each of these threads polls.
+  timerGetMessageThreadNum: 1,
+  timerPutMessageThreadNum: 1,
 };
 
 export async function newBrokerSite(workspace: Workspace, options: BrokerSiteOptions): Promise<BrokerSite> {
