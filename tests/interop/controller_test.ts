@@ -100,8 +100,10 @@ test("stock brokers fail over and outlive the loss of etcd's data, and mqadmin s
     try {
       const at = ["-a", site.controllerAddresses[0]];
       const set = [...at, "-b", SET.brokerName];
-      const load = new Load(site, { senders: 1, pauseMs: 20 });
-      await load.served();
+      const before = new Load(site, { senders: 1, pauseMs: 20 });
+      await before.served();
+      // A deposed Apache master can acknowledge a send that its successor lacks.
+      await before.stop();
       await driver.adminUntil(
         RegExp(`LeaderAddress\\s+${at[1]}\\s+#Peer:\\s+n0:${at[1]}`),
         "getControllerMetaData",
@@ -118,6 +120,8 @@ test("stock brokers fail over and outlive the loss of etcd's data, and mqadmin s
         /#MasterEpoch\s+2/,
       );
       assert.equal(await site.inSync(), two);
+      const load = new Load(site, { senders: 1, pauseMs: 20 });
+      await load.served();
 
       await site.etcd[0].kill();
       await rm(join(site.workspace.path, site.etcd[0].name), { recursive: true });
