@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Compares the current ratios to Apache with a baseline recorded on this machine. */
+/** Compares the current ratios to Apache with a baseline recorded on this machine, or with another build. */
 
 /** How much better rmq was than Apache: 2 is twice the messages, or half the processor time of each. */
 export interface Ratios {
@@ -17,6 +17,8 @@ export interface Baseline {
 
 /** The lowest acceptable ratio, as a fraction of the baseline. */
 export const LEAST_SHARE = 0.85;
+/** The lowest acceptable ratio to another build. */
+export const LEAST_SHARE_OF_BUILD = 0.95;
 
 /** A ratio is undefined if a figure is missing or 0. */
 export function ratiosOf(own: Measured | undefined, reference: Measured | undefined): Ratios {
@@ -55,6 +57,26 @@ export function compare(recorded: Baseline["workloads"], now: Baseline["workload
     }
   }
   return { lines, isWorse };
+}
+
+/**
+ * Compares two builds of rmq by the geometric mean of their rounds' ratios. The builds took turns, so changes of the
+ * host's speed mostly cancel.
+ */
+export function compareRounds(name: string, own: readonly Measured[], other: readonly Measured[]): Verdict {
+  const ratios = own.map((run, round) => ratiosOf(run, other[round]));
+  const meanOf = (key: keyof Ratios) =>
+    Math.exp(ratios.reduce((sum, ratio) => sum + Math.log(ratio[key] ?? NaN), 0) / ratios.length) ||
+    undefined;
+  const shares = [["msgs/s", meanOf("messagesPerSecond")], [
+    "msgs per CPU time",
+    meanOf("cpuPerMessage"),
+  ]] as const;
+  const fails = (share: number | undefined) => share === undefined || share < LEAST_SHARE_OF_BUILD;
+  return {
+    lines: shares.map(([label, share]) => `${name}, ${label}: ${text(share)}${fails(share) ? " WORSE" : ""}`),
+    isWorse: shares.some(([, share]) => fails(share)),
+  };
 }
 
 const LABELS = {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { compare, parseBaseline, ratiosOf } from "./baseline.ts";
+import { compare, compareRounds, parseBaseline, ratiosOf } from "./baseline.ts";
 
 test("ratiosOf() gives rmq's advantage over Apache", () => {
   const own = { messagesPerSecond: 300, cpuMicrosPerMessage: 5 };
@@ -45,6 +45,18 @@ test("compare() doesn't judge workloads that were not recorded, or not measured 
   const verdict = compare({ backlog: { messagesPerSecond: 9 } }, { "1x1": { messagesPerSecond: 0.1 } });
   assert.equal(verdict.isWorse, false);
   assert.deepEqual(verdict.lines, ["1x1, msgs/s to Apache's: 0.10×, recorded none"]);
+});
+
+test("compareRounds() judges by the mean ratio of a round, whatever the host's speed was", () => {
+  const rounds = (...rates: number[]) =>
+    rates.map((rate) => ({ messagesPerSecond: rate, cpuMicrosPerMessage: 1 / rate }));
+  const other = rounds(100, 200, 400);
+  assert.deepEqual(compareRounds("1x1", rounds(96, 96, 768), other), {
+    lines: ["1x1, msgs/s: 0.96×", "1x1, msgs per CPU time: 0.96×"],
+    isWorse: false,
+  });
+  assert.equal(compareRounds("1x1", rounds(94, 188, 376), other).isWorse, true);
+  assert.equal(compareRounds("1x1", rounds(400, 0, 400), other).isWorse, true, "a round failed");
 });
 
 test("parseBaseline() reads what was written, and rejects other JSON", () => {

@@ -93,10 +93,11 @@ export async function runWorkload(
   target: Target,
   topic: string,
   seconds: number,
+  leadInSeconds = WARM_UP_S,
 ): Promise<LoadReport[]> {
   const peer = aim(target, topic);
   const load = shape(workload);
-  const time = ["--warmup", `${WARM_UP_S}`, "--duration", `${seconds}`];
+  const time = ["--warmup", `${leadInSeconds}`, "--duration", `${seconds}`];
   switch (workload.kind) {
     case "send":
       return [await runLoad(program, ["send", ...peer, ...load, ...time])];

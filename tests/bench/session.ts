@@ -17,6 +17,10 @@ import type { Peer, RunningPeer } from "./peers.ts";
 import type { Workload } from "./workloads.ts";
 
 export interface Session {
+  /** Unmeasured load before each workload, if not the usual. */
+  readonly leadInSeconds?: number | undefined;
+  /** Leaves out a server's start, memory and idle CPU time, which takes 25 s to measure. */
+  readonly onlyWorkloads?: boolean;
   /** The load generator's executable. */
   readonly generator: string;
   readonly workloads: readonly Workload[];
@@ -62,6 +66,39 @@ export async function measureAll(
     });
   }
   return [results, natsResults.runs.size > 0 ? natsResults : undefined];
+}
+
+/** Like `measureAll`, but the servers stay up and take turns with each workload. Only for peers that rest when idle. */
+export async function measureInTurns(
+  session: Session,
+  peers: readonly Peer[],
+  rounds: number,
+): Promise<PeerResults[]> {
+  const unsuited = session.workloads.find(({ flush, cold }) => cold || flush !== "ASYNC_FLUSH");
+  if (unsuited !== undefined) {
+    throw new Error(`${unsuited.name} needs a restart, so servers can't take turns with it`);
+  }
+  await using stack = new AsyncDisposableStack();
+  const sides: { server: RunningPeer; results: PeerResults }[] = [];
+  for (const peer of peers) {
+    const server = await peer.start(mkdtempSync(join(session.directory, `${peer.name}-`)), "ASYNC_FLUSH");
+    stack.defer(() => server.stop());
+    await warmUp(session, server);
+    sides.push({ server, results: { name: peer.name, runs: new Map(), lives: [] } });
+  }
+  for (let round = 0; round < rounds; round++) {
+    for (const workload of session.workloads) {
+      for (const { server, results } of round % 2 === 0 ? sides : sides.toReversed()) {
+        syncDisk();
+        keep(
+          results,
+          workload,
+          await runOne(session, results.name, workload, server, `bench-${workload.name}-${round}`),
+        );
+      }
+    }
+  }
+  return sides.map(({ results }) => results);
 }
 
 /** Kafka's results; undefined if it failed. */
@@ -171,6 +208,7 @@ async function measureServer(
     }
     if (figures) keep(results, workload, { ...figures, ...lateness(late) });
   }
+  if (session.onlyWorkloads) return;
   server.notePeak();
   results.lives.push({
     startMs,
@@ -228,7 +266,7 @@ async function runOne(
   }
   const reports = workload.cold
     ? [await readBacklog(generator, workload, server, topic)]
-    : await runWorkload(generator, workload, server, topic, seconds);
+    : await runWorkload(generator, workload, server, topic, seconds, session.leadInSeconds);
   for (const report of reports) noteTroubles(session, peer, workload, report);
   return figuresOf(workload, reports.at(-1)!, server.pid);
 }
