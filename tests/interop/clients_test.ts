@@ -574,7 +574,7 @@ async function startWorld(): Promise<World> {
   return world;
 }
 
-/** Each client has dozens of threads. With all scenarios at once, they keep the broker waiting for a core for seconds. */
+/** Each client has dozens of threads. Too many keep the broker waiting for a core for seconds. */
 const SCENARIOS_AT_ONCE = 4;
 
 /** Scenarios on the OLD broker take turns: the sends of one would expire the messages of another. */

@@ -47,7 +47,8 @@ export function findJobs(paths: readonly string[], { isQuick, scopesHooks }: Pla
   const size = (group: TestFile[]) => group.reduce((sum, { source }) => sum + source.length, 0);
   return [...folders.values()].flatMap(evenGroups)
     .sort((a, b) => rank(a) - rank(b) || size(b) - size(a))
-    .map((group) => ({ files: group.map(({ path }) => path), kind: group[0].kind }));
+    // Without Java and kills, nothing suffers from a busy machine, so as many jobs overlap as with servers.
+    .map((group) => ({ files: group.map(({ path }) => path), kind: isQuick ? "servers" : group[0].kind }));
 }
 
 function evenGroups(files: TestFile[]): TestFile[][] {
@@ -73,7 +74,7 @@ const CAMPAIGNS =
   /^tests\/(fault|failover|fuzz|bench)\/|(power_cut|mqtt\/durability|compaction|queue_states)_test/;
 const WITH_PROCESSES = /from ".*(\/set_steps\.ts|\/two_sets\.ts|interop\/|child_process)/;
 
-/** Whether a file needs Java, kills processes or brokers, or runs a campaign of crashes, random input or measurements. */
+/** Whether a file needs Java, kills servers, or runs a campaign of crashes, random input or measurements. */
 function isSlow({ path, source, kind }: TestFile): boolean {
   return kind === "interop" || CAMPAIGNS.test(path) || WITH_PROCESSES.test(source);
 }
