@@ -1,4 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+/** Where all random input starts. It is fixed, so that a commit passes always or never; `RMQ_SEED` tries other input. */
+export const SEED = Number(process.env.RMQ_SEED ?? 1);
+if (!Number.isInteger(SEED)) throw new Error(`RMQ_SEED=${process.env.RMQ_SEED} is not a whole number`);
+
 /** Reproducible random numbers (mulberry32). */
 export class SeededRandom {
   #state: number;
