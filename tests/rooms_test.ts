@@ -177,3 +177,11 @@ test("every source file says its licence in the first line", () => {
   );
   assert.deepEqual(wrong, []);
 });
+
+test("tests get fast-check only with its seed fixed", () => {
+  const tests = fileURLToPath(new URL(".", import.meta.url));
+  const importers = readdirSync(tests, { recursive: true, encoding: "utf8" }).filter((path) =>
+    path.endsWith(".ts") && /from "fast-check"[;]/.test(readFileSync(join(tests, path), "utf8"))
+  );
+  assert.deepEqual(importers, ["harness/fast_check.ts"]);
+});

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { createHmac } from "node:crypto";
 import { test } from "node:test";
-import fc from "fast-check";
 import { FrameVerifier } from "../../src/access/gate/frame_verifier.ts";
+import fc from "../harness/fast_check.ts";
 
 const VARYING = ["abcdefgh", "\\u0001ab", "ab\\u0002", "12345678", 'abc"efgh'];
 
@@ -37,6 +37,6 @@ test("a verdict does not depend on the headers that were verified before", () =>
       const request = { bytes, view, headerStart: 0, headerEnd: 68, bodyEnd: bytes.length };
       assert.equal(verifiers[user].verifies(request, layout), user === signer && !text.includes('"'));
     }),
-    { seed: 1, numRuns: 2000 },
+    { numRuns: 2000 },
   );
 });

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { likeMatcher, type Operand, Untyped } from "../../src/amqp/selector/operators.ts";
 import { parseSelector } from "../../src/amqp/selector/parser.ts";
 import { AmqpError } from "../../src/amqp/wire/errors.ts";
+import fc from "../harness/fast_check.ts";
 
 const VALUES: Record<string, Operand> = {
   color: "it's_red",
@@ -111,7 +111,7 @@ test("any text is rejected or evaluates without an error", () => {
       }
       return typeof matches((name) => VALUES[name]) === "boolean";
     }),
-    { seed: 26, numRuns: 3000 },
+    { numRuns: 3000 },
   );
 });
 
@@ -122,6 +122,6 @@ test("LIKE agrees with a regular expression", () => {
       const expression = new RegExp(`^${pattern.replaceAll("%", ".*").replaceAll("_", ".")}$`, "su");
       return likeMatcher(pattern)!(value) === expression.test(value);
     }),
-    { seed: 26, numRuns: 3000 },
+    { numRuns: 3000 },
   );
 });

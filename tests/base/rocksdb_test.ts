@@ -6,12 +6,12 @@ import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSyn
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import fc from "fast-check";
 import type { Change, RangeDeletion } from "../../src/base/rocksdb/encoding.ts";
 import { merge } from "../../src/base/rocksdb/merge.ts";
 import { readRocksDb, RocksDb } from "../../src/base/rocksdb/mod.ts";
 import { unpackLz4Block } from "../../src/protocol/lz4_frame.ts";
 import { temporaryDirectory } from "../harness/store.ts";
+import fc from "../harness/fast_check.ts";
 
 const ARCHIVE = fileURLToPath(new URL("../golden/rocksdb.tar.gz", import.meta.url));
 
@@ -105,6 +105,5 @@ test("merging tables equals applying all writes in order", () => {
         [...expected].sort(([a], [b]) => a - b),
       );
     }),
-    { seed: 1 },
   );
 });

@@ -9,7 +9,6 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { after, afterEach, before, beforeEach, describe, test } from "node:test";
-import fc from "fast-check";
 import { AdminApi } from "../../src/client/admin/admin_api.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
@@ -19,6 +18,7 @@ import { type Sending, sendRequest } from "../harness/requests.ts";
 import { startTestCluster, type TestCluster } from "../harness/cluster.ts";
 import { RawPeer, type RawRequest, requestFrame } from "../remoting/raw_peer.ts";
 import { settled, until } from "../harness/until.ts";
+import fc from "../harness/fast_check.ts";
 
 /** Every field of any request that a broker knows. */
 const FIELD_NAMES = [
@@ -237,7 +237,6 @@ describe("every request code", () => {
         fc.json({ maxDepth: 3 }).map(bytes),
       ),
     });
-    const seed = Date.now() & 0x7fffffff;
     await fc.assert(
       fc.asyncProperty(fc.array(request, { minLength: 20, maxLength: 40 }), async (requests) => {
         const harmless = requests.map(({ fields, ...more }) => {
@@ -246,7 +245,7 @@ describe("every request code", () => {
         });
         await askAll(harmless);
       }),
-      { numRuns: 60, seed, endOnFailure: true },
+      { numRuns: 60, endOnFailure: true },
     );
   });
 });
@@ -359,7 +358,6 @@ describe("rejected messages", () => {
   });
 
   test("properties of any shape are stored as they are, and come back", PATIENT, async () => {
-    const seed = Date.now() & 0x7fffffff;
     const text = fc.string({
       unit: fc.constantFrom("a", "\u0001", "\u0002", "KEYS", "DELA", "日", " ", "\u0000"),
       maxLength: 60,
@@ -371,7 +369,7 @@ describe("rejected messages", () => {
         const pulled = await ask(pulling("T", Number(sent.fields!.queueOffset)));
         assert.equal(pulled.code, ResponseCode.SUCCESS);
       }),
-      { numRuns: 60, seed },
+      { numRuns: 60 },
     );
   });
 });

@@ -5,11 +5,11 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { Durability, type Outcome } from "../../src/broker/durability/durability.ts";
 import { StoreRefusedError } from "../../src/store/types.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { ManualWatermarks } from "../harness/manual_watermarks.ts";
+import fc from "../harness/fast_check.ts";
 
 const FLUSH_TIMEOUT_MS = 5000;
 const SLAVE_TIMEOUT_MS = 3000;

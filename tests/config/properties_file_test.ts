@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import fc from "fast-check";
 import {
   bytesOfText,
   editProperties,
@@ -11,6 +10,7 @@ import {
   textOfBytes,
   writeProperties,
 } from "../../src/config/properties_file.ts";
+import fc from "../harness/fast_check.ts";
 
 /** Texts, and what java.util.Properties (Java 17) read from their bytes; null where it threw. */
 const fromJava: { text: string; properties: Record<string, string> | null }[] = JSON.parse(

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import fc from "fast-check";
 import type { Files, StoreFile } from "../../src/store/files/files.ts";
+import fc from "../harness/fast_check.ts";
 
 export interface FilesUnderTest {
   files: Files;

@@ -19,7 +19,7 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
-import { SeededRandom } from "../harness/seeded_random.ts";
+import { SEED, SeededRandom } from "../harness/seeded_random.ts";
 import { eventually } from "../harness/until.ts";
 import type { Child } from "../interop/child.ts";
 import { spawnRmq, startRmq } from "../interop/rmq.ts";
@@ -285,8 +285,6 @@ class Life {
 for (const flushDiskType of ["ASYNC_FLUSH", "SYNC_FLUSH"]) {
   const name = `under ${flushDiskType} ${KILLS} kills lose nothing while files roll, expire and are replaced`;
   test(name, { timeout: 120_000 + KILLS * 30_000 }, async () => {
-    const seed = Number(process.env.KILL_SEED ?? Math.floor(Math.random() * 2 ** 32));
-    console.log(`${flushDiskType}: KILL_SEED=${seed}`);
     const workspace = await Workspace.create();
     try {
       const properties = { ...PROPERTIES, flushDiskType };
@@ -296,7 +294,7 @@ for (const flushDiskType of ["ASYNC_FLUSH", "SYNC_FLUSH"]) {
         namesrv: "",
         properties,
       });
-      const life = new Life(site, await writeBrokerConfig(site, workspace), new SeededRandom(seed));
+      const life = new Life(site, await writeBrokerConfig(site, workspace), new SeededRandom(SEED));
       await life.prepare();
       await life.live();
       report(`tests/fault/kill_9_life_test.ts ${flushDiskType}`, life.counts);

@@ -4,7 +4,7 @@
  * its offset.
  *
  * The default is a few kills under light load. `KILLS=50` runs a campaign with the native load generator
- * (built with cargo) as sender and verifier. `KILL_SEED` repeats the timing of the kills approximately.
+ * (built with cargo) as sender and verifier. `RMQ_SEED` repeats the timing of the kills approximately.
  */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -13,7 +13,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { generator, runLoad } from "../bench/generator.ts";
-import { SeededRandom } from "../harness/seeded_random.ts";
+import { SEED, SeededRandom } from "../harness/seeded_random.ts";
 import type { Child } from "../interop/child.ts";
 import { type BrokerSite, newBrokerSite, startBroker, underTest, Workspace } from "../interop/servers.ts";
 import { report } from "./campaign.ts";
@@ -42,8 +42,6 @@ async function withSite(
   flushDiskType: string,
   use: (site: BrokerSite, workspace: Workspace, random: SeededRandom) => Promise<void>,
 ): Promise<void> {
-  const seed = Number(process.env.KILL_SEED ?? Math.floor(Math.random() * 2 ** 32));
-  console.log(`${flushDiskType}: KILL_SEED=${seed}`);
   const workspace = await Workspace.create();
   try {
     const properties = { flushDiskType, ...(campaign === undefined ? SMALL_FILES : {}) };
@@ -53,7 +51,7 @@ async function withSite(
       namesrv: "",
       properties,
     });
-    await use(site, workspace, new SeededRandom(seed));
+    await use(site, workspace, new SeededRandom(SEED));
   } finally {
     await workspace.remove();
   }

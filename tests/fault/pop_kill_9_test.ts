@@ -4,12 +4,11 @@
  * Every message that was acknowledged to its producer must eventually be consumed.
  */
 import assert from "node:assert/strict";
-import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
-import { SeededRandom } from "../harness/seeded_random.ts";
+import { SEED, SeededRandom } from "../harness/seeded_random.ts";
 import { until } from "../harness/until.ts";
 import { PopRequests } from "../interop/pop_requests.ts";
 import { newBrokerSite, startBroker, underTest, Workspace } from "../interop/servers.ts";
@@ -110,9 +109,7 @@ for (const flushDiskType of ["ASYNC_FLUSH", "SYNC_FLUSH"]) {
   const name =
     `every message acknowledged under ${flushDiskType} is popped until it is consumed, through ${KILLS} kills`;
   test(name, { timeout: 300_000 }, async () => {
-    const seed = Number(process.env.KILL_SEED ?? Math.floor(Math.random() * 2 ** 32));
-    console.log(`${flushDiskType}: KILL_SEED=${seed}`);
-    const random = new SeededRandom(seed);
+    const random = new SeededRandom(SEED);
     const load = new Load(random);
     const workspace = await Workspace.create();
     const properties = { ...PROPERTIES, flushDiskType };

@@ -4,7 +4,6 @@
  * acknowledged message must be delivered, and none early.
  */
 import assert from "node:assert/strict";
-import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
@@ -14,7 +13,7 @@ import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
-import { SeededRandom } from "../harness/seeded_random.ts";
+import { SEED, SeededRandom } from "../harness/seeded_random.ts";
 import { until } from "../harness/until.ts";
 import { newBrokerSite, startBroker, underTest, Workspace } from "../interop/servers.ts";
 import { readQueue } from "./ledger.ts";
@@ -83,9 +82,7 @@ for (const flushDiskType of ["ASYNC_FLUSH", "SYNC_FLUSH"]) {
   test(`every timed message acknowledged under ${flushDiskType} is delivered, through ${KILLS} kills`, {
     timeout: 300_000,
   }, async () => {
-    const seed = Number(process.env.KILL_SEED ?? Math.floor(Math.random() * 2 ** 32));
-    console.log(`${flushDiskType}: KILL_SEED=${seed}`);
-    const random = new SeededRandom(seed);
+    const random = new SeededRandom(SEED);
     const workspace = await Workspace.create();
     const properties = { ...PROPERTIES, flushDiskType };
     const site = await newBrokerSite(workspace, {

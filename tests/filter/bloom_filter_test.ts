@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { addToSet, BloomFilter, mayBeInSet } from "../../src/filter/bloom_filter.ts";
+import fc from "../harness/fast_check.ts";
 
 const LONG = "a longer group name_than_16#and a topic of some length 0123456789";
 const FOREIGN = "gr\u00fcppe#\u4e3b\u9898";

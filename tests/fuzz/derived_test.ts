@@ -10,7 +10,7 @@ import type { MessageStore, StoreOptions } from "../../src/store/message_store.t
 import { parseProperties } from "../../src/protocol/message/properties.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
-import { SeededRandom } from "../harness/seeded_random.ts";
+import { SEED, SeededRandom } from "../harness/seeded_random.ts";
 import { draft, openStore, visible } from "../harness/store.ts";
 import { logBytes } from "../replication/parts.ts";
 
@@ -93,8 +93,7 @@ const kinds: [string, Partial<StoreOptions>][] = [
 ];
 for (const [what, given] of kinds) {
   test(`a store, its copy, and both after a kill derive the same data from records ${what}`, async () => {
-    const seed = Math.floor(Math.random() * 0x7fffffff);
-    const random = new SeededRandom(seed);
+    const random = new SeededRandom(SEED);
     const clock = new ManualClock();
     const files = { master: new MemoryFiles(), copy: new MemoryFiles() };
     const open = (name: "master" | "copy") =>
@@ -120,14 +119,14 @@ for (const [what, given] of kinds) {
     copy.writeReplicated();
     await visible(copy);
     const wanted = derived(master);
-    assert.ok(wanted.found.some((count) => count > 0), `seed ${seed}`);
-    assert.deepEqual(derived(copy), wanted, `seed ${seed}`);
-    assert.deepEqual(told[1], told[0], `seed ${seed}`);
+    assert.ok(wanted.found.some((count) => count > 0), `seed ${SEED}`);
+    assert.deepEqual(derived(copy), wanted, `seed ${SEED}`);
+    assert.deepEqual(told[1], told[0], `seed ${SEED}`);
     files.master = files.master.kill();
     files.copy = files.copy.kill();
     [master, copy] = [await open("master"), await open("copy")];
-    assert.deepEqual(derived(master), wanted, `seed ${seed}`);
-    assert.deepEqual(derived(copy), wanted, `seed ${seed}`);
+    assert.deepEqual(derived(master), wanted, `seed ${SEED}`);
+    assert.deepEqual(derived(copy), wanted, `seed ${SEED}`);
     await Promise.all([master.close(), copy.close()]);
   });
 }

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { FrameCutter } from "../../src/remoting/frame.ts";
 import { FrameError } from "../../src/remoting/errors.ts";
+import fc from "../harness/fast_check.ts";
 
 /** Reference implementation: the frames of a stream, and where it is malformed. */
 function cutSimply(stream: Buffer): { frames: string[]; isBroken: boolean } {

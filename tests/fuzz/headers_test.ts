@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { LANGUAGES } from "../../src/protocol/language.ts";
 import { CURRENT_VERSION } from "../../src/protocol/version.ts";
 import { ByteWriter } from "../../src/remoting/byte_writer.ts";
@@ -11,6 +10,7 @@ import { readFrame, writeResponse } from "../../src/remoting/codec.ts";
 import type { Command, SerializeType } from "../../src/remoting/command.ts";
 import { FrameError } from "../../src/remoting/errors.ts";
 import { hasEscapedNames } from "../harness/json_names.ts";
+import fc from "../harness/fast_check.ts";
 
 const golden: string[] = Object.values(
   JSON.parse(readFileSync(new URL("../golden/remoting_frames.json", import.meta.url), "utf8")),

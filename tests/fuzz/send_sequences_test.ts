@@ -3,8 +3,7 @@
  * Concurrent producers on slow, fragmented connections send to two brokers, of which only one has fast paths.
  * Consecutive messages differ slightly, while topics, settings and the disk change. Both brokers must store
  * and respond with the same bytes, once per request. Every message must be intact at its acknowledged offset,
- * and survive a power cut if it was flushed. `RMQ_STEPS=20000` runs for minutes; `RMQ_SEED` repeats a
- * failure.
+ * and survive a power cut if it was flushed. `RMQ_STEPS=20000` runs for minutes.
  */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -18,7 +17,7 @@ import { type ConnectionLimits, SocketConnection } from "../../src/remoting/sock
 import { BrokerParts } from "../harness/broker_parts.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
-import { SeededRandom } from "../harness/seeded_random.ts";
+import { SEED, SeededRandom } from "../harness/seeded_random.ts";
 import { SlowSocket } from "../harness/slow_socket.ts";
 import { turns } from "../harness/until.ts";
 import { Sender, type Sent } from "./similar_sends.ts";
@@ -311,11 +310,10 @@ const CAMPAIGNS: readonly Campaign[] = [
 ];
 for (const campaign of CAMPAIGNS) {
   test(`the fast path stores and answers sends like the ordinary path: ${campaign.what}`, async () => {
-    const seed = Number(process.env.RMQ_SEED ?? Math.floor(Math.random() * 0x7fffffff));
     try {
-      await run(campaign, new SeededRandom(seed));
+      await run(campaign, new SeededRandom(SEED));
     } catch (error) {
-      throw new Error(`RMQ_SEED=${seed}: ${(error as Error).message}`, { cause: error });
+      throw new Error(`RMQ_SEED=${SEED}: ${(error as Error).message}`, { cause: error });
     }
   });
 }

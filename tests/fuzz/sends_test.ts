@@ -18,7 +18,7 @@ import { hostAddress } from "../../src/remoting/host_address.ts";
 import { Request } from "../../src/remoting/request.ts";
 import type { FastPeer, ReadBytes } from "../../src/remoting/fast_path.ts";
 import { BrokerParts } from "../harness/broker_parts.ts";
-import { SeededRandom } from "../harness/seeded_random.ts";
+import { SEED, SeededRandom } from "../harness/seeded_random.ts";
 import { turns } from "../harness/until.ts";
 
 const ROUNDS = process.env.RMQ_LONG === "1" ? 100_000 : 1500;
@@ -280,8 +280,8 @@ function queues({ store }: BrokerParts) {
   });
 }
 
-async function campaign(seed: number, pairs: readonly string[]): Promise<number> {
-  const random = new SeededRandom(seed);
+async function campaign(pairs: readonly string[]): Promise<number> {
+  const random = new SeededRandom(SEED);
   const [short, long] = [await open(true, pairs), await open(false, pairs)];
   const [shortPeer, longPeer] = [new FramePeer(), new FramePeer()];
   let shortCount = 0;
@@ -295,7 +295,7 @@ async function campaign(seed: number, pairs: readonly string[]): Promise<number>
     const frame = frameOf(Buffer.from(text, random.next() < 0.9 ? "utf8" : "latin1"), body);
     if (random.next() < 0.05) changed(frame, random).copy(frame);
     const from = short.store.maxPhysicalOffset;
-    const what = `seed ${seed}, round ${round}: ${JSON.stringify(frame.toString("latin1"))}`;
+    const what = `seed ${SEED}, round ${round}: ${JSON.stringify(frame.toString("latin1"))}`;
     const isTaken = shortPeer.short(short.dispatch, frame);
     if (!isTaken) {
       assert.deepEqual([short.store.maxPhysicalOffset, shortPeer.underWay], [from, 0], what);
@@ -315,7 +315,7 @@ async function campaign(seed: number, pairs: readonly string[]): Promise<number>
   const found = [short, long].map(({ store }) =>
     store.queryByKey("T", KEY, 64, 0, Number.MAX_SAFE_INTEGER).records.length
   );
-  assert.equal(found[0], found[1], `seed ${seed}`);
+  assert.equal(found[0], found[1], `seed ${SEED}`);
   return shortCount;
 }
 
@@ -325,8 +325,7 @@ const campaigns: [string, string[]][] = [
 ];
 for (const [what, pairs] of campaigns) {
   test(`mutated sends have the same result on both paths, and rejected ones leave no trace: ${what}`, async () => {
-    const seed = Math.floor(Math.random() * 0x7fffffff);
-    const shortCount = await campaign(seed, pairs);
-    assert.ok(shortCount > ROUNDS / 20, `seed ${seed}: only ${shortCount} went a fast path`);
+    const shortCount = await campaign(pairs);
+    assert.ok(shortCount > ROUNDS / 20, `seed ${SEED}: only ${shortCount} went a fast path`);
   });
 }

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
-import fc from "fast-check";
 import { ReceiveMessageResponseSchema } from "../../src/grpc/generated/service_pb.ts";
 import { DeliveredMessage } from "../../src/grpc/messaging/delivered_message.ts";
 import { Handles, parseHandle } from "../../src/grpc/messaging/handles.ts";
@@ -14,8 +13,9 @@ import { parseProperties } from "../../src/protocol/message/properties.ts";
 import { measureRecord, writeRecord } from "../../src/protocol/message/record.ts";
 import { hostAddress } from "../../src/remoting/host_address.ts";
 import { blankMessage } from "../../src/store/types.ts";
+import fc from "../harness/fast_check.ts";
 
-const SEEDED = { seed: 1, numRuns: 1000 };
+const RUNS = { numRuns: 1000 };
 const RECEIPT = {
   ...{ startOffset: 5, popTimeMs: 1_700_000_000_000, invisibleMs: 30_000, reviveQueueId: 3 },
   ...{ retry: "1", brokerName: "broker-a", queueId: 2, queueOffset: 7 },
@@ -60,7 +60,7 @@ test("a consumer sees the properties that `parseProperties` finds in any bytes",
       assert.equal(systemProperties.tag, expected.get("TAGS"));
       assert.deepEqual(systemProperties.keys, expected.get("KEYS")?.split(" ").filter(Boolean) ?? []);
     }),
-    SEEDED,
+    RUNS,
   );
 });
 

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { timestampFromMs } from "@bufbuild/protobuf/wkt";
-import fc from "fast-check";
 import { PlainSends } from "../../src/grpc/messaging/plain_send.ts";
 import { requireRecord } from "../../src/protocol/message/records.ts";
 import { MessageStore } from "../../src/store/message_store.ts";
 import { frame, METHODS, type TestClient } from "./client.ts";
 import { createTopic, grpcTest } from "./world.ts";
+import fc from "../harness/fast_check.ts";
 
 /** Field 15 with the value 1. Servers ignore it, but a request that has it is not plain. */
 const UNKNOWN_FIELD = Uint8Array.of(15 << 3, 1);
@@ -82,7 +82,7 @@ grpcTest(
     };
 
     const { input } = METHODS.sendMessage;
-    for (const message of fc.sample(messages, { seed: 1, numRuns: 400 })) {
+    for (const message of fc.sample(messages, { numRuns: 400 })) {
       const request = toBinary(input, create(input, { messages: [message] }));
       const fast = [await send(client, request), stored.splice(0)];
       const countBefore = fastCount;

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
-import fc from "fast-check";
 import { GrpcError } from "../../src/grpc/grpc_error.ts";
 import { fifoQueueOf } from "../../src/grpc/messaging/fifo_queue.ts";
 import { decodeSendRequest } from "../../src/grpc/messaging/send_request.ts";
@@ -12,8 +11,9 @@ import { RequestBuffer } from "../../src/grpc/request_buffer.ts";
 import { Reader } from "../../src/grpc/wire/reader.ts";
 import { Writer } from "../../src/grpc/wire/writer.ts";
 import { frame } from "./client.ts";
+import fc from "../harness/fast_check.ts";
 
-const SEEDED = { seed: 1, numRuns: 200 };
+const RUNS = { numRuns: 200 };
 const texts = fc.oneof(fc.string({ maxLength: 200, size: "max" }), fc.string({ unit: "binary" }));
 const { Varint, LengthDelimited, Bit32, Bit64 } = WireType;
 
@@ -30,7 +30,7 @@ test("the writer produces the bytes of the library", () => {
         frame(expected),
       );
     }),
-    SEEDED,
+    RUNS,
   );
 });
 
@@ -46,7 +46,7 @@ test("the reader reads the bytes of the library, and skips unknown fields", () =
       }
       assert.deepEqual(read, [number, text]);
     }),
-    SEEDED,
+    RUNS,
   );
 });
 
@@ -61,7 +61,7 @@ test("a damaged send fails only with errors meant for clients", () => {
         return error instanceof GrpcError || error instanceof StatusError;
       }
     }),
-    SEEDED,
+    RUNS,
   );
 });
 
@@ -80,7 +80,7 @@ test("interleaved calls get their messages, however the bytes are split", () => 
       for (const { taken } of calls) assert.deepEqual(taken.map(String), messages);
       assert.deepEqual(budget, { freeBytes: 10_000, shared: { freeBytes: 20_000 }, borrower: undefined });
     }),
-    SEEDED,
+    RUNS,
   );
 });
 

@@ -5,15 +5,14 @@ import { Buffer } from "node:buffer";
 import { once } from "node:events";
 import { type ClientHttp2Session, connect } from "node:http2";
 import { test } from "node:test";
-import fc from "fast-check";
 import { ConnectionError } from "../../src/http2/errors.ts";
 import { Flag, FrameType } from "../../src/http2/frames.ts";
 import { HpackDecoder } from "../../src/http2/hpack_decoder.ts";
 import { OpenStreams } from "../../src/http2/open_streams.ts";
 import { echo, GREETING, startEchoServer } from "./echo_server.ts";
 import { begin, frame, HELLO, initialWindow, POST, request, widen, Wire } from "./wire.ts";
+import fc from "../harness/fast_check.ts";
 
-const SEED = 9113;
 const OPTIONS = { timeout: 120_000 };
 
 // Few names and recurring values exercise the dynamic table. The run of "e" makes Huffman coding pay.
@@ -59,7 +58,7 @@ test("headers and bodies of node:http2 come back, with any window and table size
       server.connections.at(-1)!.shutdown();
       await once(session, "close");
     }),
-    { seed: SEED, numRuns: 25, endOnFailure: true },
+    { numRuns: 25, endOnFailure: true },
   );
   assert.deepEqual(server.errors, []);
 });
@@ -101,7 +100,7 @@ test("frames mean the same wherever the chunks end", OPTIONS, async () => {
       await wire.send();
       assert.deepEqual([1, 3, 5].map((id) => `${wire.body(id)}`), ["echo: hello", "", "ech"]);
     }),
-    { seed: SEED, numRuns: 100 },
+    { numRuns: 100 },
   );
 });
 
@@ -115,7 +114,7 @@ test("damaged frames cause only protocol errors", OPTIONS, async () => {
       assert.ok(wire.closes[0] === undefined || wire.closes[0] instanceof ConnectionError, wire.closes[0]);
       assert.equal(wire.events.filter((event) => event.startsWith("abort")).length, wire.streams.length);
     }),
-    { seed: SEED, numRuns: 400 },
+    { numRuns: 400 },
   );
 });
 
@@ -130,7 +129,7 @@ test("a header block decodes or is rejected regardless of the bytes after it", (
   };
   fc.assert(
     fc.property(fc.uint8Array(), (block) => assert.deepEqual(outcome(block, 0), outcome(block, 0xff))),
-    { seed: SEED, numRuns: 2000 },
+    { numRuns: 2000 },
   );
 });
 
@@ -154,7 +153,7 @@ test("an unread header is empty, but takes its full size in the table", () => {
     ),
     fc.integer({ min: 62, max: 126 }).map((index) => Buffer.of(0x80 | index)),
   );
-  for (const block of fc.sample(blocks, { seed: SEED, numRuns: 2000 })) {
+  for (const block of fc.sample(blocks, { numRuns: 2000 })) {
     const read = outcome(reading, block);
     const expected = typeof read === "string"
       ? read
@@ -187,6 +186,6 @@ test("open streams behave like a map in the order of their ids", () => {
       assert.deepEqual([open.size, ...open.values()], [model.size, ...model]);
       for (const stream of all) assert.equal(open.get(stream.id), model.has(stream) ? stream : undefined);
     }),
-    { seed: SEED, numRuns: 100 },
+    { numRuns: 100 },
   );
 });

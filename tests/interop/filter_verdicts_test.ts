@@ -11,12 +11,12 @@ import { PropertySlots } from "../../src/filter/sql/property_slots.ts";
 import { SqlFilter } from "../../src/filter/sql/sql_filter.ts";
 import { FAILED, type Value } from "../../src/filter/sql/syntax.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
+import { SEED } from "../harness/seeded_random.ts";
 import { Driver } from "./driver.ts";
 import { type FilterCase, filterCorpus } from "./filter_corpus.ts";
 import { Workspace } from "./servers.ts";
 import { interopTest } from "./suite.ts";
 
-const SEED = Number(process.env.FILTER_SEED ?? Date.now() % 1_000_000);
 const COUNT = Number(process.env.FILTER_COUNT ?? 4000);
 
 interopTest(`filters say what Apache's say (seed ${SEED})`, { needs: ["5.5.0"] }, async () => {

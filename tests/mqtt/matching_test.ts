@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import fc from "fast-check";
 import codec from "mqtt-packet";
 import { TopicTree } from "../../src/mqtt/messages/topic_tree.ts";
 import { Framer } from "../../src/mqtt/wire/framer.ts";
 import { readPublish } from "../../src/mqtt/wire/publish.ts";
+import fc from "../harness/fast_check.ts";
 
 const levels = (...names: string[]) =>
   fc.array(fc.constantFrom("a", "b", "", "$a", ...names), { minLength: 1, maxLength: 4 });
@@ -49,7 +49,7 @@ test("the tree finds the filters of a topic and the topics of a filter", () => {
         );
       }
     }),
-    { seed: 1, numRuns: 500 },
+    { numRuns: 500 },
   );
 });
 
@@ -91,7 +91,7 @@ test("PUBLISH packets are read alike however the stream is split", () => {
       assert.deepEqual(read, packets.map((one) => ({ ...one })));
       assert.equal(framer.heldBytes, 0);
     }),
-    { seed: 1, numRuns: 200 },
+    { numRuns: 200 },
   );
 });
 

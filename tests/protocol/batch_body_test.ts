@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { decodeBatch, encodeBatch } from "../../src/protocol/batch_body.ts";
 import { MalformedError } from "../../src/protocol/header.ts";
+import fc from "../harness/fast_check.ts";
 
 /** What MessageDecoder.encodeMessages of Apache 5.4.0 made of two messages. */
 const FROM_JAVA = Buffer.from(

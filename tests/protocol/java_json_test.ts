@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { MalformedError } from "../../src/protocol/header.ts";
 import {
   jsonPieces,
@@ -11,6 +10,7 @@ import {
   stringifyJson,
 } from "../../src/protocol/java_json.ts";
 import { hasEscapedNames } from "../harness/json_names.ts";
+import fc from "../harness/fast_check.ts";
 
 const plainJson = fc.jsonValue().filter((value) => !hasEscapedNames(JSON.stringify(value)));
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { HeaderPattern } from "../../src/remoting/header_pattern.ts";
+import fc from "../harness/fast_check.ts";
 
 const BEFORE = 3;
 

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { readJsonHeader } from "../../src/remoting/json_header.ts";
 import { JsonHeaderScan } from "../../src/remoting/json_header_scan.ts";
+import fc from "../harness/fast_check.ts";
 
 const LETTERS = [..."abcdefghijklmnopqrstuvwxyz"];
 const scan = new JsonHeaderScan();

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import fc from "fast-check";
 import {
   FRAME_HEAD_BYTES,
   FrameReader,
@@ -12,6 +11,7 @@ import {
   writeFrameHead,
   writeOffset,
 } from "../../src/replication/wire.ts";
+import fc from "../harness/fast_check.ts";
 
 /** Splits `bytes` at random offsets. */
 function cut(bytes: Buffer, sizes: number[]): Buffer[] {

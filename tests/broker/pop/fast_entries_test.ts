@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { ReviveLog } from "../../../src/broker/pop/revive_log.ts";
 import { reviveTopicOf } from "../../../src/broker/schedule/revive_topic.ts";
 import { TIMER_TOPIC } from "../../../src/broker/schedule/timer_request.ts";
@@ -9,6 +8,7 @@ import type { CheckPoint } from "../../../src/protocol/bodies/check_point.ts";
 import { hostAddress } from "../../../src/remoting/host_address.ts";
 import type { Appended } from "../../../src/store/types.ts";
 import { bodiesOf, PopParts } from "./parts.ts";
+import fc from "../../harness/fast_check.ts";
 
 const names = fc.oneof(
   { weight: 8, arbitrary: fc.stringMatching(/^[\w%+|-]{1,255}$/) },
@@ -43,7 +43,7 @@ test("the fast path stores what the ordinary path stores", async () => {
     timed: (draft) => slow.parts.timers.draftFor(draft),
   });
   // Acks of one checkpoint reuse a text: repeat each with other offsets, and with one other field.
-  const samples = fc.sample(entries, { seed: 1, numRuns: 400 }).flatMap((entry) => {
+  const samples = fc.sample(entries, { numRuns: 400 }).flatMap((entry) => {
     if (entry.kind !== "ack") return [entry];
     const [first] = entry.offsets;
     const others = [first % 1e15 + 1, ...entry.offsets.slice(1, 4), 9, 10, 99, 98].map((one) => ({

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { delayLevelOf, withDelay } from "../../../src/broker/schedule/delay_levels.ts";
 import { parseProperties } from "../../../src/protocol/message/properties.ts";
 import { draft } from "../../harness/store.ts";
+import fc from "../../harness/fast_check.ts";
 
 const delayed = (DELAY: string, more: Record<string, string> = {}) =>
   draft("T", "hello", { queueId: 3, propertyMap: new Map(Object.entries({ DELAY, ...more })) });

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import {
   compareDoubles,
   parseJavaDouble,
   parseJavaInt,
   parseJavaLong,
 } from "../../../src/filter/sql/java_number.ts";
+import fc from "../../harness/fast_check.ts";
 
 describe("numbers as Java reads them", () => {
   test("integers have their range, a sign, leading zeros, and any script's digits", () => {

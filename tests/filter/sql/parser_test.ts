@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { ExpressionError } from "../../../src/filter/sql/expression_error.ts";
 import { MAX_EXPRESSION_CHARACTERS, parseExpression } from "../../../src/filter/sql/parser.ts";
 import { SqlFilter } from "../../../src/filter/sql/sql_filter.ts";
+import fc from "../../harness/fast_check.ts";
 
 const refusal = (text: string): string => {
   try {

@@ -2,9 +2,9 @@
 /** The dialect is held against Apache's own classes in tests/interop/filter_verdicts_test.ts; here is what needs no Java. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { SqlFilter } from "../../../src/filter/sql/sql_filter.ts";
 import { encodeProperties } from "../../../src/protocol/message/properties.ts";
+import fc from "../../harness/fast_check.ts";
 
 const matches = (expression: string, properties: Record<string, string> = {}) =>
   new SqlFilter(expression).matches(new Map(Object.entries(properties)));

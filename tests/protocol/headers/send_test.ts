@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { MalformedError } from "../../../src/protocol/header.ts";
 import {
   decodeSendV1,
@@ -10,6 +9,7 @@ import {
   sendBackRequest,
   sendResponse,
 } from "../../../src/protocol/headers/send.ts";
+import fc from "../../harness/fast_check.ts";
 
 /** What headers of Apache 5.4.0 wrote. */
 const V1 = {

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import fc from "fast-check";
 import { javaHashCode, javaHashOfAscii } from "../../../src/protocol/message/java_string.ts";
+import fc from "../../harness/fast_check.ts";
 
 test("javaHashCode() is String.hashCode()", () => {
   assert.equal(javaHashCode("TagA"), 2598919);

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import {
   appendProperty,
   encodeProperties,
@@ -9,6 +8,7 @@ import {
   PropertyText,
   removeProperty,
 } from "../../../src/protocol/message/properties.ts";
+import fc from "../../harness/fast_check.ts";
 
 describe("properties", () => {
   test("parseProperties() reads with and without the last separator", () => {

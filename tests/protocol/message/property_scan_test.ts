@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import {
   emptyDescribedProperties,
   encodeProperties,
@@ -10,6 +9,7 @@ import {
   Property,
 } from "../../../src/protocol/message/properties.ts";
 import { PropertyScan } from "../../../src/protocol/message/property_scan.ts";
+import fc from "../../harness/fast_check.ts";
 
 const scan = new PropertyScan(100);
 

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import {
   decodeRecord,
   frameRecord,
@@ -11,6 +10,7 @@ import {
   type RecordFields,
   writeRecord,
 } from "../../../src/protocol/message/record.ts";
+import fc from "../../harness/fast_check.ts";
 
 /** What MessageDecoder.encode of Apache 5.4.0 made of the message below, with IPv4 and with IPv6 hosts. */
 const FROM_JAVA = Buffer.from(

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { test } from "node:test";
-import fc from "fast-check";
 import {
   BLANK_BYTES,
   MAGIC_BLANK,
@@ -13,6 +12,7 @@ import {
 import { nextValidRecord, recordAt, type ScanEnd, scanLog } from "../../../src/store/log/log_scan.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { bodyOf, fields, OVERHEAD_BYTES, recordBytes, segmentFiles, V6_HOSTS } from "../parts.ts";
+import fc from "../../harness/fast_check.ts";
 
 const KIB = 1024;
 

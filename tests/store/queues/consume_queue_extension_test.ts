@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
-import fc from "fast-check";
 import { ENTRY_BYTES } from "../../../src/store/queues/consume_queue.ts";
 import {
   ConsumeQueueExtension,
@@ -17,6 +16,7 @@ import type { MessageFilter, QueueExtension } from "../../../src/store/types.ts"
 import { SeededRandom } from "../../harness/seeded_random.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { draft, openStore, recordsOf, visible } from "../../harness/store.ts";
+import fc from "../../harness/fast_check.ts";
 
 const FILE_BYTES = 256;
 const MAP = Uint8Array.of(1, 2, 3, 4);

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { afterEach, test } from "node:test";
-import fc from "fast-check";
 import { type RunningBroker, startBroker } from "../../../../src/broker/broker.ts";
 import type { Operations, SendResult } from "../../../../src/broker/operations.ts";
 import { decodeSendV2, type SendRequest } from "../../../../src/protocol/headers/send.ts";
@@ -14,6 +13,7 @@ import { memoryBrokerConfig, NO_SLAVES } from "../../../harness/memory_broker.ts
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
 import { sendRequest } from "../../../harness/requests.ts";
+import fc from "../../../harness/fast_check.ts";
 
 const connection = new MemoryConnection();
 const PLAIN = decodeSendV2(sendRequest({ topic: "T", properties: { UNIQ_KEY: "id" } }).fields);
@@ -103,7 +103,7 @@ test("both operations agree on arbitrary properties", async () => {
     fc.asyncProperty(fc.array(fc.tuple(name, value), { maxLength: 3 }), async (items) => {
       if (await same({ properties: PLAIN.properties + encodeProperties(items) })) fastCount++;
     }),
-    { seed: 1, numRuns: 300 },
+    { numRuns: 300 },
   );
   assert.ok(fastCount > 50, `${fastCount}`);
 });

@@ -9,7 +9,7 @@ import { BrokerParts, type BrokerPartsOptions } from "../../../harness/broker_pa
 import { propertiesOf, type Sending } from "../../../harness/requests.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { turns } from "../../../harness/until.ts";
-import fc from "fast-check";
+import fc from "../../../harness/fast_check.ts";
 
 const brokers: BrokerParts[] = [];
 
