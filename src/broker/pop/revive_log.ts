@@ -18,7 +18,8 @@ import {
 } from "../../protocol/bodies/check_point.ts";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import type { Appended, MessageDraft, StoredHost } from "../../store/types.ts";
-import { type EntryHead, type FastEntries, keyTagOf } from "./fast_entries.ts";
+import { type EntryHead, keyTagOf } from "./entry_text.ts";
+import type { FastEntries } from "./fast_entries.ts";
 import { type PopCounts, type PopRecordKind, putStatusOf } from "./pop_counts.ts";
 
 export const REVIVE_GROUP = "CID_RMQ_SYS_REVIVE_GROUP";
