@@ -12,7 +12,7 @@ import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
-import { freePort } from "../interop/ports.ts";
+import { freeBrokerPort } from "../interop/ports.ts";
 
 const PROGRAM = new URL("../amqp/worker_main.ts", import.meta.url).href;
 
@@ -41,12 +41,13 @@ export async function startTestCluster(...pairs: string[]): Promise<TestCluster>
   const nameServer = await startNameServer(nameServerConfiguration.settings, {
     config: liveConfig(nameServerConfiguration, () => systemClock.nowMs()),
   });
-  const haPort = await freePort();
-  const start = async (port: number) => {
+  // Not port 0: any outgoing connection could take that port, or the one two below, before a restart.
+  const port = await freeBrokerPort();
+  const start = async () => {
     const { configuration } = loadBrokerConfiguration({
       overriding: [sourceOfPairs("test", [
         `listenPort=${port}`,
-        `haListenPort=${haPort}`,
+        `haListenPort=${port + 1}`,
         "bindAddress=127.0.0.1",
         "brokerIP1=127.0.0.1",
         "brokerName=broker-a",
@@ -70,7 +71,7 @@ export async function startTestCluster(...pairs: string[]): Promise<TestCluster>
       configBlackList: configuration.blackList,
     });
   };
-  let broker = await start(0);
+  let broker = await start();
   return {
     nameServer,
     get broker() {
@@ -79,7 +80,7 @@ export async function startTestCluster(...pairs: string[]): Promise<TestCluster>
     directory,
     async restartBroker() {
       await broker.stop();
-      broker = await start(broker.port);
+      broker = await start();
     },
     async stop() {
       await broker.stop();
