@@ -64,7 +64,10 @@ export class GrpcCall implements StreamListener {
     this.#stream = stream;
     this.#buffer = new RequestBuffer(peer, method.maxRequestBytes ?? MAX_REQUEST_BYTES);
     this.#startMs = peer.broker.grpc.onCall === undefined ? 0 : peer.broker.clock.monotonicMs();
-    if (method.isClientStream) this.keepOpen();
+    if (!method.isClientStream) return;
+    // After a failed status and a reset, the Rust client reads the same error forever and starves its program.
+    stream.stopsRequest = false;
+    this.keepOpen();
   }
 
   get isClosed(): boolean {

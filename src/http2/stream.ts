@@ -27,6 +27,8 @@ export interface Http2Stream {
   readonly closed: boolean;
   /** Data that waits for the client's window or for the socket. */
   readonly queuedBytes: number;
+  /** Whether a response that ends before its request resets the stream (RFC 9113, section 8.1). At first true. */
+  stopsRequest: boolean;
   respond(headers: HeaderBlock): void;
   /** Copies `bytes`. Returns false unless all of them could be sent. */
   write(bytes: Uint8Array): boolean;
@@ -41,12 +43,15 @@ export interface StreamHost {
   readonly outflow: Outflow;
   readonly limits: Http2Limits;
   sendReset(id: number, code: ErrorCode): void;
+  /** Discards what the client still sends on a stream that is removed. */
+  ignoreFrames(id: number): void;
   remove(stream: Stream): void;
 }
 
 export class Stream implements Http2Stream, Sender {
   closed = false;
   queuedBytes = 0;
+  stopsRequest = true;
   windowOffsetBytes = 0;
   listener: StreamListener | undefined;
   hasRequestEnded = false;
@@ -136,8 +141,10 @@ export class Stream implements Http2Stream, Sender {
     const host = this.#host;
     if (this.#trailers !== undefined) host.writer.headers(this.id, this.#trailers, Flag.END_STREAM);
     else host.writer.frame(FrameType.DATA, Flag.END_STREAM, this.id, NO_PAYLOAD);
-    // The rest of the request is not needed (RFC 9113, section 8.1).
-    if (!this.hasRequestEnded) host.sendReset(this.id, ErrorCode.NO_ERROR);
+    if (!this.hasRequestEnded) {
+      if (this.stopsRequest) host.sendReset(this.id, ErrorCode.NO_ERROR);
+      else host.ignoreFrames(this.id);
+    }
     host.remove(this);
   }
 }

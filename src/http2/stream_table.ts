@@ -31,8 +31,8 @@ export class StreamTable implements StreamHost {
   readonly #guard: FloodGuard;
   readonly #open = new OpenStreams<Stream>();
   #highestId = 0;
-  /** Frames may be in flight for a stream that the server reset. Closed streams up to this one ignore them. */
-  #highestResetId = 0;
+  /** Frames may be in flight for a stream that the server cut short. Closed streams up to this one ignore them. */
+  #highestIgnoredId = 0;
   /** Received since the last window update of the connection. */
   #consumedBytes = 0;
 
@@ -55,7 +55,7 @@ export class StreamTable implements StreamHost {
     if (id > this.#highestId && id & 1) return this.#begin(id, fields, endsStream);
     const stream = this.#find(id);
     if (stream === undefined) {
-      if (id > this.#highestResetId) throw protocolError(`HEADERS for the closed stream ${id}`);
+      if (id > this.#highestIgnoredId) throw protocolError(`HEADERS for the closed stream ${id}`);
       return this.#guard.countOverhead();
     }
     if (stream.hasRequestEnded) return this.#fail(id, ErrorCode.STREAM_CLOSED);
@@ -77,7 +77,7 @@ export class StreamTable implements StreamHost {
   ): void {
     const stream = this.#find(id);
     this.#consumedBytes = this.#refill(0, this.#consumedBytes + payloadBytes);
-    if (stream === undefined && id <= this.#highestResetId) return this.#guard.countOverhead();
+    if (stream === undefined && id <= this.#highestIgnoredId) return this.#guard.countOverhead();
     if (stream === undefined || stream.hasRequestEnded) return this.#fail(id, ErrorCode.STREAM_CLOSED);
     if (stream.expectedBytes !== undefined) {
       const rest = stream.expectedBytes -= end - start;
@@ -125,8 +125,12 @@ export class StreamTable implements StreamHost {
   }
 
   sendReset(id: number, code: ErrorCode): void {
-    this.#highestResetId = Math.max(this.#highestResetId, id);
+    this.ignoreFrames(id);
     this.writer.reset(id, code);
+  }
+
+  ignoreFrames(id: number): void {
+    this.#highestIgnoredId = Math.max(this.#highestIgnoredId, id);
   }
 
   remove(stream: Stream): void {

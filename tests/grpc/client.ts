@@ -57,7 +57,7 @@ export class TestClient {
       ended: new Promise<string>((resolve) => {
         const end = () =>
           resolve(`${fields["grpc-status"] ?? "none"} ${fields["grpc-message"] ?? ""}`.trim());
-        stream.on("error", () => {}).on("close", end);
+        stream.on("error", () => {}).on("close", end).on("end", () => "grpc-status" in fields && end());
       }),
       write: (request: object) =>
         stream.write(frame(toBinary(method.input, create(method.input, request as never)))),

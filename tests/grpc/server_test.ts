@@ -106,3 +106,16 @@ grpcTest("a busy port stops the start only if gRPC was asked for", [], async ({ 
   );
   await assert.rejects(open("on"), /the port is in use/);
 });
+
+grpcTest(
+  "a telemetry stream that fails is not reset, which would hang the Rust client",
+  [],
+  async ({ client }) => {
+    const call = client.open(METHODS.telemetry);
+    call.write({ command: { case: "settings", value: {} } });
+    assert.match(await call.ended, /^3 the settings have neither/);
+    // A reset would have arrived before this response.
+    await client.call("heartbeat", {});
+    assert.equal(call.stream.closed, false);
+  },
+);

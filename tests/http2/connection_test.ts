@@ -65,6 +65,14 @@ test("an early response stops the request, and its frames in flight are ignored"
   assert.deepEqual([wire.resets, wire.goAways, wire.events], [[[1, ErrorCode.NO_ERROR]], [], []]);
 });
 
+test("an early response can leave it to the client to close the request", async () => {
+  const wire = await new Wire().send(HELLO, begin(1));
+  wire.streams[0].stopsRequest = false;
+  wire.streams[0].end(OK);
+  await wire.send(frame(FrameType.DATA, 0, 1, Buffer.of(1)), frame(FrameType.DATA, Flag.END_STREAM, 1));
+  assert.deepEqual([wire.resets, wire.goAways, wire.events], [[], [], []]);
+});
+
 test("a cancelled stream and a lost connection abort each stream once", async () => {
   const cancel = frame(FrameType.RST_STREAM, 0, 1, uint32(ErrorCode.CANCEL));
   const wire = await new Wire().send(HELLO, begin(1), begin(3), cancel, cancel);
