@@ -5,15 +5,20 @@ import { create, fromBinary } from "@bufbuild/protobuf";
 import { Language, SettingsSchema } from "../../src/grpc/generated/definition_pb.ts";
 import { writeServerSettings } from "../../src/grpc/messaging/client_settings.ts";
 import { PREFIX_BYTES, Writer } from "../../src/grpc/wire/writer.ts";
+import { groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
 
-function strategyFor(language: Language, version: string): any {
+function settingsFor(language: Language, version: string, group = groupConfig("g")): any {
   const asked = create(SettingsSchema, {
     userAgent: { language, version },
     pubSub: { case: "subscription", value: {} },
   });
-  const writer = writeServerSettings(new Writer(), asked, { grpcMaxPollingMs: 1000 } as never);
-  return fromBinary(SettingsSchema, writer.finish().subarray(PREFIX_BYTES)).backoffPolicy!.strategy;
+  const settings = { grpcMaxPollingMs: 1000, grpcReceiveBatchSize: 32 };
+  const writer = writeServerSettings(new Writer(), asked, settings as never, group);
+  return fromBinary(SettingsSchema, writer.finish().subarray(PREFIX_BYTES));
 }
+
+const strategyFor = (language: Language, version: string) =>
+  settingsFor(language, version).backoffPolicy.strategy;
 
 test("the Node.js client gets the default retry delays in a form that it follows", () => {
   assert.equal(strategyFor(Language.JAVA, "1.0.8").case, "customizedBackoff");
@@ -21,4 +26,13 @@ test("the Node.js client gets the default retry delays in a form that it follows
     const { initial, max } = strategyFor(Language.NODE_JS, version).value;
     assert.deepEqual([initial?.seconds, max?.seconds], expected);
   }
+});
+
+test("only the Go client receives the messages of an orderly group one at a time", () => {
+  const batchSize = (language: Language, consumeMessageOrderly: boolean) =>
+    settingsFor(language, "5.1.4", { ...groupConfig("g"), consumeMessageOrderly }).pubSub.value
+      .receiveBatchSize;
+  assert.equal(batchSize(Language.GOLANG, true), 1);
+  assert.equal(batchSize(Language.GOLANG, false), 32);
+  assert.equal(batchSize(Language.JAVA, true), 32);
 });

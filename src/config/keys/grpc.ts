@@ -45,7 +45,7 @@ export const grpcArea = area("gRPC", {
     "Longest wait of an empty receive.",
   ),
   grpcClientConsumerLongPollingBatchSize: key(count(1, 32), 32, live).as("grpcReceiveBatchSize").doc(
-    "Messages that a push consumer receives at once.",
+    "Messages that a push consumer receives at once. In an orderly group, the Go client gets one.",
   ),
   minInvisibleTimeMillsForRecv: key(ms(), 10_000, live).as("grpcMinInvisibleMs").doc(
     "Shortest invisible duration in a receive.",

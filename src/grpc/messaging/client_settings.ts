@@ -43,14 +43,16 @@ export function writeServerSettings(
     .bytes(BACKOFF_POLICY, policy);
 }
 
-function pubSubOf({ pubSub }: Settings, settings: BrokerSettings, group: GroupConfig) {
+function pubSubOf({ pubSub, userAgent }: Settings, settings: BrokerSettings, group: GroupConfig) {
   if (pubSub.case === "subscription") {
+    // The Go client goes on with its batch while a FIFO message that failed waits for its retry.
+    const needsSingles = group.consumeMessageOrderly && userAgent?.language === Language.GOLANG;
     const value = {
       ...pubSub.value,
       fifo: group.consumeMessageOrderly,
       liteSubscriptionQuota: Math.min(clientQuotaOf(group), MAX_INT32),
       maxLiteTopicSize: settings.maxLiteTopicLength,
-      receiveBatchSize: settings.grpcReceiveBatchSize,
+      receiveBatchSize: needsSingles ? 1 : settings.grpcReceiveBatchSize,
       longPollingTimeout: durationFromMs(settings.grpcMaxPollingMs),
     };
     return { case: "subscription" as const, value };
