@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The official Java and Node.js gRPC clients against two brokers. The scenarios run concurrently. */
+/**
+ * The official Java and Node.js gRPC clients against two brokers. The scenarios run concurrently. RMQ_LONG=1 adds
+ * the Rust client, which takes minutes to compile.
+ */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -8,17 +11,24 @@ import { adminPeer } from "../../src/client/admin/ask.ts";
 import { Producer } from "../../src/client/mod.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
-import { until } from "../harness/until.ts";
+import { eventually, until } from "../harness/until.ts";
 import { PATIENCE_MS } from "./child.ts";
-import { type Driver, installJava, installNode, type StartDriver, startNode } from "./grpc/driver.ts";
+import {
+  type Driver,
+  installJava,
+  installNode,
+  installRust,
+  type StartDriver,
+  startNode,
+} from "./grpc/driver.ts";
 import { LEASE_MS, SCENARIOS } from "./grpc/scenarios.ts";
 import { freePort } from "./ports.ts";
 import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
-import { lazily, runsAll } from "./suite.ts";
+import { isLongRun, lazily, runsAll } from "./suite.ts";
 
-const LANGUAGES = ["Java", "Node"];
+const LANGUAGES = ["Java", "Node", ...isLongRun ? ["Rust"] : []];
 const CASES = LANGUAGES.flatMap((language) =>
-  Object.entries(SCENARIOS).filter(([, { only = language }]) => only === language)
+  Object.entries(SCENARIOS).filter(([, { only = LANGUAGES }]) => only.includes(language))
     .map(([key, scenario]) => ({ ...scenario, language, name: `${language}-${key}` }))
 );
 const PROPERTIES = {
@@ -35,8 +45,9 @@ let skip = runsAll ? undefined : "it takes long: RMQ_INTEROP=all runs it";
 const start: Record<string, StartDriver> = {};
 try {
   if (runsAll) [start.Java, start.Node] = await Promise.all([installJava(), installNode()]);
+  if (isLongRun) start.Rust = await installRust();
 } catch (error) {
-  console.warn(skip = `the Java and Node.js gRPC clients can't be installed: ${error}`);
+  console.warn(skip = `the gRPC clients can't be installed: ${error}`);
 }
 const options = skip ? { skip } : { timeout: 600_000 };
 
@@ -62,8 +73,10 @@ const servers = lazily(async () => {
 const clients = lazily(async () => {
   const { workspace, sites, admins, remoting } = await servers.get();
   for (const { name, type, isOnOneBroker } of CASES) {
+    // The Rust client gets transaction checks only from its endpoint.
+    const home = name === "Rust-transaction" ? admins[1] : isOnOneBroker ? admins[0] : undefined;
     for (const admin of admins) {
-      if (!isOnOneBroker || admin === admins[0]) await createTopic(admin, name, type, 3);
+      if (home === undefined || admin === home) await createTopic(admin, name, type, 3);
       await createGroup(admin, name, {
         retryMaxTimes: 1,
         consumeMessageOrderly: type === "FIFO",
@@ -104,6 +117,26 @@ test("the README's program prints its message and exits", options, async () => {
   assert.deepEqual([await child.ended, child.tail()], ["exit code 0", "  node| hello from Node.js"]);
 });
 
+test("gRPC clients go on after their endpoint has stopped and started", options, async () => {
+  const { workspace, sites, brokers, admins } = await servers.get();
+  const drivers = [...(await clients.get()).drivers];
+  const passAround = (body: string) =>
+    Promise.all(drivers.map(async ([language, driver]) => {
+      const topic = `${language}-restart`;
+      await eventually(() => driver.send(topic, body).then(() => true, () => false));
+      await driver.received(topic, body);
+    }));
+  await Promise.all(drivers.map(async ([language, driver]) => {
+    const topic = `${language}-restart`;
+    await createTopic(admins[1], topic, "NORMAL", 2);
+    await driver.run("push", topic, topic);
+  }));
+  await passAround("before");
+  await brokers[1].stop();
+  brokers[1] = await startBroker("rmq", sites[1], workspace);
+  await passAround("after");
+});
+
 /** Sends in four loops until stopped, and records which sends succeeded. */
 function startLoad(driver: Driver, topic: string) {
   const load = { driver, topic, acknowledged: [] as string[], failures: 0, isStopped: false };
@@ -122,7 +155,7 @@ function startLoad(driver: Driver, topic: string) {
 }
 
 test(
-  "gRPC clients in Java and Node lose nothing when their broker is killed under load",
+  "gRPC clients lose nothing when their broker is killed under load",
   options,
   async () => {
     const { workspace, sites, brokers, admins } = await servers.get();

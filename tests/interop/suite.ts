@@ -11,7 +11,7 @@ import { apacheVersionOf, underTest } from "./servers.ts";
 /** The releases that most tests run with: the newest, and the last of 4.x. */
 export const VERSIONS: readonly ApacheVersion[] = ["5.5.0", "4.9.7"];
 
-const isLongRun = process.env.RMQ_LONG === "1";
+export const isLongRun = process.env.RMQ_LONG === "1";
 const KNOWN_VERSIONS: readonly ApacheVersion[] = ["5.5.0", "5.4.0", "4.9.7"];
 
 /** With RMQ_LONG=1 also 5.4.0, which differs little from 5.5.0. */

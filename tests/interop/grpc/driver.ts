@@ -64,6 +64,15 @@ export async function installJava(version = JAVA_VERSION, program = "Driver.java
     );
 }
 
+export async function installRust(): Promise<StartDriver> {
+  const target = join(prefix, "../rust-driver");
+  const build = ["build", "--locked", "--quiet", "--target-dir", target];
+  await runToEnd("cargo", build, { name: "cargo", cwd: join(here, "rust") });
+  const program = join(target, "debug/driver");
+  return (_home, endpoint, ...topic) =>
+    new Driver(new Child(program, [endpoint, ROOT.accessKey, ROOT.secretKey, ...topic], { name: "rust" }));
+}
+
 export interface Delivery {
   readonly group: string;
   readonly body: string;

@@ -24,8 +24,8 @@ export interface Stage {
 export interface Scenario {
   readonly title: string;
   readonly type: string;
-  /** Set where the tested version of the other client lacks the feature. */
-  readonly only?: string;
+  /** Set where the tested version of another client lacks the feature. */
+  readonly only?: readonly string[];
   /** By default the topic is on two brokers. */
   readonly isOnOneBroker?: boolean;
   run(stage: Stage): Promise<void>;
@@ -87,6 +87,7 @@ export const SCENARIOS: Record<string, Scenario> = {
   renew: {
     title: "a slow push consumer keeps its message beyond the invisible duration",
     type: "FIFO",
+    only: ["Java", "Node"],
     async run({ driver, name }) {
       const slow = `sleep${LEASE_MS + 1500}`;
       await driver.run("push", name, name);
@@ -109,6 +110,7 @@ export const SCENARIOS: Record<string, Scenario> = {
   recall: {
     title: "a recalled message does not arrive",
     type: "DELAY",
+    only: ["Java", "Node"],
     isOnOneBroker: true,
     async run({ driver, name }) {
       await driver.run("push", name, name);
@@ -120,7 +122,7 @@ export const SCENARIOS: Record<string, Scenario> = {
   priority: {
     title: "the higher priority arrives first",
     type: "PRIORITY",
-    only: "Node",
+    only: ["Node"],
     isOnOneBroker: true,
     async run({ driver, name }) {
       // The client mistakes priority 0 for none.
@@ -143,7 +145,7 @@ export const SCENARIOS: Record<string, Scenario> = {
   admin: {
     title: "admin requests list the consumer, dump its threads and make it consume a message",
     type: "NORMAL",
-    only: "Java",
+    only: ["Java"],
     isOnOneBroker: true,
     async run({ driver, name, admins: [admin], remoting, isProxied }) {
       await driver.run("push", name, name);
