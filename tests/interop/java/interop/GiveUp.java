@@ -22,10 +22,15 @@ public final class GiveUp implements Scenario {
             }
             return false;
         });
-        for (MessageQueue queue : run.queues(consumer, "%DLQ%" + run.group())) {
-            for (MessageExt dead : consumer.pull(queue, "*", 0, 32).getMsgFoundList()) {
-                run.print("DEAD", "msgId", dead.getMsgId());
+        // Apache adds a message to its queue only after it has answered.
+        run.await("the dead letter", () -> {
+            for (MessageQueue queue : run.queues(consumer, "%DLQ%" + run.group())) {
+                PullResult result = consumer.pull(queue, "*", 0, 32);
+                if (result.getMsgFoundList() == null) continue;
+                for (MessageExt dead : result.getMsgFoundList()) run.print("DEAD", "msgId", dead.getMsgId());
+                return true;
             }
-        }
+            return false;
+        });
     }
 }
