@@ -3,10 +3,12 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer, ask } from "../../src/client/admin/ask.ts";
 import { Producer } from "../../src/client/mod.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
+import { eventually } from "../harness/until.ts";
 import { apacheMissing } from "./apache.ts";
 import { PATIENCE_MS } from "./child.ts";
 import { accessControlKeys } from "./closed_broker.ts";
@@ -17,7 +19,7 @@ import { startRmq } from "./rmq.ts";
 import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
 import { lazily, runsAll } from "./suite.ts";
 
-const CASES = Object.entries(SCENARIOS).filter(([, { only = "Java" }]) => only === "Java");
+const CASES = Object.entries(SCENARIOS).filter(([, { only = ["Java"] }]) => only.includes("Java"));
 const PROPERTIES = {
   ...accessControlKeys(ROOT),
   bindAddress: "127.0.0.1",
@@ -57,6 +59,14 @@ const world = lazily(async () => {
       if (!isOnOneBroker || admin === admins[0]) await createTopic(admin, name, type, 3);
       await createGroup(admin, name, { retryMaxTimes: 1, consumeMessageOrderly: type === "FIFO" });
     }
+  }
+  // Apache tells the name server of a topic only after it has answered.
+  const routes = adminPeer(client, namesrvAddr, PATIENCE_MS);
+  for (const [topic] of CASES) {
+    await eventually(() =>
+      ask(routes, RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic })
+        .then(({ body }) => new TextDecoder().decode(body!).includes('"broker-0"'), () => false)
+    );
   }
   const port = await freePort();
   const file = join(workspace.path, "rmq-proxy.json");
