@@ -46,6 +46,7 @@ export class Load {
   #serial = 0;
   #highestOffset = -1;
   #outOfTurn = 0;
+  #isPaused = false;
   #isStopped = false;
 
   /** Each sender waits `pauseMs` after an acknowledgement. */
@@ -81,6 +82,15 @@ export class Load {
   longestGapMs(startMs: number): number {
     const times = [startMs, ...this.#servedMs.filter((ms) => ms > startMs)];
     return times.reduce((longest, ms, index) => Math.max(longest, (times[index + 1] ?? ms) - ms), 0);
+  }
+
+  /** Runs `step` while no send is under way. */
+  async pausedFor(step: () => Promise<void>): Promise<void> {
+    this.#isPaused = true;
+    const endedCount = () => this.#attempts.values().reduce((sum, count) => sum + count, 0);
+    await this.#site.until("the sends under way", () => endedCount() === this.#serial);
+    await step();
+    this.#isPaused = false;
   }
 
   async stop(): Promise<void> {
@@ -143,6 +153,7 @@ export class Load {
   }
 
   async #send(client: RemotingClient, broker: Server, pauseMs: number): Promise<number> {
+    if (this.#isPaused) return RETRY_MS;
     const serial = this.#serial++;
     const highestBefore = this.#highestOffset;
     const { code, fields, body } = sendRequest({

@@ -100,10 +100,8 @@ test("stock brokers fail over and outlive the loss of etcd's data, and mqadmin s
     try {
       const at = ["-a", site.controllerAddresses[0]];
       const set = [...at, "-b", SET.brokerName];
-      const before = new Load(site, { senders: 1, pauseMs: 20 });
-      await before.served();
-      // A deposed Apache master can acknowledge a send that its successor lacks.
-      await before.stop();
+      const load = new Load(site, { senders: 1, pauseMs: 20 });
+      await load.served();
       await driver.adminUntil(
         RegExp(`LeaderAddress\\s+${at[1]}\\s+#Peer:\\s+n0:${at[1]}`),
         "getControllerMetaData",
@@ -115,12 +113,14 @@ test("stock brokers fail over and outlive the loss of etcd's data, and mqadmin s
         await driver.admin("updateControllerConfig", ...at, "-k", "enableTopicList", "-v", "true"),
         /success/,
       );
-      assert.match(
-        await driver.admin("electMaster", ...at, "-b", "2", "-bn", SET.brokerName, "-c", SET.clusterName),
-        /#MasterEpoch\s+2/,
-      );
-      assert.equal(await site.inSync(), two);
-      const load = new Load(site, { senders: 1, pauseMs: 20 });
+      // A deposed Apache master can acknowledge a send that its successor lacks.
+      await load.pausedFor(async () => {
+        assert.match(
+          await driver.admin("electMaster", ...at, "-b", "2", "-bn", SET.brokerName, "-c", SET.clusterName),
+          /#MasterEpoch\s+2/,
+        );
+        assert.equal(await site.inSync(), two);
+      });
       await load.served();
 
       await site.etcd[0].kill();
