@@ -119,15 +119,16 @@ test("the README's program prints its message and exits", options, async () => {
 
 test("gRPC clients go on after their endpoint has stopped and started", options, async () => {
   const { workspace, sites, brokers, admins } = await servers.get();
-  const drivers = [...(await clients.get()).drivers];
+  const drivers = [...(await clients.get()).drivers].map(([language, driver]) => ({
+    topic: `${language}-restart`,
+    driver,
+  }));
   const passAround = (body: string) =>
-    Promise.all(drivers.map(async ([language, driver]) => {
-      const topic = `${language}-restart`;
+    Promise.all(drivers.map(async ({ topic, driver }) => {
       await eventually(() => driver.send(topic, body).then(() => true, () => false));
       await driver.received(topic, body);
     }));
-  await Promise.all(drivers.map(async ([language, driver]) => {
-    const topic = `${language}-restart`;
+  await Promise.all(drivers.map(async ({ topic, driver }) => {
     await createTopic(admins[1], topic, "NORMAL", 2);
     await driver.run("push", topic, topic);
   }));

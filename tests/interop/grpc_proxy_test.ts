@@ -3,9 +3,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { adminPeer, ask } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/client/admin/ask.ts";
 import { Producer } from "../../src/client/mod.ts";
-import { RequestCode } from "../../src/protocol/request_code.ts";
+import { NameServerApi } from "../../src/client/name_server_api.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
 import { eventually } from "../harness/until.ts";
@@ -61,12 +61,12 @@ const world = lazily(async () => {
     }
   }
   // Apache tells the name server of a topic only after it has answered.
-  const routes = adminPeer(client, namesrvAddr, PATIENCE_MS);
+  const routes = NameServerApi.at(client, namesrvAddr, PATIENCE_MS);
   for (const [topic] of CASES) {
-    await eventually(() =>
-      ask(routes, RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic })
-        .then(({ body }) => new TextDecoder().decode(body!).includes('"broker-0"'), () => false)
-    );
+    await eventually(async () => {
+      const queues = (await routes.topicRoute(topic))?.queueDatas ?? [];
+      return queues.some(({ brokerName }) => brokerName === "broker-0");
+    });
   }
   const port = await freePort();
   const file = join(workspace.path, "rmq-proxy.json");
