@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The audit log, auth_audit.log. It never contains a password or a signature. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../base/clock.ts";
-import { printable } from "../base/printable.ts";
+import type { Clock } from "../base/loop/clock.ts";
+import { printable } from "../base/text/printable.ts";
 import type { Request } from "../remoting/request.ts";
 import type { Admitted } from "./access.ts";
 import { type Refusal, REFUSAL_REASONS, shown } from "./scheme.ts";

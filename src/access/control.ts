@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides on the requests of all protocols, by either generation of access control. */
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import type { HostAddress } from "../remoting/connection.ts";
 import {

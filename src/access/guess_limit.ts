@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 
 export const GUESS_WINDOW_MS = 10_000;
 export const MAX_GUESSES = 100;

@@ -4,7 +4,7 @@
  * off. So it admits clients only for a limited time after it last knew that the copy was current.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 
 const logger = getLogger(["rmq", "access"]);
 

@@ -4,7 +4,7 @@
  * checks nobody never may. Nor may one whose dry run serves a client that it would refuse: the other brokers may
  * be enforcing.
  */
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 
 /** Longer than a call keeps working after its check. */
 const WAIVED_CALL_MS = 180_000;

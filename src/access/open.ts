@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens the access control of a broker or name server. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../base/clock.ts";
-import { printable } from "../base/printable.ts";
+import type { Clock } from "../base/loop/clock.ts";
+import { printable } from "../base/text/printable.ts";
 import type { Dispatch } from "../remoting/dispatch.ts";
 import type { Request } from "../remoting/request.ts";
 import { Refusals } from "./audit.ts";

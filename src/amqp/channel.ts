@@ -5,7 +5,7 @@
  */
 import type { Need } from "../access/access.ts";
 import type { Direction } from "../access/quotas/quotas.ts";
-import { atEndOfTurn } from "../base/turn.ts";
+import { atEndOfTurn } from "../base/loop/turn.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import type { Library } from "../protocol/bodies/connected_clients.ts";
 import type { JmsHolder } from "../protocol/bodies/jms_holders.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What all parts of the worker share. */
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import { jmsMemberIdOf } from "../protocol/jms_groups.ts";
 import type { WorkerSettings } from "./channel.ts";
 import type { AmqpCluster } from "./cluster/cluster.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The AMQP worker thread of one broker. It runs until the broker's thread terminates it. */
 import { parentPort } from "node:worker_threads";
-import { garbage } from "../base/garbage.ts";
-import { systemClock } from "../base/system_clock.ts";
+import { garbage } from "../base/memory/garbage.ts";
+import { systemClock } from "../base/loop/system_clock.ts";
 import {
   type Ask,
   batching,

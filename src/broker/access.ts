@@ -16,7 +16,7 @@ import { userScheme } from "../access/users/scheme.ts";
 import type { UsersFile } from "../access/users/user_log.ts";
 import type { Users } from "../access/users/users.ts";
 import { messageOf } from "../base/message_of.ts";
-import type { MasterApi } from "../client/master_api.ts";
+import type { MasterApi } from "../requests/master_api.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import { decodeRecord, type MessageRecord } from "../protocol/message/record.ts";
 import { ResponseError } from "../protocol/response_error.ts";

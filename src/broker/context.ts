@@ -3,7 +3,7 @@
 import { lookup } from "node:dns/promises";
 import { join } from "node:path";
 import type { AcceptCounts } from "../base/tls/accept_counts.ts";
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import type { Family } from "../base/metric_family.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import type { JmsHolder } from "../protocol/bodies/jms_holders.ts";

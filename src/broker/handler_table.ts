@@ -21,7 +21,7 @@ import { orderForFifo } from "./groups/fifo_groups.ts";
 import { otherMembers } from "./replication/classic/cluster_members.ts";
 import { haInfoHandlers } from "./replication/classic/ha_info.ts";
 import { minBrokerIdHandlers } from "./replication/classic/min_broker_id.ts";
-import { inquiryHandlers } from "./inquiry/requests.ts";
+import { inquiryHandlers } from "./diagnostics/requests.ts";
 import { jmsHandlers } from "./jms/requests.ts";
 import { liteHandlers, serveChildren } from "./lite/requests.ts";
 import { adminOffsetHandlers } from "./offsets/admin_offset.ts";

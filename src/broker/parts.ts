@@ -2,13 +2,13 @@
 /** The opened parts of a broker, from which its operations and request handlers are built. */
 import type { Access } from "../access/access.ts";
 import type { Quotas } from "../access/quotas/quotas.ts";
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import {
   GROUPS_AT_PENDING_LIMIT,
   KNOWN_SLAVES,
   REPLACED_MASTER,
   REPLACED_MASTER_TIME,
-} from "../client/master_api.ts";
+} from "../requests/master_api.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import type { ClusterInfo } from "../protocol/bodies/cluster_info.ts";
 import type { TopicRouteData } from "../protocol/bodies/topic_route.ts";
@@ -30,7 +30,7 @@ import type { Groups } from "./groups/groups.ts";
 import type { Health } from "./health/health.ts";
 import type { HaInfoOptions } from "./replication/classic/ha_info.ts";
 import type { ReplicaSet } from "./replication/classic/replica_set.ts";
-import type { Inquiry } from "./inquiry/inquiry.ts";
+import type { Inquiry } from "./diagnostics/diagnostics.ts";
 import type { JmsCommits } from "./jms/commits.ts";
 import type { LiteTopics } from "./lite/lite_topics.ts";
 import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens a broker's ports. */
-import { listenProblem } from "../base/listen_problem.ts";
+import { listenProblem } from "../base/net/listen_problem.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import type { Dispatch } from "../remoting/dispatch.ts";
 import { FrameBudget } from "../remoting/frame_budget.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { messageOf } from "../base/message_of.ts";
 import { ConfigError } from "../config/config_error.ts";
-import { nearestName } from "../base/near_name.ts";
+import { nearestName } from "../base/text/near_name.ts";
 import { FAMILIES } from "./admin/families.ts";
 import { reportUsageError } from "./command/args.ts";
 import { UsageError } from "../base/usage_error.ts";
@@ -102,7 +102,7 @@ async function administer(
   surroundings: Surroundings,
 ): Promise<number | undefined> {
   if (name === "admin") {
-    return await (await import("./admin/mqadmin.ts")).runMqadmin([...args, ...options], surroundings);
+    return await (await import("./admin/mqadmin/mqadmin.ts")).runMqadmin([...args, ...options], surroundings);
   }
   if (name === "__complete") return await complete(args, surroundings);
   const family = FAMILIES.find((one) => one.name === name);
@@ -116,7 +116,7 @@ async function administer(
 /** Prints one `value<TAB>description` line per candidate, for the shell completion scripts. */
 async function complete(words: readonly string[], surroundings: Surroundings): Promise<number> {
   const { candidatesFor } = await import("./admin/complete.ts");
-  const { ALIASES } = await import("./admin/mqadmin_aliases.ts");
+  const { ALIASES } = await import("./admin/mqadmin/aliases.ts");
   const aliases = ALIASES.map(({ name, command }) => ({ value: name, about: `rmq ${command}` }));
   const plain = [
     ...[...COMMANDS].map(([name, command]) => ({ name, ...command })),

@@ -33,24 +33,24 @@ import type { Command, OutgoingRequest } from "../remoting/command.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import { RemotingIoError } from "../remoting/errors.ts";
-import { refusal, successful } from "./answer.ts";
-import { averagely } from "./averagely.ts";
+import { refusal, successful } from "../requests/answer.ts";
+import { averagely } from "../requests/allocate_queues.ts";
 import { EventSource } from "./events.ts";
 import { Handover } from "./handover.ts";
 import { atLeast, callback, checkOptions, CONNECTION, required, start, subscriptions } from "./options.ts";
 import { batchesOf, runListener } from "./run_listener.ts";
-import { expandBatches } from "./inner_batch.ts";
+import { expandBatches } from "../requests/inner_batch.ts";
 import {
   consumerHeartbeat,
   HEARTBEAT_MS,
   INNER_PRODUCER,
   newClientId,
   unregisterConsumerRequest,
-} from "./heartbeats.ts";
+} from "../requests/heartbeats.ts";
 import { Producer } from "./producer.ts";
-import { messagesOf, type ReceivedMessage, withPlainBody } from "./received_message.ts";
-import { type RoutedQueue, Routes } from "./routes.ts";
-import { isWanted, subscriptionOf } from "./subscription.ts";
+import { messagesOf, type ReceivedMessage, withPlainBody } from "../requests/received_message.ts";
+import { type RoutedQueue, Routes } from "../requests/routes.ts";
+import { isWanted, subscriptionOf } from "../requests/subscription.ts";
 
 export interface ConsumerOptions {
   /** `host:port` items separated by `;`. */

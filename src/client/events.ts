@@ -2,7 +2,7 @@
 /** What a client tells its application besides the results of calls. */
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../base/message_of.ts";
-import { printable } from "../base/printable.ts";
+import { printable } from "../base/text/printable.ts";
 
 const logger = getLogger(["rmq", "client"]);
 

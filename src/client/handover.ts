@@ -7,8 +7,8 @@
 import { decodeLockedQueues, encodeLockBatch } from "../protocol/bodies/lock_batch.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
-import { pause } from "./patience.ts";
-import type { RoutedQueue } from "./routes.ts";
+import { pause } from "./reconnect_backoff.ts";
+import type { RoutedQueue } from "../requests/routes.ts";
 
 /** The time that the old owner gets to hear of the rebalance. */
 const NOTICE_MS = 1000;

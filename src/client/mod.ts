@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The public API of the TypeScript client. Its exports stay backward compatible. */
-export { AdminApi } from "./admin/admin_api.ts";
+export { AdminApi } from "./admin_api.ts";
 export { Consumer, type ConsumerOptions } from "./consumer.ts";
-export type { ReceivedMessage } from "./received_message.ts";
-export { NameServerApi } from "./name_server_api.ts";
+export type { ReceivedMessage } from "../requests/received_message.ts";
+export { NameServerApi } from "../requests/name_server_api.ts";
 export { PopConsumer, type PopConsumerOptions } from "./pop_consumer.ts";
 export type { OutgoingMessage, SendResult } from "./outgoing_message.ts";
 export { Producer, type ProducerOptions } from "./producer.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Checks the options of callers without types, so that a mistake fails at once and not with each message. */
 import process from "node:process";
-import { nearestName } from "../base/near_name.ts";
+import { nearestName } from "../base/text/near_name.ts";
 
 export interface Kind {
   /** Completes "must be". */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import process from "node:process";
-import { nearestName } from "../base/near_name.ts";
+import { nearestName } from "../base/text/near_name.ts";
 import { createUniqueKey } from "../protocol/message/message_id.ts";
 import { Property } from "../protocol/message/properties.ts";
 

@@ -9,7 +9,7 @@ import { RemotingClient } from "../remoting/client.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
 import type { ClientTls } from "../base/tls/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
-import { type AdminPeer, adminPeer } from "./admin/ask.ts";
+import { type AdminPeer, adminPeer } from "../requests/ask.ts";
 import { EventSource } from "./events.ts";
 import {
   atLeast,
@@ -23,11 +23,16 @@ import {
   text,
 } from "./options.ts";
 import { batchesOf, runListener } from "./run_listener.ts";
-import { consumerHeartbeat, HEARTBEAT_MS, newClientId, unregisterConsumerRequest } from "./heartbeats.ts";
-import { PopApi, type Popped, type Receiver, RETRY_DELAYS_MS } from "./pop_api.ts";
-import { type ReceivedMessage, withPlainBody } from "./received_message.ts";
-import { Routes } from "./routes.ts";
-import { isWanted, subscriptionOf } from "./subscription.ts";
+import {
+  consumerHeartbeat,
+  HEARTBEAT_MS,
+  newClientId,
+  unregisterConsumerRequest,
+} from "../requests/heartbeats.ts";
+import { PopApi, type Popped, type Receiver, RETRY_DELAYS_MS } from "../requests/pop_api.ts";
+import { type ReceivedMessage, withPlainBody } from "../requests/received_message.ts";
+import { Routes } from "../requests/routes.ts";
+import { isWanted, subscriptionOf } from "../requests/subscription.ts";
 
 export interface PopConsumerOptions {
   /** `host:port` items separated by `;`. */

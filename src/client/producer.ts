@@ -17,10 +17,10 @@ import { CONNECT_TIMEOUT_MS, RemotingClient } from "../remoting/client.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import { RemotingIoError } from "../remoting/errors.ts";
 import type { Credentials } from "../remoting/signature.ts";
-import { successful } from "./answer.ts";
+import { successful } from "../requests/answer.ts";
 import { AutoBatch } from "./auto_batch.ts";
 import { EventSource } from "./events.ts";
-import { HEARTBEAT_MS, newClientId } from "./heartbeats.ts";
+import { HEARTBEAT_MS, newClientId } from "../requests/heartbeats.ts";
 import { atLeast, callback, checkOptions, CONNECTION, flag } from "./options.ts";
 import {
   bytesOf,
@@ -29,10 +29,10 @@ import {
   propertiesOf,
   type SendResult,
 } from "./outgoing_message.ts";
-import { abortable, FAILOVER_TIMEOUT_MS } from "./patience.ts";
-import type { ReceivedMessage } from "./received_message.ts";
+import { abortable, FAILOVER_TIMEOUT_MS } from "./reconnect_backoff.ts";
+import type { ReceivedMessage } from "../requests/received_message.ts";
 import { Replies, type Reply, ReplyProperty } from "./replies.ts";
-import { type RoutedQueue, Routes } from "./routes.ts";
+import { type RoutedQueue, Routes } from "../requests/routes.ts";
 import { type Destination, Sender, type Sent } from "./sender.ts";
 import { checkHandler, type Decide, type Decision, endRequest } from "./transactions.ts";
 

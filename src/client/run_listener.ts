@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Report } from "./events.ts";
-import type { ReceivedMessage } from "./received_message.ts";
+import type { ReceivedMessage } from "../requests/received_message.ts";
 
 /**
  * Calls a consumer's handler with a copy of the list, which it may modify.

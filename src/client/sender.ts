@@ -18,11 +18,11 @@ import { writableQueueCount } from "../protocol/topic_rules.ts";
 import type { RemotingClient } from "../remoting/client.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
 import { RemotingIoError } from "../remoting/errors.ts";
-import { refusal } from "./answer.ts";
-import { producerHeartbeat } from "./heartbeats.ts";
+import { refusal } from "../requests/answer.ts";
+import { producerHeartbeat } from "../requests/heartbeats.ts";
 import type { OutgoingMessage, SendResult } from "./outgoing_message.ts";
-import { backOff, isUnavailable, NoMasterError } from "./patience.ts";
-import type { RoutedQueue, Routes } from "./routes.ts";
+import { backOff, isUnavailable, NoMasterError } from "./reconnect_backoff.ts";
+import type { RoutedQueue, Routes } from "../requests/routes.ts";
 import { SteadyBrokers } from "./steady_brokers.ts";
 
 export interface SenderOptions {

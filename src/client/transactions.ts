@@ -13,7 +13,7 @@ import { SysFlag } from "../protocol/message/sys_flag.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
 import { type Handler, LATER } from "../remoting/request.ts";
 import type { Report } from "./events.ts";
-import { messagesOf, type ReceivedMessage, withPlainBody } from "./received_message.ts";
+import { messagesOf, type ReceivedMessage, withPlainBody } from "../requests/received_message.ts";
 
 /** The outcome of a transaction. After UNKNOWN, the broker checks again later. */
 export type Decision = "COMMIT" | "ROLLBACK" | "UNKNOWN";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer, isUtf8 } from "node:buffer";
 import * as fs from "node:fs";
-import { replaceFile } from "../base/replace_file.ts";
-import { savedBytes, savedText } from "../base/saved_text.ts";
+import { replaceFile } from "../base/os/replace_file.ts";
+import { savedBytes, savedText } from "../base/text/saved_text.ts";
 import { ConfigError } from "./config_error.ts";
 import {
   bytesOfText,

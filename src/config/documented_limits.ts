@@ -16,32 +16,32 @@ export const LIMITS: readonly Limit[] = [
     value: 0.75,
     beyond:
       "A new connection replaces one that has sent no request yet, or else is closed. The brokers of `rmq broker -c a -c b` divide `ulimit -n` evenly.",
-    source: ["base/descriptors.ts", "CLIENT_SHARE"],
+    source: ["base/os/descriptors.ts", "CLIENT_SHARE"],
   },
   {
     what: "The same for a new gRPC, MQTT or AMQP connection",
     value: 0.6,
     beyond:
       "The rest is kept for remoting clients, other brokers and operators. See also [the limits of JMS](../develop/jms.md#limits).",
-    source: ["base/descriptors.ts", "PROTOCOL_SHARE"],
+    source: ["base/os/descriptors.ts", "PROTOCOL_SHARE"],
   },
   {
     what: "Bytes of the [memory budget](../operate/memory.md) that a connection counts with",
     value: 16_384,
     beyond: "The two shares above apply to the budget too: 512 MiB allow 24,576 connections.",
-    source: ["base/descriptors.ts", "CONNECTION_BYTES"],
+    source: ["base/os/descriptors.ts", "CONNECTION_BYTES"],
   },
   {
     what: "Connections to the console, and to the metrics port, each as a share of `ulimit -n`",
     value: 0.04,
     beyond: "New connections are closed.",
-    source: ["base/descriptors.ts", "HTTP_SHARE"],
+    source: ["base/os/descriptors.ts", "HTTP_SHARE"],
   },
   {
     what: "Open files of the store (4,096 at most), as a share of `ulimit -n`",
     value: 0.12,
     beyond: "The least recently used file is closed.",
-    source: ["base/descriptors.ts", "STORE_SHARE"],
+    source: ["base/os/descriptors.ts", "STORE_SHARE"],
   },
   {
     what: "Bytes in incomplete remoting requests above 64 KiB each",

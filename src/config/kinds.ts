@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import * as v from "valibot";
-import { isHost, splitAddresses } from "../base/addresses.ts";
-import { withoutBrackets } from "../base/hosts.ts";
-import { ITEM_SEPARATOR, splitList } from "../base/split_list.ts";
+import { isHost, splitAddresses } from "../base/net/addresses.ts";
+import { withoutBrackets } from "../base/net/hosts.ts";
+import { ITEM_SEPARATOR, splitList } from "../base/text/split_list.ts";
 
 /** The type of a key: validates its text and converts it to a value. */
 export interface Kind<T> {

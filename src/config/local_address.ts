@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { networkInterfaces } from "node:os";
-import { readSystemFile } from "../base/system_file.ts";
+import { readSystemFile } from "../base/os/system_file.ts";
 
 type Interfaces = Readonly<Record<string, readonly { address: string }[] | undefined>>;
 type InterfaceKind = "bridge" | "point-to-point" | "ordinary";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { availableParallelism, homedir, hostname, userInfo } from "node:os";
 import process from "node:process";
-import { readSystemFile } from "../base/system_file.ts";
+import { readSystemFile } from "../base/os/system_file.ts";
 import { chooseLocalAddress } from "./local_address.ts";
 
 /** The properties of the host that defaults depend on. */

@@ -4,8 +4,8 @@
  * may hold its keys with any value, so an invalid one leaves the port closed and does not stop the start.
  */
 import { isIP } from "node:net";
-import { isHost } from "../base/addresses.ts";
-import { withoutBrackets } from "../base/hosts.ts";
+import { isHost } from "../base/net/addresses.ts";
+import { withoutBrackets } from "../base/net/hosts.ts";
 import type { BrokerSettings } from "./broker_settings.ts";
 import type { Source } from "./sources.ts";
 

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import * as v from "valibot";
-import { printable } from "../base/printable.ts";
+import { printable } from "../base/text/printable.ts";
 import { ConfigError, type ConfigProblem } from "./config_error.ts";
 import { type Given, textFinder, textsOf, winners } from "./given.ts";
 import type { Key, KeyTable, ValuesOf } from "./key.ts";
 import type { Machine } from "./machine.ts";
 import type { Role } from "./role.ts";
 import type { Source } from "./sources.ts";
-import { nearestName } from "../base/near_name.ts";
+import { nearestName } from "../base/text/near_name.ts";
 import { resemblesSecurityKey } from "./security_typos.ts";
 import { strayData } from "./stray_data.ts";
 import { typingMistake } from "./typed_value.ts";

@@ -3,7 +3,7 @@
 import { keysOf, type KeyTable } from "./key.ts";
 import { accessArea, nameServerAccessArea } from "./keys/security.ts";
 import { haProtectionArea, tlsArea } from "./keys/tls.ts";
-import { nearestName } from "../base/near_name.ts";
+import { nearestName } from "../base/text/near_name.ts";
 
 const SECURITY_KEYS: KeyTable = keysOf([accessArea, nameServerAccessArea, tlsArea, haProtectionArea]);
 const WORD = /[A-Z]+(?![a-z])|[A-Z]?[a-z]+/g;

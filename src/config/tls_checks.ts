@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds TLS settings that can't be kept, and those that protect less than they seem to. */
-import { isLoopback } from "../base/hosts.ts";
+import { isLoopback } from "../base/net/hosts.ts";
 import { policyProblem } from "../base/tls/tls_policy.ts";
 import { haProtection, type HaProtectionValues, tlsSettings, type TlsValues } from "./keys/tls.ts";
 

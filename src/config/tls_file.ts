@@ -3,7 +3,7 @@
 import { accessSync, constants, existsSync } from "node:fs";
 import { readConfigFile } from "./config_file.ts";
 import { tlsArea } from "./keys/tls.ts";
-import { nearestName } from "../base/near_name.ts";
+import { nearestName } from "../base/text/near_name.ts";
 import type { Source } from "./sources.ts";
 
 const DEFAULT_FILE = "/etc/rocketmq/tls.properties";

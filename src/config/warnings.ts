@@ -2,11 +2,11 @@
 /** Warnings about a valid configuration that probably does not do what its author expects. */
 import { resolve } from "node:path";
 import * as v from "valibot";
-import { printable } from "../base/printable.ts";
+import { printable } from "../base/text/printable.ts";
 import { type Given, textFinder, textsOf } from "./given.ts";
 import type { KeyTable } from "./key.ts";
 import type { Machine } from "./machine.ts";
-import { nearestName } from "../base/near_name.ts";
+import { nearestName } from "../base/text/near_name.ts";
 import { writeProperty } from "./properties_file.ts";
 import type { Role } from "./role.ts";
 import { strayData } from "./stray_data.ts";

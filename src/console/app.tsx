@@ -5,9 +5,9 @@
 import { Hono } from "hono";
 import { bodyLimit } from "hono/body-limit";
 import { getCookie, setCookie } from "hono/cookie";
-import { printableLines } from "../base/printable.ts";
+import { printableLines } from "../base/text/printable.ts";
 import { UsageError } from "../base/usage_error.ts";
-import { AllFailedError, type Cluster } from "../client/admin/cluster.ts";
+import { AllFailedError, type Cluster } from "../admin/cluster.ts";
 import { addChangeRoutes } from "./changes/routes.tsx";
 import type { Gate } from "./login/gate.ts";
 import { addLoginRoutes, tokenOf } from "./login/routes.tsx";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Starts and stops the web console. It is a client of the cluster, like the admin commands. */
-import { systemClock } from "../base/system_clock.ts";
+import { systemClock } from "../base/loop/system_clock.ts";
 import { listenHttp } from "../http/listen.ts";
 import { type AppOptions, consoleApp } from "./app.tsx";
 import { Gate } from "./login/gate.ts";

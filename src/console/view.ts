@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Cluster } from "../client/admin/cluster.ts";
-import { describeError } from "../client/admin/sentences.ts";
+import type { Cluster } from "../admin/cluster.ts";
+import { describeError } from "../admin/checks/sentences.ts";
 import type { Entry } from "./observe/journal.ts";
 import type { Observer } from "./observe/observer.ts";
 import type { Locale, Text } from "./text/locale.ts";

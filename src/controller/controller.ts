@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../base/clock.ts";
+import type { Timer } from "../base/loop/clock.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
 import type { HandlerTable } from "../remoting/request.ts";

@@ -3,7 +3,7 @@
  * Returns a set's master to its member with the lowest `brokerElectionPriority`, so that masters stay spread over
  * machines. Such an election is as safe as an operator's: the member is in the in-sync set.
  */
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import { Fitness } from "../protocol/headers/controller.ts";
 import { nextEpoch, ORDERED } from "./elections.ts";
 import type { SetRecord } from "./record.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Each controller publishes which brokers it hears, in one key that ends with its lease. */
 import * as v from "valibot";
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import type { Engine, Entry } from "./engine.ts";
 import { type Heartbeats, keyOf, type Report } from "./heartbeats.ts";
 import type { Sighting } from "./view.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import type { Response } from "../remoting/command.ts";
 import { repair } from "./elections.ts";
 import { ABSENT, type Engine, type Entry } from "./engine.ts";

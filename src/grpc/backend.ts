@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the gRPC server serves: the broker that it is part of, or a whole cluster behind `rmq proxy`. */
-import { strictPolicy } from "../base/refreshed.ts";
+import { strictPolicy } from "../base/loop/refreshed.ts";
 import type { Operations } from "../broker/operations.ts";
 import type { MessageRecord } from "../protocol/message/record.ts";
 import type { RemotingClient } from "../remoting/client.ts";

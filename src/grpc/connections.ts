@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Serves accepted sockets: maps their HTTP/2 streams to the methods of all services. */
 import type { Socket } from "node:net";
-import { atMost } from "../base/at_most.ts";
+import { atMost } from "../base/loop/at_most.ts";
 import type { Accepted } from "../base/tls/acceptor.ts";
 import { encodeHeaders } from "../http2/hpack_encoder.ts";
 import type { RequestHead } from "../http2/request_head.ts";

@@ -3,7 +3,7 @@
 import type { Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
 import type { Closing } from "../access/quotas/quotas.ts";
-import { clientBuffers, Holding } from "../base/client_buffers.ts";
+import { clientBuffers, Holding } from "../base/memory/client_buffers.ts";
 import { type ConnectionListener, Http2Connection } from "../http2/connection.ts";
 import type { RequestHead } from "../http2/request_head.ts";
 import type { Http2Stream } from "../http2/stream.ts";

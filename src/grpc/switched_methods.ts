@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The methods of a port that outlives its broker. While a broker reopens in a new role, calls wait for it. */
 import { Buffer } from "node:buffer";
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import type { GrpcCall, Method, Methods } from "./call.ts";
 import { GrpcError } from "./grpc_error.ts";
 

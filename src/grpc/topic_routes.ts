@@ -17,7 +17,7 @@ import { refused, ResponseError } from "../protocol/response_error.ts";
 import { SystemTopic } from "../protocol/topic_name.ts";
 import { readableQueueCount, writableQueueCount } from "../protocol/topic_rules.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
-import { Refreshed, type RefreshPolicy } from "../base/refreshed.ts";
+import { Refreshed, type RefreshPolicy } from "../base/loop/refreshed.ts";
 
 /** Clients wait 3 s for a response. */
 export const LOOKUP_TIMEOUT_MS = 2000;

@@ -3,8 +3,8 @@ import { getRequestListener } from "@hono/node-server";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { descriptorsFor, HTTP_SHARE } from "../base/descriptors.ts";
-import { listenOn } from "../base/hosts.ts";
+import { descriptorsFor, HTTP_SHARE } from "../base/os/descriptors.ts";
+import { listenOn } from "../base/net/hosts.ts";
 
 export interface HttpListener {
   readonly port: number;
@@ -44,7 +44,7 @@ export async function listenHttp(
 
 async function secureServer(certificate: Certificate, listener: Listener) {
   const { ServerCertificates } = await import("../base/tls/certificates.ts");
-  const { systemClock } = await import("../base/system_clock.ts");
+  const { systemClock } = await import("../base/loop/system_clock.ts");
   const files = new ServerCertificates(certificate, systemClock, () => {});
   files.close();
   return (await import("node:https")).createServer(files.options(), listener);

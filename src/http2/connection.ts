@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import type { Duplex } from "node:stream";
-import { Holding } from "../base/client_buffers.ts";
-import type { Clock, Timer } from "../base/clock.ts";
-import { garbage } from "../base/garbage.ts";
-import { inLaterSlice, mustWait } from "../base/read_slices.ts";
-import { systemClock } from "../base/system_clock.ts";
+import { Holding } from "../base/memory/client_buffers.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
+import { garbage } from "../base/memory/garbage.ts";
+import { inLaterSlice, mustWait } from "../base/loop/read_slices.ts";
+import { systemClock } from "../base/loop/system_clock.ts";
 import { ConnectionError, ErrorCode, limitError } from "./errors.ts";
 import { FloodGuard } from "./flood_guard.ts";
 import { type ControlSink, FrameParser } from "./frame_parser.ts";

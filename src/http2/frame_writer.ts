@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import type { Writable } from "node:stream";
-import { garbage } from "../base/garbage.ts";
-import { atEndOfTurn } from "../base/turn.ts";
+import { garbage } from "../base/memory/garbage.ts";
+import { atEndOfTurn } from "../base/loop/turn.ts";
 import { ByteWriter } from "../remoting/byte_writer.ts";
 import type { ErrorCode } from "./errors.ts";
 import { Flag, FRAME_HEADER_BYTES, FrameType, MAX_PAYLOAD_BYTES } from "./frames.ts";

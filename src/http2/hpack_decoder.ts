@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Buffer } from "node:buffer";
-import { recurringText } from "../base/recurring_text.ts";
+import { recurringText } from "../base/text/recurring_text.ts";
 import { hpackError, limitError } from "./errors.ts";
 import { Field, Role, shared } from "./field.ts";
 import { HpackTable } from "./hpack_table.ts";

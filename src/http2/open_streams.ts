@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { ChurnMap } from "../base/churn_map.ts";
+import { ChurnMap } from "../base/collections/churn_map.ts";
 
 const RING_SIZE = 32;
 

@@ -6,7 +6,7 @@
  * never counts. [RMQ DefaultHAService]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../base/clock.ts";
+import type { Timer } from "../base/loop/clock.ts";
 import type { BytePipe, Network, PipeServer } from "./pipe.ts";
 import { SlaveConnection, type TransferOptions } from "./slave_connection.ts";
 import { tcpNetwork } from "./tcp.ts";

@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import type { AcceptCounts } from "../base/tls/accept_counts.ts";
 import { type Accepted, Acceptor, HANDSHAKE_TIMEOUT_MS } from "../base/tls/acceptor.ts";
 import type { ServerTls } from "../base/tls/certificates.ts";
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import { type ClientTls, type Connect, connector, openSocket } from "../base/tls/connect.ts";
 import { messageOf } from "../base/message_of.ts";
 import { Handshake, HELLO, type Requirements } from "./handshake.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 
 const WINDOW_MS = 1000;
 

@@ -8,7 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import { compareWithMaster } from "./comparison.ts";
 import type { BytePipe, Network } from "./pipe.ts";
 import { RateLimit } from "./rate_limit.ts";

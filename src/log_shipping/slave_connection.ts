@@ -8,7 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import { CLASSIC_STREAM, type MasterStream, type SlaveInput, type Transfer } from "./master_stream.ts";
 import type { BytePipe } from "./pipe.ts";
 import { RateLimit } from "./rate_limit.ts";

@@ -3,8 +3,8 @@ import { Buffer } from "node:buffer";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
 import { openSocket } from "../base/tls/connect.ts";
-import { listenOn } from "../base/hosts.ts";
-import { ReceivedBytes } from "../base/received_bytes.ts";
+import { listenOn } from "../base/net/hosts.ts";
+import { ReceivedBytes } from "../base/memory/received_bytes.ts";
 import type { BytePipe, Network, PipeListener, PipeServer } from "./pipe.ts";
 
 const logger = getLogger(["rmq", "replication"]);

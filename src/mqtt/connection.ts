@@ -3,11 +3,11 @@
 import type { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
-import { Holding } from "../base/client_buffers.ts";
-import { garbage } from "../base/garbage.ts";
+import { Holding } from "../base/memory/client_buffers.ts";
+import { garbage } from "../base/memory/garbage.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { Connected as Listed } from "../remoting/connected.ts";
-import { inLaterSlice, mustWait } from "../base/read_slices.ts";
+import { inLaterSlice, mustWait } from "../base/loop/read_slices.ts";
 import { formatAddress, type HostAddress } from "../remoting/connection.ts";
 import { hostAddress } from "../remoting/host_address.ts";
 import type { Peer } from "./cluster/peer.ts";

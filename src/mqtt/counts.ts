@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The counters of the MQTT server, and its metrics. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../base/clock.ts";
-import { printable } from "../base/printable.ts";
+import type { Clock } from "../base/loop/clock.ts";
+import { printable } from "../base/text/printable.ts";
 import type { MqttError, ReasonName } from "./wire/reasons.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);

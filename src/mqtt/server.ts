@@ -15,7 +15,7 @@ import { formatAddress } from "../remoting/connection.ts";
 import { openProtocolPort } from "../remoting/protocol_port.ts";
 import type { BacklogWatch } from "./backlog_watch.ts";
 import { STATE_TOPIC } from "./broker_view.ts";
-import type { Door } from "./cluster/door.ts";
+import type { Door } from "./cluster/peer_request_handler.ts";
 import { gauge } from "../base/metric_family.ts";
 import { Counts } from "./counts.ts";
 import type { Service } from "./service.ts";
@@ -83,7 +83,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, door: D
     if (loading === undefined && store.maxOffset(STATE_TOPIC, 0) <= 0) return [];
     const [{ state }, { fatesOf, notableStatuses, statusesOf }] = await Promise.all([
       load(),
-      import("./inquiry.ts"),
+      import("./diagnostics.ts"),
     ]);
     if (code === RequestCode.GET_GROUP_STATUS && !consumerGroup) return await notableStatuses(state);
     await state.restored;

@@ -2,8 +2,8 @@
 /** The connections of the MQTT server, their limits, and its clock. */
 import type { Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
-import { atMost } from "../base/at_most.ts";
-import type { Timer } from "../base/clock.ts";
+import { atMost } from "../base/loop/at_most.ts";
+import type { Timer } from "../base/loop/clock.ts";
 import type { Accepted } from "../base/tls/acceptor.ts";
 import type { Connected } from "../remoting/connected.ts";
 import { hostAddress } from "../remoting/host_address.ts";

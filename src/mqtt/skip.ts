@@ -9,7 +9,7 @@ import { refused } from "../protocol/response_error.ts";
 import type { Feed } from "./delivery/feed.ts";
 import { restoredDelivery } from "./delivery/in_flight.ts";
 import { firstInMemory, listedOffsets } from "./delivery/unread.ts";
-import { deliveriesOf, readersOf } from "./inquiry.ts";
+import { deliveriesOf, readersOf } from "./diagnostics.ts";
 import type { Session } from "./sessions/session.ts";
 import type { State } from "./state.ts";
 import { kicked } from "./wire/reasons.ts";

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Everything of the MQTT server but its connections: restores it from the log, maintains it and saves it. */
 import { getLogger } from "@logtape/logtape";
-import { eachSliced } from "../base/each_sliced.ts";
-import { oneAtATime } from "../base/one_at_a_time.ts";
-import { TurnValue } from "../base/turn_value.ts";
+import { eachSliced } from "../base/loop/each_sliced.ts";
+import { oneAtATime } from "../base/loop/one_at_a_time.ts";
+import { TurnValue } from "../base/loop/turn_value.ts";
 import type { Broker } from "./broker_view.ts";
-import { Homes } from "./cluster/homes.ts";
+import { Homes } from "./cluster/session_owners.ts";
 import { Peers } from "./cluster/peers.ts";
 import { ShareMoves } from "./cluster/share_moves.ts";
 import { Tickets } from "./cluster/tickets.ts";

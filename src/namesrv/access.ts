@@ -3,7 +3,7 @@ import { dirname, join } from "node:path";
 import { nameServerNeeds } from "../access/gate/needs.ts";
 import { openAccess } from "../access/open.ts";
 import { openUsers, usersOnDisk } from "../access/users/open.ts";
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import type { NameServerSettings } from "../config/name_server_settings.ts";
 import type { Dispatch, Guard } from "../remoting/dispatch.ts";
 

@@ -4,7 +4,7 @@
  * between when all brokers register at once. Other changes of the route table queue behind them: a
  * registration must not undo a later unregistration or deletion.
  */
-import { nextTurn } from "../base/slices.ts";
+import { nextTurn } from "../base/loop/slices.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { refused } from "../protocol/response_error.ts";
 import type { Response } from "../remoting/command.ts";

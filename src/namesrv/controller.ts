@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs a controller in a name server, on a port of its own: both serve BROKER_HEARTBEAT, with other meanings. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../base/clock.ts";
-import { listenProblem } from "../base/listen_problem.ts";
+import type { Clock } from "../base/loop/clock.ts";
+import { listenProblem } from "../base/net/listen_problem.ts";
 import type { NameServerSettings } from "../config/name_server_settings.ts";
 import type { Notifier } from "../controller/announcer.ts";
 import { Controller } from "../controller/controller.ts";

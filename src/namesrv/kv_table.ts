@@ -9,7 +9,7 @@
 import { getLogger } from "@logtape/logtape";
 import { readFileSync } from "node:fs";
 import { messageOf } from "../base/message_of.ts";
-import { replaceFile } from "../base/replace_file.ts";
+import { replaceFile } from "../base/os/replace_file.ts";
 import { asTextMap, isObject } from "../protocol/bodies/json_fields.ts";
 import { parseJsonObject, stringifyJson } from "../protocol/java_json.ts";
 

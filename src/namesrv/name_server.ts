@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { dirname, join } from "node:path";
-import type { Clock, Timer } from "../base/clock.ts";
-import { systemClock } from "../base/system_clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
+import { systemClock } from "../base/loop/system_clock.ts";
 import type { NameServerSettings } from "../config/name_server_settings.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { RemotingClient } from "../remoting/client.ts";

@@ -5,9 +5,9 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { existsSync, readFileSync } from "node:fs";
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import { messageOf } from "../base/message_of.ts";
-import { replaceFile } from "../base/replace_file.ts";
+import { replaceFile } from "../base/os/replace_file.ts";
 import {
   type AbsentBroker,
   decodeKnownBrokers,

@@ -8,7 +8,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { isDeepStrictEqual } from "node:util";
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import type { ClusterInfo } from "../protocol/bodies/cluster_info.ts";
 import { DataVersion } from "../protocol/bodies/data_version.ts";
 import type { RegisterBrokerBody } from "../protocol/bodies/register_broker.ts";

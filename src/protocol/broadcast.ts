@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Groups in which every member pops every message. Only rmq has them. */
-import { parseDuration } from "../base/time_text.ts";
+import { parseDuration } from "../base/text/time_text.ts";
 import type { GroupConfig } from "./bodies/subscription_group.ts";
 import { isRetryTopic, normalTopicOf } from "./message/retry_topic.ts";
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The names by which operators and producers ask for sends without duplicates. Only rmq has them. */
-import { parseDuration } from "../base/time_text.ts";
+import { parseDuration } from "../base/text/time_text.ts";
 
 /** A topic attribute: how long a repeated send gets the first one's result. */
 export const DEDUP_WINDOW = "dedup.window";

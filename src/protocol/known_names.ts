@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
-import { isText } from "../base/ascii.ts";
+import { isText } from "../base/text/ascii.ts";
 import { javaHashOfAscii } from "./message/java_string.ts";
 
 /** An interned name, such as a topic's. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The attributes by which operators say how long messages are kept. */
-import { parseDuration } from "../base/time_text.ts";
+import { parseDuration } from "../base/text/time_text.ts";
 
 /** A topic attribute. Apache takes hours, and only with its tiered store. [RMQ FlatMessageFile] */
 export const RESERVE_TIME = "reserve.time";

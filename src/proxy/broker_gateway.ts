@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The parts of a proxy that a broker's own gRPC port uses to reach other masters. They outlive a role change. */
 import { Lending } from "../access/lending.ts";
-import { sleep } from "../base/clock.ts";
+import { sleep } from "../base/loop/clock.ts";
 import type { Operations } from "../broker/operations.ts";
 import { type Backend, brokerBackend } from "../grpc/backend.ts";
 import type { Forwarding, Served } from "../grpc/forwarding.ts";

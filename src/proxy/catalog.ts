@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a proxy knows of the cluster's topics and groups. */
-import { Refreshed } from "../base/refreshed.ts";
+import { Refreshed } from "../base/loop/refreshed.ts";
 import { LOOKUP_TIMEOUT_MS, type RoutePolicy, type RouteSource, TopicRoutes } from "../grpc/topic_routes.ts";
 import {
   decodeGroupConfig,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A cluster as the backend of a gRPC port: each call goes to the master of its queue. */
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import { Subscription } from "../broker/filter/subscription.ts";
 import type { Backend, Queues } from "../grpc/backend.ts";
 import { ResponseCode } from "../protocol/response_code.ts";

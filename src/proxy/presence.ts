@@ -3,7 +3,7 @@
  * Registers a proxy with brokers in place of its clients: as one member of each of their groups. Brokers then
  * show the groups as online and ask about open transactions, and the proxy passes such requests on.
  */
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import { checkHeartbeatSize } from "../broker/clients/heartbeat.ts";
 import type { Backend } from "../grpc/backend.ts";
 import { TOPICLESS_PRODUCERS } from "../grpc/messaging/session.ts";

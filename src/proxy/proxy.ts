@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq proxy`: serves gRPC and remoting clients at one address, and forwards their calls to the cluster's brokers. */
 import { Lending } from "../access/lending.ts";
-import { applyBudget } from "../base/apply_budget.ts";
-import { systemClock as clock } from "../base/system_clock.ts";
+import { applyBudget } from "../base/memory/apply_budget.ts";
+import { systemClock as clock } from "../base/loop/system_clock.ts";
 import { AcceptCounts } from "../base/tls/accept_counts.ts";
 import type { ShownMetrics } from "../broker/metrics/metrics.ts";
-import { Routes } from "../client/routes.ts";
+import { Routes } from "../requests/routes.ts";
 import type { ProxySettings } from "../config/proxy_settings.ts";
 import type { Backend } from "../grpc/backend.ts";
 import { listenGrpc } from "../grpc/server.ts";

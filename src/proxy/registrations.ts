@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Keeps a proxy registered in groups at brokers, within the limits that brokers set for one client. */
 import { getLogger } from "@logtape/logtape";
-import { newProxyId } from "../client/heartbeats.ts";
+import { newProxyId } from "../requests/heartbeats.ts";
 import { type ConsumerData, encodeHeartbeat } from "../protocol/bodies/heartbeat.ts";
 import { unregisterClientRequest } from "../protocol/headers/client.ts";
 import { RequestCode } from "../protocol/request_code.ts";

@@ -3,7 +3,7 @@
 import { messageOf } from "../base/message_of.ts";
 import type { Call, Operation } from "../broker/call.ts";
 import type { PopResult } from "../broker/operations.ts";
-import { refusal, successful } from "../client/answer.ts";
+import { refusal, successful } from "../requests/answer.ts";
 import type { Queues } from "../grpc/backend.ts";
 import { onBehalfOf } from "../protocol/bodies/quotas.ts";
 import type { Fields } from "../protocol/header.ts";

@@ -4,11 +4,11 @@
  * attempts within a failover. A send that finds no master therefore waits for one.
  */
 import { QuotaExceeded } from "../access/quotas/allowance.ts";
-import { type Clock, sleep } from "../base/clock.ts";
+import { type Clock, sleep } from "../base/loop/clock.ts";
 import { messageOf } from "../base/message_of.ts";
 import { resultOf } from "../broker/call.ts";
 import type { SendCall, SendResult } from "../broker/operations.ts";
-import { refusal } from "../client/answer.ts";
+import { refusal } from "../requests/answer.ts";
 import type { Backend } from "../grpc/backend.ts";
 import type { Master, TopicRoutes } from "../grpc/topic_routes.ts";
 import { EXCEEDED_FIELD, onBehalfOf } from "../protocol/bodies/quotas.ts";

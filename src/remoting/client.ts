@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Socket } from "node:net";
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import { type ClientTls, type Connect, connector } from "../base/tls/connect.ts";
-import { systemClock } from "../base/system_clock.ts";
+import { systemClock } from "../base/loop/system_clock.ts";
 import type { Command, OutgoingRequest } from "./command.ts";
 import type { Connection } from "./connection.ts";
 import { Dispatch } from "./dispatch.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Library } from "../protocol/bodies/connected_clients.ts";
-import { clientBuffers } from "../base/client_buffers.ts";
+import { clientBuffers } from "../base/memory/client_buffers.ts";
 import type { Command, OutgoingRequest, Response } from "./command.ts";
 
 export const MANY_UNSENT_BYTES = 33_554_432;

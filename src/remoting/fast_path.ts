@@ -4,7 +4,7 @@
  * only an optimisation: anything unusual falls back to the regular handler.
  */
 import { Buffer } from "node:buffer";
-import type { ReceivedBytes } from "../base/received_bytes.ts";
+import type { ReceivedBytes } from "../base/memory/received_bytes.ts";
 import type { Fields } from "../protocol/header.ts";
 import type { ByteWriter } from "./byte_writer.ts";
 import { type Command, SerializeType } from "./command.ts";

@@ -11,7 +11,7 @@
  * ```
  */
 import { Buffer } from "node:buffer";
-import { ReceivedBytes } from "../base/received_bytes.ts";
+import { ReceivedBytes } from "../base/memory/received_bytes.ts";
 import { FrameError } from "./errors.ts";
 
 /** The largest frame that peers accept, with its length field. [RMQ com.rocketmq.remoting.frameMaxLength] */

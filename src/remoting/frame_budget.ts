@@ -4,8 +4,8 @@
  * more of it is read, so a reservation can always complete. Without room its connection waits, and TCP slows the
  * sender down. While any connection waits, those that sit on a reservation are closed.
  */
-import { clientBuffers } from "../base/client_buffers.ts";
-import type { Clock, Timer } from "../base/clock.ts";
+import { clientBuffers } from "../base/memory/client_buffers.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 
 /** An incomplete frame needs no reservation up to this size. */
 export const UNRESERVED_BYTES = 65_536;

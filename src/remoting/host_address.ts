@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { isIPv4, isIPv6 } from "node:net";
-import { withoutBrackets } from "../base/hosts.ts";
+import { withoutBrackets } from "../base/net/hosts.ts";
 import type { HostAddress } from "./connection.ts";
 
 /** `host` must be an IP address; an IPv4 address mapped into IPv6 becomes plain IPv4. @throws Error otherwise */

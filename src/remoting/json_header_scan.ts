@@ -8,7 +8,7 @@
  * Only fields with one-letter names, as in V2 headers, and those of `LongField` are recorded.
  */
 import { Buffer } from "node:buffer";
-import { hexDigit, isText, naturalIn, startsAt } from "../base/ascii.ts";
+import { hexDigit, isText, naturalIn, startsAt } from "../base/text/ascii.ts";
 
 /** Byte classes inside a string: 0 literal, 1 closing quote, 2 escape, 3 unsupported. */
 const IN_STRING = new Uint8Array(256).map((_, byte) =>

@@ -2,9 +2,9 @@
 /** The listener that the gRPC, MQTT and AMQP ports have in common. */
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import type { Logger } from "@logtape/logtape";
-import { clientConnections, PROTOCOL_SHARE } from "../base/descriptors.ts";
-import { listenOn } from "../base/hosts.ts";
-import { ListenError, listenProblem } from "../base/listen_problem.ts";
+import { clientConnections, PROTOCOL_SHARE } from "../base/os/descriptors.ts";
+import { listenOn } from "../base/net/hosts.ts";
+import { ListenError, listenProblem } from "../base/net/listen_problem.ts";
 import { collectYoung } from "../base/runtime/collection.ts";
 import { Acceptor, type AcceptorOptions } from "../base/tls/acceptor.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";

@@ -4,7 +4,7 @@
  * the responses. The resulting TCP reset discards their unsent messages and offsets. Responses therefore wait
  * for an event loop turn without new input, which costs a few microseconds.
  */
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 
 /** Maximum delay, so that a peer that never stops sending still gets responses. */
 const MAX_WAIT_MS = 2;

@@ -4,10 +4,10 @@ import { type AddressInfo, createServer, type Server, type Socket } from "node:n
 import type { AcceptCounts } from "../base/tls/accept_counts.ts";
 import { type Accepted, Acceptor } from "../base/tls/acceptor.ts";
 import type { ServerTls } from "../base/tls/certificates.ts";
-import type { Clock, Timer } from "../base/clock.ts";
-import { systemClock } from "../base/system_clock.ts";
-import { listenOn } from "../base/hosts.ts";
-import { CLIENT_SHARE, clientConnections, ConnectionPool } from "../base/descriptors.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
+import { systemClock } from "../base/loop/system_clock.ts";
+import { listenOn } from "../base/net/hosts.ts";
+import { CLIENT_SHARE, clientConnections, ConnectionPool } from "../base/os/descriptors.ts";
 import type { Dispatch } from "./dispatch.ts";
 import { FrameBudget } from "./frame_budget.ts";
 import { type ConnectionLimits, SocketConnection } from "./socket_connection.ts";

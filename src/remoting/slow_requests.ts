@@ -7,7 +7,7 @@
  * A stalled event loop also stops the ticks. Stalls are logged separately because they affect every request.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import type { Fields } from "../protocol/header.ts";
 import { REQUEST_NAMES, RequestCode } from "../protocol/request_code.ts";
 import { RESPONSE_NAMES } from "../protocol/response_code.ts";

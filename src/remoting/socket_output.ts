@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A connection's output: one batch is being written while the next accumulates. */
 import type { Socket } from "node:net";
-import { garbage } from "../base/garbage.ts";
+import { garbage } from "../base/memory/garbage.ts";
 import { type Batch, ByteWriter } from "./byte_writer.ts";
 
 export interface OutputListener {

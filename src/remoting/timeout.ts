@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 
 /**
  * A timeout in two halves. A process that was busy runs its timers before it reads its sockets; the second

@@ -3,7 +3,7 @@
  * The store's periodic tasks: flushing queues and index, deleting expired files, checking unopened queues.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import { type DerivedFlusher, MAX_FAILED_ROUNDS } from "./checkpoint/derived_flusher.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
 import type { LogExpiry } from "./cleaning/log_expiry.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../base/clock.ts";
+import type { Clock } from "../base/loop/clock.ts";
 import type { CleanOptions } from "./cleaning/cleaner.ts";
 import type { DiskLimits } from "./cleaning/disk_space.ts";
 import type { Files } from "./files/files.ts";

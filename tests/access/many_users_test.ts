@@ -11,7 +11,7 @@ import { PasswordCipher } from "../../src/access/users/password_cipher.ts";
 import { userHandlers } from "../../src/access/users/requests.ts";
 import { userOf } from "../../src/access/users/user.ts";
 import { Users } from "../../src/access/users/users.ts";
-import { findUsers, listAcls, listUsers } from "../../src/client/admin/users.ts";
+import { findUsers, listAcls, listUsers } from "../../src/admin/users.ts";
 import { parseJson } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";

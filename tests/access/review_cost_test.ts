@@ -7,7 +7,7 @@ import { Gate } from "../../src/access/gate/gate.ts";
 import { userScheme } from "../../src/access/users/scheme.ts";
 import { userOf } from "../../src/access/users/user.ts";
 import { Users } from "../../src/access/users/users.ts";
-import { nextTurn } from "../../src/base/slices.ts";
+import { nextTurn } from "../../src/base/loop/slices.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
 import { SlowClock } from "../harness/slow_clock.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { type AdminPeer, ask } from "../../src/client/admin/ask.ts";
-import { createUser, deleteUser, putRules, updateUser } from "../../src/client/admin/users.ts";
+import { type AdminPeer, ask } from "../../src/requests/ask.ts";
+import { createUser, deleteUser, putRules, updateUser } from "../../src/admin/users.ts";
 import { aclToJson } from "../../src/protocol/bodies/users.ts";
 import { encodeJson } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { ask } from "../../src/client/admin/ask.ts";
-import { createUser, deleteRules, putRules, updateUser } from "../../src/client/admin/users.ts";
+import { ask } from "../../src/requests/ask.ts";
+import { createUser, deleteRules, putRules, updateUser } from "../../src/admin/users.ts";
 import { allow, deny, send } from "../access/closed_broker.ts";
 import { ACCESS_CONTROL, createTopic, ROOT, startWorld } from "../grpc/world.ts";
 import { until } from "../harness/until.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { createTopic } from "../../src/amqp/cluster/create_topic.ts";
-import type { AdminPeer } from "../../src/client/admin/ask.ts";
-import { putTopic, topicConfigOf } from "../../src/client/admin/topics.ts";
+import type { AdminPeer } from "../../src/requests/ask.ts";
+import { putTopic, topicConfigOf } from "../../src/requests/topics.ts";
 import { Perm, topicConfig } from "../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { amqpTest } from "./world.ts";

@@ -9,7 +9,7 @@ import type { Context } from "../../src/amqp/context.ts";
 import { noCounts } from "../../src/amqp/counts.ts";
 import type { UnsettledMessage } from "../../src/amqp/delivery/feed.ts";
 import { Feeds } from "../../src/amqp/delivery/feeds.ts";
-import { putTopic } from "../../src/client/admin/topics.ts";
+import { putTopic } from "../../src/requests/topics.ts";
 import { topicConfig } from "../../src/protocol/bodies/topic_config.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";

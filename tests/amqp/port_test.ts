@@ -6,7 +6,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { Quotas } from "../../src/access/quotas/quotas.ts";
 import { listenAmqp } from "../../src/amqp/port/server.ts";
-import { systemClock } from "../../src/base/system_clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import type { Operations } from "../../src/broker/operations.ts";
 import { amqpServers } from "../../src/cli/server/amqp.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";

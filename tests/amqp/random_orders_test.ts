@@ -5,7 +5,7 @@ import process from "node:process";
 import rhea from "rhea";
 import { ACCEPTED, inTransaction } from "../../src/amqp/wire/states.ts";
 import { Code, describedList } from "../../src/amqp/wire/values.ts";
-import { maxOffset } from "../../src/client/admin/offsets.ts";
+import { maxOffset } from "../../src/requests/offsets.ts";
 import { createGroup, createTopic } from "../grpc/world.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { until } from "../harness/until.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import rhea from "rhea";
 import { ACCEPTED, inTransaction } from "../../src/amqp/wire/states.ts";
-import { deleteGroup, groupConfigs, putGroup } from "../../src/client/admin/groups.ts";
+import { deleteGroup, groupConfigs, putGroup } from "../../src/requests/groups.ts";
 import { PopConsumer, Producer } from "../../src/client/mod.ts";
 import { createGroup, createTopic } from "../grpc/world.ts";
 import { eventually, settled, until } from "../harness/until.ts";

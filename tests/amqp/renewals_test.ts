@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { ask } from "../../src/client/admin/ask.ts";
-import { runtimeInfo } from "../../src/client/admin/brokers.ts";
+import { ask } from "../../src/requests/ask.ts";
+import { runtimeInfo } from "../../src/requests/brokers.ts";
 import { parseJsonObject } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { eventually } from "../harness/until.ts";

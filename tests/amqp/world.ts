@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { test } from "node:test";
 import rhea from "rhea";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { parseAddress } from "../../src/remoting/host_address.ts";
 import { ROOT } from "../grpc/world.ts";

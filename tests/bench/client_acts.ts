@@ -3,7 +3,7 @@
  * Workloads that the generator lacks (transactions, filters, pops), driven by the TypeScript client.
  * The client is slower than the broker, so only the broker's CPU time per message is meaningful.
  */
-import { messagesOf } from "../../src/client/received_message.ts";
+import { messagesOf } from "../../src/requests/received_message.ts";
 import { endRequest } from "../../src/client/transactions.ts";
 import { SQL_EXPRESSION, TAG_EXPRESSION } from "../../src/protocol/bodies/subscription_data.ts";
 import { ackRequest, PopInitMode, popRequest, popResponse } from "../../src/protocol/headers/pop.ts";

@@ -19,7 +19,7 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { MasterApi } from "../../src/client/master_api.ts";
+import { MasterApi } from "../../src/requests/master_api.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { apacheMissing, startJava } from "../interop/apache.ts";
 import { Child, runToEnd } from "../interop/child.ts";

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** How soon a new master does the work that fell due while the set had none. */
 import { setTimeout } from "node:timers/promises";
-import { AdminApi } from "../../src/client/admin/admin_api.ts";
-import { type AdminPeer, adminPeer } from "../../src/client/admin/ask.ts";
-import { maxOffset } from "../../src/client/admin/offsets.ts";
-import { producerHeartbeat } from "../../src/client/heartbeats.ts";
+import { AdminApi } from "../../src/client/admin_api.ts";
+import { type AdminPeer, adminPeer } from "../../src/requests/ask.ts";
+import { maxOffset } from "../../src/requests/offsets.ts";
+import { producerHeartbeat } from "../../src/requests/heartbeats.ts";
 import { checkHandler } from "../../src/client/transactions.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { Dispatch } from "../../src/remoting/dispatch.ts";

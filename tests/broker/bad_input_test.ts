@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { after, afterEach, before, beforeEach, describe, test } from "node:test";
-import { AdminApi } from "../../src/client/admin/admin_api.ts";
+import { AdminApi } from "../../src/client/admin_api.ts";
 import { encodeProperties } from "../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import type { Command } from "../../src/remoting/command.ts";

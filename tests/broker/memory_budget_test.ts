@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { after } from "node:test";
-import { applyBudget } from "../../src/base/apply_budget.ts";
-import { clientBuffers } from "../../src/base/client_buffers.ts";
-import { memoryBudget } from "../../src/base/memory_budget.ts";
-import { ask } from "../../src/client/admin/ask.ts";
+import { applyBudget } from "../../src/base/memory/apply_budget.ts";
+import { clientBuffers } from "../../src/base/memory/client_buffers.ts";
+import { memoryBudget } from "../../src/base/memory/memory_budget.ts";
+import { ask } from "../../src/requests/ask.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { METHODS } from "../grpc/client.ts";

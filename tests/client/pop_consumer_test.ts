@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { AdminApi } from "../../src/client/admin/admin_api.ts";
+import { AdminApi } from "../../src/client/admin_api.ts";
 import { Consumer } from "../../src/client/consumer.ts";
-import type { ReceivedMessage } from "../../src/client/received_message.ts";
+import type { ReceivedMessage } from "../../src/requests/received_message.ts";
 import { PopConsumer, type PopConsumerOptions } from "../../src/client/pop_consumer.ts";
 import { Producer } from "../../src/client/producer.ts";
 import { startTestCluster, type TestCluster } from "../harness/cluster.ts";

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { drainedBrokers } from "../../src/client/admin/broker_drain.ts";
-import { runtimeInfo } from "../../src/client/admin/brokers.ts";
-import { groupConfigs } from "../../src/client/admin/groups.ts";
-import { maxOffset } from "../../src/client/admin/offsets.ts";
-import { topicConfigOf } from "../../src/client/admin/topics.ts";
-import { KNOWN_SLAVES } from "../../src/client/master_api.ts";
+import { drainedBrokers } from "../../src/admin/brokers/broker_drain.ts";
+import { runtimeInfo } from "../../src/requests/brokers.ts";
+import { groupConfigs } from "../../src/requests/groups.ts";
+import { maxOffset } from "../../src/requests/offsets.ts";
+import { topicConfigOf } from "../../src/requests/topics.ts";
+import { KNOWN_SLAVES } from "../../src/requests/master_api.ts";
 import { positionAt } from "../harness/broker_set.ts";
 import { logged } from "../harness/logged.ts";
 import { eventually } from "../harness/until.ts";

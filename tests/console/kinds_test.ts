@@ -2,10 +2,10 @@
 /** Lite topics, gateways' own topics and failovers, as the console tells them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { applyResend, previewResend } from "../../src/client/admin/dead_letter_resend.ts";
-import { writeOffset } from "../../src/client/admin/offsets.ts";
-import { topicGroups } from "../../src/client/admin/topic_counts.ts";
-import { oneTopic } from "../../src/client/admin/topic_facts.ts";
+import { applyResend, previewResend } from "../../src/admin/messages/dead_letter_resend.ts";
+import { writeOffset } from "../../src/requests/offsets.ts";
+import { topicGroups } from "../../src/admin/topics/topic_counts.ts";
+import { oneTopic } from "../../src/admin/topics/topic_facts.ts";
 import { observeBrokers } from "../../src/console/observe/brokers.ts";
 import { Journal } from "../../src/console/observe/journal.ts";
 import { liteQueueOf } from "../../src/protocol/lite.ts";

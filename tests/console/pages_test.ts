@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { subscriptionOf } from "../../src/client/subscription.ts";
+import { subscriptionOf } from "../../src/requests/subscription.ts";
 import { encodeHeartbeat } from "../../src/protocol/bodies/heartbeat.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";

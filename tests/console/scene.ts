@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { openConsole } from "../../src/cli/server/console.ts";
-import { Cluster, type ClusterOptions } from "../../src/client/admin/cluster.ts";
-import { applyGroupChange, previewGroupCreate } from "../../src/client/admin/group_changes.ts";
-import { writeOffset } from "../../src/client/admin/offsets.ts";
-import { applyTopicChange, previewTopicCreate } from "../../src/client/admin/topic_changes.ts";
+import { Cluster, type ClusterOptions } from "../../src/admin/cluster.ts";
+import { applyGroupChange, previewGroupCreate } from "../../src/admin/groups/group_changes.ts";
+import { writeOffset } from "../../src/requests/offsets.ts";
+import { applyTopicChange, previewTopicCreate } from "../../src/admin/topics/topic_changes.ts";
 import { Consumer, type ConsumerOptions } from "../../src/client/consumer.ts";
 import { Producer } from "../../src/client/producer.ts";
 import { newBrokerSet } from "../harness/broker_set.ts";

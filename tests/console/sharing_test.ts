@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { matcher } from "../../src/client/admin/names.ts";
+import { matcher } from "../../src/admin/names.ts";
 import { Previews } from "../../src/console/changes/previews.ts";
 import { Sessions } from "../../src/console/login/sessions.ts";
 import { logged } from "../harness/logged.ts";

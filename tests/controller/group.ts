@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Controllers over an engine in memory, with brokers that only send heartbeats and requests. */
 import { setImmediate } from "node:timers/promises";
-import { ControllerApi, heartbeatRequest } from "../../src/client/controller_api.ts";
+import { ControllerApi, heartbeatRequest } from "../../src/requests/controller_api.ts";
 import { Controller } from "../../src/controller/controller.ts";
 import type { Engine } from "../../src/controller/engine.ts";
 import { parseRecord, type SetRecord } from "../../src/controller/record.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { heartbeatRequest } from "../../src/client/controller_api.ts";
+import { heartbeatRequest } from "../../src/requests/controller_api.ts";
 import { MAX_MEMBERS } from "../../src/controller/elections.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { logged } from "../harness/logged.ts";

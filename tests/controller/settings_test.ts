@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the keys for a controller's certificate and address do. */
 import assert from "node:assert/strict";
-import { metadataOf } from "../../src/client/controllers.ts";
+import { metadataOf } from "../../src/requests/controllers.ts";
 import { startNameServer } from "../../src/namesrv/name_server.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { etcdMembers, etcdTest } from "../failover/etcd.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What can happen to a set under load. Each fault returns once the set has reacted as it must. */
 import { setTimeout } from "node:timers/promises";
-import { adminPeer } from "../../src/client/admin/ask.ts";
-import { haRuntimeInfo } from "../../src/client/admin/brokers.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
+import { haRuntimeInfo } from "../../src/requests/brokers.ts";
 import type { SeededRandom } from "../harness/seeded_random.ts";
 import type { Load } from "./load.ts";
 import type { Network } from "./network.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { adminPeer, ask } from "../../src/client/admin/ask.ts";
+import { adminPeer, ask } from "../../src/requests/ask.ts";
 import { Code } from "../../src/grpc/generated/definition_pb.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { bodyOf, message, TestClient } from "../grpc/client.ts";

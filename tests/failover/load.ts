@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import { NameServerApi } from "../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../src/requests/name_server_api.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { RemotingClient } from "../../src/remoting/client.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Gives a set a past: work that is long done, and only fills its log. */
-import { AdminApi } from "../../src/client/admin/admin_api.ts";
-import { type AdminPeer, adminPeer, ask } from "../../src/client/admin/ask.ts";
-import { maxOffset } from "../../src/client/admin/offsets.ts";
-import { PopApi, type Popped } from "../../src/client/pop_api.ts";
+import { AdminApi } from "../../src/client/admin_api.ts";
+import { type AdminPeer, adminPeer, ask } from "../../src/requests/ask.ts";
+import { maxOffset } from "../../src/requests/offsets.ts";
+import { PopApi, type Popped } from "../../src/requests/pop_api.ts";
 import { endRequest } from "../../src/client/transactions.ts";
 import { sendResponse } from "../../src/protocol/headers/send.ts";
 import { parseOffsetMessageId } from "../../src/protocol/message/message_id.ts";

@@ -2,7 +2,7 @@
 /** A short form of `deno task test:failover`. The partitions run with RMQ_INTEROP=all, as in CI on Bun. */
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import { AdminApi } from "../../src/client/admin/admin_api.ts";
+import { AdminApi } from "../../src/client/admin_api.ts";
 import { Consumer } from "../../src/client/consumer.ts";
 import { Producer } from "../../src/client/producer.ts";
 import { Rmq } from "../cli/admin/rmq.ts";

@@ -3,9 +3,9 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { AdminApi } from "../../src/client/admin/admin_api.ts";
-import { ControllerApi } from "../../src/client/controller_api.ts";
-import { Controllers } from "../../src/client/controllers.ts";
+import { AdminApi } from "../../src/client/admin_api.ts";
+import { ControllerApi } from "../../src/requests/controller_api.ts";
+import { Controllers } from "../../src/requests/controllers.ts";
 import type { ReplicasInfo } from "../../src/protocol/bodies/replicas_info.ts";
 import { RemotingClient, type RemotingClientOptions } from "../../src/remoting/client.ts";
 import { startJava } from "../interop/apache.ts";

@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import type { Clock, Timer } from "../../src/base/clock.ts";
+import type { Clock, Timer } from "../../src/base/loop/clock.ts";
 import { Durability, type Outcome } from "../../src/broker/durability/durability.ts";
 import { replicaPolicy } from "../../src/broker/durability/replica_policy.ts";
 import { decodeRecord, type MessageRecord } from "../../src/protocol/message/record.ts";

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cursors } from "../../src/broker/pop/cursors/cursors.ts";
-import { Floors } from "../../src/broker/pop/cursors/floors.ts";
+import { Floors } from "../../src/broker/pop/cursors/pending_offset_commits.ts";
 import { Selection } from "../../src/broker/pop/cursors/selection.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { eachSeed } from "./campaign.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { ask } from "../../src/client/admin/ask.ts";
-import { onlineGroup } from "../../src/client/admin/groups.ts";
-import { createUser, putRules } from "../../src/client/admin/users.ts";
+import { ask } from "../../src/requests/ask.ts";
+import { onlineGroup } from "../../src/requests/groups.ts";
+import { createUser, putRules } from "../../src/admin/users.ts";
 import { Code, MessageType } from "../../src/grpc/generated/definition_pb.ts";
 import { PROPERTIES, send } from "../access/closed_broker.ts";
 import { until } from "../harness/until.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { groupConfigs } from "../../src/client/admin/groups.ts";
+import { groupConfigs } from "../../src/requests/groups.ts";
 import { openProxy } from "../proxy/open_proxy.ts";
 import { bodyOf } from "./client.ts";
 import { createGroup, createTopic, grpcTest, startWorld } from "./world.ts";

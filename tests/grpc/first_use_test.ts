@@ -2,8 +2,8 @@
 /** Topics and groups that come into being by their first use, and traces, at a broker and through a proxy. */
 import assert from "node:assert/strict";
 import { timestampFromMs } from "@bufbuild/protobuf/wkt";
-import { groupConfigs } from "../../src/client/admin/groups.ts";
-import { topicConfigOf } from "../../src/client/admin/topics.ts";
+import { groupConfigs } from "../../src/requests/groups.ts";
+import { topicConfigOf } from "../../src/requests/topics.ts";
 import { MessageType } from "../../src/grpc/generated/definition_pb.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { type AdminPeer, adminPeer, ask } from "../../src/client/admin/ask.ts";
-import { putGroup } from "../../src/client/admin/groups.ts";
-import { allConsumeStats, consumeStats } from "../../src/client/admin/offsets.ts";
+import { type AdminPeer, adminPeer, ask } from "../../src/requests/ask.ts";
+import { putGroup } from "../../src/requests/groups.ts";
+import { allConsumeStats, consumeStats } from "../../src/requests/offsets.ts";
 import {
   ClientType,
   Code,

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { create, createFileRegistry, fromBinary } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
-import { systemClock } from "../../src/base/system_clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import { type GrpcDefault, grpcServers } from "../../src/cli/server/grpc.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";

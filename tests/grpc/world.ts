@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { test } from "node:test";
-import { type AdminPeer, adminPeer } from "../../src/client/admin/ask.ts";
-import { putGroup } from "../../src/client/admin/groups.ts";
-import { putTopic } from "../../src/client/admin/topics.ts";
+import { type AdminPeer, adminPeer } from "../../src/requests/ask.ts";
+import { putGroup } from "../../src/requests/groups.ts";
+import { putTopic } from "../../src/requests/topics.ts";
 import { type GroupConfig, groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
 import { topicConfig } from "../../src/protocol/bodies/topic_config.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";

@@ -9,7 +9,7 @@ import { heartbeatHandlers } from "../../src/broker/clients/heartbeat.ts";
 import { QueueLocks } from "../../src/broker/clients/queue_locks.ts";
 import { Durability } from "../../src/broker/durability/durability.ts";
 import { appendTargets } from "../../src/broker/replication/acting_master/open.ts";
-import { UnreadablePlaces } from "../../src/broker/files/unreadable_places.ts";
+import { UnreadablePlaces } from "../../src/broker/state/unreadable_places.ts";
 import { ConsumerFilters } from "../../src/broker/filter/consumer_filters.ts";
 import { Subscription } from "../../src/broker/filter/subscription.ts";
 import { type BrokerContext, openContext } from "../../src/broker/context.ts";

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { systemClock } from "../../src/base/system_clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
 import { amqpServers } from "../../src/cli/server/amqp.ts";
 import { grpcServers } from "../../src/cli/server/grpc.ts";

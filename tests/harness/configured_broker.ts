@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { BrokerOptions, RunningBroker } from "../../src/broker/broker.ts";
-import type { AdminPeer } from "../../src/client/admin/ask.ts";
+import type { AdminPeer } from "../../src/requests/ask.ts";
 import type { BrokerSettings } from "../../src/config/broker_settings.ts";
 import { encodeJson } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";

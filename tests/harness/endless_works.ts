@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { nextTurn } from "../../src/base/slices.ts";
+import { nextTurn } from "../../src/base/loop/slices.ts";
 
 /** Starts background jobs that take turns and never finish. @returns a function that stops them */
 export function endlessWorks(count: number): () => void {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock, Timer } from "../../src/base/clock.ts";
+import type { Clock, Timer } from "../../src/base/loop/clock.ts";
 
 /** A clock that only the test moves. Due callbacks run inside `advance`, earliest first. */
 export class ManualClock implements Clock {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../../src/base/clock.ts";
+import type { Clock } from "../../src/base/loop/clock.ts";
 import { CURRENT_VERSION } from "../../src/protocol/version.ts";
 import {
   type Command,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock, Timer } from "../../src/base/clock.ts";
+import type { Clock, Timer } from "../../src/base/loop/clock.ts";
 import { ABSENT, type Engine, type Entry } from "../../src/controller/engine.ts";
 
 /** What happens to one call. By default it takes effect and is answered at once. */

@@ -2,7 +2,7 @@
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { systemClock } from "../../src/base/system_clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import { createUniqueKey } from "../../src/protocol/message/message_id.ts";
 import { encodeProperties, Property } from "../../src/protocol/message/properties.ts";
 import { diskFiles } from "../../src/store/files/disk_files.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, utimesSync } from "node:fs";
 import { join } from "node:path";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { Cluster } from "../../src/client/admin/cluster.ts";
+import { Cluster } from "../../src/admin/cluster.ts";
 import { ClientType, LiteSubscriptionAction } from "../../src/grpc/generated/definition_pb.ts";
 import { Client as AmqpClient } from "../amqp/world.ts";
 import { leaseOf } from "../grpc/client.ts";

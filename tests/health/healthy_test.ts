@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { brokerReports } from "../../src/client/admin/broker_reports.ts";
-import { Cluster } from "../../src/client/admin/cluster.ts";
-import { consumerChecks } from "../../src/client/admin/consumer_checks.ts";
+import { brokerReports } from "../../src/admin/brokers/broker_reports.ts";
+import { Cluster } from "../../src/admin/cluster.ts";
+import { consumerChecks } from "../../src/admin/checks/consumer_checks.ts";
 import { observeGroups } from "../../src/console/observe/groups.ts";
 import { Client as AmqpClient } from "../amqp/world.ts";
 import { testUnless } from "../harness/skips.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../src/base/system_clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import { GroupWatch, type GroupWatchOptions } from "../../src/broker/health/group_watch.ts";
 
 test("one slow look does not leave the tools with old findings; several make it look less often", async () => {

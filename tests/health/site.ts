@@ -3,14 +3,14 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Clock } from "../../src/base/clock.ts";
-import { systemClock } from "../../src/base/system_clock.ts";
+import type { Clock } from "../../src/base/loop/clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import { type RunningBroker, startBroker } from "../../src/broker/broker.ts";
 import { amqpServers } from "../../src/cli/server/amqp.ts";
 import { grpcServers } from "../../src/cli/server/grpc.ts";
 import { liveConfig } from "../../src/cli/server/live_config.ts";
 import { mqttServers } from "../../src/cli/server/mqtt.ts";
-import type { ClusterOptions } from "../../src/client/admin/cluster.ts";
+import type { ClusterOptions } from "../../src/admin/cluster.ts";
 import { Consumer, type ConsumerOptions } from "../../src/client/consumer.ts";
 import { Producer } from "../../src/client/producer.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { heartbeatRequest } from "../../src/client/controller_api.ts";
+import { heartbeatRequest } from "../../src/requests/controller_api.ts";
 import { parseJson } from "../../src/protocol/java_json.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { etcdMissing } from "../failover/etcd.ts";

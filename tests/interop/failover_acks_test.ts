@@ -8,8 +8,8 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { setTimeout } from "node:timers/promises";
-import { adminPeer, ask } from "../../src/client/admin/ask.ts";
-import { lagOf } from "../../src/client/admin/group_facts.ts";
+import { adminPeer, ask } from "../../src/requests/ask.ts";
+import { lagOf } from "../../src/admin/groups/group_facts.ts";
 import { decodeConsumeStats } from "../../src/protocol/bodies/consume_stats.ts";
 import { consumeStatsRequest } from "../../src/protocol/headers/admin_offset.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { etcdMissing } from "../failover/etcd.ts";
 import { SET, Site } from "../failover/site.ts";
 import { createGroup, createTopic, ROOT } from "../grpc/world.ts";

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { Producer } from "../../src/client/mod.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";

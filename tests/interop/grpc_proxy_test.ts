@@ -2,9 +2,9 @@
 /** The official Java gRPC client through `rmq proxy`, in front of an Apache broker and an `rmq` broker. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { Producer } from "../../src/client/mod.ts";
-import { NameServerApi } from "../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../src/requests/name_server_api.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";

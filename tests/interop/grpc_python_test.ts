@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The official Python client of RocketMQ 5, whose HTTP/2 is gRPC's C core, against two brokers with access control. */
 import assert from "node:assert/strict";
-import { type AdminPeer, adminPeer } from "../../src/client/admin/ask.ts";
-import { createUser, putRules } from "../../src/client/admin/users.ts";
+import { type AdminPeer, adminPeer } from "../../src/requests/ask.ts";
+import { createUser, putRules } from "../../src/admin/users.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, createGroup, createLiteGroup, createTopic, ROOT } from "../grpc/world.ts";
 import { testUnless } from "../harness/skips.ts";

@@ -2,9 +2,9 @@
 /** A broker restarts while the official Java push consumers work through a backlog that outlasts their leases. */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import { adminPeer } from "../../src/client/admin/ask.ts";
-import { lagOf } from "../../src/client/admin/group_facts.ts";
-import { consumeStats } from "../../src/client/admin/offsets.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
+import { lagOf } from "../../src/admin/groups/group_facts.ts";
+import { consumeStats } from "../../src/requests/offsets.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { TestClient } from "../grpc/client.ts";
 import { createGroup, createTopic } from "../grpc/world.ts";

@@ -4,7 +4,7 @@
  * failover, RMQ_LONG=1 everything.
  */
 import assert from "node:assert/strict";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { etcdMissing } from "../failover/etcd.ts";
 import { Site } from "../failover/site.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Apache Qpid JMS against two masters with access control. The scenarios of `jms/Scenarios.java` run concurrently. */
 import assert from "node:assert/strict";
-import { adminPeer } from "../../src/client/admin/ask.ts";
-import { createUser, putRules } from "../../src/client/admin/users.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
+import { createUser, putRules } from "../../src/admin/users.ts";
 import { PopConsumer, Producer, type ReceivedMessage } from "../../src/client/mod.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { startTestBroker } from "../../src/testing/mod.ts";

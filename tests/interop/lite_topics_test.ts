@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Lite topics on two brokers, with the official Java and Node.js gRPC clients and with mqadmin. */
 import assert from "node:assert/strict";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { createLiteGroup, createTopic } from "../grpc/world.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";

@@ -2,8 +2,8 @@
 /** Stock clients of each protocol far above their user's rates. They slow down or back off, and lose nothing. */
 import assert from "node:assert/strict";
 import mqtt from "mqtt";
-import { adminPeer } from "../../src/client/admin/ask.ts";
-import { changeQuota, quotaUses } from "../../src/client/admin/quotas.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
+import { changeQuota, quotaUses } from "../../src/admin/quotas.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { startTestBroker, type TestBroker } from "../../src/testing/mod.ts";
 import { ACCESS_CONTROL, createTopic, ROOT } from "../grpc/world.ts";

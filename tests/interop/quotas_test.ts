@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The stock Java producer and push consumer above a quota that was set before the broker was killed. */
 import assert from "node:assert/strict";
-import { adminPeer } from "../../src/client/admin/ask.ts";
-import { changeQuota, quotaUses } from "../../src/client/admin/quotas.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
+import { changeQuota, quotaUses } from "../../src/admin/quotas.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { newBrokerSite } from "./servers.ts";

@@ -2,7 +2,7 @@
 /** A master and its slave, each either Apache or `rmq`, for replication tests. */
 import { cp, readdir, readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { MasterApi } from "../../src/client/master_api.ts";
+import { MasterApi } from "../../src/requests/master_api.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { eventually } from "../harness/until.ts";
 import type { Child } from "./child.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Spring Boot examples, compiled and run against a broker. */
 import assert from "node:assert/strict";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { createTopic } from "../grpc/world.ts";
 import { startTestCluster } from "../harness/cluster.ts";

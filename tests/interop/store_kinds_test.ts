@@ -12,7 +12,7 @@ import { isDeepStrictEqual } from "node:util";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { parseOffsets } from "../../src/broker/offsets/offset_table.ts";
 import { run } from "../../src/cli/run.ts";
-import { MasterApi } from "../../src/client/master_api.ts";
+import { MasterApi } from "../../src/requests/master_api.ts";
 import { encodeSendV2 } from "../../src/protocol/headers/send.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { parseJsonObject } from "../../src/protocol/java_json.ts";

@@ -2,7 +2,7 @@
 /** A master and its slave in one process, over real sockets. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { systemClock } from "../../src/base/system_clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import { ReplicationMaster, type ReplicationMasterOptions } from "../../src/log_shipping/master.ts";
 import { ReplicationSlave, type ReplicationSlaveOptions } from "../../src/log_shipping/slave.ts";
 import type { MasterProbe } from "../../src/log_shipping/types.ts";

@@ -7,7 +7,7 @@ import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
-import { createUser, deleteUser, putRules, updateUser } from "../../src/client/admin/users.ts";
+import { createUser, deleteUser, putRules, updateUser } from "../../src/admin/users.ts";
 import { WebSocketStream } from "../../src/mqtt/wire/websocket.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
 import { mutualTlsKeys, opensslTest, pairsOf, withAuthority } from "../harness/certificates.ts";

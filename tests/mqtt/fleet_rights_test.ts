@@ -2,7 +2,7 @@
 /** The default topic opens no way to or from a topic that a user's rules don't cover. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { putTopic, topicConfigs } from "../../src/client/admin/topics.ts";
+import { putTopic, topicConfigs } from "../../src/requests/topics.ts";
 import { Producer } from "../../src/client/mod.ts";
 import { Reason } from "../../src/mqtt/wire/reasons.ts";
 import { topicConfig } from "../../src/protocol/bodies/topic_config.ts";

@@ -2,8 +2,8 @@
 /** Clients whose session or share is on another master than their connection. */
 import assert from "node:assert/strict";
 import mqtt from "mqtt";
-import { adminPeer } from "../../src/client/admin/ask.ts";
-import { putRules, updateUser } from "../../src/client/admin/users.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
+import { putRules, updateUser } from "../../src/admin/users.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ROOT } from "../grpc/world.ts";
 import { until } from "../harness/until.ts";

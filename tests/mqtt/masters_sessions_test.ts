@@ -5,7 +5,7 @@ import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { connect as connectTcp } from "node:net";
 import mqtt from "mqtt";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Members whose share moves to another master, or is on a master that refuses them. */
 import assert from "node:assert/strict";
-import { adminPeer } from "../../src/client/admin/ask.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ROOT } from "../grpc/world.ts";
 import type { Member } from "../harness/broker_set.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A name server and a broker that serves MQTT, and their users. */
 import { Buffer } from "node:buffer";
-import { type AdminPeer, adminPeer } from "../../src/client/admin/ask.ts";
-import { createUser, putRules } from "../../src/client/admin/users.ts";
+import { type AdminPeer, adminPeer } from "../../src/requests/ask.ts";
+import { createUser, putRules } from "../../src/admin/users.ts";
 import type { Action } from "../../src/protocol/bodies/users.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ACCESS_CONTROL, ROOT } from "../grpc/world.ts";

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
 import type { NameServerSettings } from "../../src/config/name_server_settings.ts";
-import { type BrokerIntroduction, NameServerApi } from "../../src/client/name_server_api.ts";
+import { type BrokerIntroduction, NameServerApi } from "../../src/requests/name_server_api.ts";
 import type { LiveConfig } from "../../src/namesrv/handlers/config.ts";
 import { KvTable } from "../../src/namesrv/kv_table.ts";
 import { nameServerDispatch } from "../../src/namesrv/name_server.ts";

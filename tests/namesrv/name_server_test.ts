@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import type { NameServerSettings } from "../../src/config/name_server_settings.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
-import { NameServerApi } from "../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../src/requests/name_server_api.ts";
 import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
 import { minBrokerIdChange } from "../../src/protocol/headers/register_broker.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";

@@ -2,7 +2,7 @@
 /** What the keys for a name server's start and connections do. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NameServerApi } from "../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../src/requests/name_server_api.ts";
 import { startNameServer } from "../../src/namesrv/name_server.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import type { Connection } from "../../src/remoting/connection.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { ask } from "../../src/client/admin/ask.ts";
-import { onlineGroup, producers } from "../../src/client/admin/groups.ts";
+import { ask } from "../../src/requests/ask.ts";
+import { onlineGroup, producers } from "../../src/requests/groups.ts";
 import { ClientType, Code } from "../../src/grpc/generated/definition_pb.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { Groups, Registrations } from "../../src/proxy/registrations.ts";

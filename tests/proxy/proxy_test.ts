@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { Durability } from "../../src/broker/durability/durability.ts";
-import { adminPeer } from "../../src/client/admin/ask.ts";
-import { onlineGroup } from "../../src/client/admin/groups.ts";
-import { createUser, deleteUser, putRules } from "../../src/client/admin/users.ts";
+import { adminPeer } from "../../src/requests/ask.ts";
+import { onlineGroup } from "../../src/requests/groups.ts";
+import { createUser, deleteUser, putRules } from "../../src/admin/users.ts";
 import { Code, MessageType, TransactionResolution } from "../../src/grpc/generated/definition_pb.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { bodyOf, leaseOf, message, METHODS, receiveRequest, sign } from "../grpc/client.ts";

@@ -12,7 +12,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import { systemClock } from "../../src/base/system_clock.ts";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import type { MessageStore, StoreOptions } from "../../src/store/message_store.ts";
 import {
   type GetResult,

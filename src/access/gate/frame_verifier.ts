@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { hexDigit } from "../../base/ascii.ts";
+import { hexDigit } from "../../base/text/ascii.ts";
 import { sha1Into } from "../../base/runtime/digests.ts";
 import type { FastRequest } from "../../remoting/fast_path.ts";
 import type { ValueRange } from "../../remoting/header_pattern.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The one check in front of a remoting server's handlers and fast paths. */
-import type { Clock } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
-import { oneAtATime } from "../../base/one_at_a_time.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { oneAtATime } from "../../base/loop/one_at_a_time.ts";
 import { QUOTA_USER_FIELD } from "../../protocol/bodies/quotas.ts";
 import type { Action } from "../../protocol/bodies/users.ts";
 import { isCopyTopic } from "../../protocol/message/retry_topic.ts";

@@ -3,8 +3,8 @@
  * Admits sends to the fast path. Every signature is verified; only the header's layout and the right to its
  * topic are cached. A send that is not admitted here takes the ordinary path, which gives the reason.
  */
-import { naturalIn } from "../../base/ascii.ts";
-import { isWorthATry } from "../../base/retries.ts";
+import { naturalIn } from "../../base/text/ascii.ts";
+import { isWorthATry } from "../../base/loop/retries.ts";
 import { KnownNames } from "../../protocol/known_names.ts";
 import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";

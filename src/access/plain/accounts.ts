@@ -6,8 +6,8 @@ import { isDeepStrictEqual } from "node:util";
 import { getLogger } from "@logtape/logtape";
 import type { Document } from "yaml";
 import { messageOf } from "../../base/message_of.ts";
-import { replaceSecretFile } from "../../base/replace_file.ts";
-import { readSavedText } from "../../base/saved_text.ts";
+import { replaceSecretFile } from "../../base/os/replace_file.ts";
+import { readSavedText } from "../../base/text/saved_text.ts";
 import { type Account, type AclFile, parseAclFile, parseYaml } from "./acl_file.ts";
 
 const logger = getLogger(["rmq", "access"]);

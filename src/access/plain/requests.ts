@@ -2,7 +2,7 @@
 /** Requests 50–54, which manage the accounts of ACL 1.0. [RMQ AdminBrokerProcessor of 4.9] */
 import { resolve } from "node:path";
 import { isSeq, Scalar } from "yaml";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { bool, type Fields, text } from "../../protocol/header.ts";
 import { encodeJson } from "../../protocol/java_json.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The rates that apply to one user's traffic on one topic, in one direction. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Allowance, QuotaExceeded } from "./allowance.ts";
 

@@ -4,7 +4,7 @@
  * password was proven; traffic without one has only the quotas of its topic.
  */
 import { hash } from "node:crypto";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import {
   COUNTED_ELSEWHERE,
   DEFAULT_NAME,

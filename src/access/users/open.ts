@@ -12,8 +12,8 @@ import {
 import { dirname, join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
-import { printable } from "../../base/printable.ts";
-import { replaceSecretFile } from "../../base/replace_file.ts";
+import { printable } from "../../base/text/printable.ts";
+import { replaceSecretFile } from "../../base/os/replace_file.ts";
 import type { Credentials } from "../../remoting/signature.ts";
 import type { Deletion } from "./deletions.ts";
 import { configuredCipher } from "./password_cipher.ts";

@@ -11,7 +11,7 @@
  */
 import { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
-import { nextTurn } from "../../base/slices.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
 import { asObject } from "../../protocol/bodies/json_fields.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import {

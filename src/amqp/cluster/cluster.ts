@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The worker is a client of the whole cluster: a JMS queue is a topic's queues on all masters. */
 import { crc32 } from "node:zlib";
-import { atMost } from "../../base/at_most.ts";
-import { type Clock, sleep } from "../../base/clock.ts";
-import { Refreshed, type RefreshPolicy } from "../../base/refreshed.ts";
-import type { AdminPeer } from "../../client/admin/ask.ts";
+import { atMost } from "../../base/loop/at_most.ts";
+import { type Clock, sleep } from "../../base/loop/clock.ts";
+import { Refreshed, type RefreshPolicy } from "../../base/loop/refreshed.ts";
+import type { AdminPeer } from "../../requests/ask.ts";
 import { COUNTED_ELSEWHERE, onBehalfOf } from "../../protocol/bodies/quotas.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { SystemTopic } from "../../protocol/topic_name.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { AdminPeer } from "../../client/admin/ask.ts";
-import { autoCreateTopic } from "../../client/admin/auto_create.ts";
-import { putTopic } from "../../client/admin/topics.ts";
+import type { AdminPeer } from "../../requests/ask.ts";
+import { autoCreateTopic } from "../../requests/auto_create.ts";
+import { putTopic } from "../../requests/topics.ts";
 import { topicConfig } from "../../protocol/bodies/topic_config.ts";
 import { TEMPORARY_TOPIC } from "./names.ts";
 

@@ -3,9 +3,9 @@
  * A durable subscription is a consumer group with its definition in an attribute. The group table is flushed
  * before a change is confirmed, and offsets are not; so the definition has the time at which it began.
  */
-import type { AdminPeer } from "../../client/admin/ask.ts";
-import { deleteGroup, putGroup } from "../../client/admin/groups.ts";
-import { maxOffset, offsetByTime, writeOffset } from "../../client/admin/offsets.ts";
+import type { AdminPeer } from "../../requests/ask.ts";
+import { deleteGroup, putGroup } from "../../requests/groups.ts";
+import { maxOffset, offsetByTime, writeOffset } from "../../requests/offsets.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { AmqpError, Condition } from "../wire/errors.ts";
 import { committedOffset, findGroup } from "./reads.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Registers this broker's AMQP producers, as one client, with the masters that they may send to. */
-import { HEARTBEAT_MS, producerHeartbeat, unregisterProducerRequest } from "../../client/heartbeats.ts";
+import { HEARTBEAT_MS, producerHeartbeat, unregisterProducerRequest } from "../../requests/heartbeats.ts";
 import type { Master } from "../channel.ts";
 import { type Context, memberIdOf } from "../context.ts";
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The requests by which feeds read queues and learn about groups. */
-import { type AdminPeer, ask, askFor } from "../../client/admin/ask.ts";
-import { refusal } from "../../client/answer.ts";
-import { expandBatches } from "../../client/inner_batch.ts";
-import { messagesOf, type ReceivedMessage } from "../../client/received_message.ts";
+import { type AdminPeer, ask, askFor } from "../../requests/ask.ts";
+import { refusal } from "../../requests/answer.ts";
+import { expandBatches } from "../../requests/inner_batch.ts";
+import { messagesOf, type ReceivedMessage } from "../../requests/received_message.ts";
 import { decodeConsumerList } from "../../protocol/bodies/consumer_list.ts";
 import { decodeIndexes, encodeJmsCommit } from "../../protocol/bodies/jms_commit.ts";
 import { TAG_EXPRESSION } from "../../protocol/bodies/subscription_data.ts";

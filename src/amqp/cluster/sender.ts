@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Stores the messages of one session. */
 import { messageOf } from "../../base/message_of.ts";
-import { refusal } from "../../client/answer.ts";
+import { refusal } from "../../requests/answer.ts";
 import { type JmsSend, sendRequestOf } from "../../protocol/bodies/jms_commit.ts";
 import { encodeSendV2, type SendOutcome, sendOutcomeOf } from "../../protocol/headers/send.ts";
 import { RequestCode } from "../../protocol/request_code.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The feed of a queue browser: the messages that no consumer has, without taking them. */
-import { sleep } from "../../base/clock.ts";
+import { sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { maxOffset } from "../../client/admin/offsets.ts";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import { maxOffset } from "../../requests/offsets.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
 import type { Master } from "../channel.ts";
 import { committedOffset, findConsumed, pull } from "../cluster/reads.ts";

@@ -4,7 +4,7 @@
  * them among its consumers on this broker. It fetches only while a consumer has credit.
  */
 import { Buffer } from "node:buffer";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { JmsReceipt } from "../../protocol/bodies/jms_commit.ts";
 import { retryDelayMs, type RetryPolicy } from "../../protocol/bodies/retry_policy.ts";
 import { type Context, MESSAGE_OVERHEAD_BYTES } from "../context.ts";

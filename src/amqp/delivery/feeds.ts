@@ -3,8 +3,8 @@
 import { randomUUID } from "node:crypto";
 import { type Need, onGroup, onTopic } from "../../access/access.ts";
 import type { JmsHolder } from "../../protocol/bodies/jms_holders.ts";
-import { deleteGroup } from "../../client/admin/groups.ts";
-import { deleteTopic } from "../../client/admin/topics.ts";
+import { deleteGroup } from "../../requests/groups.ts";
+import { deleteTopic } from "../../requests/topics.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import type { Master } from "../channel.ts";
 import { findDefinition, isSameSubscription } from "../cluster/durable.ts";

@@ -5,9 +5,9 @@
  * A message that a consumer gives back stays here, so the next consumer gets it at once and in order. Handing it
  * back to its broker would delay it and count as an attempt; that is done only if the group has other members.
  */
-import { consumerHeartbeat, HEARTBEAT_MS, unregisterConsumerRequest } from "../../client/heartbeats.ts";
-import type { ReceivedMessage } from "../../client/received_message.ts";
-import { subscriptionOf } from "../../client/subscription.ts";
+import { consumerHeartbeat, HEARTBEAT_MS, unregisterConsumerRequest } from "../../requests/heartbeats.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
+import { subscriptionOf } from "../../requests/subscription.ts";
 import type { JmsReceipt } from "../../protocol/bodies/jms_commit.ts";
 import { type JmsHolder, placeKeyOf } from "../../protocol/bodies/jms_holders.ts";
 import { retryPolicyOf } from "../../protocol/bodies/retry_policy.ts";

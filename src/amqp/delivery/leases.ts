@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A lease is a group's hold on a popped message. One that is neither renewed nor ended expires. */
 import { messageOf } from "../../base/message_of.ts";
-import type { AdminPeer } from "../../client/admin/ask.ts";
-import { fitsBatchAck, PopApi } from "../../client/pop_api.ts";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { AdminPeer } from "../../requests/ask.ts";
+import { fitsBatchAck, PopApi } from "../../requests/pop_api.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { TAG_EXPRESSION } from "../../protocol/bodies/subscription_data.ts";
 import type { PopReceipt } from "../../protocol/pop_receipt.ts";
 import { findConsumed } from "../cluster/reads.ts";

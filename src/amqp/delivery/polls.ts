@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Keeps one long poll going for each place that a feed reads from, as masters and queues come and go. */
-import { sleep } from "../../base/clock.ts";
+import { sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";

@@ -4,8 +4,8 @@
  * it ended at the start. Nothing is stored for it. It follows the topic's `Tail`; a slow subscriber lags in the
  * log, not in memory, and reads on its own until it has caught up.
  */
-import { maxOffset, offsetByTime } from "../../client/admin/offsets.ts";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import { maxOffset, offsetByTime } from "../../requests/offsets.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { Master } from "../channel.ts";
 import type { Context } from "../context.ts";
 import type { Filter } from "../selector/selector.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads the end of a topic once for all its non-durable subscribers on this broker. */
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { Master } from "../channel.ts";
 import { pull } from "../cluster/reads.ts";
 import type { Context } from "../context.ts";

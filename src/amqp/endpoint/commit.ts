@@ -4,8 +4,8 @@
  * take all of it. Otherwise all sends are stored before any receipt, and a crash can duplicate but never lose.
  */
 import { messageOf } from "../../base/message_of.ts";
-import { stepByStep } from "../../base/steps.ts";
-import { refusal } from "../../client/answer.ts";
+import { stepByStep } from "../../base/loop/steps.ts";
+import { refusal } from "../../requests/answer.ts";
 import { decodeIndexes, encodeInSteps } from "../../protocol/bodies/jms_commit.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";

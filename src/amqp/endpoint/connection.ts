@@ -2,7 +2,7 @@
 /** One AMQP connection: SASL, open and close, and its sessions. [AMQP 2.4, 5.3] */
 import type { Buffer } from "node:buffer";
 import type { Need } from "../../access/access.ts";
-import type { Timer } from "../../base/clock.ts";
+import type { Timer } from "../../base/loop/clock.ts";
 import { VERSION } from "../../base/version.ts";
 import { namedLibrary } from "../../remoting/connected.ts";
 import type { Ask, Login } from "../channel.ts";

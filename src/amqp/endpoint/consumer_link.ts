@@ -3,7 +3,7 @@
 import { ANY_TOPIC } from "../../access/access.ts";
 import { MAY_CONSUME, onMessage } from "../../access/copies.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { withPlainBody } from "../../client/received_message.ts";
+import { withPlainBody } from "../../requests/received_message.ts";
 import { encodeProperties } from "../../protocol/message/properties.ts";
 import { isDlqTopic, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { isTemporary, topicOf } from "../cluster/names.ts";

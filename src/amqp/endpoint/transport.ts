@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The worker's end of a socket: flow control in both directions, and the timers that detect a dead peer. */
 import { Buffer } from "node:buffer";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { Library } from "../../protocol/bodies/connected_clients.ts";
 import { postable, type ToBroker } from "../channel.ts";
 import { encodeFrame, FrameInput } from "../wire/frames.ts";

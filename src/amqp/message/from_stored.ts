@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Converts a stored message, from any protocol, to an AMQP message. Stored properties are never trusted. */
 import { Buffer } from "node:buffer";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { messageExpiryOf } from "../../protocol/message/time_to_live.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { JmsProperty } from "../../protocol/message/reserved_properties.ts";

@@ -4,7 +4,7 @@
  * set one, and a consumer that can't decode a message would fail on it at every redelivery.
  */
 import { Buffer, isUtf8 } from "node:buffer";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { isEmptyBody } from "../../protocol/message/bridged_fields.ts";
 import { asBuffer } from "../../protocol/message/record.ts";
 import { JmsProperty } from "../../protocol/message/reserved_properties.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The worker's connection to its own broker. It needs no socket, no TLS and no credentials. */
-import { garbage } from "../../base/garbage.ts";
+import { garbage } from "../../base/memory/garbage.ts";
 import { COUNTED_ELSEWHERE } from "../../protocol/bodies/quotas.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Applies selectors to stored messages, with the values that a JMS consumer would see. */
 import type { Buffer } from "node:buffer";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { JmsProperty } from "../../protocol/message/reserved_properties.ts";
 import { type Envelope, envelopeOf } from "../message/from_stored.ts";
 import { PropertyField } from "../message/sections.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds the few selectors that can match a message, so that its cost does not grow with a topic's subscribers. */
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { type Token, tokensOf } from "./lexer.ts";
 import { asNumber, asText } from "./operators.ts";
 import { valueOf } from "./selector.ts";

@@ -3,7 +3,7 @@ import type { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import { AwsV4Signer } from "aws4fetch";
 import { messageOf } from "../message_of.ts";
-import { nextTurn } from "../slices.ts";
+import { nextTurn } from "../loop/slices.ts";
 import { type ByteRange, MissingObjectError, type ObjectStore } from "./object_store.ts";
 import { bucketUrl, type Credentials, type S3Access } from "./s3_access.ts";
 import { RenewedCredentials } from "./s3_credentials.ts";

@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { readFile } from "node:fs/promises";
 import { messageOf } from "../message_of.ts";
-import { savedText } from "../saved_text.ts";
+import { savedText } from "../text/saved_text.ts";
 import type { Credentials, CredentialsFile, CredentialSource, WebIdentity } from "./s3_access.ts";
 import { errorOf, RequestError, rootOf, textAt } from "./s3_replies.ts";
 import type { Send } from "./s3_transport.ts";

@@ -5,7 +5,7 @@
  */
 import { type Agent, type IncomingMessage, request } from "node:http";
 import process from "node:process";
-import { withoutBrackets } from "../hosts.ts";
+import { withoutBrackets } from "../net/hosts.ts";
 import { messageOf } from "../message_of.ts";
 import { agentFor } from "../tls/http_agent.ts";
 

@@ -2,7 +2,7 @@
 /** Reads the XML of S3 and STS. S3 may send invalid XML with status 200, so nothing partial is accepted. */
 import type { Buffer } from "node:buffer";
 import { parseXml, XmlElement } from "@rgrove/parse-xml";
-import { printable } from "../printable.ts";
+import { printable } from "../text/printable.ts";
 
 const MAX_EXPLANATION_LENGTH = 300;
 

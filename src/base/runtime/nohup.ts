@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { isatty } from "node:tty";
-import { readSystemFile } from "../system_file.ts";
+import { readSystemFile } from "../os/system_file.ts";
 import { runtimeName } from "./name.ts";
 
 const SIGHUP_BIT = 1n;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What happens to connections before their first request, summed over a server's ports, for metrics. */
 import { getLogger } from "@logtape/logtape";
-import { printable } from "../printable.ts";
+import { printable } from "../text/printable.ts";
 
 const logger = getLogger(["rmq", "tls"]);
 

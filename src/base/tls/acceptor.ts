@@ -11,7 +11,7 @@ import { setImmediate } from "node:timers";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
 import { AcceptCounts, type Refusal } from "./accept_counts.ts";
 import { ServerCertificates, type ServerTls } from "./certificates.ts";
-import type { Clock, Timer } from "../clock.ts";
+import type { Clock, Timer } from "../loop/clock.ts";
 import { messageOf } from "../message_of.ts";
 import { allowPartialTrustChain } from "../runtime/tls.ts";
 import { type Endpoint, networkMatcher, readProxyHeader, startsProxyHeader } from "./proxy_header.ts";

@@ -4,7 +4,7 @@ import { getLogger } from "@logtape/logtape";
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { messageOf } from "../message_of.ts";
-import { savedText } from "../saved_text.ts";
+import { savedText } from "../text/saved_text.ts";
 
 const logger = getLogger(["rmq", "tls"]);
 

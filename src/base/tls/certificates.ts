@@ -3,7 +3,7 @@
 import { getLogger } from "@logtape/logtape";
 import type { TlsOptions, TLSSocket } from "node:tls";
 import { CertificateFiles, type CertificatePaths, expiryMs } from "./certificate_files.ts";
-import type { Clock, Timer } from "../clock.ts";
+import type { Clock, Timer } from "../loop/clock.ts";
 import { distrust } from "../runtime/tls.ts";
 import { selfSigned } from "./self_signed.ts";
 import { policyBreach, policyOptions, type TlsPolicy } from "./tls_policy.ts";

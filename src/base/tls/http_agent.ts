@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Agent } from "node:http";
 import type { Socket } from "node:net";
-import { withoutBrackets } from "../hosts.ts";
+import { withoutBrackets } from "../net/hosts.ts";
 import { type ClientTls, connector, openSocket } from "./connect.ts";
 
 /**

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests for the broker's status, statistics, files and metadata. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { encodeBrokerStats } from "../../protocol/bodies/broker_stats.ts";
 import { encodeKvTable } from "../../protocol/bodies/kv_table.ts";
 import { type SubscriptionData, subscriptionDataToJson } from "../../protocol/bodies/subscription_data.ts";
@@ -13,7 +13,7 @@ import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
-import { slicedJson } from "../files/text_parts.ts";
+import { slicedJson } from "../state/text_parts.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";

@@ -3,7 +3,7 @@
  * Queue allocation strategies. Each share is computed from the same sorted lists, so all parties that see the
  * same members agree. [RMQ AllocateMessageQueueAveragely, AllocateMessageQueueAveragelyByCircle]
  */
-import { averagely } from "../../client/averagely.ts";
+import { averagely } from "../../requests/allocate_queues.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
 
 /** Returns a client's queues; undefined if it is not a member. */

@@ -7,10 +7,10 @@
  * member. Consumers are notified of membership changes so that they can rebalance.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
-import { StepQueue } from "../../base/steps.ts";
-import { atEndOfTurn } from "../../base/turn.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { StepQueue } from "../../base/loop/steps.ts";
+import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { libraryOf } from "../../protocol/bodies/client_connections.ts";
 import type {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
-import { Refreshed, strictPolicy } from "../../base/refreshed.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { Refreshed, strictPolicy } from "../../base/loop/refreshed.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
 import { isReadable } from "../../protocol/bodies/topic_config.ts";
 import { logicalBrokerName } from "../../protocol/bodies/topic_queue_mapping.ts";

@@ -2,8 +2,8 @@
 /** LIST_CLIENTS and DISCONNECT_CLIENTS, for the ports of this broker and for the proxies that are its clients. */
 import { auditChange } from "../../access/audit.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { isProxyId } from "../../client/heartbeats.ts";
-import { successful } from "../../client/answer.ts";
+import { isProxyId } from "../../requests/heartbeats.ts";
+import { successful } from "../../requests/answer.ts";
 import {
   type ClientList,
   decodeClientList,

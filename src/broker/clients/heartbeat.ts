@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** HEART_BEAT, UNREGISTER_CLIENT, CHECK_CLIENT_CONFIG: client registration. [RMQ ClientManageProcessor] */
-import type { Clock } from "../../base/clock.ts";
-import { allSteps, type Steps } from "../../base/steps.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { allSteps, type Steps } from "../../base/loop/steps.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import {
   type ConsumerData,

@@ -3,8 +3,8 @@
  * `lockInStrictMode`: a queue lock counts only if most of `totalReplicas` brokers grant it, so the broker that
  * takes over from a master does not give the queue to a second client. [RMQ AdminBrokerProcessor.lockBatchMQ]
  */
-import type { Clock } from "../../base/clock.ts";
-import { successful } from "../../client/answer.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { successful } from "../../requests/answer.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { decodeLockedQueues, encodeLockBatch, type LockBatch } from "../../protocol/bodies/lock_batch.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";

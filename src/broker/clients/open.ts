@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join } from "node:path";
 import type { MessageStore } from "../../store/message_store.ts";
-import { JsonFile } from "../files/json_file.ts";
+import { JsonFile } from "../state/json_file.ts";
 import { ConsumerFilters } from "../filter/consumer_filters.ts";
 import type { BrokerContext } from "../context.ts";
 import { Clients } from "./clients.ts";

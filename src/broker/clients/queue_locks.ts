@@ -8,10 +8,10 @@
  * still consuming. After a crash the first request wins, as after any restart of Apache.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { asArray, asInteger, asTextList } from "../../protocol/bodies/json_fields.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 

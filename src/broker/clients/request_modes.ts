@@ -11,7 +11,7 @@ import {
 import { stringifyJson } from "../../protocol/java_json.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 
 /** Only existing groups and topics are accepted, but there can be many pairs. */
 const MAX_ENTRIES = 100_000;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads the recent part of the log in blocks, between which the broker serves requests. */
 import { Buffer } from "node:buffer";
-import { nextTurn } from "../../base/slices.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
 import { BLANK_BYTES, emptyFrame, frameRecord, type RecordFrame } from "../../protocol/message/record.ts";
 import { MAGIC_PREFIX } from "../../store/log/log_scan.ts";
 import { plausibleLength } from "../../store/log/record_head.ts";

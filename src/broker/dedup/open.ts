@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Sends without duplicates: within a topic's `dedup.window`, a repeated send gets the first one's result. */
-import type { Timer } from "../../base/clock.ts";
+import type { Timer } from "../../base/loop/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { type Family, gauge } from "../../base/metric_family.ts";
 import type { MessageStore } from "../../store/message_store.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds the stored message that a send repeats, and remembers the sends that are stored. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import type { MessageStore } from "../../store/message_store.ts";

@@ -4,7 +4,7 @@
  * A slave keeps following its log, to be ready for an election.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { LogReader, offsetBefore, type ReadLog } from "./log_reader.ts";
 import type { RecentMessages } from "./recent_messages.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The topics that have a `dedup.window`, and the entries that their messages get. */
 import { Buffer } from "node:buffer";
-import { recurringText } from "../../base/recurring_text.ts";
-import { TurnValue } from "../../base/turn_value.ts";
-import type { Clock } from "../../base/clock.ts";
+import { recurringText } from "../../base/text/recurring_text.ts";
+import { TurnValue } from "../../base/loop/turn_value.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { DEDUP_WINDOW, dedupWindowMs } from "../../protocol/dedup.ts";
 import { Property, PropertyText } from "../../protocol/message/properties.ts";

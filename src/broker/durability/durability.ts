@@ -4,9 +4,9 @@
  * everything else for *written*. A SYNC_MASTER also waits for slaves, in parallel. A message with WAIT=false
  * waits for *written* only. [RMQ CommitLog.handleDiskFlushAndHA]
  */
-import type { Clock, Timer } from "../../base/clock.ts";
-import { sendNow } from "../../base/turn.ts";
-import { TurnValue } from "../../base/turn_value.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { sendNow } from "../../base/loop/turn.ts";
+import { TurnValue } from "../../base/loop/turn_value.ts";
 import type { SlaveProblem } from "../../protocol/bodies/slave_problem.ts";
 import type { StoreRefusedError } from "../../store/types.ts";
 import type { ReplicaPolicy, Replicas } from "./replica_policy.ts";

@@ -9,7 +9,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { join } from "node:path";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { addToSet, BloomFilter, mayBeInSet } from "../../filter/bloom_filter.ts";
 import { ExpressionError } from "../../filter/sql/expression_error.ts";
@@ -20,7 +20,7 @@ import { SQL_EXPRESSION, type SubscriptionData } from "../../protocol/bodies/sub
 import { Property } from "../../protocol/message/properties.ts";
 import type { Files } from "../../store/files/files.ts";
 import type { MessageFilter, QueueExtension } from "../../store/types.ts";
-import { JsonFile } from "../files/json_file.ts";
+import { JsonFile } from "../state/json_file.ts";
 import { compiled } from "./message_filter.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import type { Subscription } from "./subscription.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests for consumer groups. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { decodeGroupDeletions } from "../../protocol/bodies/deletions.ts";
 import {
   decodeGroupConfig,
@@ -26,8 +26,8 @@ import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
-import { metadataPage } from "../files/metadata_page.ts";
-import { slicedJsonResponse } from "../files/text_parts.ts";
+import { metadataPage } from "../state/metadata_page.ts";
+import { slicedJsonResponse } from "../state/text_parts.ts";
 import { requireGroupName } from "../../protocol/topic_name.ts";
 import { MAX_QUEUE_COUNT } from "../topics/admin_topic.ts";
 import type { Groups } from "./groups.ts";

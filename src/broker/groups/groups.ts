@@ -8,7 +8,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { isDeepStrictEqual } from "node:util";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import {
@@ -24,7 +24,7 @@ import { boundTopicOf } from "../../protocol/lite.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Files } from "../../store/files/files.ts";
 import { alterAttributes, GROUP_ATTRIBUTES } from "../topics/attributes.ts";
-import { JournaledFile } from "../files/journaled_file.ts";
+import { JournaledFile } from "../state/journaled_file.ts";
 import { groupNameProblem, isBrokerGroup, isLightName } from "../../protocol/topic_name.ts";
 import { type GroupRow, GROUPS_FORMAT, isEmptyRow } from "./groups_format.ts";
 

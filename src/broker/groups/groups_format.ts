@@ -8,7 +8,7 @@ import {
   type GroupTable,
   groupTableFromJson,
 } from "../../protocol/bodies/subscription_group.ts";
-import type { TableFormat } from "../files/table_changes.ts";
+import type { TableFormat } from "../state/table_changes.ts";
 
 /** Everything stored under a group's name. A topic can be forbidden to a group that does not exist yet. */
 export interface GroupRow {

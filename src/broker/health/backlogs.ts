@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a group has left to do: how much, how old it is, and whether it moves. */
 import { parseLiteQueue } from "../../protocol/lite.ts";
-import type { Inquiry } from "../inquiry/inquiry.ts";
-import { lagOf, type Position } from "../inquiry/positions.ts";
+import type { Inquiry } from "../diagnostics/diagnostics.ts";
+import { lagOf, type Position } from "../diagnostics/positions.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { type GroupTopic, reportedTopic } from "./group_queues.ts";
 

@@ -4,18 +4,18 @@
  * kept in `rmq/deleted_unread.json`, and go with the group. Messages that its filter would have skipped count too.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { printable } from "../../base/printable.ts";
+import { printable } from "../../base/text/printable.ts";
 import type { GroupSymptom } from "../../protocol/bodies/broker_health.ts";
 import { asArray, asInteger, asObject, asText } from "../../protocol/bodies/json_fields.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { ALL_MQTT_SESSIONS, mqttNameOf, type SubscriberLoss } from "../../protocol/mqtt_groups.ts";
 import { RESERVE_TIME } from "../../protocol/retention.ts";
 import type { BrokerContext } from "../context.ts";
-import { ConfigFileError, type JsonFile } from "../files/json_file.ts";
-import { positionOf, positionsOf, type PositionSources } from "../inquiry/positions.ts";
+import { ConfigFileError, type JsonFile } from "../state/json_file.ts";
+import { positionOf, positionsOf, type PositionSources } from "../diagnostics/positions.ts";
 import { isStillSubscribed } from "../offsets/admin_offset.ts";
 import { queueKey } from "../pop/queue_key.ts";
 import { type GroupTopic, isWatched, keyOf, reportedTopic, watchedGroups } from "./group_queues.ts";

@@ -2,7 +2,7 @@
 import { parseLiteQueue } from "../../protocol/lite.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
-import type { PositionSources } from "../inquiry/positions.ts";
+import type { PositionSources } from "../diagnostics/positions.ts";
 
 export interface GroupTopic {
   readonly group: string;

@@ -4,9 +4,9 @@
  * because only a comparison over time shows that a group stands still. Times start anew when the broker opens.
  */
 import { getLogger } from "@logtape/logtape";
-import { atMost } from "../../base/at_most.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
+import { atMost } from "../../base/loop/at_most.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { type GroupSymptom, LATE_MESSAGES, type SymptomKind } from "../../protocol/bodies/broker_health.ts";
@@ -16,9 +16,9 @@ import { parseLiteQueue } from "../../protocol/lite.ts";
 import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import type { OnlineGroup } from "../clients/clients.ts";
-import { letterCounts } from "../inquiry/dead_letters.ts";
-import type { Inquiry } from "../inquiry/inquiry.ts";
-import { positionsOf, type PositionSources } from "../inquiry/positions.ts";
+import { letterCounts } from "../diagnostics/dead_letters.ts";
+import type { Inquiry } from "../diagnostics/diagnostics.ts";
+import { positionsOf, type PositionSources } from "../diagnostics/positions.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import { type Backlog, backlogAt, joined } from "./backlogs.ts";

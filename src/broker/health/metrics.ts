@@ -3,7 +3,7 @@
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { crc32 } from "node:zlib";
-import { formatHost } from "../../base/hosts.ts";
+import { formatHost } from "../../base/net/hosts.ts";
 import { type Family, gauge, type Sample } from "../../base/metric_family.ts";
 import { agreedDefinition } from "../../protocol/bodies/broker_health.ts";
 import { isWritable } from "../../protocol/bodies/topic_config.ts";

@@ -4,7 +4,7 @@
  * them. Reads throw I/O errors, and return undefined for a record that has expired or is corrupt.
  */
 import { Buffer } from "node:buffer";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import {
   appendProperty,
   parseProperties,

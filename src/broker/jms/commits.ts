@@ -15,9 +15,9 @@
  * therefore be late or lost. All state is in the log, and is as durable and as replicated as the messages.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../base/clock.ts";
+import type { Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { StepQueue, type Steps } from "../../base/steps.ts";
+import { StepQueue, type Steps } from "../../base/loop/steps.ts";
 import { isJmsGroup } from "../../protocol/jms_groups.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";

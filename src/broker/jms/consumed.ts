@@ -3,7 +3,7 @@
  * The messages that commits have consumed. POP delivers at least once: after a crash it repeats messages that
  * were acknowledged, and may revive one twice. This table tells such a repeat from a message that is still due.
  */
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 
 /** A group has consumed the messages of a queue whose log offsets are above `after`, up to `last`. */
 export type Span = readonly [group: string, queue: string, after: number, last: number];

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The requests, only in rmq, that the AMQP worker of any broker sends to a master. */
 import { Buffer } from "node:buffer";
-import type { Steps } from "../../base/steps.ts";
+import type { Steps } from "../../base/loop/steps.ts";
 import {
   decodeInSteps,
   decodeJmsCommit,

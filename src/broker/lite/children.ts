@@ -2,7 +2,7 @@
 /** The lite topics that have a queue in this store, by parent. They are known by the names of their queues. */
 import { parseLiteQueue } from "../../protocol/lite.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 
 export interface ChildrenOptions {

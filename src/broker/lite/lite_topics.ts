@@ -5,8 +5,8 @@
  * event that can make messages deliverable offers the queue to its subscribers.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
+import type { Timer } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
 import { boundTopicOf, isLiteParent, LiteAttribute, parseLiteQueue } from "../../protocol/lite.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Quotas } from "../../access/quotas/quotas.ts";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Clients } from "../clients/clients.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Metrics of the budgets of memory and connections. */
-import { clientBuffers } from "../../base/client_buffers.ts";
-import { CLIENT_SHARE, clientConnections } from "../../base/descriptors.ts";
-import type { MemoryBudget } from "../../base/memory_budget.ts";
+import { clientBuffers } from "../../base/memory/client_buffers.ts";
+import { CLIENT_SHARE, clientConnections } from "../../base/os/descriptors.ts";
+import type { MemoryBudget } from "../../base/memory/memory_budget.ts";
 import { type Family, gauge } from "../../base/metric_family.ts";
 
 export function budgetMetrics({ totalBytes }: MemoryBudget): Family[] {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { setImmediate } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
-import { Slices } from "../../base/slices.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import type { Family, Labels } from "../../base/metric_family.ts";
 
 const logger = getLogger(["rmq", "broker"]);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests that query and clone consumer offsets. [RMQ AdminBrokerProcessor, Broker2Client] */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import {
   consumeStatsListPieces,
   consumeStatsPieces,
@@ -31,7 +31,7 @@ import type { Response } from "../../remoting/command.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
-import { slicedBody, withinFrame } from "../files/text_parts.ts";
+import { slicedBody, withinFrame } from "../state/text_parts.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { ConsumerOffsets } from "./consumer_offsets.ts";
 import type { PopProgress } from "./offset_table.ts";

@@ -7,11 +7,11 @@
  * are durable within the flush interval or at `close`. Pending resets and pull offsets are not stored.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { isMemberName } from "../../protocol/broadcast.ts";
 import type { Files } from "../../store/files/files.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 import {
   type CommittedOffset,
   jsonOf,

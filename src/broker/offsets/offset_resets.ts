@@ -4,11 +4,11 @@
  * version that includes the reset. A returning master adopts higher offsets from its slaves, and must not let
  * a slave that missed a reset undo it.
  */
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { asObject, isObject } from "../../protocol/bodies/json_fields.ts";
-import { JournaledFile, type TablePlace } from "../files/journaled_file.ts";
-import type { TableFormat } from "../files/table_changes.ts";
+import { JournaledFile, type TablePlace } from "../state/journaled_file.ts";
+import type { TableFormat } from "../state/table_changes.ts";
 
 /** Every live slave knows of a reset this old; slaves copy within a minute. */
 const KEPT_MS = 7 * 24 * 3_600_000;

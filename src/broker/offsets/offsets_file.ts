@@ -9,12 +9,12 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { dirname, join } from "node:path";
-import type { Clock } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
-import type { TablePlace } from "../files/journaled_file.ts";
-import { type Digest, JsonFile } from "../files/json_file.ts";
-import { TableJournal } from "../files/table_journal.ts";
+import type { TablePlace } from "../state/journaled_file.ts";
+import { type Digest, JsonFile } from "../state/json_file.ts";
+import { TableJournal } from "../state/table_journal.ts";
 import { ChangedRows, type RowKey } from "./changed_rows.ts";
 import { OffsetTable } from "./offset_table.ts";
 import { offsetEntries, replayOffsets, type StoredOffsets, storedOffsets } from "./offsets_journal.ts";

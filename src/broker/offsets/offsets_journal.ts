@@ -10,7 +10,7 @@
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { asObject, type JsonObject } from "../../protocol/bodies/json_fields.ts";
 import { parseJsonObject, stringifyJson } from "../../protocol/java_json.ts";
-import type { Digest } from "../files/json_file.ts";
+import type { Digest } from "../state/json_file.ts";
 import type { RowKey } from "./changed_rows.ts";
 import { iterateOffsets, type OffsetTable, partsOf, SEPARATOR } from "./offset_table.ts";
 import { type Mark, markFields, markOfFields, markOfFile } from "./table_mark.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 import type { BrokerContext } from "../context.ts";
 import { ConsumerOffsets } from "./consumer_offsets.ts";
 import type { OffsetResets } from "./offset_resets.ts";

@@ -6,7 +6,7 @@
  */
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 import {
   type CommittedOffset,
   jsonOf,

@@ -3,7 +3,7 @@
  * ACK_MESSAGE (200051) and BATCH_ACK_MESSAGE (200151). An ack finishes only the delivery that its receipt names.
  * A late one, for a message that is being retried, succeeds and changes nothing. [RMQ AckMessageProcessor]
  */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { type BatchAck, decodeBatchAckRequest } from "../../protocol/bodies/batch_ack.ts";
 import type { PoppedBatch } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";

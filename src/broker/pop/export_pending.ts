@@ -4,8 +4,8 @@
  * of an unordered pop becomes a checkpoint, so that the consumer offset can pass it and what was acknowledged after
  * it. Its receipt no longer counts.
  */
-import type { Clock } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
 import { isMemberName } from "../../protocol/broadcast.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";

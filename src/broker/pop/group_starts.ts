@@ -5,7 +5,7 @@
  * first asks the topic's other masters, and adopts the earliest.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { POP_FROM, popFromMs } from "../../protocol/pop_start.ts";
 import type { MessageStore } from "../../store/message_store.ts";

@@ -5,7 +5,7 @@
  * group, which wakes the next if it leaves messages behind. [RMQ PopLongPollingService]
  */
 import { setImmediate } from "node:timers";
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import type { MessageStore } from "../../store/message_store.ts";

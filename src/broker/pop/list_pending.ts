@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** LIST_PENDING_MESSAGES: a group's pending messages, queue by queue. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import {
   MAX_PENDING_LISTED,
   type PendingMessage,

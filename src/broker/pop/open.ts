@@ -6,7 +6,7 @@ import type { BrokerContext } from "../context.ts";
 import type { NameServers } from "../registration/open.ts";
 import { PopConsumption, type PopConsumptionOptions } from "./consumption.ts";
 import { askOtherDefinitions, askOtherStarts } from "./other_masters.ts";
-import { remoteMessages } from "./remote_messages.ts";
+import { remoteMessages } from "./apache/remote_messages.ts";
 
 type Needed =
   | "topics"

@@ -3,7 +3,7 @@
  * POP_MESSAGE (200050): gives any member of a group messages from any queue. A popped message is hidden from
  * the group until it is acknowledged or its invisible time ends. [RMQ PopMessageProcessor]
  */
-import { nextTurn } from "../../base/slices.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import {

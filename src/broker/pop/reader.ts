@@ -5,7 +5,7 @@
  */
 import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
 import { MAX_BITS } from "../../protocol/bodies/batch_ack.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";

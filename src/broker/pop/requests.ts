@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The operations and remoting handlers of POP consumption. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { ChangeInvisibleTimeRequest, PopRequest } from "../../protocol/headers/pop.ts";
 import { RequestCode } from "../../protocol/request_code.ts";

@@ -4,13 +4,13 @@
  * a group that catches up does not take the disk from producers. Pulls over the limit wait; bytes over the limit
  * count towards the next periods. [RMQ ColdDataCgCtrService]
  */
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { asInteger, asObject } from "../../protocol/bodies/json_fields.ts";
 import { refused } from "../../protocol/response_error.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 
 const PERIOD_MS = 5000;
 /** A group is listed for this long after its last cold read. */

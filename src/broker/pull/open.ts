@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join } from "node:path";
-import { usableMemory } from "../../base/memory.ts";
+import { usableMemory } from "../../base/memory/memory.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { JsonFile } from "../files/json_file.ts";
+import { JsonFile } from "../state/json_file.ts";
 import type { BrokerContext } from "../context.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { ColdReads } from "./cold_reads.ts";

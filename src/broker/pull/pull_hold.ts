@@ -4,8 +4,8 @@
  * of its connection. A woken pull is served from the start and never held twice. [RMQ PullRequestHoldService]
  */
 import { setImmediate } from "node:timers";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import type { ArrivalListener } from "../../store/dispatch/dispatcher.ts";

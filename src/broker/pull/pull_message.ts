@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361). [RMQ PullMessageProcessor, DefaultPullMessageResultHandler] */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { isReadable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { type PullRequest, pullRequest, pullResponse } from "../../protocol/headers/pull.ts";

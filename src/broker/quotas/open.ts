@@ -9,7 +9,7 @@ import { messageOf } from "../../base/message_of.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { BrokerContext } from "../context.ts";
-import { JsonFile } from "../files/json_file.ts";
+import { JsonFile } from "../state/json_file.ts";
 import { StoredQuotas } from "./table.ts";
 
 const logger = getLogger(["rmq", "access"]);

@@ -4,7 +4,7 @@
  * are known only for users that have such a limit, and only since this broker became master.
  */
 import type { Quotas } from "../../access/quotas/quotas.ts";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { SendRequest } from "../../protocol/headers/send.ts";
 import { liteQueueOf } from "../../protocol/lite.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";

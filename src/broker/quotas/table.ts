@@ -18,7 +18,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 
 /** Each change writes and copies the whole table. A default covers any number of users. */
 const MAX_QUOTAS = 5000;

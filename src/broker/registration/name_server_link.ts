@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import { atMost } from "../../base/at_most.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
+import { atMost } from "../../base/loop/at_most.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { Connection } from "../../remoting/connection.ts";
 

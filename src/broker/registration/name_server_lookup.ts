@@ -4,8 +4,8 @@
  * one line of `host:port` items separated by `;`. [RMQ DefaultTopAddressing]
  */
 import { getLogger } from "@logtape/logtape";
-import { splitAddresses } from "../../base/addresses.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
+import { splitAddresses } from "../../base/net/addresses.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { parseAddress } from "../../remoting/host_address.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -61,7 +61,7 @@ export class NameServerLookup {
 /** Fetches the list once. Rejects if the response is not a list of addresses. */
 export async function nameServersAt(url: string): Promise<string[]> {
   // Loaded on demand: few brokers need an HTTP client.
-  const { directGet } = await import("../../base/direct_get.ts");
+  const { directGet } = await import("../../base/net/direct_get.ts");
   const text = await directGet(new URL(url), MAX_ANSWER_LENGTH, AbortSignal.timeout(TIMEOUT_MS));
   const addresses = splitAddresses(text.trim().split(/[\r\n]/)[0]);
   if (addresses.length === 0) throw new Error("the response is empty");

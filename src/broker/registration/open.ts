@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { EventEmitter } from "node:events";
-import { atMost } from "../../base/at_most.ts";
+import { atMost } from "../../base/loop/at_most.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { RegisterBrokerResponse } from "../../protocol/headers/register_broker.ts";
 import { formatAddress } from "../../remoting/connection.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
-import { atMost } from "../../base/at_most.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
+import { atMost } from "../../base/loop/at_most.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import type { HeartbeatSettings } from "../../config/broker_settings.ts";
-import { NameServerApi } from "../../client/name_server_api.ts";
+import { NameServerApi } from "../../requests/name_server_api.ts";
 import type { ClusterInfo } from "../../protocol/bodies/cluster_info.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { decodeKvTable } from "../../protocol/bodies/kv_table.ts";
@@ -28,7 +28,7 @@ import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import { NameServerLink, type NameServerRequests } from "./name_server_link.ts";
-import { slicedJson } from "../files/text_parts.ts";
+import { slicedJson } from "../state/text_parts.ts";
 
 /** A live view of this broker's topics. */
 export interface RegisteredTopics {

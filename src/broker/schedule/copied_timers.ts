@@ -9,7 +9,7 @@ import {
   TimerCheckpoint,
   type TimerCheckpointValues,
 } from "../../store/timer/timer_checkpoint.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 
 /** Shorter responses contain no checkpoint. */
 const MIN_BYTES = 32;

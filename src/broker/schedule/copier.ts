@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
-import { Slices } from "../../base/slices.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import {
   type Appended,
   type MessageDraft,

@@ -5,8 +5,8 @@
  * the copy is flushed, so a crash may duplicate messages but skips none. [RMQ ScheduleMessageService]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { nextTurn, Slices } from "../../base/slices.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { nextTurn, Slices } from "../../base/loop/slices.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { asInteger, type JsonObject, storedTable } from "../../protocol/bodies/json_fields.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
@@ -20,14 +20,14 @@ import {
 } from "../../store/types.ts";
 import { isDeposed } from "../durability/put_outcome.ts";
 import type { Outcome } from "../durability/durability.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 import { draftOfRecord, realPlaceOf } from "../../store/record_draft.ts";
 import {
   entryPlace,
   type PlaceWatch,
   recordPlace,
   type UnreadablePlaces,
-} from "../files/unreadable_places.ts";
+} from "../state/unreadable_places.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 

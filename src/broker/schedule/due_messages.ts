@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Routes delayed, timed and transactional messages to their destination queue. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { Property } from "../../protocol/message/properties.ts";

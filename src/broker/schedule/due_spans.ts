@@ -3,7 +3,7 @@
  * Ranges of the timer topic, each with the latest due time of its messages. They are exact while there are few;
  * beyond that, neighbours are merged, which includes delivered messages but never leaves a pending one out.
  */
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 
 const MAX_SPANS = 1 << 15;
 /** A span is three numbers: its first queue offset, the offset after its last, and its due time. */

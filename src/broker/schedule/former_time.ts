@@ -6,7 +6,7 @@
  *
  * The messages stay in their slots, where recalls and POP acks still find them.
  */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { PendingTimers } from "../../store/timer/pending_timers.ts";

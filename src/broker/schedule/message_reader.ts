@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
 import type { MessageRecord } from "../../protocol/message/record.ts";
-import { type PlaceWatch, recordPlace } from "../files/unreadable_places.ts";
+import { type PlaceWatch, recordPlace } from "../state/unreadable_places.ts";
 import { type TimedMessage, timedMessage } from "./timer_copy.ts";
 
 const logger = getLogger(["rmq", "broker"]);

@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import type { MessageDraft } from "../../store/types.ts";
 import type { AppendTarget } from "../durability/open.ts";
-import { JsonFile } from "../files/json_file.ts";
-import type { UnreadablePlaces } from "../files/unreadable_places.ts";
+import { JsonFile } from "../state/json_file.ts";
+import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import type { BrokerContext } from "../context.ts";
 import type { Topics } from "../topics/topics.ts";
 import { DelayDelivery } from "./delay_delivery.ts";

@@ -3,7 +3,7 @@
  * RECALL_MESSAGE (370): a producer cancels a timed message. The broker stores a tombstone for the same delivery
  * time; success only means that the tombstone is stored. [RMQ RecallMessageProcessor]
  */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { isWritable } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";

@@ -7,13 +7,13 @@
  * delivers piece by piece. Few units are therefore in memory, however large the slot.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
-import { Slices } from "../../base/slices.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import type { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { type TimerUnit, UnitMagic } from "../../store/timer/timer_unit.ts";
-import type { PlaceWatch } from "../files/unreadable_places.ts";
+import type { PlaceWatch } from "../state/unreadable_places.ts";
 import type { Copier } from "./copier.ts";
 import { beganAfter, type FormerTime } from "./former_time.ts";
 import type { MessageReader } from "./message_reader.ts";

@@ -6,10 +6,10 @@
  */
 import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { Slices } from "../../base/slices.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 import { DueSpans } from "./due_spans.ts";
 import { dueTimeOf, timedMessage } from "./timer_copy.ts";
 import { TIMER_TOPIC } from "./timer_request.ts";

@@ -4,14 +4,14 @@
  * Progress advances once all earlier messages are enqueued or stored. [RMQ TimerMessageStore.enqueue]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
-import { Slices } from "../../base/slices.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import type { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { UnitMagic } from "../../store/timer/timer_unit.ts";
 import type { Copier } from "./copier.ts";
-import { entryPlace, type PlaceWatch, recordPlace } from "../files/unreadable_places.ts";
+import { entryPlace, type PlaceWatch, recordPlace } from "../state/unreadable_places.ts";
 import type { MessagePlace, MessageReader } from "./message_reader.ts";
 import { deliveredCopy, dueTimeOf, type TimedMessage, timedMessage } from "./timer_copy.ts";
 import type { TimerHistory } from "./timer_history.ts";

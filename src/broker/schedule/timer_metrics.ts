@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Statistics of timed messages, for `config/timermetrics` and Prometheus. [RMQ TimerMetrics] */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 import { Buckets } from "../stats/buckets.ts";
 import { TopicCounts } from "../stats/topic_counts.ts";
 

@@ -5,8 +5,8 @@
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import { atMost } from "../../base/at_most.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
+import { atMost } from "../../base/loop/at_most.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import type { BrokerSettings, TimerSettings } from "../../config/broker_settings.ts";
 import type { Files } from "../../store/files/files.ts";
 import { PendingTimers } from "../../store/timer/pending_timers.ts";
@@ -14,10 +14,10 @@ import { encodeTimerCheckpoint } from "../../store/timer/timer_checkpoint.ts";
 import { WHEEL_SLOTS } from "../../store/timer/timer_wheel.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import { isDeposed } from "../durability/put_outcome.ts";
-import type { UnreadablePlaces } from "../files/unreadable_places.ts";
+import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import { CopiedTimers } from "./copied_timers.ts";
 import { Copier, type CopierOptions } from "./copier.ts";
-import { JsonFile } from "../files/json_file.ts";
+import { JsonFile } from "../state/json_file.ts";
 import { FormerTime } from "./former_time.ts";
 import { MessageReader, type MessageReaderStore } from "./message_reader.ts";
 import { toReviveTopicOf } from "./revive_topic.ts";

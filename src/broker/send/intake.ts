@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The store as producers see it: it rejects writes while required replicas are missing, and times each put. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import type { Durability } from "../durability/durability.ts";

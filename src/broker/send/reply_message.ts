@@ -5,7 +5,7 @@
  * The response reports the result of the push. [RMQ ReplyMessageProcessor]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { pushReplyRequest } from "../../protocol/headers/reply.ts";
 import { decodeSendV1, decodeSendV2, type SendRequest } from "../../protocol/headers/send.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The rules of a send. They turn a request into the records to store, and store nothing. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { decodeBatch, MAX_BATCH_MESSAGES } from "../../protocol/batch_body.ts";
 import { Perm } from "../../protocol/bodies/topic_config.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { isWritable, Perm, type TopicConfig, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
 import { DEDUP_WINDOW } from "../../protocol/dedup.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 
 /** Apache's latency buckets with their inclusive upper bounds. [RMQ StoreStatsService] */
 const CLASSES: readonly (readonly [label: string, boundMs: number])[] = [

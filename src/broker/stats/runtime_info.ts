@@ -2,7 +2,7 @@
 import process from "node:process";
 import { VERSION } from "../../base/version.ts";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { CURRENT_VERSION, versionName } from "../../protocol/version.ts";
 import type { PutTimes } from "./put_times.ts";
 import type { Rates, Triple } from "./rates.ts";

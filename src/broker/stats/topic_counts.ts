@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Pending messages per topic, saved in Apache's format. [RMQ TimerMetrics, TransactionMetrics] */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { asInteger, asObject } from "../../protocol/bodies/json_fields.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
-import { ConfigFileError, type JsonFile } from "../files/json_file.ts";
+import { ConfigFileError, type JsonFile } from "../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 

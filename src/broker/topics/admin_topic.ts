@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests for topics. [RMQ AdminBrokerProcessor] */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { decodeTopicDeletions } from "../../protocol/bodies/deletions.ts";
 import { asArray } from "../../protocol/bodies/json_fields.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
@@ -33,8 +33,8 @@ import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
-import { metadataPage } from "../files/metadata_page.ts";
-import { slicedJsonResponse } from "../files/text_parts.ts";
+import { metadataPage } from "../state/metadata_page.ts";
+import { slicedJsonResponse } from "../state/text_parts.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { requireTopicName } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";

@@ -5,11 +5,11 @@
  * queues. This table keeps them out of a recreated topic.
  */
 import { getLogger } from "@logtape/logtape";
-import { nextTurn } from "../../base/slices.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
 import { deletedTopicsFromJson } from "../../protocol/bodies/deleted_topics.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { JsonFile } from "../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 

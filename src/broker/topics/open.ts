@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens the store together with the topics, which tell it the kind of each queue. */
 import { join } from "node:path";
-import { descriptorsFor, STORE_SHARE } from "../../base/descriptors.ts";
-import { usableMemory } from "../../base/memory.ts";
+import { descriptorsFor, STORE_SHARE } from "../../base/os/descriptors.ts";
+import { usableMemory } from "../../base/memory/memory.ts";
 import { makeDurableDirectory } from "../../store/files/make_directory.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { BrokerContext } from "../context.ts";

@@ -7,7 +7,7 @@
  * heartbeat would recreate them.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { isInheritable, Perm, type TopicConfig, topicConfig } from "../../protocol/bodies/topic_config.ts";

@@ -9,8 +9,8 @@ import {
   topicConfigTableToJson,
   topicConfigToJson,
 } from "../../protocol/bodies/topic_config.ts";
-import { JournaledFile, type TablePlace } from "../files/journaled_file.ts";
-import type { TableFormat, VersionedTable } from "../files/table_changes.ts";
+import { JournaledFile, type TablePlace } from "../state/journaled_file.ts";
+import type { TableFormat, VersionedTable } from "../state/table_changes.ts";
 
 export const TOPICS_FORMAT: TableFormat<TopicConfig> = {
   name: "topics",

@@ -12,9 +12,9 @@
  * the start once, as soon as it is due and its producer is back: a failover or restart may have cost its decision.
  */
 import { getLogger } from "@logtape/logtape";
-import { bisect } from "../../base/bisect.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { nextTurn } from "../../base/slices.ts";
+import { bisect } from "../../base/collections/bisect.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
 import { checkTransactionStateRequest } from "../../protocol/headers/transaction.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import { Property } from "../../protocol/message/properties.ts";
@@ -24,7 +24,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import { isMediumError } from "../../store/files/files.ts";
 import { type MessageDraft, MessageIllegalError, StoreRefusedError } from "../../store/types.ts";
-import { placeOfMessage, type PlaceWatch, type UnreadablePlaces } from "../files/unreadable_places.ts";
+import { placeOfMessage, type PlaceWatch, type UnreadablePlaces } from "../state/unreadable_places.ts";
 import {
   checkTimesOf,
   draftOf,

@@ -5,7 +5,7 @@
  * [RMQ EndTransactionProcessor, AdminBrokerProcessor.resumeCheckHalfMessage]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import {
   type EndTransactionRequest,

@@ -7,7 +7,7 @@
  * `opMessageMaxBytes`. A crash loses the batch, and its transactions are checked again.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { type Appended, type MessageDraft, type StoredHost, StoreRefusedError } from "../../store/types.ts";

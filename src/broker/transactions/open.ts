@@ -2,7 +2,7 @@
 /** Opens the transaction service of a broker. */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { Perm } from "../../protocol/bodies/topic_config.ts";
 import type { EndTransactionRequest } from "../../protocol/headers/transaction.ts";
 import type { Connection, HostAddress } from "../../remoting/connection.ts";
@@ -13,8 +13,8 @@ import type { MessageDraft } from "../../store/types.ts";
 import { type Operation, operationOf } from "../call.ts";
 import type { Clients } from "../clients/clients.ts";
 import type { Durability } from "../durability/durability.ts";
-import { JsonFile } from "../files/json_file.ts";
-import type { UnreadablePlaces } from "../files/unreadable_places.ts";
+import { JsonFile } from "../state/json_file.ts";
+import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Topics } from "../topics/topics.ts";

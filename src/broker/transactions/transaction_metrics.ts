@@ -3,8 +3,8 @@
  * Transaction statistics per topic: open transactions, saved in `config/transactionMetrics`, and outcomes
  * since startup. They are informational only. [RMQ TransactionMetrics, BrokerMetricsManager]
  */
-import type { Clock } from "../../base/clock.ts";
-import type { JsonFile } from "../files/json_file.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import type { JsonFile } from "../state/json_file.ts";
 import { Buckets } from "../stats/buckets.ts";
 import { TopicCounts } from "../stats/topic_counts.ts";
 

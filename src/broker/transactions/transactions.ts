@@ -10,8 +10,8 @@
  * records they depend on are flushed, so a power failure may repeat checks but loses no transaction.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../base/clock.ts";
-import { Slices } from "../../base/slices.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import { decodeQueueRead, type QueueRead } from "../../protocol/message/records.ts";
 import {
   type Appended,
@@ -22,7 +22,7 @@ import {
 } from "../../store/types.ts";
 import type { Outcome } from "../durability/durability.ts";
 import { isDeposed } from "../durability/put_outcome.ts";
-import { placeOfMessage, type PlaceWatch, type UnreadablePlaces } from "../files/unreadable_places.ts";
+import { placeOfMessage, type PlaceWatch, type UnreadablePlaces } from "../state/unreadable_places.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import { HALF_QUEUE_ID, HALF_TOPIC, TRANSACTION_GROUP } from "./half.ts";
 import { OpLog, type OpLogSettings } from "./op_log.ts";

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-import { parseDuration } from "../../base/time_text.ts";
+import { parseDuration } from "../../base/text/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import {
   applyTopicChange,
   DEFAULT_QUEUES,
   MAX_QUEUES,
   previewTopicCreate,
-} from "../../client/admin/topic_changes.ts";
-import { topicConfigOf } from "../../client/admin/topics.ts";
-import { Bench, type Plan } from "../../client/bench/bench.ts";
-import { STAMP_BYTES } from "../../client/bench/stamp.ts";
+} from "../../admin/topics/topic_changes.ts";
+import { topicConfigOf } from "../../requests/topics.ts";
+import { Bench, type Plan } from "../../admin/bench/bench.ts";
+import { STAMP_BYTES } from "../../admin/bench/stamp.ts";
 import type { Given } from "../command/args.ts";
 import { confirm } from "../command/confirm.ts";
 import { printBench } from "./bench_report.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The result of `rmq bench` as text. */
-import type { BenchResult, Plan } from "../../client/bench/bench.ts";
-import type { Throughput } from "../../client/bench/meter.ts";
+import type { BenchResult, Plan } from "../../admin/bench/bench.ts";
+import type { Throughput } from "../../admin/bench/meter.ts";
 import type { Output } from "../command/output.ts";
 import { counted, formatBytes, formatRate } from "../command/text.ts";
 

@@ -6,7 +6,7 @@ import {
   disconnectClients,
   libraryName,
   serversOf,
-} from "../../client/admin/connected.ts";
+} from "../../admin/connected.ts";
 import { CLIENT_PROTOCOLS, MAX_LISTED_CLIENTS } from "../../protocol/bodies/connected_clients.ts";
 import { confirm } from "../command/confirm.ts";
 import { counted, formatAge, formatBytes, listed } from "../command/text.ts";

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-import { runtimeInfo } from "../../client/admin/brokers.ts";
+import { runtimeInfo } from "../../requests/brokers.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import { type BrokerState, brokerState } from "../../client/admin/broker_state.ts";
-import type { Broker, Cluster } from "../../client/admin/cluster.ts";
+import { type BrokerState, brokerState } from "../../admin/brokers/broker_state.ts";
+import type { Broker, Cluster } from "../../admin/cluster.ts";
 import { adminCommand } from "./command.ts";
-import { byName } from "../../client/admin/names.ts";
+import { byName } from "../../admin/names.ts";
 import { formatPercent, formatRate } from "../command/text.ts";
 import { noteMasterless } from "./masterless.ts";
 import { deployCommand, restartCommand, upgradeCommand } from "./deployment/deploy.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Turns the connection options of a command into those of a `Cluster`. */
-import { splitAddresses } from "../../base/addresses.ts";
-import { parseDuration } from "../../base/time_text.ts";
+import { splitAddresses } from "../../base/net/addresses.ts";
+import { parseDuration } from "../../base/text/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import type { ClusterOptions } from "../../client/admin/cluster.ts";
+import type { ClusterOptions } from "../../admin/cluster.ts";
 import { isHostAndPort } from "../../config/kinds.ts";
 import type { Given } from "../command/args.ts";
 import type { Surroundings } from "../command/command.ts";

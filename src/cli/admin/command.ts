@@ -2,7 +2,7 @@
 import { type Given, type Options, parseCommandLine } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
-import type { Cluster } from "../../client/admin/cluster.ts";
+import type { Cluster } from "../../admin/cluster.ts";
 import type { Output } from "../command/output.ts";
 import { clusterOptions, helpOption } from "../command/common_options.ts";
 

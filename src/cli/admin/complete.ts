@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Computes shell completions: `rmq __complete WORDS…`. */
-import { groupConfigs } from "../../client/admin/groups.ts";
-import { findUsers } from "../../client/admin/users.ts";
+import { groupConfigs } from "../../requests/groups.ts";
+import { findUsers } from "../../admin/users.ts";
 import type { Option, Options } from "../command/args.ts";
 import type { Surroundings } from "../command/command.ts";
-import { Cluster } from "../../client/admin/cluster.ts";
+import { Cluster } from "../../admin/cluster.ts";
 import type { AdminCommand, Family, NameKind } from "./command.ts";
-import { kindOfTopic, reservedNames } from "../../client/admin/topic_facts.ts";
+import { kindOfTopic, reservedNames } from "../../admin/topics/topic_facts.ts";
 import { readContexts, withContext } from "./contexts.ts";
 import { clusterOptionsOf } from "./cluster_options.ts";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { adminCommand } from "./command.ts";
 import { changeText, chosenSettings, requireKeys, settingLines } from "../command/settings.ts";
-import { parseSettings } from "../../client/admin/settings_text.ts";
+import { parseSettings } from "../../requests/settings_text.ts";
 
 const get = adminCommand({
   name: "get",

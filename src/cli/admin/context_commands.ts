@@ -5,7 +5,7 @@ import { adminCommand, clusterOptions } from "./command.ts";
 import { connectionOf, connectionOptions, contextNamed, readContexts, writeContexts } from "./contexts.ts";
 import { clusterOptionsOf } from "./cluster_options.ts";
 import { quote } from "../command/text.ts";
-import { byName } from "../../client/admin/names.ts";
+import { byName } from "../../admin/names.ts";
 import type { Options } from "../command/args.ts";
 
 const nameOperand = { name: "NAME", kind: "context" } as const;

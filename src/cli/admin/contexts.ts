@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "
 import { pid } from "node:process";
 import { dirname, join } from "node:path";
 import { messageOf } from "../../base/message_of.ts";
-import { savedText } from "../../base/saved_text.ts";
+import { savedText } from "../../base/text/saved_text.ts";
 import { clusterOptions } from "./command.ts";
 import type { Options } from "../command/args.ts";
 import type { Surroundings } from "../command/command.ts";

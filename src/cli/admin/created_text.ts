@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { listed } from "../command/text.ts";
-import { type Answers, type Broker, brokerNames } from "../../client/admin/cluster.ts";
-import type { ConfigChange } from "../../client/admin/config_change.ts";
+import { type Answers, type Broker, brokerNames } from "../../admin/cluster.ts";
+import type { ConfigChange } from "../../admin/config_change.ts";
 
 /** Says on which brokers `what` was created, and on which it existed and was replaced. */
 export function createdText(

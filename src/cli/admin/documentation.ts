@@ -4,8 +4,8 @@ import { describeOptions } from "../command/args.ts";
 import { type AdminCommand, clusterOptions, FAILURES, helpOption } from "./command.ts";
 import { FAMILIES } from "./families.ts";
 import { usageOf } from "./help.ts";
-import { ALIASES } from "./mqadmin_aliases.ts";
-import { aliasNotes, aliasOptions, shortestForm } from "./mqadmin_options.ts";
+import { ALIASES } from "./mqadmin/aliases.ts";
+import { aliasNotes, aliasOptions, shortestForm } from "./mqadmin/options.ts";
 
 /** The generated pages of `docs/`, by path: an index, and a page for each family. */
 export async function commandPages(): Promise<Record<string, string>> {

@@ -11,17 +11,17 @@ export const FAMILIES: readonly Family[] = [
   {
     name: "broker",
     summary: "Inspect, configure and drain running brokers",
-    load: async () => (await import("./broker_commands.ts")).brokerCommands,
+    load: async () => (await import("./broker/commands.ts")).brokerCommands,
   },
   {
     name: "topic",
     summary: "Manage topics",
-    load: async () => (await import("./topic_commands.ts")).topicCommands,
+    load: async () => (await import("./topic/commands.ts")).topicCommands,
   },
   {
     name: "group",
     summary: "Manage consumer groups and show their lag",
-    load: async () => (await import("./group_commands.ts")).groupCommands,
+    load: async () => (await import("./group/commands.ts")).groupCommands,
   },
   {
     name: "producer",
@@ -36,17 +36,17 @@ export const FAMILIES: readonly Family[] = [
   {
     name: "message",
     summary: "Send, tail, find and trace messages",
-    load: async () => (await import("./message_commands.ts")).messageCommands,
+    load: async () => (await import("./message/commands.ts")).messageCommands,
   },
   {
     name: "offset",
     summary: "Show, reset and copy consumer offsets",
-    load: async () => (await import("./offset_commands.ts")).offsetCommands,
+    load: async () => (await import("./group/offset_commands.ts")).offsetCommands,
   },
   {
     name: "dlq",
     summary: "List and resend dead letters",
-    load: async () => (await import("./dlq_commands.ts")).dlqCommands,
+    load: async () => (await import("./message/dlq_commands.ts")).dlqCommands,
   },
   {
     name: "mqtt",
@@ -56,17 +56,17 @@ export const FAMILIES: readonly Family[] = [
   {
     name: "user",
     summary: "Manage users",
-    load: async () => (await import("./user_commands.ts")).userCommands,
+    load: async () => (await import("./access/user_commands.ts")).userCommands,
   },
   {
     name: "acl",
     summary: "Manage and check the rights of users",
-    load: async () => (await import("./acl_commands.ts")).aclCommands,
+    load: async () => (await import("./access/acl_commands.ts")).aclCommands,
   },
   {
     name: "quota",
     summary: "Limit what a user or a topic may use",
-    load: async () => (await import("./quota_commands.ts")).quotaCommands,
+    load: async () => (await import("./access/quota_commands.ts")).quotaCommands,
   },
   {
     name: "kv",
@@ -87,7 +87,7 @@ export const FAMILIES: readonly Family[] = [
     name: "top",
     summary: "Watch topic throughput and group lag",
     isSingle: true,
-    load: async () => [(await import("./top.ts")).topCommand],
+    load: async () => [(await import("./top/top.ts")).topCommand],
   },
   {
     name: "bench",
@@ -98,7 +98,7 @@ export const FAMILIES: readonly Family[] = [
     name: "doctor",
     summary: "Check this machine and its cluster for problems",
     isSingle: true,
-    load: async () => [(await import("./doctor.ts")).doctorCommand],
+    load: async () => [(await import("./doctor/doctor.ts")).doctorCommand],
   },
   {
     name: "shutdown",

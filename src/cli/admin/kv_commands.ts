@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { adminCommand, yesOption } from "./command.ts";
 import { confirm } from "../command/confirm.ts";
-import { byName } from "../../client/admin/names.ts";
+import { byName } from "../../admin/names.ts";
 
 const namespace = { name: "NAMESPACE" } as const;
 const key = { name: "KEY" } as const;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Warns that figures come from slaves, or lack a broker. */
-import { printable } from "../../base/printable.ts";
+import { printable } from "../../base/text/printable.ts";
 import type { Context } from "./command.ts";
-import type { BrokerChoice } from "../../client/admin/cluster.ts";
-import { vanishedSets } from "../../client/admin/missing_brokers.ts";
+import type { BrokerChoice } from "../../admin/cluster.ts";
+import { vanishedSets } from "../../admin/missing_brokers.ts";
 
 function masterlessText(names: readonly string[]): string {
   return `${names.join(", ")}: no master is registered; figures from slaves may be old or incomplete`;

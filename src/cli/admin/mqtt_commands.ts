@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { UsageError } from "../../base/usage_error.ts";
-import type { Answers, Broker } from "../../client/admin/cluster.ts";
-import { kickMqttSession, mqttSessions } from "../../client/admin/mqtt.ts";
-import { byName } from "../../client/admin/names.ts";
+import type { Answers, Broker } from "../../admin/cluster.ts";
+import { kickMqttSession, mqttSessions } from "../../admin/mqtt.ts";
+import { byName } from "../../admin/names.ts";
 import type { MqttSessionInfo } from "../../protocol/bodies/mqtt_sessions.ts";
 import { confirm } from "../command/confirm.ts";
 import { formatAge } from "../command/text.ts";

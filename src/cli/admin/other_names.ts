@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The names that people know from other tools. */
 import { FAMILIES } from "./families.ts";
-import { ALIASES } from "./mqadmin_aliases.ts";
+import { ALIASES } from "./mqadmin/aliases.ts";
 
 const SYNONYMS: readonly (readonly string[])[] = [
   ["list", "ls"],

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-import { producers } from "../../client/admin/groups.ts";
+import { producers } from "../../requests/groups.ts";
 import { libraryOf, type ProducerInfo } from "../../protocol/bodies/client_connections.ts";
 import { adminCommand, brokerOptions } from "./command.ts";
-import { isProxyId } from "../../client/heartbeats.ts";
+import { isProxyId } from "../../requests/heartbeats.ts";
 import { noteProxies } from "./proxy_note.ts";
-import { byName, matcher } from "../../client/admin/names.ts";
+import { byName, matcher } from "../../admin/names.ts";
 import { formatAge, listed } from "../command/text.ts";
-import { brokersOf } from "../../client/admin/cluster.ts";
-import { oneTopic } from "../../client/admin/topic_facts.ts";
+import { brokersOf } from "../../admin/cluster.ts";
+import { oneTopic } from "../../admin/topics/topic_facts.ts";
 
 const list = adminCommand({
   name: "list",

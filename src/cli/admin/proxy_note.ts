@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { isProxyId } from "../../client/heartbeats.ts";
+import { isProxyId } from "../../requests/heartbeats.ts";
 import type { Output } from "../command/output.ts";
 
 /** Follows a table of a group's clients, in which brokers can name only the proxy. */

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs an admin command: parses its arguments, reports errors and returns the exit status. */
-import { nearestName } from "../../base/near_name.ts";
+import { nearestName } from "../../base/text/near_name.ts";
 import { reportUsageError } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import { printHelp, printUsage } from "../command/help_text.ts";
 import { splitLeadingOptions } from "../command/leading_options.ts";
-import { AllFailedError, Cluster, type Failure } from "../../client/admin/cluster.ts";
+import { AllFailedError, Cluster, type Failure } from "../../admin/cluster.ts";
 import { clusterOptionsOf, DEFAULT_TIMEOUT_MS } from "./cluster_options.ts";
 import type { AdminCommand, Family } from "./command.ts";
 import { commandHelp, familyHelp } from "./help.ts";
 import { Output, OutputClosedError } from "../command/output.ts";
-import { describeError } from "../../client/admin/sentences.ts";
+import { describeError } from "../../admin/checks/sentences.ts";
 import { withContext } from "./contexts.ts";
 import { commandName } from "./other_names.ts";
 

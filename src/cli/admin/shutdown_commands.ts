@@ -7,7 +7,7 @@ import { loadNameServerConfiguration } from "../../config/name_server_config.ts"
 import type { Options } from "../command/args.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { nameServerRunDirectory, processOf } from "../process/running.ts";
-import { parseDuration } from "../../base/time_text.ts";
+import { parseDuration } from "../../base/text/time_text.ts";
 import { adminCommand, type Context, numberOption } from "./command.ts";
 import process from "node:process";
 

@@ -2,7 +2,7 @@
 import { UsageError } from "../../base/usage_error.ts";
 // Built on `parseArgs` of node:util. @std/cli does more, but is only on JSR, which Bun does not resolve.
 import { parseArgs } from "node:util";
-import { nearestName } from "../../base/near_name.ts";
+import { nearestName } from "../../base/text/near_name.ts";
 
 /** Prints a usage error with a pointer to `--help`. @returns the exit status */
 export function reportUsageError(

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Borderless tables, aligned by display width. */
-import { printable } from "../../base/printable.ts";
+import { printable } from "../../base/text/printable.ts";
 import stringWidth from "string-width";
 
 export interface Column {

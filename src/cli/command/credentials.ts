@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Credentials } from "../../remoting/signature.ts";
-import { savedText } from "../../base/saved_text.ts";
+import { savedText } from "../../base/text/saved_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { ClientTls } from "../../base/tls/connect.ts";
 import type { Given, Options } from "./args.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The one place that keeps clients' text from controlling a terminal, whichever command prints it. */
-import { printableLines } from "../../base/printable.ts";
+import { printableLines } from "../../base/text/printable.ts";
 import type { Surroundings } from "./command.ts";
 
 /** The sequences that switch each `Colour` on and off. None of them hides or moves text. */

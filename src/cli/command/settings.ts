@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Parses, filters and changes the configuration of running servers. */
-import { nearestName } from "../../base/near_name.ts";
+import { nearestName } from "../../base/text/near_name.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import { matcher } from "../../client/admin/names.ts";
-import { settingsText } from "../../client/admin/settings_text.ts";
+import { matcher } from "../../admin/names.ts";
+import { settingsText } from "../../requests/settings_text.ts";
 
 /** The settings that match `keys` (names or patterns); all if `keys` is empty. */
 export function chosenSettings(

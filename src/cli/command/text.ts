@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Formats times, sizes, counts and untrusted text. */
-import { formatTime } from "../../base/local_time.ts";
-import { printable } from "../../base/printable.ts";
+import { formatTime } from "../../base/text/local_time.ts";
+import { printable } from "../../base/text/printable.ts";
 
 export { formatTime };
 

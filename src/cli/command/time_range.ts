@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { UsageError } from "../../base/usage_error.ts";
-import { parseMoment } from "../../base/time_text.ts";
+import { parseMoment } from "../../base/text/time_text.ts";
 
 /** An undefined end is open. */
 export interface TimeRange {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Formats a log record as one line that names its broker. */
 import { getJsonLinesFormatter, getTextFormatter, type TextFormatter } from "@logtape/logtape";
-import { printable, printableLines } from "../../base/printable.ts";
+import { printable, printableLines } from "../../base/text/printable.ts";
 
 const MAX_FRAMES = 8;
 /** Also ends a cycle. */

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from "node:fs";
 import process from "node:process";
-import { posixZoneRules, spanMs, zoneFileRules, type ZoneRules } from "../../base/zone_rules.ts";
+import { posixZoneRules, spanMs, zoneFileRules, type ZoneRules } from "../../base/text/zone_rules.ts";
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;

@@ -3,7 +3,7 @@
 import process from "node:process";
 import { inspect } from "node:util";
 import { getConfig, getLogger } from "@logtape/logtape";
-import { systemClock } from "../../base/system_clock.ts";
+import { systemClock } from "../../base/loop/system_clock.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 
 const logger = getLogger(["rmq", "cli"]);

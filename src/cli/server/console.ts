@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq console`, and the console that a broker or name server opens. Its code is loaded only when one runs. */
 import { getLogger } from "@logtape/logtape";
-import { listenProblem } from "../../base/listen_problem.ts";
+import { listenProblem } from "../../base/net/listen_problem.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import type { ClusterOptions } from "../../client/admin/cluster.ts";
+import type { ClusterOptions } from "../../admin/cluster.ts";
 import { brokerKeys, type BrokerSettings } from "../../config/broker_settings.ts";
 import { DEFAULT_CONSOLE_PORT } from "../../config/keys/console.ts";
 import type { NameServerSettings } from "../../config/name_server_settings.ts";
@@ -86,7 +86,7 @@ export async function openConsole(
   site: Omit<ConsoleOptions, "connect" | "account" | "brokerDefaults" | "runQuery">,
 ): Promise<RunningConsole> {
   const { startConsole } = await import("../../console/console.ts");
-  const { Cluster } = await import("../../client/admin/cluster.ts");
+  const { Cluster } = await import("../../admin/cluster.ts");
   const { runQuery } = await import("./console_queries.ts");
   const defaults = Object.entries(brokerKeys).flatMap(([name, { fallback }]) =>
     typeof fallback === "string" ? [[name, fallback] as const] : []

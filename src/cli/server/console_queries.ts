@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The console's `/api/`: runs the commands that only read, so that their JSON has one shape everywhere. */
 import { UsageError } from "../../base/usage_error.ts";
-import type { Cluster } from "../../client/admin/cluster.ts";
+import type { Cluster } from "../../admin/cluster.ts";
 import type { AdminCommand } from "../admin/command.ts";
-import { findCommand } from "../admin/mqadmin.ts";
+import { findCommand } from "../admin/mqadmin/mqadmin.ts";
 import { Output } from "../command/output.ts";
 
 const QUERIES = Object.entries({

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides whether and where a broker serves gRPC. */
 import { getLogger } from "@logtape/logtape";
-import { ListenError } from "../../base/listen_problem.ts";
+import { ListenError } from "../../base/net/listen_problem.ts";
 import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { GrpcPort } from "../../proxy/grpc_port.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import { systemClock } from "../../base/system_clock.ts";
+import { systemClock } from "../../base/loop/system_clock.ts";
 import type { LiveConfig as BrokerLiveConfig } from "../../broker/admin/admin_config.ts";
 import { type ConfigChange, type Configuration, parseChanges } from "../../config/configuration.ts";
 import { isSetWide } from "../../config/set_wide.ts";

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides whether and where a broker serves MQTT. */
 import { getLogger } from "@logtape/logtape";
-import { ListenError } from "../../base/listen_problem.ts";
+import { ListenError } from "../../base/net/listen_problem.ts";
 import type { Operations } from "../../broker/operations.ts";
 import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { DEFAULT_MQTT_PORT } from "../../config/keys/mqtt.ts";
-import { Door } from "../../mqtt/cluster/door.ts";
+import { Door } from "../../mqtt/cluster/peer_request_handler.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 

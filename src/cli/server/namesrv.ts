@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import { listenProblem } from "../../base/listen_problem.ts";
+import { listenProblem } from "../../base/net/listen_problem.ts";
 import type { Configuration } from "../../config/configuration.ts";
 import { loadNameServerConfiguration } from "../../config/name_server_config.ts";
 import type { NameServerSettings } from "../../config/name_server_settings.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { setTimeout as delay } from "node:timers/promises";
 import { eachAtOnce } from "../../base/objects/object_store.ts";
-import { parseDuration } from "../../base/time_text.ts";
+import { parseDuration } from "../../base/text/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { saveStore } from "../../store/backup/backup.ts";
 import { LockedError, withLock } from "../../store/backup/lock.ts";

@@ -10,7 +10,7 @@ import {
   isEndpoint,
   type S3Access,
 } from "../../base/objects/s3_access.ts";
-import { parseDuration } from "../../base/time_text.ts";
+import { parseDuration } from "../../base/text/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { Manifest } from "../../store/backup/manifest.ts";
 import { Repository } from "../../store/backup/repository.ts";

@@ -8,7 +8,7 @@ import { describeOptions, parseCommandLine } from "../command/args.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { asWord } from "../command/text.ts";
-import { parseTime } from "../../base/time_text.ts";
+import { parseTime } from "../../base/text/time_text.ts";
 import { messageJson, messageLine } from "./message.ts";
 import { directoryOf, type OpenedStore, openStore, storeOptions } from "./open.ts";
 import { readTables } from "./tables.ts";

@@ -3,7 +3,7 @@
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { Found } from "../../store/inspect/select.ts";
-import { formatHost, readBody } from "../../client/admin/message_body.ts";
+import { formatHost, readBody } from "../../admin/messages/message_body.ts";
 import { asWord, formatTime, quote } from "../command/text.ts";
 
 /** A message's fields in output order. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { setImmediate } from "node:timers/promises";
-import { systemClock } from "../../base/system_clock.ts";
+import { systemClock } from "../../base/loop/system_clock.ts";
 import { loadBrokerConfiguration } from "../../config/broker_config.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { sourceOfKey } from "../../config/sources.ts";

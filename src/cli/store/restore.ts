@@ -2,7 +2,7 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { lockFile } from "../../base/runtime/file_lock.ts";
-import { parseMoment } from "../../base/time_text.ts";
+import { parseMoment } from "../../base/text/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { type Manifest, timeOfId, withExpiredFiles } from "../../store/backup/manifest.ts";
 import type { Repository } from "../../store/backup/repository.ts";

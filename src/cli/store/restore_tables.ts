@@ -2,8 +2,8 @@
 /** Brings the tables of a backup up to a later moment, using those of the backup after that moment. */
 import { rmSync } from "node:fs";
 import { basename, join } from "node:path";
-import { encodeChange, type TableFormat } from "../../broker/files/table_changes.ts";
-import { TableJournal } from "../../broker/files/table_journal.ts";
+import { encodeChange, type TableFormat } from "../../broker/state/table_changes.ts";
+import { TableJournal } from "../../broker/state/table_journal.ts";
 import { GROUPS_FORMAT } from "../../broker/groups/groups_format.ts";
 import { jsonOf, NO_OFFSET, tableOf } from "../../broker/offsets/offset_table.ts";
 import { TOPICS_FORMAT } from "../../broker/topics/topics_file.ts";

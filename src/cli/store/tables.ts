@@ -2,9 +2,9 @@
 /** Reads and validates the tables in a store's `config` folder as a broker would, without writing. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { type Digest, digestOf } from "../../broker/files/json_file.ts";
-import { replayChanges, type TableFormat, type VersionedTable } from "../../broker/files/table_changes.ts";
-import { readJournal } from "../../broker/files/table_journal.ts";
+import { type Digest, digestOf } from "../../broker/state/json_file.ts";
+import { replayChanges, type TableFormat, type VersionedTable } from "../../broker/state/table_changes.ts";
+import { readJournal } from "../../broker/state/table_journal.ts";
 import { GROUPS_FORMAT } from "../../broker/groups/groups_format.ts";
 import { type CommittedOffset, OffsetTable, positionsOf } from "../../broker/offsets/offset_table.ts";
 import {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** One attempt at a message, as the application sees it. */
-import { parseDuration } from "../../base/time_text.ts";
+import { parseDuration } from "../../base/text/time_text.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { Report } from "../events.ts";
 import { checkOptions, type Kind } from "../options.ts";

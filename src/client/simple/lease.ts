@@ -3,8 +3,8 @@
 import { CURSOR_REVIVE_QUEUE, type PopReceipt } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import type { Popped } from "../pop_api.ts";
-import type { ReceivedMessage } from "../received_message.ts";
+import type { Popped } from "../../requests/pop_api.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { Source } from "./source.ts";
 
 /** The consumer does not hold the message any more, so the group gets it again. */

@@ -2,8 +2,8 @@
 import type { ClientTls } from "../../base/tls/connect.ts";
 import type { Credentials } from "../../remoting/signature.ts";
 import * as kinds from "../options.ts";
-import { FAILOVER_TIMEOUT_MS } from "../patience.ts";
-import { RETRY_DELAYS_MS } from "../pop_api.ts";
+import { FAILOVER_TIMEOUT_MS } from "../reconnect_backoff.ts";
+import { RETRY_DELAYS_MS } from "../../requests/pop_api.ts";
 
 export interface SimpleConsumerOptions {
   /** `host:port` items separated by `;`. */

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Pops from every source while the consumer has room. It has its own connections: closing them ends the polls. */
 import type { RemotingClient } from "../../remoting/client.ts";
-import { backOff, pause } from "../patience.ts";
-import type { Popped } from "../pop_api.ts";
-import { withPlainBody } from "../received_message.ts";
-import { isWanted } from "../subscription.ts";
+import { backOff, pause } from "../reconnect_backoff.ts";
+import type { Popped } from "../../requests/pop_api.ts";
+import { withPlainBody } from "../../requests/received_message.ts";
+import { isWanted } from "../../requests/subscription.ts";
 import { Delivery, type Surroundings } from "./delivery.ts";
 import { Lease } from "./lease.ts";
 import type { Source } from "./source.ts";

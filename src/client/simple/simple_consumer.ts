@@ -4,16 +4,21 @@ import { mastersOf } from "../../protocol/bodies/topic_route.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { RemotingClient } from "../../remoting/client.ts";
 import type { OutgoingRequest } from "../../remoting/command.ts";
-import { resetOffset } from "../admin/offsets.ts";
-import { successful } from "../answer.ts";
+import { resetOffset } from "../../requests/offsets.ts";
+import { successful } from "../../requests/answer.ts";
 import { EventSource } from "../events.ts";
-import { consumerHeartbeat, HEARTBEAT_MS, newClientId, unregisterConsumerRequest } from "../heartbeats.ts";
+import {
+  consumerHeartbeat,
+  HEARTBEAT_MS,
+  newClientId,
+  unregisterConsumerRequest,
+} from "../../requests/heartbeats.ts";
 import { atLeast, checkOptions } from "../options.ts";
-import { isUnavailable } from "../patience.ts";
-import type { Receiver } from "../pop_api.ts";
-import { Routes } from "../routes.ts";
+import { isUnavailable } from "../reconnect_backoff.ts";
+import type { Receiver } from "../../requests/pop_api.ts";
+import { Routes } from "../../requests/routes.ts";
 import { SteadyBrokers } from "../steady_brokers.ts";
-import { subscriptionOf } from "../subscription.ts";
+import { subscriptionOf } from "../../requests/subscription.ts";
 import { Delivery, type Message, type Surroundings } from "./delivery.ts";
 import { Held } from "./held.ts";
 import { settingsOf, type SimpleConsumerOptions } from "./options.ts";

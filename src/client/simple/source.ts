@@ -9,10 +9,10 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { RemotingClient } from "../../remoting/client.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
-import { type AdminPeer, adminPeer, ask } from "../admin/ask.ts";
-import { backOff, isUnavailable, NoMasterError } from "../patience.ts";
-import { fitsBatchAck, PopApi, type Receiver } from "../pop_api.ts";
-import type { Routes } from "../routes.ts";
+import { type AdminPeer, adminPeer, ask } from "../../requests/ask.ts";
+import { backOff, isUnavailable, NoMasterError } from "../reconnect_backoff.ts";
+import { fitsBatchAck, PopApi, type Receiver } from "../../requests/pop_api.ts";
+import type { Routes } from "../../requests/routes.ts";
 import type { Settings } from "./options.ts";
 
 const TIMEOUT_MS = 5000;

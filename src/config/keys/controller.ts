@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { splitAddresses } from "../../base/addresses.ts";
+import { splitAddresses } from "../../base/net/addresses.ts";
 import { area, ignored, key, type ValuesOf } from "../key.ts";
 import { flag, isHostAndPort, kind, ms, port, text } from "../kinds.ts";
 import { chooseLocalAddress } from "../local_address.ts";

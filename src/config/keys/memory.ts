@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { memoryBudget } from "../../base/memory_budget.ts";
+import { memoryBudget } from "../../base/memory/memory_budget.ts";
 import { area, key } from "../key.ts";
 import { long } from "../kinds.ts";
 

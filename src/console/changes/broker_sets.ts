@@ -6,7 +6,7 @@ import {
   controllerApi,
   electMember,
   findControllers,
-} from "../../client/admin/broker_sets.ts";
+} from "../../admin/brokers/broker_sets.ts";
 import { Refusal, type View } from "../view.ts";
 import type { Change } from "./change.ts";
 

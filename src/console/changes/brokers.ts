@@ -4,17 +4,17 @@ import {
   applySettings,
   previewClean,
   previewSettings,
-} from "../../client/admin/broker_changes.ts";
+} from "../../admin/brokers/broker_changes.ts";
 import {
   applyDrain,
   applyResume,
   drainedBrokers,
   previewDrain,
   previewResume,
-} from "../../client/admin/broker_drain.ts";
-import { allSets, controllerApi, findControllers } from "../../client/admin/broker_sets.ts";
-import { forgetBroker } from "../../client/admin/missing_brokers.ts";
-import { type BrokerChoice, brokersOf } from "../../client/admin/cluster.ts";
+} from "../../admin/brokers/broker_drain.ts";
+import { allSets, controllerApi, findControllers } from "../../admin/brokers/broker_sets.ts";
+import { forgetBroker } from "../../admin/missing_brokers.ts";
+import { type BrokerChoice, brokersOf } from "../../admin/cluster.ts";
 import { brokerOf } from "../pages/subjects.ts";
 import { isSecret } from "../text/secrets.ts";
 import { Refusal, type View } from "../view.ts";

@@ -6,8 +6,8 @@ import {
   type BrokerChoice,
   type Cluster,
   memberName,
-} from "../../client/admin/cluster.ts";
-import type { ConfigChange } from "../../client/admin/config_change.ts";
+} from "../../admin/cluster.ts";
+import type { ConfigChange } from "../../admin/config_change.ts";
 import { brokerName } from "../messages/wanted.ts";
 import type { Answer } from "../observe/journal.ts";
 import type { Text } from "../text/locale.ts";

@@ -1,10 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import {
-  type Clients,
-  connectedClients,
-  disconnectClients,
-  serversOf,
-} from "../../client/admin/connected.ts";
+import { type Clients, connectedClients, disconnectClients, serversOf } from "../../admin/connected.ts";
 import { MAX_LISTED_CLIENTS } from "../../protocol/bodies/connected_clients.ts";
 import { Refusal, type View } from "../view.ts";
 import type { Change, Changes } from "./change.ts";

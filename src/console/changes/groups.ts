@@ -10,8 +10,8 @@ import {
   previewGroupMode,
   previewGroupPause,
   previewGroupUpdate,
-} from "../../client/admin/group_changes.ts";
-import { MAX_QUEUES } from "../../client/admin/topic_changes.ts";
+} from "../../admin/groups/group_changes.ts";
+import { MAX_QUEUES } from "../../admin/topics/topic_changes.ts";
 import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { DELIVERY, deliveryOf } from "../../protocol/broadcast.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";

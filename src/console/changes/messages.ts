@@ -1,11 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-import { parseDuration } from "../../base/time_text.ts";
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { propertiesOf } from "../../client/admin/message_copy.ts";
-import { plainBody } from "../../client/admin/message_body.ts";
-import { applyRecall, previewRecall, previewSend, withProducer } from "../../client/admin/message_sending.ts";
+import { parseDuration } from "../../base/text/time_text.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { propertiesOf } from "../../admin/messages/message_copy.ts";
+import { plainBody } from "../../admin/messages/message_body.ts";
+import {
+  applyRecall,
+  previewRecall,
+  previewSend,
+  withProducer,
+} from "../../admin/messages/message_sending.ts";
 import type { OutgoingMessage } from "../../client/outgoing_message.ts";
-import { describeError } from "../../client/admin/sentences.ts";
+import { describeError } from "../../admin/checks/sentences.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { bodyPreview } from "../messages/row.tsx";

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-import { requireMasters } from "../../client/admin/cluster.ts";
+import { requireMasters } from "../../admin/cluster.ts";
 import {
   applyOffsetClone,
   applyOffsetReset,
   previewOffsetClone,
   previewOffsetReset,
   type Target,
-} from "../../client/admin/offset_changes.ts";
+} from "../../admin/groups/offset_changes.ts";
 import { groupNameProblem } from "../../protocol/topic_name.ts";
 import type { Text } from "../text/locale.ts";
 import { count, plural } from "../text/numbers.ts";

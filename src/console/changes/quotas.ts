@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Broker } from "../../client/admin/cluster.ts";
-import { changeQuota, quotaUses } from "../../client/admin/quotas.ts";
+import type { Broker } from "../../admin/cluster.ts";
+import { changeQuota, quotaUses } from "../../admin/quotas.ts";
 import {
   countsBytes,
   describeQuota,

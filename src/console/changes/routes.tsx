@@ -5,9 +5,9 @@
 import { createHash } from "node:crypto";
 import { getLogger } from "@logtape/logtape";
 import type { Child } from "hono/jsx";
-import { printable } from "../../base/printable.ts";
-import { AllFailedError, type Cluster } from "../../client/admin/cluster.ts";
-import { describeError } from "../../client/admin/sentences.ts";
+import { printable } from "../../base/text/printable.ts";
+import { AllFailedError, type Cluster } from "../../admin/cluster.ts";
+import { describeError } from "../../admin/checks/sentences.ts";
 import { type Answer, bounded } from "../observe/journal.ts";
 import { excerpt } from "../text/body.ts";
 import { UNKNOWN } from "../text/numbers.ts";

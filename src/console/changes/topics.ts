@@ -10,8 +10,8 @@ import {
   strandedBy,
   type TopicChange,
   type TopicSettings,
-} from "../../client/admin/topic_changes.ts";
-import { shortPerm } from "../../client/admin/topic_facts.ts";
+} from "../../admin/topics/topic_changes.ts";
+import { shortPerm } from "../../admin/topics/topic_facts.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { topicNameProblem } from "../../protocol/topic_name.ts";
 import { topicOf } from "../pages/subjects.ts";
@@ -32,7 +32,7 @@ import {
   namesOf,
   switchField,
 } from "./change.ts";
-import { DEFAULT_RETENTION, requireRetention } from "../../client/admin/retention_setting.ts";
+import { DEFAULT_RETENTION, requireRetention } from "../../admin/topics/retention_setting.ts";
 import { RESERVE_TIME, retentionText } from "../../protocol/retention.ts";
 
 const MESSAGE_TYPES = ["NORMAL", "FIFO", "DELAY", "TRANSACTION"];

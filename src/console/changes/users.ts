@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Broker, Cluster } from "../../client/admin/cluster.ts";
+import type { Broker, Cluster } from "../../admin/cluster.ts";
 import {
   createUser,
   deleteRules,
@@ -8,7 +8,7 @@ import {
   getUser,
   putRules,
   updateUser,
-} from "../../client/admin/users.ts";
+} from "../../admin/users.ts";
 import {
   ACTIONS,
   DECISIONS,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides who a request comes from. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { readersOf } from "../observe/brokers.ts";
 import type { Observer } from "../observe/observer.ts";
 import { Refusal } from "../view.ts";

@@ -3,7 +3,7 @@
 /** @jsxImportSource hono/jsx */
 import { getLogger } from "@logtape/logtape";
 import { deleteCookie, getCookie, setCookie } from "hono/cookie";
-import { printable } from "../../base/printable.ts";
+import { printable } from "../../base/text/printable.ts";
 import { excerpt } from "../text/body.ts";
 import { Notice } from "../ui/elements.tsx";
 import { pageResponse } from "../ui/layout.tsx";

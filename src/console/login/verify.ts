@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Asks a broker whether a name and password are valid. The console has no users of its own. */
 import { randomUUID } from "node:crypto";
-import { answerTo } from "../../client/admin/ask.ts";
-import type { Cluster, ClusterOptions } from "../../client/admin/cluster.ts";
-import { getUser } from "../../client/admin/users.ts";
+import { answerTo } from "../../requests/ask.ts";
+import type { Cluster, ClusterOptions } from "../../admin/cluster.ts";
+import { getUser } from "../../admin/users.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";

@@ -3,9 +3,10 @@
 /** @jsxImportSource hono/jsx */
 /** The messages of a topic: the filter, a page of rows, and the rows that arrive. */
 import type { Child } from "hono/jsx";
-import { type Cluster, inParallel } from "../../client/admin/cluster.ts";
-import { messagesBetween, type Source } from "../../client/admin/message_reading.ts";
-import type { Found } from "../../client/admin/message_search.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { messagesBetween, type Source } from "../../admin/messages/message_reading.ts";
+import type { Found } from "../../admin/messages/message_search.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { sum } from "../observe/history.ts";
 import type { TopicState } from "../observe/topics.ts";

@@ -2,11 +2,11 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** Parts of pages and downloads. */
-import { printableLines } from "../../base/printable.ts";
-import { AllFailedError, type Cluster } from "../../client/admin/cluster.ts";
-import { messageJson } from "../../client/admin/message_json.ts";
-import { plainBody } from "../../client/admin/message_body.ts";
-import { readAll, type Source } from "../../client/admin/message_reading.ts";
+import { printableLines } from "../../base/text/printable.ts";
+import { AllFailedError, type Cluster } from "../../admin/cluster.ts";
+import { messageJson } from "../../admin/messages/message_json.ts";
+import { plainBody } from "../../admin/messages/message_body.ts";
+import { readAll, type Source } from "../../admin/messages/message_reading.ts";
 import type { View } from "../view.ts";
 import { type App, viewOf } from "../web/context.ts";
 import { download, textResponse } from "../web/responses.ts";

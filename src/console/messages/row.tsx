@@ -3,9 +3,9 @@
 /** @jsxImportSource hono/jsx */
 /** A message as a row that opens, and in full. Everything that a producer wrote stays text. */
 import { Buffer } from "node:buffer";
-import { BODY_ENCODINGS, decodedBody, formatHost, readBody } from "../../client/admin/message_body.ts";
-import { SHOWN_ELSEWHERE } from "../../client/admin/message_json.ts";
-import type { Found } from "../../client/admin/message_search.ts";
+import { BODY_ENCODINGS, decodedBody, formatHost, readBody } from "../../admin/messages/message_body.ts";
+import { SHOWN_ELSEWHERE } from "../../admin/messages/message_json.ts";
+import type { Found } from "../../admin/messages/message_search.ts";
 import type { RecordPlace } from "../../protocol/bodies/whereabouts.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import { Property } from "../../protocol/message/properties.ts";

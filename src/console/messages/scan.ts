@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads a topic backwards, within limits of time and work, and can continue where it stopped. */
-import { type Cluster, inParallel } from "../../client/admin/cluster.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import type { Cluster } from "../../admin/cluster.ts";
 import {
   type Filter,
   messagesBetween,
   type ReadMessage,
   type Source,
-} from "../../client/admin/message_reading.ts";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+} from "../../admin/messages/message_reading.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { Refusal } from "../view.ts";
 
 const MAX_SCAN_MS = 10_000;

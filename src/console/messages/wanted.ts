@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Turns the parameters of a page into the queues and messages to read. */
 import { Buffer } from "node:buffer";
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { plainBody } from "../../client/admin/message_body.ts";
-import { type Source, sourcesOf } from "../../client/admin/message_reading.ts";
-import { type Found, messageAt } from "../../client/admin/message_search.ts";
-import { viewMessage } from "../../client/admin/messages.ts";
-import type { ReceivedMessage } from "../../client/received_message.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { plainBody } from "../../admin/messages/message_body.ts";
+import { type Source, sourcesOf } from "../../admin/messages/message_reading.ts";
+import { type Found, messageAt } from "../../admin/messages/message_search.ts";
+import { viewMessage } from "../../requests/messages.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { moment, Refusal, type View, wholeNumber } from "../view.ts";
 import { parseCursor, type Selection } from "./scan.ts";
 

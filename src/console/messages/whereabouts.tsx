@@ -2,8 +2,8 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** Where a message is, and what has become of it for each group. */
-import type { Located } from "../../client/admin/message_locating.ts";
-import { FATE_NAMES, fateDetailTexts, whereaboutsTexts } from "../../client/admin/whereabouts_text.ts";
+import type { Located } from "../../admin/messages/message_locating.ts";
+import { FATE_NAMES, fateDetailTexts, whereaboutsTexts } from "../../admin/messages/whereabouts_text.ts";
 import type { GroupFate, Whereabouts } from "../../protocol/bodies/whereabouts.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { visible } from "../text/body.ts";

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type BrokerState, brokerState, versionText } from "../../client/admin/broker_state.ts";
-import { runtimeInfo } from "../../client/admin/brokers.ts";
-import { type Broker, type Cluster, inParallel, memberName } from "../../client/admin/cluster.ts";
-import { byName } from "../../client/admin/names.ts";
-import { describeError } from "../../client/admin/sentences.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import { type BrokerState, brokerState, versionText } from "../../admin/brokers/broker_state.ts";
+import { runtimeInfo } from "../../requests/brokers.ts";
+import { type Broker, type Cluster, memberName } from "../../admin/cluster.ts";
+import { byName } from "../../admin/names.ts";
+import { describeError } from "../../admin/checks/sentences.ts";
 import type { KnownBroker } from "../../protocol/bodies/absent_brokers.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import { href } from "../web/href.ts";

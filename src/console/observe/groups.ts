@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { inParallel } from "../../client/admin/cluster.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
 import {
   addLag,
   consumedCountOf,
@@ -9,16 +9,16 @@ import {
   type Membership,
   membershipOf,
   NO_LAG,
-} from "../../client/admin/group_facts.ts";
+} from "../../admin/groups/group_facts.ts";
 import {
   addedByGroup,
   type GroupStatus,
   lagOfStatus,
   mqttStatuses,
-} from "../../client/admin/group_status.ts";
-import { groupConfigs } from "../../client/admin/groups.ts";
-import { byName, byQueue } from "../../client/admin/names.ts";
-import { allConsumeStats } from "../../client/admin/offsets.ts";
+} from "../../admin/groups/group_status.ts";
+import { groupConfigs } from "../../requests/groups.ts";
+import { byName, byQueue } from "../../admin/names.ts";
+import { allConsumeStats } from "../../requests/offsets.ts";
 import type { ConsumeStats } from "../../protocol/bodies/consume_stats.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";

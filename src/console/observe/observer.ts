@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Looks at a cluster in rounds, once for all readers, so that pages have their figures before anyone asks. */
-import { sleep } from "../../base/clock.ts";
-import { systemClock } from "../../base/system_clock.ts";
-import { AllFailedError, type Cluster, type Failure } from "../../client/admin/cluster.ts";
-import { clusterHealth } from "../../client/admin/cluster_checks.ts";
-import type { ClusterFinding } from "../../client/admin/cluster_findings.ts";
-import { byName } from "../../client/admin/names.ts";
-import { type Problem, problemsOf } from "../../client/admin/problems.ts";
-import { describeError } from "../../client/admin/sentences.ts";
+import { sleep } from "../../base/loop/clock.ts";
+import { systemClock } from "../../base/loop/system_clock.ts";
+import { AllFailedError, type Cluster, type Failure } from "../../admin/cluster.ts";
+import { clusterHealth } from "../../admin/checks/cluster_checks.ts";
+import type { ClusterFinding } from "../../admin/checks/cluster_findings.ts";
+import { byName } from "../../admin/names.ts";
+import { type Problem, problemsOf } from "../../admin/checks/problems.ts";
+import { describeError } from "../../admin/checks/sentences.ts";
 import { goneOf, observeBrokers, readersOf, type SeenBroker, withMissing } from "./brokers.ts";
 import {
   type GroupState,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Broker, Cluster } from "../../client/admin/cluster.ts";
+import type { Broker, Cluster } from "../../admin/cluster.ts";
 import type { Text } from "../text/locale.ts";
 
 /** How long a topic or group counts as shown after a page rendered it. */

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type Broker, type Cluster, inParallel } from "../../client/admin/cluster.ts";
-import { byName, byQueue } from "../../client/admin/names.ts";
-import { topicExtras } from "../../client/admin/topic_counts.ts";
-import { kindOfTopic, reservedNames, type TopicKind } from "../../client/admin/topic_facts.ts";
-import { topicConfigs, topicStats } from "../../client/admin/topics.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import type { Broker, Cluster } from "../../admin/cluster.ts";
+import { byName, byQueue } from "../../admin/names.ts";
+import { topicExtras } from "../../admin/topics/topic_counts.ts";
+import { kindOfTopic, reservedNames, type TopicKind } from "../../admin/topics/topic_facts.ts";
+import { topicConfigs, topicStats } from "../../requests/topics.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { TopicExtras } from "../../protocol/bodies/whereabouts.ts";
 import { href } from "../web/href.ts";

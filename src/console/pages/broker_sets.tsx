@@ -7,8 +7,8 @@ import {
   allSets,
   controllerApi,
   findControllers,
-} from "../../client/admin/broker_sets.ts";
-import type { Cluster } from "../../client/admin/cluster.ts";
+} from "../../admin/brokers/broker_sets.ts";
+import type { Cluster } from "../../admin/cluster.ts";
 import type { Replica } from "../../protocol/bodies/replicas_info.ts";
 import { Section } from "../ui/elements.tsx";
 import { type Column, Table } from "../ui/table.tsx";

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
-import { ALMOST_FULL_DISK, FULL_DISK } from "../../client/admin/broker_state.ts";
-import { brokerConfig, haRuntimeInfo, runtimeInfo } from "../../client/admin/brokers.ts";
-import { type Broker, type Cluster, inParallel, memberName } from "../../client/admin/cluster.ts";
-import { parseSettings } from "../../client/admin/settings_text.ts";
-import { slaveName } from "../../client/admin/slave_names.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import { ALMOST_FULL_DISK, FULL_DISK } from "../../admin/brokers/broker_state.ts";
+import { brokerConfig, haRuntimeInfo, runtimeInfo } from "../../requests/brokers.ts";
+import { type Broker, type Cluster, memberName } from "../../admin/cluster.ts";
+import { parseSettings } from "../../requests/settings_text.ts";
+import { slaveName } from "../../admin/brokers/slave_names.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import type { SeenBroker } from "../observe/brokers.ts";
 import { sum } from "../observe/history.ts";

@@ -2,7 +2,7 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** The connected clients of every protocol. */
-import type { Cluster } from "../../client/admin/cluster.ts";
+import type { Cluster } from "../../admin/cluster.ts";
 import {
   type Client,
   clientKey,
@@ -11,7 +11,7 @@ import {
   nameOf,
   SAMPLE_MS,
   serversOf,
-} from "../../client/admin/connected.ts";
+} from "../../admin/connected.ts";
 import { CLIENT_PROTOCOLS, type ClientProtocol } from "../../protocol/bodies/connected_clients.ts";
 import { visible } from "../text/body.ts";
 import { count, plural, size, UNKNOWN } from "../text/numbers.ts";

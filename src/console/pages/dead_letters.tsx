@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { Settlements } from "../../client/admin/dead_letters.ts";
-import type { Source } from "../../client/admin/message_reading.ts";
-import type { Found } from "../../client/admin/message_search.ts";
-import { FATE_NAMES } from "../../client/admin/whereabouts_text.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { Settlements } from "../../admin/messages/dead_letters.ts";
+import type { Source } from "../../admin/messages/message_reading.ts";
+import type { Found } from "../../admin/messages/message_search.ts";
+import { FATE_NAMES } from "../../admin/messages/whereabouts_text.ts";
 import { DLQ_PREFIX, dlqTopicOf } from "../../protocol/message/retry_topic.ts";
 import { MessageFilter, messageList } from "../messages/list.tsx";
 import { messageRow } from "../messages/row.tsx";

@@ -2,10 +2,11 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** One field for topics, groups, clients, keys and ids. */
-import { type Cluster, inParallel } from "../../client/admin/cluster.ts";
-import { canLocate, locatedOf, locateMessages } from "../../client/admin/message_locating.ts";
-import { MAX_FOUND, messageByOffsetId } from "../../client/admin/message_search.ts";
-import { ALL_TIME, findMessages } from "../../client/admin/messages.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { canLocate, locatedOf, locateMessages } from "../../admin/messages/message_locating.ts";
+import { MAX_FOUND, messageByOffsetId } from "../../admin/messages/message_search.ts";
+import { ALL_TIME, findMessages } from "../../requests/messages.ts";
 import { MessageHeads, messageRow } from "../messages/row.tsx";
 import { locatedRow } from "../messages/whereabouts.tsx";
 import type { TopicState } from "../observe/topics.ts";

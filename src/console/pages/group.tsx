@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
-import { behindMs, consumeTypeText, lagOf } from "../../client/admin/group_facts.ts";
-import { holdupOf } from "../../client/admin/group_holdup.ts";
-import type { GroupStatus } from "../../client/admin/group_status.ts";
+import { behindMs, consumeTypeText, lagOf } from "../../admin/groups/group_facts.ts";
+import { holdupOf } from "../../admin/groups/group_holdup.ts";
+import type { GroupStatus } from "../../admin/groups/group_status.ts";
 import { broadcasts } from "../../protocol/broadcast.ts";
 import { boundTopicOf, parseLiteQueue } from "../../protocol/lite.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";

@@ -2,9 +2,9 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** What a group has left to do, and what holds it up. */
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { holdupOf, isHarmless, isSkippable } from "../../client/admin/group_holdup.ts";
-import { type GroupStatus, sortedMembers, statusesOn } from "../../client/admin/group_status.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { holdupOf, isHarmless, isSkippable } from "../../admin/groups/group_holdup.ts";
+import { type GroupStatus, sortedMembers, statusesOn } from "../../admin/groups/group_status.ts";
 import type { MemberStatus } from "../../protocol/bodies/group_status.ts";
 import { visible } from "../text/body.ts";
 import { count, plural, UNKNOWN } from "../text/numbers.ts";

@@ -2,7 +2,7 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** The lists of topics and of groups. */
-import { behindMs } from "../../client/admin/group_facts.ts";
+import { behindMs } from "../../admin/groups/group_facts.ts";
 import type { ListedGroup } from "../observe/groups.ts";
 import { sum } from "../observe/history.ts";
 import type { TopicState } from "../observe/topics.ts";

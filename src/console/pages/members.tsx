@@ -2,14 +2,15 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** The consumers of a group, and what they report about themselves. */
-import { type Cluster, inParallel } from "../../client/admin/cluster.ts";
-import type { Member } from "../../client/admin/group_facts.ts";
-import { consumerRunningInfo } from "../../client/admin/groups.ts";
-import { byQueue } from "../../client/admin/names.ts";
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import type { Member } from "../../admin/groups/group_facts.ts";
+import { consumerRunningInfo } from "../../requests/groups.ts";
+import { byQueue } from "../../admin/names.ts";
 import { libraryOf } from "../../protocol/bodies/client_connections.ts";
 import type { ConsumerRunningInfo } from "../../protocol/bodies/consumer_running_info.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
-import { isProxyId } from "../../client/heartbeats.ts";
+import { isProxyId } from "../../requests/heartbeats.ts";
 import { brokerOfJmsMember } from "../../protocol/jms_groups.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";

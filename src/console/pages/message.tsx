@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { locatedOf } from "../../client/admin/message_locating.ts";
-import type { Found } from "../../client/admin/message_search.ts";
-import { NoTraceTopicError, TRACE_TOPIC, traceOf } from "../../client/admin/message_trace.ts";
-import type { TraceEvent } from "../../client/admin/trace_data.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { locatedOf } from "../../admin/messages/message_locating.ts";
+import type { Found } from "../../admin/messages/message_search.ts";
+import { NoTraceTopicError, TRACE_TOPIC, traceOf } from "../../admin/messages/message_trace.ts";
+import type { TraceEvent } from "../../admin/messages/trace_data.ts";
 import { isWaitingTopic } from "../../protocol/topic_rules.ts";
 import { MessageDetail, messageHref, shownTopicOf } from "../messages/row.tsx";
 import { wantedMessage } from "../messages/wanted.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
-import { behindMs } from "../../client/admin/group_facts.ts";
+import { behindMs } from "../../admin/groups/group_facts.ts";
 import { count } from "../text/numbers.ts";
 import { Chart } from "../ui/chart.tsx";
 import { Actions, Empty, Section } from "../ui/elements.tsx";

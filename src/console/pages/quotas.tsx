@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { type ClusterQuota, mergeQuotaUses, quotaUses } from "../../client/admin/quotas.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { type ClusterQuota, mergeQuotaUses, quotaUses } from "../../admin/quotas.ts";
 import { countsBytes, DEFAULT_NAME, isRate } from "../../protocol/bodies/quotas.ts";
 import { visible } from "../text/body.ts";
 import { count, size, UNKNOWN } from "../text/numbers.ts";

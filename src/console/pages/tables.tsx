@@ -2,11 +2,11 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** Producers and name servers, as plain tables. */
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { producers } from "../../client/admin/groups.ts";
-import { byName } from "../../client/admin/names.ts";
-import { parseSettings } from "../../client/admin/settings_text.ts";
-import { isProxyId } from "../../client/heartbeats.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { producers } from "../../requests/groups.ts";
+import { byName } from "../../admin/names.ts";
+import { parseSettings } from "../../requests/settings_text.ts";
+import { isProxyId } from "../../requests/heartbeats.ts";
 import { UNKNOWN } from "../text/numbers.ts";
 import { masked } from "../text/secrets.ts";
 import { Section, Title } from "../ui/elements.tsx";

@@ -2,10 +2,10 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 import type { Child } from "hono/jsx";
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { behindMs, lagOf } from "../../client/admin/group_facts.ts";
-import { mqttSubscriberCount } from "../../client/admin/mqtt.ts";
-import { permsOf } from "../../client/admin/topic_facts.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { behindMs, lagOf } from "../../admin/groups/group_facts.ts";
+import { mqttSubscriberCount } from "../../admin/mqtt.ts";
+import { permsOf } from "../../admin/topics/topic_facts.ts";
 import { boundTopicOf } from "../../protocol/lite.ts";
 import { MessageFilter, messageList, newRowsOf } from "../messages/list.tsx";
 import { backlogOf } from "../observe/groups.ts";
@@ -18,7 +18,7 @@ import { live, once, type Screen } from "../ui/screen.tsx";
 import type { View } from "../view.ts";
 import { href } from "../web/href.ts";
 import { markShown, observed, topicOf } from "./subjects.ts";
-import { DEFAULT_RETENTION, retentionsText } from "../../client/admin/retention_setting.ts";
+import { DEFAULT_RETENTION, retentionsText } from "../../admin/topics/retention_setting.ts";
 import { RESERVE_TIME } from "../../protocol/retention.ts";
 
 const MAX_GROUPS = 20;

@@ -2,8 +2,8 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** What is wrong, since when, and what to do about it: one card for each problem that `rmq doctor` finds. */
-import { describeClusterFinding } from "../../client/admin/cluster_findings.ts";
-import { isOfGroup, type Problem } from "../../client/admin/problems.ts";
+import { describeClusterFinding } from "../../admin/checks/cluster_findings.ts";
+import { isOfGroup, type Problem } from "../../admin/checks/problems.ts";
 import type { GroupState } from "../observe/groups.ts";
 import type { SeenFinding } from "../observe/observer.ts";
 import { Notice } from "../ui/elements.tsx";

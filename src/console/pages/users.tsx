@@ -2,9 +2,9 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** The users and rules of ACL 2.0. Brokers send passwords to super users; they never reach a page. */
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { byName } from "../../client/admin/names.ts";
-import { findUsers, getAcl, getUser } from "../../client/admin/users.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { byName } from "../../admin/names.ts";
+import { findUsers, getAcl, getUser } from "../../admin/users.ts";
 import type { Rule } from "../../protocol/bodies/users.ts";
 import { visible } from "../text/body.ts";
 import { Actions, Notice, Section, Title } from "../ui/elements.tsx";

@@ -2,8 +2,8 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 /** The scheduled and the undecided messages of a topic. */
-import type { Cluster } from "../../client/admin/cluster.ts";
-import { waitingMessages } from "../../client/admin/message_locating.ts";
+import type { Cluster } from "../../admin/cluster.ts";
+import { waitingMessages } from "../../admin/messages/message_locating.ts";
 import { MessageHeads } from "../messages/row.tsx";
 import { locatedRow } from "../messages/whereabouts.tsx";
 import { count } from "../text/numbers.ts";

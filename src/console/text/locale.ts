@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A reader's language and time zone. */
-import { isoSpelling, parseMoment } from "../../base/time_text.ts";
-import { durationTexts } from "../../client/admin/duration_texts.ts";
-import type { Language, Texts } from "../../client/admin/findings.ts";
+import { isoSpelling, parseMoment } from "../../base/text/time_text.ts";
+import { durationTexts } from "../../admin/duration_texts.ts";
+import type { Language, Texts } from "../../admin/checks/findings.ts";
 import { UNKNOWN } from "./numbers.ts";
 import { WORDS } from "./words.ts";
 

@@ -3,7 +3,7 @@
 /** @jsxImportSource hono/jsx */
 /** A page is a list of blocks. Each block loads, fails and updates on its own. */
 import type { Child } from "hono/jsx";
-import { AllFailedError, type Cluster } from "../../client/admin/cluster.ts";
+import { AllFailedError, type Cluster } from "../../admin/cluster.ts";
 import { explain, type View } from "../view.ts";
 import { Notice } from "./elements.tsx";
 

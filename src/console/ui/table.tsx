@@ -3,7 +3,7 @@
 /** @jsxImportSource hono/jsx */
 /** Tables and lists. Filtering, sorting and paging happen here, so a browser never gets more than a page. */
 import type { Child } from "hono/jsx";
-import { matcher } from "../../client/admin/names.ts";
+import { matcher } from "../../admin/names.ts";
 import { count } from "../text/numbers.ts";
 import { type View, wholeNumber } from "../view.ts";
 import { withQuery } from "../web/href.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides where the console may listen and under which names browsers may reach it. */
 import { isIPv4, isIPv6 } from "node:net";
-import { withoutBrackets } from "../../base/hosts.ts";
+import { withoutBrackets } from "../../base/net/hosts.ts";
 
 export interface SiteOptions {
   readonly bindAddress: string;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import { atMost } from "../../base/at_most.ts";
-import type { Clock, Timer } from "../../base/clock.ts";
+import { atMost } from "../../base/loop/at_most.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { ClientTls } from "../../base/tls/connect.ts";
 import { timeout } from "../../remoting/timeout.ts";

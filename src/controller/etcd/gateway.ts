@@ -2,8 +2,8 @@
 /** Calls to one member of etcd, over its JSON gateway. */
 import { Buffer } from "node:buffer";
 import { type Agent, type IncomingMessage, request } from "node:http";
-import { withoutBrackets } from "../../base/hosts.ts";
-import { printable } from "../../base/printable.ts";
+import { withoutBrackets } from "../../base/net/hosts.ts";
+import { printable } from "../../base/text/printable.ts";
 import type { ClientTls } from "../../base/tls/connect.ts";
 import { agentFor } from "../../base/tls/http_agent.ts";
 

@@ -3,7 +3,7 @@
  * The long poll of a simple consumer on a topic with several masters. Such a client waits on one queue after the
  * other, so it would find a message on another master only many polls later.
  */
-import { atMost } from "../../base/at_most.ts";
+import { atMost } from "../../base/loop/at_most.ts";
 import { type Call, resultOf } from "../../broker/call.ts";
 import type { PopResult } from "../../broker/operations.ts";
 import { notificationRequest, notificationResponse, withPopExtras } from "../../protocol/headers/pop.ts";

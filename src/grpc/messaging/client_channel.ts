@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Translates the broker's remoting requests to a client into telemetry commands. [RMQ GrpcClientChannel] */
 import { randomUUID } from "node:crypto";
-import { atMost } from "../../base/at_most.ts";
+import { atMost } from "../../base/loop/at_most.ts";
 import type { ConsumerData } from "../../protocol/bodies/heartbeat.ts";
 import { subscriptionDataToJson } from "../../protocol/bodies/subscription_data.ts";
 import { encodeJson } from "../../protocol/java_json.ts";

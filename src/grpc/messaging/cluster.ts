@@ -3,7 +3,7 @@
 import { connect } from "node:net";
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
-import { Refreshed, strictPolicy } from "../../base/refreshed.ts";
+import { Refreshed, strictPolicy } from "../../base/loop/refreshed.ts";
 import { GRPC_ADDRESS, type Operations } from "../../broker/operations.ts";
 import { decodeKvTable } from "../../protocol/bodies/kv_table.ts";
 import { encodeLiteChanges, type LiteSubscriptionChange } from "../../protocol/bodies/lite_subscription.ts";

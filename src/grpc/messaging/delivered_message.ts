@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Encodes a stored record as a `Message`. [RMQ GrpcConverter] */
 import type { Buffer } from "node:buffer";
-import { formatHost } from "../../base/hosts.ts";
-import { stepByStep } from "../../base/steps.ts";
+import { formatHost } from "../../base/net/hosts.ts";
+import { stepByStep } from "../../base/loop/steps.ts";
 import { offsetMessageId } from "../../protocol/message/message_id.ts";
 import {
   bornHostAt,

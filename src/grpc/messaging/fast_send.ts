@@ -5,8 +5,8 @@
  * A broker takes 1.3 times as many sends a second with it (`bench:grpc`'s send 8 × 32, two builds in turns).
  */
 import type { Buffer } from "node:buffer";
-import { AsciiWriter } from "../../base/ascii_writer.ts";
-import { recurringText } from "../../base/recurring_text.ts";
+import { AsciiWriter } from "../../base/text/ascii_writer.ts";
+import { recurringText } from "../../base/text/recurring_text.ts";
 import type { Call } from "../../broker/call.ts";
 import type { EncodedSend, Operations, SendResult } from "../../broker/operations.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";

@@ -4,8 +4,8 @@
  * [RMQ ReceiptHandle]
  */
 import { Buffer } from "node:buffer";
-import { AsciiWriter } from "../../base/ascii_writer.ts";
-import { recurringText } from "../../base/recurring_text.ts";
+import { AsciiWriter } from "../../base/text/ascii_writer.ts";
+import { recurringText } from "../../base/text/recurring_text.ts";
 import { encodeReceipt, type PopReceipt, RetryFlag } from "../../protocol/pop_receipt.ts";
 import { Code } from "../generated/definition_pb.ts";
 import type { Writer } from "../wire/writer.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Field numbers of `Message`, `SystemProperties` and `SendResultEntry`, and the range of their times. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 
 export const MessageField = { TOPIC: 1, USER_PROPERTIES: 2, SYSTEM_PROPERTIES: 3, BODY: 4 } as const;
 

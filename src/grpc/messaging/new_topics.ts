@@ -3,9 +3,9 @@
  * Topics that come into being with their first message. Clients need a route before they can send one, so they get
  * that of the masters that create topics. Looking at it creates nothing.
  */
-import { sleep } from "../../base/clock.ts";
-import { adminPeer } from "../../client/admin/ask.ts";
-import { autoCreateTopic } from "../../client/admin/auto_create.ts";
+import { sleep } from "../../base/loop/clock.ts";
+import { adminPeer } from "../../requests/ask.ts";
+import { autoCreateTopic } from "../../requests/auto_create.ts";
 import { DEFAULT_TOPIC } from "../../protocol/bodies/topic_config.ts";
 import { writableQueueCount } from "../../protocol/topic_rules.ts";
 import type { Backend } from "../backend.ts";

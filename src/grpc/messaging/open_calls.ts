@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Ends waiting receives and telemetry streams whose user or rights are gone. */
 import type { Need } from "../../access/access.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
-import { oneAtATime } from "../../base/one_at_a_time.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { oneAtATime } from "../../base/loop/one_at_a_time.ts";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { reauthorize } from "./caller.ts";

@@ -5,8 +5,8 @@
  * its message is delivered again. [RMQ DefaultReceiptHandleManager]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../base/clock.ts";
-import { eachSliced } from "../../base/each_sliced.ts";
+import type { Timer } from "../../base/loop/clock.ts";
+import { eachSliced } from "../../base/loop/each_sliced.ts";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { changeLease, parseLease, RELEASE_MS } from "./lease.ts";

@@ -3,7 +3,7 @@
 import type { Buffer } from "node:buffer";
 import type { Need } from "../../access/access.ts";
 import { MAY_CONSUME, onMqttTopic, onSending } from "../../access/copies.ts";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { Call } from "../../broker/call.ts";
 import type { SendResult } from "../../broker/operations.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";

@@ -2,7 +2,7 @@
 /** A client with an open telemetry stream. It is a member of its groups for as long as the stream lasts. */
 import { Buffer } from "node:buffer";
 import type { Need } from "../../access/access.ts";
-import { sleep } from "../../base/clock.ts";
+import { sleep } from "../../base/loop/clock.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
 import { CURRENT_VERSION } from "../../protocol/version.ts";

@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../base/clock.ts";
+import type { Timer } from "../../base/loop/clock.ts";
 import { resultOf } from "../../broker/call.ts";
 import type { SendCall } from "../../broker/operations.ts";
 import { broadcasts } from "../../protocol/broadcast.ts";

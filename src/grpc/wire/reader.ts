@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads protobuf for the calls made once per message, where the generated codec would be most of the cost. */
 import type { Buffer } from "node:buffer";
-import { recurringText } from "../../base/recurring_text.ts";
+import { recurringText } from "../../base/text/recurring_text.ts";
 import { malformed } from "../grpc_error.ts";
 
 export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, FIXED32: 5 } as const;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The master's end of the stream in a controlled set: it knows each slave by its member id. */
 import type { Buffer } from "node:buffer";
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { CLASSIC_STREAM, type MasterStream, type SlaveInput, type Transfer } from "../master_stream.ts";
 import type { BytePipe } from "../pipe.ts";

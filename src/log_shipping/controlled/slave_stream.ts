@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The slave's end of the stream in a controlled set: it compares epochs first, and learns what is confirmed. */
 import { Buffer } from "node:buffer";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { compareWithMaster } from "../comparison.ts";
 import type { BytePipe, PipeListener } from "../pipe.ts";
 import type { Attempt, Opening, SlaveStream } from "../slave_stream.ts";

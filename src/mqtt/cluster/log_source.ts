@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import { Slices } from "../../base/slices.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import { refused } from "../../protocol/response_error.ts";

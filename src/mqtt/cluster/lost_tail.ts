@@ -3,7 +3,7 @@
  * A master may lose the end of its log, and then assigns those offsets again. It keeps no list of its runs, so another
  * master's position holds a mark, by which a later run finds where its log differs from the one that was read.
  */
-import { Slices } from "../../base/slices.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import type { Broker } from "../broker_view.ts";
 import { LogWalker } from "../delivery/log_walker.ts";
 import type { Mark } from "./questions.ts";

@@ -5,7 +5,7 @@
  * share's turns, backlog, rights and redeliveries are those of any other.
  */
 import { createHash } from "node:crypto";
-import { sleep } from "../../base/clock.ts";
+import { sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
@@ -15,7 +15,7 @@ import { MqttError } from "../wire/reasons.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
 import type { Guest, Key } from "./questions.ts";
-import { Refusal, StandIn } from "./stand_in.ts";
+import { Refusal, StandIn } from "./remote_share_client.ts";
 import type { Tickets } from "./tickets.ts";
 
 export const STAND_IN_PREFIX = "$member/";

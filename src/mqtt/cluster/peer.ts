@@ -2,7 +2,7 @@
 /** Another master of the cluster: reads its log without end, and asks it questions. */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import { atMost } from "../../base/at_most.ts";
+import { atMost } from "../../base/loop/at_most.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";

@@ -3,7 +3,7 @@
  * The other masters of the cluster. The name servers list them, and the journal remembers those that are absent. Each
  * master with MQTT clients reads the logs of all others, and copies what its subscriptions match.
  */
-import { atMost } from "../../base/at_most.ts";
+import { atMost } from "../../base/loop/at_most.ts";
 import type { Change, PeerRow } from "../sessions/changes.ts";
 import { afterLastCopy } from "./copies.ts";
 import { Peer, type PeerContext } from "./peer.ts";

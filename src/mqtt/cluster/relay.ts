@@ -2,7 +2,7 @@
 /** Joins a client's connection to the master that has its session. That master does all but TLS and WebSocket. */
 import type { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { Frame } from "../wire/framer.ts";
 import { Output } from "../wire/output.ts";
 

@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
-import { clientConnections } from "../../base/descriptors.ts";
+import { clientConnections } from "../../base/os/descriptors.ts";
 import { type Connect, connector, openSocket } from "../../base/tls/connect.ts";
 import { parseAddress } from "../../remoting/host_address.ts";
 import type { Broker } from "../broker_view.ts";

@@ -5,8 +5,8 @@
  * places and no message, so a slow subscriber lags in the log instead of filling memory.
  */
 import { getLogger } from "@logtape/logtape";
-import { sleep } from "../../base/clock.ts";
-import { nextTurn } from "../../base/slices.ts";
+import { sleep } from "../../base/loop/clock.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Message } from "../messages/message.ts";
 import { mayFollow, type PermissionSource } from "../permissions.ts";

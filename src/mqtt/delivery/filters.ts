@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The filters that have subscriptions. */
-import { SmallMap } from "../../base/small_map.ts";
+import { SmallMap } from "../../base/collections/small_map.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import type { Message } from "../messages/message.ts";
 import { TopicTree } from "../messages/topic_tree.ts";

@@ -4,7 +4,7 @@
  * whichever broker continues the session repeats the same packet with the same id, and the client knows it.
  */
 import { messageOf } from "../../base/message_of.ts";
-import { atEndOfTurn } from "../../base/turn.ts";
+import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { Confirmations } from "../confirmations.ts";
 import type { Change, SessionRow } from "../sessions/changes.ts";
 import type { Journal } from "../sessions/journal.ts";

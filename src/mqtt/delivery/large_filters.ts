@@ -3,7 +3,7 @@
  * Bounds the memory of unusually long or deep filters, which cost up to twenty times as much as others. Ordinary
  * filters don't count, so a client that uses up the room keeps no device from subscribing.
  */
-import type { MemoryBudget } from "../../base/memory_budget.ts";
+import type { MemoryBudget } from "../../base/memory/memory_budget.ts";
 import { LEVEL_BYTES } from "../messages/topic_tree.ts";
 import { MqttError } from "../wire/reasons.ts";
 

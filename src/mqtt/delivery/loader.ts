@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads the next message of a subscriber from the log. */
 import { getLogger } from "@logtape/logtape";
-import { sleep } from "../../base/clock.ts";
+import { sleep } from "../../base/loop/clock.ts";
 import { PropertyText } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { type Broker, isDeleted } from "../broker_view.ts";

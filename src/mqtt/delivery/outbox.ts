@@ -7,7 +7,7 @@
 import { Buffer } from "node:buffer";
 import { setImmediate } from "node:timers";
 import type { Quotas } from "../../access/quotas/quotas.ts";
-import { atEndOfTurn } from "../../base/turn.ts";
+import { atEndOfTurn } from "../../base/loop/turn.ts";
 import { MAX_MQTT_EXPIRY_SECONDS } from "../../protocol/message/bridged_fields.ts";
 import type { Message } from "../messages/message.ts";
 import type { Retained } from "../messages/retained.ts";

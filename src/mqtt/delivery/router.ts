@@ -5,7 +5,7 @@
  * its last checkpoint.
  */
 import type { Buffer } from "node:buffer";
-import { recurringText } from "../../base/recurring_text.ts";
+import { recurringText } from "../../base/text/recurring_text.ts";
 import { PropertyText } from "../../protocol/message/properties.ts";
 import { emptyFrame, type RecordFrame } from "../../protocol/message/record.ts";
 import { requireFrame } from "../../protocol/message/records.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Subscriptions, and the groups that share one. */
 import { setImmediate } from "node:timers";
-import { atEndOfTurn } from "../../base/turn.ts";
+import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { Counts } from "../counts.ts";
 import type { Message } from "../messages/message.ts";
 import { splitShare } from "../messages/topics.ts";

@@ -4,7 +4,7 @@
  * masters. Each master has all of the cluster's; of two for one topic, the later one counts.
  */
 import { Buffer } from "node:buffer";
-import { Slices } from "../../base/slices.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import { expiryOf } from "../../protocol/message/bridged_fields.ts";
 import { Property, PropertyText } from "../../protocol/message/properties.ts";
 import { type Broker, isDeleted, maxRowBytes } from "../broker_view.ts";

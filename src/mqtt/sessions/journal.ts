@@ -11,7 +11,7 @@
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
-import { Slices } from "../../base/slices.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import { appendOwn, type Broker, STATE_TOPIC } from "../broker_view.ts";
 import type { RetainedRow } from "../messages/retained.ts";
 import type { Change } from "./changes.ts";

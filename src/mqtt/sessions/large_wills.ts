@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Bounds the memory of large wills, which outlive their connections if they are delayed. */
-import type { MemoryBudget } from "../../base/memory_budget.ts";
+import type { MemoryBudget } from "../../base/memory/memory_budget.ts";
 import { MqttError } from "../wire/reasons.ts";
 import type { WillRow } from "./changes.ts";
 import type { Session } from "./session.ts";

@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
-import type { Slices } from "../../base/slices.ts";
+import type { Slices } from "../../base/loop/slices.ts";
 import { asBuffer, type MessageRecord } from "../../protocol/message/record.ts";
 import type { Broker } from "../broker_view.ts";
 import type { PackedChange, PackPlace, SessionRow } from "./changes.ts";

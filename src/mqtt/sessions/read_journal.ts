@@ -2,7 +2,7 @@
 /** Reads what `journal.ts` has written, from its last checkpoint on. */
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
-import { Slices } from "../../base/slices.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import { emptyFrame, type RecordFrame } from "../../protocol/message/record.ts";
 import { mapRecords, requireFrame } from "../../protocol/message/records.ts";
 import { type Broker, STATE_TOPIC } from "../broker_view.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Adds up the journal's changes. A session's row is put together only when it is needed. */
-import type { Slices } from "../../base/slices.ts";
+import type { Slices } from "../../base/loop/slices.ts";
 import { PropertyText } from "../../protocol/message/properties.ts";
 import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import type { Broker } from "../broker_view.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Turns the journal's rows into sessions in the background. The session of a client that connects goes first. */
 import { getLogger } from "@logtape/logtape";
-import { sleep } from "../../base/clock.ts";
+import { sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { nextTurn, Slices } from "../../base/slices.ts";
+import { nextTurn, Slices } from "../../base/loop/slices.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
 import { MqttError } from "../wire/reasons.ts";

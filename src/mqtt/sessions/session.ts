@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The state of one client id. */
 import { Buffer } from "node:buffer";
-import { SmallMap } from "../../base/small_map.ts";
+import { SmallMap } from "../../base/collections/small_map.ts";
 import type { Membership } from "../cluster/membership.ts";
 import { type Delivery, sendingRows } from "../delivery/in_flight.ts";
 import type { Deliveries, Outbox } from "../delivery/outbox.ts";

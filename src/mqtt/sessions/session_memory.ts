@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Keeps sessions, their wills and their subscriptions within their share of the memory budget. */
-import type { MemoryBudget } from "../../base/memory_budget.ts";
+import type { MemoryBudget } from "../../base/memory/memory_budget.ts";
 import type { Counts } from "../counts.ts";
 import type { Filters } from "../delivery/filters.ts";
 import { MqttError } from "../wire/reasons.ts";

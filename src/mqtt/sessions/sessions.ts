@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The table of sessions: their start, end and subscriptions, each written to the journal. */
 import { getLogger } from "@logtape/logtape";
-import { printable } from "../../base/printable.ts";
+import { printable } from "../../base/text/printable.ts";
 import type { Broker } from "../broker_view.ts";
 import { Membership, type MembershipContext } from "../cluster/membership.ts";
 import { restoredDelivery } from "../delivery/in_flight.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The data types of MQTT. */
 import { Buffer, isUtf8 } from "node:buffer";
-import { recurringText } from "../../base/recurring_text.ts";
+import { recurringText } from "../../base/text/recurring_text.ts";
 import { malformed } from "./reasons.ts";
 
 const DISALLOWED = /[\p{Cc}\p{Noncharacter_Code_Point}]/u;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Splits a byte stream into MQTT packets. */
 import { Buffer } from "node:buffer";
-import { ReceivedBytes } from "../../base/received_bytes.ts";
+import { ReceivedBytes } from "../../base/memory/received_bytes.ts";
 import { malformed, MqttError } from "./reasons.ts";
 
 export const PacketType = {

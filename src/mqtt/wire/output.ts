@@ -3,10 +3,10 @@
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers";
-import { clientBuffers, Holding } from "../../base/client_buffers.ts";
-import type { Clock } from "../../base/clock.ts";
-import { garbage } from "../../base/garbage.ts";
-import { atEndOfTurn } from "../../base/turn.ts";
+import { clientBuffers, Holding } from "../../base/memory/client_buffers.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { garbage } from "../../base/memory/garbage.ts";
+import { atEndOfTurn } from "../../base/loop/turn.ts";
 import { NO_BYTES } from "./framer.ts";
 import { holdPayload, releasePayload } from "./waiting_payloads.ts";
 import { binaryFrameHeader } from "./websocket.ts";

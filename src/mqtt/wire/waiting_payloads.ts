@@ -2,7 +2,7 @@
 /** Counts a long payload in the clients' buffers once, however many sockets wait to send it. */
 import type { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
-import { Holding } from "../../base/client_buffers.ts";
+import { Holding } from "../../base/memory/client_buffers.ts";
 
 class WaitingPayload {
   /** With how often each has queued it. */

@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { isLoopback, withoutBrackets } from "../../base/hosts.ts";
+import { isLoopback, withoutBrackets } from "../../base/net/hosts.ts";
 import { NO_BYTES } from "./framer.ts";
 import { malformed, MqttError } from "./reasons.ts";
 

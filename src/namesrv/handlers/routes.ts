@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type Clock, sleep } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/loop/clock.ts";
 import type { NameServerSettings } from "../../config/name_server_settings.ts";
 import { encodeTopicRoute, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 import { ORDER_NAMESPACE, routeRequest } from "../../protocol/headers/name_server.ts";

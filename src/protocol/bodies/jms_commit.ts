@@ -8,7 +8,7 @@
  *     {"sends":[ ⏎ rows, ⏎ rows ⏎ ],"receipts":[ ⏎ rows ⏎ ]}
  */
 import { Buffer } from "node:buffer";
-import { allSteps, type Steps } from "../../base/steps.ts";
+import { allSteps, type Steps } from "../../base/loop/steps.ts";
 import { MalformedError } from "../header.ts";
 import { plainSendRequest, type SendRequest } from "../headers/send.ts";
 import { asBuffer } from "../message/record.ts";

@@ -4,8 +4,8 @@
  * handling, and are stored without creating a string.
  */
 import { Buffer } from "node:buffer";
-import { isWorthATry } from "../../base/retries.ts";
-import { hexDigit, isText } from "../../base/ascii.ts";
+import { isWorthATry } from "../../base/loop/retries.ts";
+import { hexDigit, isText } from "../../base/text/ascii.ts";
 import { type DescribedProperties, Property } from "./properties.ts";
 import { isOrdinary, PropertyPattern } from "./property_pattern.ts";
 import { MAX_PROPERTIES_BYTES } from "./record.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens a client's own connection to a broker. It has no credentials: nothing on it is signed by the proxy. */
 import type { Socket } from "node:net";
-import type { Clock } from "../../base/clock.ts";
-import { clientConnections, RELAY_SHARE } from "../../base/descriptors.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { clientConnections, RELAY_SHARE } from "../../base/os/descriptors.ts";
 import { type ClientTls, type Connect, connector, openSocket } from "../../base/tls/connect.ts";
 import { proxyHeaderOf } from "../../base/tls/proxy_header.ts";
 import { CONNECT_TIMEOUT_MS } from "../../remoting/client.ts";

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Where the broker sets are, and which of them have a topic. It stays in use while the name servers are down. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { Refreshed, type RefreshPolicy } from "../../base/refreshed.ts";
-import type { Routes } from "../../client/routes.ts";
+import { Refreshed, type RefreshPolicy } from "../../base/loop/refreshed.ts";
+import type { Routes } from "../../requests/routes.ts";
 import { DEFAULT_TOPIC } from "../../protocol/bodies/topic_config.ts";
 import { MASTER_ID, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 

@@ -3,7 +3,7 @@
  * One client's connection to one broker set: to the master, or to a slave while there is none. It follows a change
  * of master. Sends keep their order, and a request that has been written is never repeated.
  */
-import { type Clock, sleep } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";

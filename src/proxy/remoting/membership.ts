@@ -4,9 +4,9 @@
  * repeated on each new connection, so that a restarted or newly elected master knows the client at once.
  */
 import { Buffer } from "node:buffer";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { checkHeartbeatSize } from "../../broker/clients/heartbeat.ts";
-import { INNER_PRODUCER } from "../../client/heartbeats.ts";
+import { INNER_PRODUCER } from "../../requests/heartbeats.ts";
 import { type ConsumeType, decodeHeartbeat } from "../../protocol/bodies/heartbeat.ts";
 import { unregisterClientRequest } from "../../protocol/headers/client.ts";
 import { LANGUAGES } from "../../protocol/language.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Bounds the memory of the requests that wait for brokers. Their bodies count in their connection's budget. */
-import { clientBuffers } from "../../base/client_buffers.ts";
+import { clientBuffers } from "../../base/memory/client_buffers.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import type { Request } from "../../remoting/request.ts";

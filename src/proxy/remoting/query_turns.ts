@@ -5,7 +5,7 @@
  * [RMQ MQAdminImpl.queryMessage]
  */
 import { createHash } from "node:crypto";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { Fields } from "../../protocol/header.ts";
 
 /** The requests of one lookup are sent together. */

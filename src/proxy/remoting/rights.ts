@@ -11,10 +11,10 @@ import { brokerNeeds, storedMessageNeeds } from "../../access/gate/broker_needs.
 import { callerOf, Gate } from "../../access/gate/gate.ts";
 import { anyUser, needsTable } from "../../access/gate/needs.ts";
 import type { Quotas } from "../../access/quotas/quotas.ts";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { successful } from "../../client/answer.ts";
-import type { Routes } from "../../client/routes.ts";
+import { successful } from "../../requests/answer.ts";
+import type { Routes } from "../../requests/routes.ts";
 import { QUOTA_USER_FIELD } from "../../protocol/bodies/quotas.ts";
 import { long } from "../../protocol/header.ts";
 import { viewForClient } from "../../protocol/headers/query.ts";

@@ -3,7 +3,7 @@
  * One client connection, with a connection of its own to each broker set that it uses. Its requests go there
  * unchanged and with its own signature, so brokers see the client itself: its groups, locks, rights and quotas.
  */
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { OutgoingRequest, Response } from "../../remoting/command.ts";

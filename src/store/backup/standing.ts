@@ -9,7 +9,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import * as v from "valibot";
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { isGone, type StoreReader } from "../inspect/reader.ts";
 

@@ -5,7 +5,7 @@
 import { Buffer } from "node:buffer";
 import { dirname } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { writeLong } from "../../protocol/message/record.ts";
 import {
   CHECKPOINT_AT,

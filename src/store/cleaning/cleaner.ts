@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 
 const logger = getLogger(["rmq", "store"]);

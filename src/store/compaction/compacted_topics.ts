@@ -5,7 +5,7 @@
  * deleted before its messages are durable in the copy. [RMQ CompactionStore]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../base/clock.ts";
+import type { Timer } from "../../base/loop/clock.ts";
 import { BackgroundWork } from "../background_rounds.ts";
 import type { DeletedFiles } from "../files/deleted_files.ts";
 import type { OpenFiles } from "../files/open_files.ts";

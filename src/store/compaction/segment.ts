@@ -17,7 +17,7 @@ import {
 } from "../../protocol/message/record.ts";
 import type { OpenFiles } from "../files/open_files.ts";
 import { type BatchUnit, isUnit, readUnit, UNIT_BYTES, writeUnit } from "../queues/batch_unit.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 
 export const PHYSICAL_OFFSET_AT = 28;
 const UNITS_PER_READ = 1024;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { ChurnMap } from "../../base/churn_map.ts";
+import { ChurnMap } from "../../base/collections/churn_map.ts";
 import type { Files, StoreFile } from "./files.ts";
 
 /** LRU cache of open files: a broker may have more queue files than descriptors. Pinned files stay open. */

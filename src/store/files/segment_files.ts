@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import { SmallSet } from "../../base/small_set.ts";
+import { SmallSet } from "../../base/collections/small_set.ts";
 import { StoreCorruptError } from "../types.ts";
 import type { Files, StoreFile } from "./files.ts";
 import { findSegmentFiles, type FoundFile, SEGMENT_NAME } from "./find_segments.ts";

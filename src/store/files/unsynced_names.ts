@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { SmallSet } from "../../base/small_set.ts";
+import { SmallSet } from "../../base/collections/small_set.ts";
 import type { Files } from "./files.ts";
 
 /** Directories whose changed entries are not yet durable. */

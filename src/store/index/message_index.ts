@@ -9,9 +9,9 @@
 import { basename, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
-import { nextTurn } from "../../base/slices.ts";
-import { eachSliced, pauseMsAfter } from "../../base/each_sliced.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
+import { eachSliced, pauseMsAfter } from "../../base/loop/each_sliced.ts";
 import { javaHashCode, javaHashOfAscii, topicHashOf } from "../../protocol/message/java_string.ts";
 import { type Files, isMediumError, lacksDescriptors } from "../files/files.ts";
 import { IndexFile, indexFileBytes, type IndexShape } from "./index_file.ts";

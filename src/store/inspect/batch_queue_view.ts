@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type BatchUnit, isUnit, readUnit, UNIT_BYTES } from "../queues/batch_unit.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import { EntryBlock } from "./entry_block.ts";
 import type { FindingPlace } from "./findings.ts";
 import type { QueuePlace } from "./layout.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import type { FindingPlace } from "./findings.ts";
 import type { Segment, SegmentSequence } from "./layout.ts";
 import { isGone, type StoreReader } from "./reader.ts";

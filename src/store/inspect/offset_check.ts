@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Checks consumer and delay offsets against the queues, and the checkpoint against the log. */
-import { formatTime } from "../../base/local_time.ts";
+import { formatTime } from "../../base/text/local_time.ts";
 import { SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
 import type { CheckpointView } from "./checkpoint_view.ts";
 import type { Findings } from "./findings.ts";

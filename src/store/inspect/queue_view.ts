@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { readLong } from "../../protocol/message/record.ts";
 import type { BatchUnit } from "../queues/batch_unit.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import { ENTRY_BYTES } from "../queues/consume_queue.ts";
 import { FILLER_SIZE } from "../queues/queue_entry.ts";
 import { DELETED, EntryBlock } from "./entry_block.ts";

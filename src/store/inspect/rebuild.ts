@@ -8,7 +8,7 @@
  */
 import type { Buffer } from "node:buffer";
 import { dirname, join } from "node:path";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import { furtherQueues } from "../dispatch/light_queues.ts";

@@ -14,7 +14,7 @@ import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { isLightQueue } from "../dispatch/light_queues.ts";
 import { propertyTextOf, topicOf } from "../dispatch/record_targets.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import { openView } from "./batch_queue_view.ts";
 import type { StoreLayout } from "./layout.ts";
 import { fileBefore, recordAt } from "./log_facts.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Assigns log and queue offsets to messages and encodes them into memory. */
-import type { Clock } from "../../base/clock.ts";
-import { TurnValue } from "../../base/turn_value.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { TurnValue } from "../../base/loop/turn_value.ts";
 import {
   encodeProperties,
   joinProperties,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Handles failed log writes and syncs: rolls back, rejects further appends, and notifies listeners. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import { isSpaceError, lacksDescriptors } from "../files/files.ts";
 import { StoreRefusedError } from "../types.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import { type Clock, sleep, type Timer } from "../../base/clock.ts";
+import { type Clock, sleep, type Timer } from "../../base/loop/clock.ts";
 import { lacksDescriptors } from "../files/files.ts";
 import type { CommitLog } from "./commit_log.ts";
 

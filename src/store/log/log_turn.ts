@@ -6,7 +6,7 @@
  * at the confirmed watermark, because a failover could remove what lies beyond.
  */
 import { getLogger } from "@logtape/logtape";
-import { atEndOfTurn } from "../../base/turn.ts";
+import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { CommitLog } from "./commit_log.ts";
 import type { LogFlusher } from "./log_flusher.ts";

@@ -4,7 +4,7 @@
  * validated and appended; a partial record is buffered, so the log always ends at a record boundary.
  */
 import { Buffer } from "node:buffer";
-import { isText } from "../../base/ascii.ts";
+import { isText } from "../../base/text/ascii.ts";
 import { javaHashOfAscii, topicHashOf } from "../../protocol/message/java_string.ts";
 import { emptyDescribedProperties, Property, PropertyText } from "../../protocol/message/properties.ts";
 import { PropertyScan } from "../../protocol/message/property_scan.ts";

@@ -7,7 +7,7 @@
  * marks the unused end of a file. Only the queue knows where units start. [RMQ ConsumeQueueExt]
  */
 import { Buffer } from "node:buffer";
-import { SmallSet } from "../../base/small_set.ts";
+import { SmallSet } from "../../base/collections/small_set.ts";
 import { readLong, writeLong } from "../../protocol/message/record.ts";
 import { isMediumError } from "../files/files.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";

@@ -2,7 +2,7 @@
 /** Finds the end of a queue of either kind on disk. */
 import { Buffer } from "node:buffer";
 import type { SegmentFiles } from "../files/segment_files.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import { type EntryCheck, FILLER_SIZE, isFiller, type QueueEntry, readEntry } from "./queue_entry.ts";
 
 /** Slightly more entries than one lost page holds. */

@@ -4,7 +4,7 @@
  * starts with physicalOffset 8 · size 4 · tagsCode 8; the queue defines the rest.
  */
 import { Buffer } from "node:buffer";
-import { SmallSet } from "../../base/small_set.ts";
+import { SmallSet } from "../../base/collections/small_set.ts";
 import { writeLong } from "../../protocol/message/record.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
 import { type ConsumeQueueExtension, writeTagsCode } from "./consume_queue_extension.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads old parts of the log at once if the page cache has them, which spares the trip to another thread. */
 import type { Buffer } from "node:buffer";
-import type { Clock } from "../../base/clock.ts";
-import { atEndOfTurn } from "../../base/turn.ts";
+import type { Clock } from "../../base/loop/clock.ts";
+import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 
 /** Further reads of a turn go to the background, so a loop that awaits its reads still lets others run. */

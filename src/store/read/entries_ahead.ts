@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Read-ahead cache for queue entries: one file read costs as much as copying thousands of entries. */
 import type { Buffer } from "node:buffer";
-import { ChurnMap } from "../../base/churn_map.ts";
+import { ChurnMap } from "../../base/collections/churn_map.ts";
 import { type ConsumeQueue, ENTRY_BYTES } from "../queues/consume_queue.ts";
 
 export const AHEAD_ENTRIES = 256;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { asBuffer, frameRecord } from "../../protocol/message/record.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import type { GetResult, PropertyFilter } from "../types.ts";

@@ -4,7 +4,7 @@
  * in turn. Written bytes never change; a block that ended at the end of the log is reloaded when needed.
  */
 import { Buffer } from "node:buffer";
-import { ChurnMap } from "../../base/churn_map.ts";
+import { ChurnMap } from "../../base/collections/churn_map.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import type { CachedReads } from "./cached_reads.ts";
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds messages by log offset, queue offset, time and key. */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
 import { decodeRecord, type MessageRecord } from "../../protocol/message/record.ts";

@@ -6,8 +6,8 @@
  * the read early, or fails it at the first message; consumers retry and miss nothing.
  */
 import { Buffer } from "node:buffer";
-import { ByteGate } from "../../base/byte_gate.ts";
-import type { Clock } from "../../base/clock.ts";
+import { ByteGate } from "../../base/loop/byte_gate.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { asBuffer, FIXED_BYTES, MAGIC_V1, MAGIC_V2, readLong } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { isMediumError } from "../files/files.ts";

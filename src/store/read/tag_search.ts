@@ -4,7 +4,7 @@
  * Apache indexes tags instead. [RMQ 5.4 IndexService]
  */
 import { setImmediate } from "node:timers/promises";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { type ConsumeQueue, ENTRY_BYTES } from "../queues/consume_queue.ts";
 import { extensionOffset } from "../queues/consume_queue_extension.ts";
 import { isOfMessage, readEntry } from "../queues/queue_entry.ts";

@@ -6,7 +6,7 @@
  * A queue of a topic with a retention begins at its *floor*, the first message that is young enough. Reads never
  * return an older one. Finding a floor takes a search on the disk, so `minOffset` uses one that is a little old.
  */
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { asBuffer, frameRecord, type MessageRecord } from "../../protocol/message/record.ts";
 import { topicOf } from "../dispatch/record_targets.ts";
 import { isLightQueue } from "../dispatch/light_queues.ts";

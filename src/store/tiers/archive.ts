@@ -7,10 +7,10 @@
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../base/clock.ts";
+import type { Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { type ByteRange, MissingObjectError } from "../../base/objects/object_store.ts";
-import { serially } from "../../base/serially.ts";
+import { serially } from "../../base/loop/serially.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
 import { readLong } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";

@@ -2,7 +2,7 @@
 /** The segments that make up this broker's history, and each queue's messages in them. Kept in memory only. */
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { ObjectStore } from "../../base/objects/object_store.ts";
 import { type Contents, contentsKey, type Segment, type SegmentName } from "./format.ts";

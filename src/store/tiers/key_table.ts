@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
-import { startsAt } from "../../base/ascii.ts";
-import type { Slices } from "../../base/slices.ts";
+import { startsAt } from "../../base/text/ascii.ts";
+import type { Slices } from "../../base/loop/slices.ts";
 import { BUCKET_COUNT, KEY_BYTES, keyHash } from "./format.ts";
 
 const NAME_END = 1;

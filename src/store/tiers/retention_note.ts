@@ -6,7 +6,7 @@
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import { MissingObjectError, type ObjectStore } from "../../base/objects/object_store.ts";
 import type { RetentionRules } from "../types.ts";
 import { RETENTIONS_KEY } from "./format.ts";

@@ -7,7 +7,7 @@ import { parseProperties, Property } from "../../protocol/message/properties.ts"
 import { frameRecord, readLong, type RecordFrame } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { propertyTextOf, topicOf } from "../dispatch/record_targets.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import type { GetLimits, MessageFilter } from "../types.ts";
 import type { BlockCache } from "./block_cache.ts";
 import type { Span } from "./catalog.ts";

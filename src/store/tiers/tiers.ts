@@ -11,7 +11,7 @@ import { UnreachableError } from "../../base/unreachable_error.ts";
 import { asBuffer, type MessageRecord, readLong, type RecordFrame } from "../../protocol/message/record.ts";
 import { requireRecord } from "../../protocol/message/records.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
-import { bisect } from "../../base/bisect.ts";
+import { bisect } from "../../base/collections/bisect.ts";
 import type { TimeBoundary } from "../queues/queue_entry.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import type { KeyQueryResult, MessageLookup } from "../read/message_lookup.ts";

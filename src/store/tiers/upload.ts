@@ -3,9 +3,9 @@
 import { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/clock.ts";
+import type { Clock } from "../../base/loop/clock.ts";
 import type { ObjectStore } from "../../base/objects/object_store.ts";
-import { Slices } from "../../base/slices.ts";
+import { Slices } from "../../base/loop/slices.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
 import { BLANK_BYTES, emptyFrame, frameRecord, type RecordFrame } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import rhea from "rhea";
 import { coordinator } from "../../../src/amqp/wire/terminus.ts";
 import { Code as AmqpCode, describedList } from "../../../src/amqp/wire/values.ts";
-import { putGroup } from "../../../src/client/admin/groups.ts";
+import { putGroup } from "../../../src/requests/groups.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
 import { LiteAttribute } from "../../../src/protocol/lite.ts";
 import { Code, MessageType } from "../../../src/grpc/generated/definition_pb.ts";

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { once } from "node:events";
-import { clientBuffers } from "../../../src/base/client_buffers.ts";
-import { changeQuota } from "../../../src/client/admin/quotas.ts";
-import { topicStats } from "../../../src/client/admin/topics.ts";
+import { clientBuffers } from "../../../src/base/memory/client_buffers.ts";
+import { changeQuota } from "../../../src/admin/quotas.ts";
+import { topicStats } from "../../../src/requests/topics.ts";
 import type { Fields } from "../../../src/protocol/header.ts";
 import { withBodies } from "../../amqp/world.ts";
 import { message, receiveRequest, type TestClient } from "../../grpc/client.ts";

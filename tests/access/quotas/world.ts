@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A broker with access control and every port, a proxy in front of it, and clients of the users alice and bob. */
 import { test } from "node:test";
-import { adminPeer } from "../../../src/client/admin/ask.ts";
-import { changeQuota, quotaUses } from "../../../src/client/admin/quotas.ts";
-import { putTopic } from "../../../src/client/admin/topics.ts";
-import { createUser, putRules } from "../../../src/client/admin/users.ts";
-import { NameServerApi } from "../../../src/client/name_server_api.ts";
+import { adminPeer } from "../../../src/requests/ask.ts";
+import { changeQuota, quotaUses } from "../../../src/admin/quotas.ts";
+import { putTopic } from "../../../src/requests/topics.ts";
+import { createUser, putRules } from "../../../src/admin/users.ts";
+import { NameServerApi } from "../../../src/requests/name_server_api.ts";
 import type { Limit, QuotaChange } from "../../../src/protocol/bodies/quotas.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";

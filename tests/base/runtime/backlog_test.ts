@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:net";
-import { listenOn } from "../../../src/base/hosts.ts";
+import { listenOn } from "../../../src/base/net/hosts.ts";
 import { testUnless } from "../../harness/skips.ts";
 
 const test = testUnless(spawnSync("ss", ["-V"]).status !== 0 && "ss is not installed");

@@ -17,7 +17,7 @@ import {
 import { CertificateFiles } from "../../../src/base/tls/certificate_files.ts";
 import { RELOAD_INTERVAL_MS } from "../../../src/base/tls/certificates.ts";
 import { type ClientTls, connector } from "../../../src/base/tls/connect.ts";
-import { listenOn } from "../../../src/base/hosts.ts";
+import { listenOn } from "../../../src/base/net/hosts.ts";
 import { runtimeName } from "../../../src/base/runtime/name.ts";
 import { Authority, openssl, opensslTest, withAuthority } from "../../harness/certificates.ts";
 import { logged } from "../../harness/logged.ts";

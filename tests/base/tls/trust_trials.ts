@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type AddressInfo, createServer, type Socket } from "node:net";
-import { systemClock } from "../../../src/base/system_clock.ts";
+import { systemClock } from "../../../src/base/loop/system_clock.ts";
 import { Acceptor } from "../../../src/base/tls/acceptor.ts";
 import type { ServerTls } from "../../../src/base/tls/certificates.ts";
 import { type ClientTls, connector } from "../../../src/base/tls/connect.ts";

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { startBroker } from "../../../src/broker/broker.ts";
-import type { AdminPeer } from "../../../src/client/admin/ask.ts";
+import type { AdminPeer } from "../../../src/requests/ask.ts";
 import { encodeJson } from "../../../src/protocol/java_json.ts";
 import type { Dispatch } from "../../../src/remoting/dispatch.ts";
 import type { Files, StoreFile } from "../../../src/store/files/files.ts";

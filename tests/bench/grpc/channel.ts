@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { connect, type Socket } from "node:net";
-import { ChurnMap } from "../../../src/base/churn_map.ts";
+import { ChurnMap } from "../../../src/base/collections/churn_map.ts";
 import { type FrameSink, FrameSplitter, NO_PREFACE } from "../../../src/http2/frame_splitter.ts";
 import { FrameWriter, NO_PAYLOAD } from "../../../src/http2/frame_writer.ts";
 import { Flag, FrameType, PREFACE, Setting } from "../../../src/http2/frames.ts";

@@ -3,9 +3,9 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { runtimeInfo } from "../../../src/client/admin/brokers.ts";
-import { adminPeer } from "../../../src/client/admin/ask.ts";
-import { putGroup } from "../../../src/client/admin/groups.ts";
+import { runtimeInfo } from "../../../src/requests/brokers.ts";
+import { adminPeer } from "../../../src/requests/ask.ts";
+import { putGroup } from "../../../src/requests/groups.ts";
 import { AdminApi } from "../../../src/client/mod.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";

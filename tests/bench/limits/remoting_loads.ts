@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import { setTimeout } from "node:timers/promises";
-import { subscriptionOf } from "../../../src/client/subscription.ts";
+import { subscriptionOf } from "../../../src/requests/subscription.ts";
 import { encodeHeartbeat } from "../../../src/protocol/bodies/heartbeat.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { pullCommand, sendRequest } from "../../harness/requests.ts";

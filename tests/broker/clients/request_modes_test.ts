@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { requestModeHandlers } from "../../../src/broker/clients/request_mode_requests.ts";
-import { JsonFile } from "../../../src/broker/files/json_file.ts";
+import { JsonFile } from "../../../src/broker/state/json_file.ts";
 import { BATCHED_ATTRIBUTES } from "../../../src/broker/topics/queue_kinds.ts";
 import { RequestModes } from "../../../src/broker/clients/request_modes.ts";
 import { type TopicConfig, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RecentMessages } from "../../../src/broker/dedup/recent_messages.ts";
-import { adminPeer } from "../../../src/client/admin/ask.ts";
+import { adminPeer } from "../../../src/requests/ask.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
 import { newBrokerSet } from "../../harness/broker_set.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { RecentMessages } from "../../../src/broker/dedup/recent_messages.ts";
 import { RecentTable } from "../../../src/broker/dedup/recent_table.ts";
-import { deleteTopic } from "../../../src/client/admin/topics.ts";
+import { deleteTopic } from "../../../src/requests/topics.ts";
 import { parseOffsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { Response } from "../../../src/remoting/command.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Steps shared by the tests of sends without duplicates. */
-import type { AdminPeer } from "../../../src/client/admin/ask.ts";
-import { putTopic } from "../../../src/client/admin/topics.ts";
+import type { AdminPeer } from "../../../src/requests/ask.ts";
+import { putTopic } from "../../../src/requests/topics.ts";
 import { encodeBatch } from "../../../src/protocol/batch_body.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { encodeProperties } from "../../../src/protocol/message/properties.ts";

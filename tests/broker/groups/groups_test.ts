@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { Groups, type GroupsOptions } from "../../../src/broker/groups/groups.ts";
-import { ConfigFileError } from "../../../src/broker/files/json_file.ts";
+import { ConfigFileError } from "../../../src/broker/state/json_file.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";

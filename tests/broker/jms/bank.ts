@@ -2,7 +2,7 @@
 /** A whole broker on an in-memory disk, and the requests that the AMQP worker makes for a transacted session. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { messagesOf, type ReceivedMessage } from "../../../src/client/received_message.ts";
+import { messagesOf, type ReceivedMessage } from "../../../src/requests/received_message.ts";
 import { decodeIndexes, encodeJmsCommit } from "../../../src/protocol/bodies/jms_commit.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";

@@ -5,7 +5,7 @@ import { Buffer } from "node:buffer";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { test } from "node:test";
-import { messagesOf } from "../../../src/client/received_message.ts";
+import { messagesOf } from "../../../src/requests/received_message.ts";
 import { decodeIndexes, encodeJmsCommit } from "../../../src/protocol/bodies/jms_commit.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";

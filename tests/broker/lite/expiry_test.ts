@@ -2,7 +2,7 @@
 /** The life of lite topics over remoting, on a disk in memory and a manual clock. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { AdminPeer } from "../../../src/client/admin/ask.ts";
+import type { AdminPeer } from "../../../src/requests/ask.ts";
 import { encodeLiteChanges } from "../../../src/protocol/bodies/lite_subscription.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";

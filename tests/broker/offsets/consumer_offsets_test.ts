@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { ConsumerOffsets } from "../../../src/broker/offsets/consumer_offsets.ts";
 import { NO_OFFSET } from "../../../src/broker/offsets/offset_table.ts";
-import { ConfigFileError, JsonFile } from "../../../src/broker/files/json_file.ts";
+import { ConfigFileError, JsonFile } from "../../../src/broker/state/json_file.ts";
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { parseJsonObject, stringifyJson } from "../../../src/protocol/java_json.ts";
 import type { StoreFile } from "../../../src/store/files/files.ts";

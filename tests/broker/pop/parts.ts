@@ -3,9 +3,9 @@
 import { setImmediate } from "node:timers/promises";
 import { PopConsumption } from "../../../src/broker/pop/consumption.ts";
 import type { OtherStarts } from "../../../src/broker/pop/group_starts.ts";
-import type { RemoteMessages } from "../../../src/broker/pop/remote_messages.ts";
+import type { RemoteMessages } from "../../../src/broker/pop/apache/remote_messages.ts";
 import { popConsumptionHandlers } from "../../../src/broker/pop/requests.ts";
-import { highestOffsetOf } from "../../../src/broker/pop/revive_log.ts";
+import { highestOffsetOf } from "../../../src/broker/pop/apache/revive_log.ts";
 import { type BatchAck, encodeBatchAckRequest } from "../../../src/protocol/bodies/batch_ack.ts";
 import { decodeReceipt } from "../../../src/protocol/pop_receipt.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";

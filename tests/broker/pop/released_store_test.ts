@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { systemClock } from "../../../src/base/system_clock.ts";
+import { systemClock } from "../../../src/base/loop/system_clock.ts";
 import { startBroker } from "../../../src/broker/broker.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { memoryBrokerConfig } from "../../harness/memory_broker.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { adminPeer, ask } from "../../../src/client/admin/ask.ts";
-import { NameServerApi } from "../../../src/client/name_server_api.ts";
+import { adminPeer, ask } from "../../../src/requests/ask.ts";
+import { NameServerApi } from "../../../src/requests/name_server_api.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
 import { createTopic } from "../../grpc/world.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { adminPeer, ask } from "../../../src/client/admin/ask.ts";
-import { PopApi, type Popped } from "../../../src/client/pop_api.ts";
+import { adminPeer, ask } from "../../../src/requests/ask.ts";
+import { PopApi, type Popped } from "../../../src/requests/pop_api.ts";
 import { sendBackRequest } from "../../../src/protocol/headers/send.ts";
 import { offsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { decodeRecords } from "../../../src/protocol/message/records.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Lets a running broker's messages grow old. */
-import type { Clock } from "../../../src/base/clock.ts";
-import { systemClock } from "../../../src/base/system_clock.ts";
+import type { Clock } from "../../../src/base/loop/clock.ts";
+import { systemClock } from "../../../src/base/loop/system_clock.ts";
 import type { BrokerSet, Member } from "../../harness/broker_set.ts";
 import { eventually } from "../../harness/until.ts";
 

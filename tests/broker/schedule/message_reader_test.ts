@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageReader } from "../../../src/broker/schedule/message_reader.ts";
-import { PlaceWatch } from "../../../src/broker/files/unreadable_places.ts";
+import { PlaceWatch } from "../../../src/broker/state/unreadable_places.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 
 const PLACE = { physicalOffset: 4096, messageBytes: 200 };

@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import { decodeRecallHandle, encodeRecallHandle } from "../../../src/broker/schedule/recall_handle.ts";
 import { type CopiedTables, copySteps } from "../../../src/broker/replication/tables/metadata_copy.ts";
 import { Timers } from "../../../src/broker/schedule/timers.ts";
-import type { MasterApi } from "../../../src/client/master_api.ts";
+import type { MasterApi } from "../../../src/requests/master_api.ts";
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { parseJsonObject } from "../../../src/protocol/java_json.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DeletedTopics } from "../../../src/broker/topics/deleted_topics.ts";
-import { JsonFile } from "../../../src/broker/files/json_file.ts";
+import { JsonFile } from "../../../src/broker/state/json_file.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 

@@ -2,8 +2,8 @@
 /** A static topic with one logical queue that moves between two real brokers, as mqadmin would move it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { adminPeer } from "../../../src/client/admin/ask.ts";
-import { consumeStats } from "../../../src/client/admin/offsets.ts";
+import { adminPeer } from "../../../src/requests/ask.ts";
+import { consumeStats } from "../../../src/requests/offsets.ts";
 import type { Fields } from "../../../src/protocol/header.ts";
 import { encodeJson } from "../../../src/protocol/java_json.ts";
 import { decodeRecords } from "../../../src/protocol/message/records.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
-import { ConfigFileError } from "../../../src/broker/files/json_file.ts";
+import { ConfigFileError } from "../../../src/broker/state/json_file.ts";
 import { Topics, type TopicsOptions } from "../../../src/broker/topics/topics.ts";
 import { Perm, type TopicConfig, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { parseJsonObject } from "../../../src/protocol/java_json.ts";

@@ -7,9 +7,9 @@ import { bodyOf, TestClient } from "../../grpc/client.ts";
 import { startTestCluster } from "../../harness/cluster.ts";
 import { eventually } from "../../harness/until.ts";
 import { Client as MqttClient, type ConnectOptions, KEPT } from "../../mqtt/client.ts";
-import { Cluster } from "../../../src/client/admin/cluster.ts";
-import { holdupOf } from "../../../src/client/admin/group_holdup.ts";
-import { groupStatus } from "../../../src/client/admin/group_status.ts";
+import { Cluster } from "../../../src/admin/cluster.ts";
+import { holdupOf } from "../../../src/admin/groups/group_holdup.ts";
+import { groupStatus } from "../../../src/admin/groups/group_status.ts";
 import { STANDSTILL_MS } from "../../../src/protocol/bodies/group_status.ts";
 import { Rmq } from "./rmq.ts";
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs admin commands in this process. */
 import assert from "node:assert/strict";
-import { findCommand } from "../../../src/cli/admin/mqadmin.ts";
+import { findCommand } from "../../../src/cli/admin/mqadmin/mqadmin.ts";
 import type { Surroundings } from "../../../src/cli/command/command.ts";
 import { run } from "../../../src/cli/run.ts";
-import { NameServerApi } from "../../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../../src/requests/name_server_api.ts";
 import { DataVersion } from "../../../src/protocol/bodies/data_version.ts";
 import { EMPTY_REGISTRATION } from "../../../src/protocol/bodies/register_broker.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";

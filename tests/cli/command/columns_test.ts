@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import stringWidth from "string-width";
 import { cutMiddle, cutTo, layOut, type Table } from "../../../src/cli/command/columns.ts";
-import { printable } from "../../../src/base/printable.ts";
+import { printable } from "../../../src/base/text/printable.ts";
 
 const plain = (text: string) => text;
 

@@ -3,15 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { shortVersion } from "../../../src/protocol/version.ts";
-import { brokerState } from "../../../src/client/admin/broker_state.ts";
+import { brokerState } from "../../../src/admin/brokers/broker_state.ts";
 import { changeText, chosenSettings } from "../../../src/cli/command/settings.ts";
-import { parseSettings } from "../../../src/client/admin/settings_text.ts";
-import { describeError } from "../../../src/client/admin/sentences.ts";
-import { byName, latestRate, matcher } from "../../../src/client/admin/names.ts";
+import { parseSettings } from "../../../src/requests/settings_text.ts";
+import { describeError } from "../../../src/admin/checks/sentences.ts";
+import { byName, latestRate, matcher } from "../../../src/admin/names.ts";
 import { formatAge, formatDuration, formatRate } from "../../../src/cli/command/text.ts";
-import { kindOfTopic } from "../../../src/client/admin/topic_facts.ts";
-import { addLag, behindMs, lagOf, NO_LAG } from "../../../src/client/admin/group_facts.ts";
-import { parseTrace } from "../../../src/client/admin/trace_data.ts";
+import { kindOfTopic } from "../../../src/admin/topics/topic_facts.ts";
+import { addLag, behindMs, lagOf, NO_LAG } from "../../../src/admin/groups/group_facts.ts";
+import { parseTrace } from "../../../src/admin/messages/trace_data.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 
 test("rates, durations and ages are short", () => {

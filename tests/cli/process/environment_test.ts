@@ -8,7 +8,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { listenOn } from "../../../src/base/hosts.ts";
+import { listenOn } from "../../../src/base/net/hosts.ts";
 import { requireBrokerPlatform } from "../../../src/base/runtime/libc.ts";
 import { withDirectory } from "../../config/temp_directory.ts";
 import { notLinux, testUnless } from "../../harness/skips.ts";

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A broker with every port, a proxy in front of it, and the admin requests that the cases need. */
-import { type AdminPeer, adminPeer } from "../../../src/client/admin/ask.ts";
-import { updateBrokerConfig } from "../../../src/client/admin/brokers.ts";
-import { pull } from "../../../src/client/admin/messages.ts";
-import { putTopic, topicStats } from "../../../src/client/admin/topics.ts";
-import { NameServerApi } from "../../../src/client/name_server_api.ts";
+import { type AdminPeer, adminPeer } from "../../../src/requests/ask.ts";
+import { updateBrokerConfig } from "../../../src/requests/brokers.ts";
+import { pull } from "../../../src/requests/messages.ts";
+import { putTopic, topicStats } from "../../../src/requests/topics.ts";
+import { NameServerApi } from "../../../src/requests/name_server_api.ts";
 import { type TopicConfig, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
 import { startTestCluster } from "../../harness/cluster.ts";

@@ -2,14 +2,14 @@
 /** Reads the members' tables and topics into the history. */
 import { setTimeout } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { adminPeer } from "../../../src/client/admin/ask.ts";
-import { brokerConfig } from "../../../src/client/admin/brokers.ts";
-import { groupConfigs } from "../../../src/client/admin/groups.ts";
-import { maxOffset } from "../../../src/client/admin/offsets.ts";
-import { parseSettings } from "../../../src/client/admin/settings_text.ts";
-import { topicConfigs } from "../../../src/client/admin/topics.ts";
-import { listAcls, listUsers } from "../../../src/client/admin/users.ts";
-import { messagesOf, withPlainBody } from "../../../src/client/received_message.ts";
+import { adminPeer } from "../../../src/requests/ask.ts";
+import { brokerConfig } from "../../../src/requests/brokers.ts";
+import { groupConfigs } from "../../../src/requests/groups.ts";
+import { maxOffset } from "../../../src/requests/offsets.ts";
+import { parseSettings } from "../../../src/requests/settings_text.ts";
+import { topicConfigs } from "../../../src/requests/topics.ts";
+import { listAcls, listUsers } from "../../../src/admin/users.ts";
+import { messagesOf, withPlainBody } from "../../../src/requests/received_message.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { pullCommand } from "../../harness/requests.ts";
 import { SETTINGS } from "./administrator.ts";

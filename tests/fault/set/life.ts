@@ -2,7 +2,7 @@
 /** One seeded schedule of a controlled set: members, two controllers, their engine, the network and the clocks. */
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
-import { ControllerApi } from "../../../src/client/controller_api.ts";
+import { ControllerApi } from "../../../src/requests/controller_api.ts";
 import type { BrokerSettings } from "../../../src/config/broker_settings.ts";
 import { Controller } from "../../../src/controller/controller.ts";
 import { parseRecord } from "../../../src/controller/record.ts";

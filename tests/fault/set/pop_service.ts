@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A master's POP consumption and the tables that it needs. No table is copied, so a successor has only the log. */
 import { join } from "node:path";
-import type { Clock } from "../../../src/base/clock.ts";
+import type { Clock } from "../../../src/base/loop/clock.ts";
 import type { Durability } from "../../../src/broker/durability/durability.ts";
-import { UnreadablePlaces } from "../../../src/broker/files/unreadable_places.ts";
+import { UnreadablePlaces } from "../../../src/broker/state/unreadable_places.ts";
 import { Groups } from "../../../src/broker/groups/groups.ts";
 import { ConsumerOffsets } from "../../../src/broker/offsets/consumer_offsets.ts";
 import { PopConsumption } from "../../../src/broker/pop/consumption.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock, Timer } from "../../../src/base/clock.ts";
+import type { Clock, Timer } from "../../../src/base/loop/clock.ts";
 import type { ManualClock } from "../../harness/manual_clock.ts";
 
 /** One run of a program. Its events wait while it is paused, and are dropped once it is dead. */

@@ -2,9 +2,9 @@
 /** What people do with the console, in a real browser against a real cluster. */
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { maxOffset } from "../../../src/client/admin/offsets.ts";
-import { topicConfigOf } from "../../../src/client/admin/topics.ts";
-import { createUser, putRules } from "../../../src/client/admin/users.ts";
+import { maxOffset } from "../../../src/requests/offsets.ts";
+import { topicConfigOf } from "../../../src/requests/topics.ts";
+import { createUser, putRules } from "../../../src/admin/users.ts";
 import {
   furnish,
   PAGES,

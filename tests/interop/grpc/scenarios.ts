@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What each official client must be able to do. A scenario has a topic and a group, both called `name`. */
 import assert from "node:assert/strict";
-import { type AdminPeer, ask } from "../../../src/client/admin/ask.ts";
-import { consumerRunningInfo, onlineGroup } from "../../../src/client/admin/groups.ts";
-import { added, exactStatuses, unfinishedCount } from "../../../src/client/admin/group_status.ts";
+import { type AdminPeer, ask } from "../../../src/requests/ask.ts";
+import { consumerRunningInfo, onlineGroup } from "../../../src/requests/groups.ts";
+import { added, exactStatuses, unfinishedCount } from "../../../src/admin/groups/group_status.ts";
 import type { Producer } from "../../../src/client/mod.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { createGroup, createTopic } from "../../grpc/world.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
-import type { NameServerApi } from "../../../src/client/name_server_api.ts";
+import type { NameServerApi } from "../../../src/requests/name_server_api.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { MemoryConfig, MemoryNameServer } from "../memory_name_server.ts";

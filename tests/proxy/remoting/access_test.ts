@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { producerHeartbeat } from "../../../src/client/heartbeats.ts";
-import { changeQuota } from "../../../src/client/admin/quotas.ts";
-import { createUser, deleteRules, putRules } from "../../../src/client/admin/users.ts";
+import { producerHeartbeat } from "../../../src/requests/heartbeats.ts";
+import { changeQuota } from "../../../src/admin/quotas.ts";
+import { createUser, deleteRules, putRules } from "../../../src/admin/users.ts";
 import { endRequest } from "../../../src/client/transactions.ts";
 import { parseOffsetMessageId } from "../../../src/protocol/message/message_id.ts";
 import { SysFlag } from "../../../src/protocol/message/sys_flag.ts";

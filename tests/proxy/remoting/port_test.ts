@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
-import { clientConnections } from "../../../src/base/descriptors.ts";
-import { topicConfigOf } from "../../../src/client/admin/topics.ts";
-import { unregisterConsumerRequest } from "../../../src/client/heartbeats.ts";
+import { clientConnections } from "../../../src/base/os/descriptors.ts";
+import { topicConfigOf } from "../../../src/requests/topics.ts";
+import { unregisterConsumerRequest } from "../../../src/requests/heartbeats.ts";
 import { Consumer, PopConsumer, Producer, SimpleConsumer } from "../../../src/client/mod.ts";
 import { decodeTopicRoute } from "../../../src/protocol/bodies/topic_route.ts";
 import { LANGUAGES } from "../../../src/protocol/language.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { adminPeer } from "../../../src/client/admin/ask.ts";
-import { consumerHeartbeat } from "../../../src/client/heartbeats.ts";
-import { subscriptionOf } from "../../../src/client/subscription.ts";
+import { adminPeer } from "../../../src/requests/ask.ts";
+import { consumerHeartbeat } from "../../../src/requests/heartbeats.ts";
+import { subscriptionOf } from "../../../src/requests/subscription.ts";
 import { decodeConsumerList } from "../../../src/protocol/bodies/consumer_list.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";

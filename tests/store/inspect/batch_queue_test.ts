@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { systemClock } from "../../../src/base/system_clock.ts";
+import { systemClock } from "../../../src/base/loop/system_clock.ts";
 import { diskFiles } from "../../../src/store/files/disk_files.ts";
 import { readLayout } from "../../../src/store/inspect/layout.ts";
 import { readOverview } from "../../../src/store/inspect/overview.ts";

@@ -13,7 +13,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
-import { systemClock } from "../../../src/base/system_clock.ts";
+import { systemClock } from "../../../src/base/loop/system_clock.ts";
 import { readLong } from "../../../src/protocol/message/record.ts";
 import { diskFiles } from "../../../src/store/files/disk_files.ts";
 import type { Files } from "../../../src/store/files/files.ts";

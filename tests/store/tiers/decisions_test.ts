@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Decisions } from "../../../src/broker/inquiry/decisions.ts";
+import { Decisions } from "../../../src/broker/diagnostics/decisions.ts";
 import { hostAddress } from "../../../src/remoting/host_address.ts";
 import { Site } from "./tiered_store.ts";
 

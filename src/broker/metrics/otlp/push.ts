@@ -4,9 +4,9 @@
  * the totals. [RMQ BrokerMetricsManager, OTLP_GRPC]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
-import { Slices } from "../../../base/slices.ts";
+import { Slices } from "../../../base/loop/slices.ts";
 import type { Family } from "../../../base/metric_family.ts";
 import type { PageOptions } from "../page.ts";
 import { Collector, type CollectorOptions } from "./collector.ts";

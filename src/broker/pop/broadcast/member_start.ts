@@ -3,7 +3,7 @@
  * Decides where a member of a broadcasting group starts in a topic: at the time when its client joined. That time
  * comes with each pop, so all masters agree on it without asking each other.
  */
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import type { TopicConfig } from "../../../protocol/bodies/topic_config.ts";
 import { broadcasts, isReadByEach } from "../../../protocol/broadcast.ts";
 import { PopInitMode, type PopRequest } from "../../../protocol/headers/pop.ts";

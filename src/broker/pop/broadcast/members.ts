@@ -5,9 +5,9 @@
  * from the offset table. The group's own offsets follow its slowest member, for tools that know no members.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { eachSliced } from "../../../base/each_sliced.ts";
-import { oneAtATime } from "../../../base/one_at_a_time.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { eachSliced } from "../../../base/loop/each_sliced.ts";
+import { oneAtATime } from "../../../base/loop/one_at_a_time.ts";
 import {
   broadcasts,
   clientIdOfName,

@@ -10,8 +10,8 @@
  * An acting master replays its copy of the journal, and then keeps changes in memory and commits floors at once.
  */
 import { getLogger } from "@logtape/logtape";
-import { ByteGate } from "../../../base/byte_gate.ts";
-import type { Clock } from "../../../base/clock.ts";
+import { ByteGate } from "../../../base/loop/byte_gate.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { isMemberName } from "../../../protocol/broadcast.ts";
 import { MalformedError } from "../../../protocol/header.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
@@ -20,10 +20,10 @@ import { isMediumError } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { StoredHost } from "../../../store/types.ts";
 import type { Durability, Outcome } from "../../durability/durability.ts";
-import type { EntryWriter } from "../../durability/journal_entries.ts";
+import type { EntryWriter } from "../../state/journal_entries.ts";
 import { asResponseError } from "../../durability/put_outcome.ts";
 import type { ServiceStore } from "../../durability/service_store.ts";
-import { StateJournal } from "../../durability/state_journal.ts";
+import { StateJournal } from "../../state/state_journal.ts";
 import type { ConsumerOffsets, OffsetMoves } from "../../offsets/consumer_offsets.ts";
 import { NO_OFFSET, type PopProgress } from "../../offsets/offset_table.ts";
 import { WHOLE_MARK } from "../../offsets/table_mark.ts";
@@ -39,7 +39,7 @@ import {
   writeStart,
   writeState,
 } from "./entries.ts";
-import { Floors } from "./floors.ts";
+import { Floors } from "./pending_offset_commits.ts";
 import { exceptionFor, isRowExcepted, type Scope, UnflushedMoves } from "./moves.ts";
 
 const logger = getLogger(["rmq", "pop"]);

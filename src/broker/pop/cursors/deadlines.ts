@@ -6,8 +6,8 @@
  * waiting pops are woken.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { Slices } from "../../../base/slices.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { Slices } from "../../../base/loop/slices.ts";
 import { QueueRefusedError, type ReadableQueues, StoreRefusedError } from "../../../store/types.ts";
 import { messageAt } from "../queue_offset.ts";
 import type { Retries } from "../retries.ts";

@@ -14,8 +14,8 @@
  * that was left, so that a clock that is set back can't lengthen it.
  */
 import { MalformedError } from "../../../protocol/header.ts";
-import type { EntryReader, EntryWriter } from "../../durability/journal_entries.ts";
-import type { BatchPlace } from "../../durability/state_journal.ts";
+import type { EntryReader, EntryWriter } from "../../state/journal_entries.ts";
+import type { BatchPlace } from "../../state/state_journal.ts";
 import { type Cursor, dueMsOf, type Lease, type Leased } from "./cursor.ts";
 import type { CursorTable } from "./cursor_table.ts";
 

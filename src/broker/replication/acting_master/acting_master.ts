@@ -6,7 +6,7 @@
  * [RMQ BrokerController.changeSpecialServiceStatus]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 

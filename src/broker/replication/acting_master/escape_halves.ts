@@ -6,8 +6,8 @@
  * Apache drops a half message after ten failed attempts; rmq keeps it until a master is available.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { nextTurn } from "../../../base/slices.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { nextTurn } from "../../../base/loop/slices.ts";
 import type { StoredElsewhere } from "./escape_sender.ts";
 import { Property } from "../../../protocol/message/properties.ts";
 import type { MessageDraft } from "../../../store/types.ts";

@@ -8,7 +8,7 @@
  * would be sent again on every attempt.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { type Appended, type MessageDraft, StoreRefusedError } from "../../../store/types.ts";
 import type { Outcome } from "../../durability/durability.ts";
 

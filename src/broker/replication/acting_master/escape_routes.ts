@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock } from "../../../base/clock.ts";
-import { Refreshed, strictPolicy } from "../../../base/refreshed.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import { Refreshed, strictPolicy } from "../../../base/loop/refreshed.ts";
 import { mastersOf, type TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
 import { javaHashCode } from "../../../protocol/message/java_string.ts";
 import { writableQueueCount } from "../../../protocol/topic_rules.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { MasterApi } from "../../../client/master_api.ts";
+import { MasterApi } from "../../../requests/master_api.ts";
 import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 import { isPeerError } from "../tables/peer_error.ts";

@@ -6,9 +6,9 @@
  * names it, for the tools to warn of.
  */
 import { getLogger } from "@logtape/logtape";
-import { atMost } from "../../../base/at_most.ts";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import type { MasterApi } from "../../../client/master_api.ts";
+import { atMost } from "../../../base/loop/at_most.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import type { MasterApi } from "../../../requests/master_api.ts";
 import { copyingSlave, tableChanges, UNCONFIRMED_SLAVES_FIELD } from "../../../protocol/headers/member.ts";
 import { IS_RESET_FIELD } from "../../../protocol/headers/offset.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";

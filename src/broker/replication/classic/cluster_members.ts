@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { NameServerApi } from "../../../client/name_server_api.ts";
+import { NameServerApi } from "../../../requests/name_server_api.ts";
 import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Clock, Timer } from "../../../base/clock.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { ReplicationSlave, type ReplicationSlaveOptions } from "../../../log_shipping/mod.ts";
 import type { SlaveSource } from "./master_return.ts";
 import { probeOf } from "./slave.ts";

@@ -2,7 +2,7 @@
 /** Checks whether the local log and another broker's log share a history. */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { LogExtent, MasterApi } from "../../../client/master_api.ts";
+import type { LogExtent, MasterApi } from "../../../requests/master_api.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 

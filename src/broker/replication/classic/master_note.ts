@@ -6,7 +6,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { asText } from "../../../protocol/bodies/json_fields.ts";
-import type { JsonFile } from "../../files/json_file.ts";
+import type { JsonFile } from "../../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 

@@ -7,16 +7,16 @@
  * other messages, and the two logs could never be reconciled.
  */
 import { getLogger } from "@logtape/logtape";
-import { sleep } from "../../../base/clock.ts";
+import { sleep } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
-import { type Announcement, MasterApi } from "../../../client/master_api.ts";
+import { type Announcement, MasterApi } from "../../../requests/master_api.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import { RemotingIoError } from "../../../remoting/errors.ts";
 import { OffsetReader } from "../tables/offset_reader.ts";
 import type { DeletedTopics } from "../../topics/deleted_topics.ts";
 import { Groups } from "../../groups/groups.ts";
-import type { JsonFile } from "../../files/json_file.ts";
+import type { JsonFile } from "../../state/json_file.ts";
 import type { MissingLogNote } from "./replica_files.ts";
 import { isBrokerGroup } from "../../../protocol/topic_name.ts";
 import { hasSameBeginning } from "./log_comparison.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { BrokerContext } from "../../context.ts";
-import { highestOffsetOf } from "../../pop/revive_log.ts";
+import { highestOffsetOf } from "../../pop/apache/revive_log.ts";
 import type { NameServers } from "../../registration/open.ts";
 import type { Schedule } from "../../schedule/open.ts";
 import { beginAsMaster, openReplicaFiles } from "./replica_files.ts";

@@ -7,9 +7,9 @@
  * legitimate master is unknown, so both keep running and log an error.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { withoutBrackets } from "../../../base/hosts.ts";
-import { MasterApi } from "../../../client/master_api.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { withoutBrackets } from "../../../base/net/hosts.ts";
+import { MasterApi } from "../../../requests/master_api.ts";
 import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 import { formatAddress } from "../../../remoting/connection.ts";

@@ -2,10 +2,10 @@
 /** Replication state in the store's `rmq/` directory. */
 import { getLogger } from "@logtape/logtape";
 import { asInteger, asText, asTextList } from "../../../protocol/bodies/json_fields.ts";
-import { ConfigFileError, JsonFile } from "../../files/json_file.ts";
+import { ConfigFileError, JsonFile } from "../../state/json_file.ts";
 import { join } from "node:path";
-import { bootId } from "../../../base/boot_id.ts";
-import type { Clock } from "../../../base/clock.ts";
+import { bootId } from "../../../base/os/boot_id.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import type { Files } from "../../../store/files/files.ts";
 import { makeDurableDirectory } from "../../../store/files/make_directory.ts";

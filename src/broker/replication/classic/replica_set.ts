@@ -5,8 +5,8 @@
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { listenProblem } from "../../../base/listen_problem.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { listenProblem } from "../../../base/net/listen_problem.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import { Perm } from "../../../protocol/bodies/topic_config.ts";
 import { isPrivateQueueName } from "../../../protocol/topic_name.ts";
@@ -27,7 +27,7 @@ import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import type { DeletedTopics } from "../../topics/deleted_topics.ts";
 import type { DelayDelivery } from "../../schedule/delay_delivery.ts";
 import type { Groups } from "../../groups/groups.ts";
-import { JsonFile } from "../../files/json_file.ts";
+import { JsonFile } from "../../state/json_file.ts";
 import { type KnownSlaves, masterIn, type MissingLogNote, wasSlave } from "./replica_files.ts";
 import { type MasterReturnOptions, returnToService } from "./master_return.ts";
 import { nameServersAt } from "../../registration/name_server_lookup.ts";

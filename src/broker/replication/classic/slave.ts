@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The slave role: finds the master through name servers, replicates its log and copies its metadata. */
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { MasterApi } from "../../../client/master_api.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { MasterApi } from "../../../requests/master_api.ts";
 import { formatAddress } from "../../../remoting/connection.ts";
 import { parseAddress } from "../../../remoting/host_address.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";

@@ -6,8 +6,8 @@
  */
 import { setImmediate } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../../base/clock.ts";
-import type { LogExtent, MasterApi } from "../../../client/master_api.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import type { LogExtent, MasterApi } from "../../../requests/master_api.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { parseProperties, Property } from "../../../protocol/message/properties.ts";
 import { asBuffer, decodeRecord, type MessageRecord } from "../../../protocol/message/record.ts";
@@ -17,9 +17,9 @@ import type { CommittedOffset } from "../../offsets/offset_table.ts";
 import { SCHEDULE_TOPIC } from "../../../store/dispatch/queue_tags.ts";
 import { decodeTimerCheckpoint } from "../../../store/timer/timer_checkpoint.ts";
 import { levelOffsets } from "../../schedule/delay_delivery.ts";
-import type { JsonFile } from "../../files/json_file.ts";
+import type { JsonFile } from "../../state/json_file.ts";
 import type { OffsetResets } from "../../offsets/offset_resets.ts";
-import { REVIVE_GROUP } from "../../pop/revive_log.ts";
+import { REVIVE_GROUP } from "../../pop/apache/revive_log.ts";
 import { OffsetReader } from "../tables/offset_reader.ts";
 import { missingQueueStarts } from "../tables/queue_numbers.ts";
 import type { CopiedTimers } from "../../schedule/copied_timers.ts";

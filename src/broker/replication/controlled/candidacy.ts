@@ -5,7 +5,7 @@
  * It then compares its log with those of all other members, and hands over to one that has more.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
 import { compareEnds, type LogEnd, logEndOf } from "../../../log_shipping/controlled/epochs.ts";

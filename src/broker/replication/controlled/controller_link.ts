@@ -2,10 +2,10 @@
 /** A member's requests and heartbeats to its controllers, of either maker. */
 import { join } from "node:path";
 import { messageOf } from "../../../base/message_of.ts";
-import { successful } from "../../../client/answer.ts";
-import { ControllerApi } from "../../../client/controller_api.ts";
-import { Controllers } from "../../../client/controllers.ts";
-import { MasterApi } from "../../../client/master_api.ts";
+import { successful } from "../../../requests/answer.ts";
+import { ControllerApi } from "../../../requests/controller_api.ts";
+import { Controllers } from "../../../requests/controllers.ts";
+import { MasterApi } from "../../../requests/master_api.ts";
 import { asArray, asInteger, asObject, type JsonObject } from "../../../protocol/bodies/json_fields.ts";
 import type { Replica } from "../../../protocol/bodies/replicas_info.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";

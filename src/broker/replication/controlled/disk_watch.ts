@@ -5,7 +5,7 @@
  * stays, and only then deletes. The request is that of `rmq broker elect`, which every controller knows.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { Fitness } from "../../../protocol/headers/controller.ts";
 import type { MemberRole } from "./member_role.ts";

@@ -11,7 +11,7 @@ import { type Epoch, type EpochStore, isOrdered } from "../../../log_shipping/co
 import { MAX_EPOCHS } from "../../../log_shipping/controlled/wire.ts";
 import type { Files } from "../../../store/files/files.ts";
 import { makeDurableDirectory } from "../../../store/files/make_directory.ts";
-import { ConfigFileError } from "../../files/json_file.ts";
+import { ConfigFileError } from "../../state/json_file.ts";
 
 const logger = getLogger(["rmq", "member"]);
 

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A slave's log in a controlled set: it follows the master that the controller names. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../../base/clock.ts";
-import { MasterApi } from "../../../client/master_api.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import { MasterApi } from "../../../requests/master_api.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import { haInfo } from "../../../protocol/headers/register_broker.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
-import { successful } from "../../../client/answer.ts";
+import { successful } from "../../../requests/answer.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 import { type FollowerState, type Network, ReplicationSlave } from "../../../log_shipping/mod.ts";
 import type { EpochStore } from "../../../log_shipping/controlled/epochs.ts";

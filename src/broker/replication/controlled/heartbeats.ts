@@ -4,10 +4,10 @@
  * so heartbeats have a client of their own: a request that times out closes its connection.
  */
 import { getLogger } from "@logtape/logtape";
-import { betweenSlices } from "../../../base/between_slices.ts";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { sendNow } from "../../../base/turn.ts";
-import { heartbeatRequest } from "../../../client/controller_api.ts";
+import { betweenSlices } from "../../../base/loop/between_slices.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { sendNow } from "../../../base/loop/turn.ts";
+import { heartbeatRequest } from "../../../requests/controller_api.ts";
 import type { MemberHeartbeat } from "../../../protocol/headers/controller.ts";
 import type { OutgoingRequest } from "../../../remoting/command.ts";
 import type { Connection } from "../../../remoting/connection.ts";

@@ -6,13 +6,13 @@
  */
 import { Buffer } from "node:buffer";
 import { dirname } from "node:path";
-import type { ControllerApi } from "../../../client/controller_api.ts";
+import type { ControllerApi } from "../../../requests/controller_api.ts";
 import type { BrokerSetName } from "../../../protocol/headers/controller.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { Files } from "../../../store/files/files.ts";
 import { makeDurableDirectory } from "../../../store/files/make_directory.ts";
-import { ConfigFileError } from "../../files/json_file.ts";
+import { ConfigFileError } from "../../state/json_file.ts";
 
 interface Claim {
   readonly id: number;

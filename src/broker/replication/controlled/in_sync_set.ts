@@ -7,7 +7,7 @@
  * master first waits for it on trial, and names it to the controller once it has everything confirmed.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import type { SyncStateSet } from "../../../protocol/bodies/sync_state.ts";

@@ -7,7 +7,7 @@
  * made electable, nor what it had confirmed, so it asks for a new epoch.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../../base/clock.ts";
+import type { Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq/member.json`: what a member must remember about itself across restarts. */
 import { asInteger, asText } from "../../../protocol/bodies/json_fields.ts";
-import type { JsonFile } from "../../files/json_file.ts";
+import type { JsonFile } from "../../state/json_file.ts";
 
 interface Content {
   readonly bootId: string | undefined;

@@ -5,7 +5,7 @@
  * close, so that their clients introduce themselves to the next opening.
  */
 import type { Buffer } from "node:buffer";
-import { nextTurn } from "../../../base/slices.ts";
+import { nextTurn } from "../../../base/loop/slices.ts";
 import type { Connection } from "../../../remoting/connection.ts";
 import { Dispatch } from "../../../remoting/dispatch.ts";
 import type { FastPeer } from "../../../remoting/fast_path.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a member decides for one opening of its broker, and the part of the set that lives as long as that. */
 import { join } from "node:path";
-import type { Clock } from "../../../base/clock.ts";
-import type { ControllerApi } from "../../../client/controller_api.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import type { ControllerApi } from "../../../requests/controller_api.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
 import type { MasterStream, Network } from "../../../log_shipping/mod.ts";
@@ -10,7 +10,7 @@ import { CLOSED_STREAM } from "../../../log_shipping/controlled/master_stream.ts
 import type { Files } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { LogCut } from "../../../store/recovery/log_cut.ts";
-import { JsonFile } from "../../files/json_file.ts";
+import { JsonFile } from "../../state/json_file.ts";
 import { EpochFile } from "./epoch_file.ts";
 import { Following, type PeerClient } from "./following.ts";
 import { InSyncSet } from "./in_sync_set.ts";

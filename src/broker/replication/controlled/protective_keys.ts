@@ -3,7 +3,7 @@
  * Set-wide keys that keep somebody out. The set's value can make a member stricter, but never more open than its
  * own configuration: an operator who edits the file to close a member must find it closed.
  */
-import { ITEM_SEPARATOR, splitList } from "../../../base/split_list.ts";
+import { ITEM_SEPARATOR, splitList } from "../../../base/text/split_list.ts";
 
 interface Protection {
   /** The value that allows nothing. */

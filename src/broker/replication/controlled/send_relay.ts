@@ -7,7 +7,7 @@
  * A send is never repeated here, and only the master that stores it acknowledges it.
  * [RMQ DefaultMQProducerImpl.sendDefaultImpl, MQClientInstance.startScheduledTask]
  */
-import type { Clock, Timer } from "../../../base/clock.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { onBehalfOf, QUOTA_USER_FIELD } from "../../../protocol/bodies/quotas.ts";
 import { FORWARDED_FIELD, HAND_OVER_FIELD } from "../../../protocol/headers/member.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Connects a `MemberRole` with the other parts of its broker, in place of the classic `ReplicaSet`. */
 import { getLogger } from "@logtape/logtape";
-import type { Timer } from "../../../base/clock.ts";
-import { MasterApi } from "../../../client/master_api.ts";
+import type { Timer } from "../../../base/loop/clock.ts";
+import { MasterApi } from "../../../requests/master_api.ts";
 import { encodeJson } from "../../../protocol/java_json.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";

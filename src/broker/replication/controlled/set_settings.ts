@@ -5,11 +5,11 @@
  * to its own configuration when the row changes, and at its start. See also `protective_keys.ts`.
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { asInteger, asObject, asText, type JsonObject } from "../../../protocol/bodies/json_fields.ts";
 import type { LiveConfig } from "../../admin/admin_config.ts";
-import type { JsonFile } from "../../files/json_file.ts";
+import type { JsonFile } from "../../state/json_file.ts";
 import type { CopyStep } from "../tables/metadata_copy.ts";
 import { mayOpen, valueInSet } from "./protective_keys.ts";
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs a broker in controller mode: a `Member` opens it, again for each role. Loaded only in that mode. */
 import { join } from "node:path";
-import { atMost } from "../../../base/at_most.ts";
-import { bootId } from "../../../base/boot_id.ts";
-import type { Clock } from "../../../base/clock.ts";
+import { atMost } from "../../../base/loop/at_most.ts";
+import { bootId } from "../../../base/os/boot_id.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { AcceptCounts } from "../../../base/tls/accept_counts.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import { RemotingClient } from "../../../remoting/client.ts";
@@ -15,7 +15,7 @@ import type { KeptUsers } from "../../access.ts";
 import type { LiveConfig } from "../../admin/admin_config.ts";
 import type { BrokerContext } from "../../context.ts";
 import { RecentMessages } from "../../dedup/recent_messages.ts";
-import { JsonFile } from "../../files/json_file.ts";
+import { JsonFile } from "../../state/json_file.ts";
 import type { Listening, ServerOptions } from "../../servers.ts";
 import { confirmedStore } from "./confirmed_store.ts";
 import { Member, type OpenedBroker, type Opening } from "./member.ts";

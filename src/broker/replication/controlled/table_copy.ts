@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A slave's side of `table_feed.ts`: it copies the master's tables at each change, and its progress periodically. */
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../../base/clock.ts";
-import { successful } from "../../../client/answer.ts";
-import { MasterApi } from "../../../client/master_api.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import { successful } from "../../../requests/answer.ts";
+import { MasterApi } from "../../../requests/master_api.ts";
 import { tablesCopied, tablesOffered } from "../../../protocol/headers/member.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import type { HeldLock } from "../../clients/queue_locks.ts";

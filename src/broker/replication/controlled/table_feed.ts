@@ -4,8 +4,8 @@
  * keeps one request waiting here, which states the version that it has and is answered at the next change.
  * Apache slaves take no part: they copy every ten seconds.
  */
-import { atMost } from "../../../base/at_most.ts";
-import type { Clock, Timer } from "../../../base/clock.ts";
+import { atMost } from "../../../base/loop/at_most.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { HAND_OVER_FIELD, tablesCopied, tablesOffered } from "../../../protocol/headers/member.ts";
 import { handOverOffset, IS_RESET_FIELD } from "../../../protocol/headers/offset.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";

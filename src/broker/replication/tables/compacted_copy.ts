@@ -3,9 +3,9 @@
  * A broker whose log begins later than its peer's lacks the older keys of compacted topics. It pulls them from
  * the peer's copy. [RMQ MessageFetcher]
  */
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
-import type { MasterApi } from "../../../client/master_api.ts";
+import type { MasterApi } from "../../../requests/master_api.ts";
 import { isReadable } from "../../../protocol/bodies/topic_config.ts";
 import type { CompactedTopics, CopyGap } from "../../../store/compaction/compacted_topics.ts";
 import type { CommittedOffset } from "../../offsets/offset_table.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type Clock, sleep } from "../../../base/clock.ts";
+import { type Clock, sleep } from "../../../base/loop/clock.ts";
 
 /** The replicated log. */
 export interface HeldLog {

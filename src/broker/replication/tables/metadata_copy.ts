@@ -6,9 +6,9 @@
  * [RMQ SlaveSynchronize]
  */
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/clock.ts";
-import { eachSliced } from "../../../base/each_sliced.ts";
-import type { MasterApi } from "../../../client/master_api.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { eachSliced } from "../../../base/loop/each_sliced.ts";
+import type { MasterApi } from "../../../requests/master_api.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { requestModesFromJson } from "../../../protocol/bodies/request_mode.ts";
 import type { JsonObject } from "../../../protocol/bodies/json_fields.ts";

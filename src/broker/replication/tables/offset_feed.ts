@@ -8,8 +8,8 @@
  */
 import { randomUUID } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
-import type { Clock } from "../../../base/clock.ts";
-import { Slices } from "../../../base/slices.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import { Slices } from "../../../base/loop/slices.ts";
 import type { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { allOffsetsRequest } from "../../../protocol/headers/offset.ts";
 import type { Connection } from "../../../remoting/connection.ts";

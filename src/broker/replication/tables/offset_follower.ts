@@ -4,9 +4,9 @@
  * table. It tracks the rows in which the two may differ, and replaces only those. The first copy, a log that
  * lags and commits that the master lacks need the whole table.
  */
-import type { Clock } from "../../../base/clock.ts";
-import { eachSliced } from "../../../base/each_sliced.ts";
-import type { MasterApi } from "../../../client/master_api.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import { eachSliced } from "../../../base/loop/each_sliced.ts";
+import type { MasterApi } from "../../../requests/master_api.ts";
 import type { ChangedRows } from "../../offsets/changed_rows.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import type { DeferredTable } from "./deferred_table.ts";

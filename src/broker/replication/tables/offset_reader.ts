@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads another broker's consumer offsets: in parts from an `OffsetFeed`, whole from any other broker. */
-import type { Clock } from "../../../base/clock.ts";
-import { eachSliced } from "../../../base/each_sliced.ts";
-import type { MasterApi } from "../../../client/master_api.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
+import { eachSliced } from "../../../base/loop/each_sliced.ts";
+import type { MasterApi } from "../../../requests/master_api.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { asObject, type JsonObject } from "../../../protocol/bodies/json_fields.ts";
 import { MalformedError } from "../../../protocol/header.ts";

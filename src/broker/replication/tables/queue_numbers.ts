@@ -3,8 +3,8 @@
  * If all messages of a queue expired before the log was replicated, only the source broker knows the queue's
  * next offset. Restarting such a queue at 0 would make its consumer groups skip new messages.
  */
-import { nextTurn } from "../../../base/slices.ts";
-import type { MasterApi } from "../../../client/master_api.ts";
+import { nextTurn } from "../../../base/loop/slices.ts";
+import type { MasterApi } from "../../../requests/master_api.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { CommittedOffset } from "../../offsets/offset_table.ts";

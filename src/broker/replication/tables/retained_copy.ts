@@ -4,10 +4,10 @@
  * directory of its own. One that started later or with an empty disk, or that learned of a retention too late, fetches
  * the older segments from its peer.
  */
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import type { ByteRange } from "../../../base/objects/object_store.ts";
-import type { MasterApi } from "../../../client/master_api.ts";
+import type { MasterApi } from "../../../requests/master_api.ts";
 import { asArray, asInteger, asTextList, type JsonObject } from "../../../protocol/bodies/json_fields.ts";
 import { retainedRequest } from "../../../protocol/headers/member.ts";
 import { encodeJson, parseJsonObject } from "../../../protocol/java_json.ts";

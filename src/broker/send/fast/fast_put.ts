@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { MAX_SEND_DELAY_MS, type Meter, REJECTION_DELAY_MS } from "../../../access/quotas/meter.ts";
 import type { Quotas } from "../../../access/quotas/quotas.ts";
-import { TurnValue } from "../../../base/turn_value.ts";
+import { TurnValue } from "../../../base/loop/turn_value.ts";
 import type { Fields } from "../../../protocol/header.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import type { ByteWriter } from "../../../remoting/byte_writer.ts";

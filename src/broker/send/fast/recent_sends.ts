@@ -5,8 +5,8 @@
  * `fast_send_test.ts` and `tests/fuzz/sends_test.ts` check that both give the same result.
  */
 import { Buffer } from "node:buffer";
-import { naturalIn } from "../../../base/ascii.ts";
-import { isWorthATry } from "../../../base/retries.ts";
+import { naturalIn } from "../../../base/text/ascii.ts";
+import { isWorthATry } from "../../../base/loop/retries.ts";
 import type { PropertyScan } from "../../../protocol/message/property_scan.ts";
 import type { FastRequest } from "../../../remoting/fast_path.ts";
 import { HeaderPattern, type ValueRange } from "../../../remoting/header_pattern.ts";

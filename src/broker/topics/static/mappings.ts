@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The mappings of static topics, in `config/topicQueueMapping.json`. A change is durable when the call returns. */
 import { join } from "node:path";
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import {
   mappingInfoOf,
@@ -11,7 +11,7 @@ import {
   topicQueueMappingToJson,
 } from "../../../protocol/bodies/topic_queue_mapping.ts";
 import type { Files } from "../../../store/files/files.ts";
-import { JsonFile } from "../../files/json_file.ts";
+import { JsonFile } from "../../state/json_file.ts";
 
 export class Mappings {
   readonly #file: JsonFile;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reaches the physical queues of static topics on other brokers. */
-import type { Clock } from "../../../base/clock.ts";
+import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
-import { Refreshed, strictPolicy } from "../../../base/refreshed.ts";
+import { Refreshed, strictPolicy } from "../../../base/loop/refreshed.ts";
 import type { MappingItem } from "../../../protocol/bodies/topic_queue_mapping.ts";
 import { MASTER_ID, type TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
 import type { Fields } from "../../../protocol/header.ts";

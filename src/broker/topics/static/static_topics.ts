@@ -5,7 +5,7 @@
  * this broker or another one serve.
  */
 import { getLogger } from "@logtape/logtape";
-import { sleep } from "../../../base/clock.ts";
+import { sleep } from "../../../base/loop/clock.ts";
 import type { MappingItem, TopicQueueMapping } from "../../../protocol/bodies/topic_queue_mapping.ts";
 import { type Fields, int, long, text } from "../../../protocol/header.ts";
 import { offsetResponse, searchOffsetRequest } from "../../../protocol/headers/offset.ts";

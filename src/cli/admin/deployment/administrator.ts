@@ -2,7 +2,7 @@
 /** How the administrator connects to a described cluster. */
 import { join } from "node:path";
 import { messageOf } from "../../../base/message_of.ts";
-import { Cluster } from "../../../client/admin/cluster.ts";
+import { Cluster } from "../../../admin/cluster.ts";
 import type { Surroundings } from "../../command/command.ts";
 import { clusterOptionsOf } from "../cluster_options.ts";
 import { readContexts, writeContexts } from "../contexts.ts";

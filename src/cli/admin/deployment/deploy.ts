@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The commands that change a cluster's hosts. */
-import { printable } from "../../../base/printable.ts";
+import { printable } from "../../../base/text/printable.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import type { Surroundings } from "../../command/command.ts";
 import { confirm } from "../../command/confirm.ts";

@@ -5,8 +5,8 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
 import { type Document, parseDocument } from "yaml";
-import { isHost } from "../../../base/addresses.ts";
-import { printable } from "../../../base/printable.ts";
+import { isHost } from "../../../base/net/addresses.ts";
+import { printable } from "../../../base/text/printable.ts";
 
 export const LAYOUTS = ["failover", "2m-noslave", "2m-2s-async", "2m-2s-sync"] as const;
 export type Layout = typeof LAYOUTS[number];

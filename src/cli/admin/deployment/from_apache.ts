@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Describes a cluster like the one that existing broker configuration files are for. */
 import { readFileSync } from "node:fs";
-import { splitAddresses } from "../../../base/addresses.ts";
+import { splitAddresses } from "../../../base/net/addresses.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import { brokerKeys } from "../../../config/broker_config.ts";
 import type { KeyTable } from "../../../config/key.ts";

@@ -3,7 +3,7 @@
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { messageOf } from "../../../base/message_of.ts";
-import { replaceFile, replaceSecretFile } from "../../../base/replace_file.ts";
+import { replaceFile, replaceSecretFile } from "../../../base/os/replace_file.ts";
 import type { Authority } from "./certificates.ts";
 import { COMMITMENTS, commitmentsOf } from "./commitments.ts";
 import { descriptionFile, hasFailover, hasOwnEtcd } from "./description.ts";

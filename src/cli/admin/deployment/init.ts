@@ -2,9 +2,9 @@
 import { existsSync, readdirSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { Document, isScalar, visit } from "yaml";
-import { splitAddresses } from "../../../base/addresses.ts";
-import { printable } from "../../../base/printable.ts";
-import { replaceFile } from "../../../base/replace_file.ts";
+import { splitAddresses } from "../../../base/net/addresses.ts";
+import { printable } from "../../../base/text/printable.ts";
+import { replaceFile } from "../../../base/os/replace_file.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import type { Given, Options } from "../../command/args.ts";
 import { adminCommand, numberOption } from "../command.ts";

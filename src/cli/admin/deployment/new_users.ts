@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Every name server and every set keeps its own users. Those that a deployment adds get them from an older set. */
-import { describeError } from "../../../client/admin/sentences.ts";
-import { readUsers, writeUsers } from "../../../client/admin/user_copy.ts";
+import { describeError } from "../../../admin/checks/sentences.ts";
+import { readUsers, writeUsers } from "../../../admin/user_copy.ts";
 import type { Output } from "../../command/output.ts";
 import type { BrokerSet } from "./description.ts";
 import type { HostPlan } from "./plan.ts";

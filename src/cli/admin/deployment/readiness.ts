@@ -9,11 +9,11 @@ import {
   livingMaster,
   requesterOf,
   steppedDownAgoMs,
-} from "../../../client/admin/broker_sets.ts";
-import { haRuntimeInfo, runtimeInfo } from "../../../client/admin/brokers.ts";
-import type { Cluster } from "../../../client/admin/cluster.ts";
-import { describeError } from "../../../client/admin/sentences.ts";
-import { metadataOf } from "../../../client/controllers.ts";
+} from "../../../admin/brokers/broker_sets.ts";
+import { haRuntimeInfo, runtimeInfo } from "../../../requests/brokers.ts";
+import type { Cluster } from "../../../admin/cluster.ts";
+import { describeError } from "../../../admin/checks/sentences.ts";
+import { metadataOf } from "../../../requests/controllers.ts";
 import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
 import { parseAddress } from "../../../remoting/host_address.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";

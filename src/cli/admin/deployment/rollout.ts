@@ -2,18 +2,18 @@
 /** What `deploy`, `restart` and `upgrade` share: the hosts, rolling restarts, and the final check. */
 import { setTimeout } from "node:timers/promises";
 import { messageOf } from "../../../base/message_of.ts";
-import { printable } from "../../../base/printable.ts";
-import { parseDuration } from "../../../base/time_text.ts";
+import { printable } from "../../../base/text/printable.ts";
+import { parseDuration } from "../../../base/text/time_text.ts";
 import { UsageError } from "../../../base/usage_error.ts";
-import { clusterChecks } from "../../../client/admin/cluster_checks.ts";
-import { describeClusterFinding } from "../../../client/admin/cluster_findings.ts";
+import { clusterChecks } from "../../../admin/checks/cluster_checks.ts";
+import { describeClusterFinding } from "../../../admin/checks/cluster_findings.ts";
 import type { Options } from "../../command/args.ts";
 import type { Surroundings } from "../../command/command.ts";
 import type { Output } from "../../command/output.ts";
 import { type Context, yesOption } from "../command.ts";
-import { checksOf, printChecks } from "../doctor_report.ts";
-import { clusterSecurity } from "../doctor_security.ts";
-import { describeSecurityFinding } from "../doctor_security_findings.ts";
+import { checksOf, printChecks } from "../doctor/report.ts";
+import { clusterSecurity } from "../doctor/security.ts";
+import { describeSecurityFinding } from "../doctor/security_findings.ts";
 import { describeProbeFinding } from "../probe/findings.ts";
 import { probeFindings } from "../probe/probe.ts";
 import { asAdministrator } from "./administrator.ts";

@@ -6,7 +6,7 @@ import { stringify } from "yaml";
 import { brokerKeys, loadBrokerConfiguration } from "../../../config/broker_config.ts";
 import type { KeyTable } from "../../../config/key.ts";
 import { loadNameServerConfiguration, nameServerRoleKeys } from "../../../config/name_server_config.ts";
-import { nearestName } from "../../../base/near_name.ts";
+import { nearestName } from "../../../base/text/near_name.ts";
 import { writeProperties } from "../../../config/properties_file.ts";
 import { addressOf, type BrokerSet, type Description, hasFailover } from "./description.ts";
 import { type Server, serversOf } from "./servers.ts";

@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { createReadStream } from "node:fs";
 import { Readable } from "node:stream";
-import { printable } from "../../../base/printable.ts";
+import { printable } from "../../../base/text/printable.ts";
 import type { Given, Options } from "../../command/args.ts";
 import type { Surroundings } from "../../command/command.ts";
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What `rmq doctor --probe` can find. Codes and the names of values are stable. */
-import { catalog, type Finding } from "../../../client/admin/findings.ts";
+import { catalog, type Finding } from "../../../admin/checks/findings.ts";
 
 const subject = ["probe {broker}", "探测 {broker}"] as const;
 

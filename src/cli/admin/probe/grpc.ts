@@ -12,8 +12,8 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { durationFromMs, timestampNow } from "@bufbuild/protobuf/wkt";
-import { deleteGroup, putGroup } from "../../../client/admin/groups.ts";
-import { maxOffset, writeOffset } from "../../../client/admin/offsets.ts";
+import { deleteGroup, putGroup } from "../../../requests/groups.ts";
+import { maxOffset, writeOffset } from "../../../requests/offsets.ts";
 import { newUniqueKey } from "../../../client/outgoing_message.ts";
 import {
   Code,

@@ -2,13 +2,14 @@
 /** Sends a real message through every master and each of its open protocols, and receives it. */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { isLoopback } from "../../../base/hosts.ts";
-import { printable } from "../../../base/printable.ts";
-import { runtimeInfo } from "../../../client/admin/brokers.ts";
-import { type Broker, type Cluster, inParallel } from "../../../client/admin/cluster.ts";
-import { describeError } from "../../../client/admin/sentences.ts";
-import { putTopic, topicConfigOf } from "../../../client/admin/topics.ts";
-import { NameServerApi } from "../../../client/name_server_api.ts";
+import { inParallel } from "../../../base/loop/in_parallel.ts";
+import { isLoopback } from "../../../base/net/hosts.ts";
+import { printable } from "../../../base/text/printable.ts";
+import { runtimeInfo } from "../../../requests/brokers.ts";
+import type { Broker, Cluster } from "../../../admin/cluster.ts";
+import { describeError } from "../../../admin/checks/sentences.ts";
+import { putTopic, topicConfigOf } from "../../../requests/topics.ts";
+import { NameServerApi } from "../../../requests/name_server_api.ts";
 import { topicConfig } from "../../../protocol/bodies/topic_config.ts";
 import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
 import { parseAddress } from "../../../remoting/host_address.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { pull } from "../../../client/admin/messages.ts";
+import { pull } from "../../../requests/messages.ts";
 import { Producer } from "../../../client/producer.ts";
 import { PROBE_TOPIC, type Target } from "./target.ts";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Socket } from "node:net";
 import { connector, openSocket } from "../../../base/tls/connect.ts";
-import type { Broker, Cluster } from "../../../client/admin/cluster.ts";
+import type { Broker, Cluster } from "../../../admin/cluster.ts";
 
 /** Has one queue on each master. */
 export const PROBE_TOPIC = "RMQ_PROBE";

@@ -10,7 +10,7 @@
  */
 import { join } from "node:path";
 import { openUsers, usersOnDisk } from "../../../access/users/open.ts";
-import { systemClock } from "../../../base/system_clock.ts";
+import { systemClock } from "../../../base/loop/system_clock.ts";
 import { keepsInnerBatches } from "../../../broker/topics/queue_kinds.ts";
 import { topicConfigTableFromJson } from "../../../protocol/bodies/topic_config.ts";
 import { encodeJson } from "../../../protocol/java_json.ts";

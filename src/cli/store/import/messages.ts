@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** State that rmq keeps in the log: open transactions, and popped messages that await their ack. */
 import type { RocksDb } from "../../../base/rocksdb/mod.ts";
-import { systemClock } from "../../../base/system_clock.ts";
-import { ReviveLog } from "../../../broker/pop/revive_log.ts";
+import { systemClock } from "../../../base/loop/system_clock.ts";
+import { ReviveLog } from "../../../broker/pop/apache/revive_log.ts";
 import { reviveTopicOf } from "../../../broker/schedule/revive_topic.ts";
 import { slotTimeOf, TIMER_TOPIC, timerDraft } from "../../../broker/schedule/timer_request.ts";
 import { HALF_TOPIC, halfOf, toRenewed } from "../../../broker/transactions/half.ts";

@@ -3,8 +3,8 @@
 import { join } from "node:path";
 import { messageOf } from "../../../base/message_of.ts";
 import type { RocksDb } from "../../../base/rocksdb/mod.ts";
-import { systemClock } from "../../../base/system_clock.ts";
-import { JsonFile } from "../../../broker/files/json_file.ts";
+import { systemClock } from "../../../base/loop/system_clock.ts";
+import { JsonFile } from "../../../broker/state/json_file.ts";
 import { parseOffsets, SEPARATOR } from "../../../broker/offsets/offset_table.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { asObject, type JsonObject } from "../../../protocol/bodies/json_fields.ts";

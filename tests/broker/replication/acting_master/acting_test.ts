@@ -2,7 +2,7 @@
 /** An acting master delivers delayed and timed messages, even across broker crashes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NameServerApi } from "../../../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../../../src/requests/name_server_api.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";

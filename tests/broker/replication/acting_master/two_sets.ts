@@ -2,7 +2,7 @@
 /** Two masters, and a slave that can act for one of them, over real sockets. */
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { messagesOf } from "../../../../src/client/received_message.ts";
+import { messagesOf } from "../../../../src/requests/received_message.ts";
 import { Producer, type ProducerOptions } from "../../../../src/client/producer.ts";
 import { Property } from "../../../../src/protocol/message/properties.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";

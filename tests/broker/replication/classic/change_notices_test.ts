@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ChangeNotices } from "../../../../src/broker/replication/classic/change_notices.ts";
-import { adminPeer } from "../../../../src/client/admin/ask.ts";
-import { deleteGroup } from "../../../../src/client/admin/groups.ts";
+import { adminPeer } from "../../../../src/requests/ask.ts";
+import { deleteGroup } from "../../../../src/requests/groups.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";
 import { Dispatch } from "../../../../src/remoting/dispatch.ts";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets.ts";
 import { Groups } from "../../../../src/broker/groups/groups.ts";
-import { JsonFile } from "../../../../src/broker/files/json_file.ts";
+import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { MissingLogNote } from "../../../../src/broker/replication/classic/replica_files.ts";
 import {
   type MasterReturnOptions,

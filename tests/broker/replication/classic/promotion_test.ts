@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Producer } from "../../../../src/client/producer.ts";
 import { positionAt } from "../../../harness/broker_set.ts";
-import { NameServerApi } from "../../../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../../../src/requests/name_server_api.ts";
 import { DataVersion } from "../../../../src/protocol/bodies/data_version.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";

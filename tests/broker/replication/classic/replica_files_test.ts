@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { JsonFile } from "../../../../src/broker/files/json_file.ts";
+import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { KnownSlaves, MissingLogNote } from "../../../../src/broker/replication/classic/replica_files.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { messagesOf } from "../../../../src/client/received_message.ts";
+import { messagesOf } from "../../../../src/requests/received_message.ts";
 import { positionAt } from "../../../harness/broker_set.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";

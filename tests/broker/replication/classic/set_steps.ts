@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { messagesOf } from "../../../../src/client/received_message.ts";
+import { messagesOf } from "../../../../src/requests/received_message.ts";
 import { Producer } from "../../../../src/client/producer.ts";
 import { type BrokerSet, type Member, newBrokerSet } from "../../../harness/broker_set.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { adminPeer } from "../../../../src/client/admin/ask.ts";
+import { adminPeer } from "../../../../src/requests/ask.ts";
 import { liteQueueOf } from "../../../../src/protocol/lite.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { NameServerApi } from "../../../../src/client/name_server_api.ts";
+import { NameServerApi } from "../../../../src/requests/name_server_api.ts";
 import { decodeRecords } from "../../../../src/protocol/message/records.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { ControllerApi } from "../../../../src/client/controller_api.ts";
+import { ControllerApi } from "../../../../src/requests/controller_api.ts";
 import { until } from "../../../harness/until.ts";
 import { TIMEOUT_MS, withSet } from "./set_steps.ts";
 

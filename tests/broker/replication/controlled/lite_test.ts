@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../../../src/base/system_clock.ts";
-import { adminPeer } from "../../../../src/client/admin/ask.ts";
+import { systemClock } from "../../../../src/base/loop/system_clock.ts";
+import { adminPeer } from "../../../../src/requests/ask.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";
 import { createTopic, LITE_TOPICS } from "../../../grpc/world.ts";
 import { eventually } from "../../../harness/until.ts";

@@ -2,7 +2,7 @@
 /** Producers with an old route, while the master moves. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../../../src/base/system_clock.ts";
+import { systemClock } from "../../../../src/base/loop/system_clock.ts";
 import { FORWARDED_FIELD } from "../../../../src/protocol/headers/member.ts";
 import { endTransactionRequest } from "../../../../src/protocol/headers/transaction.ts";
 import { parseOffsetMessageId } from "../../../../src/protocol/message/message_id.ts";

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A controlled set in one process: whole brokers on sockets, and a controller over an engine in memory. */
 import assert from "node:assert/strict";
-import type { Clock } from "../../../../src/base/clock.ts";
-import { systemClock } from "../../../../src/base/system_clock.ts";
+import type { Clock } from "../../../../src/base/loop/clock.ts";
+import { systemClock } from "../../../../src/base/loop/system_clock.ts";
 import type { BrokerOptions } from "../../../../src/broker/broker.ts";
-import { ControllerApi } from "../../../../src/client/controller_api.ts";
+import { ControllerApi } from "../../../../src/requests/controller_api.ts";
 import { Controller } from "../../../../src/controller/controller.ts";
 import { parseRecord, type SetRecord } from "../../../../src/controller/record.ts";
 import { parseJsonObject } from "../../../../src/protocol/java_json.ts";

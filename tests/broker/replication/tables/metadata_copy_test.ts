@@ -5,14 +5,14 @@ import { setImmediate } from "node:timers/promises";
 import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets.ts";
 import { DelayDelivery } from "../../../../src/broker/schedule/delay_delivery.ts";
 import { Groups } from "../../../../src/broker/groups/groups.ts";
-import { JsonFile } from "../../../../src/broker/files/json_file.ts";
+import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { OffsetResets } from "../../../../src/broker/offsets/offset_resets.ts";
 import { copySteps, MetadataCopy } from "../../../../src/broker/replication/tables/metadata_copy.ts";
 import { RequestModes } from "../../../../src/broker/clients/request_modes.ts";
 import { CopiedTimers } from "../../../../src/broker/schedule/copied_timers.ts";
 import { Topics } from "../../../../src/broker/topics/topics.ts";
-import { PlaceWatch } from "../../../../src/broker/files/unreadable_places.ts";
-import { MasterApi } from "../../../../src/client/master_api.ts";
+import { PlaceWatch } from "../../../../src/broker/state/unreadable_places.ts";
+import { MasterApi } from "../../../../src/requests/master_api.ts";
 import { DataVersion } from "../../../../src/protocol/bodies/data_version.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import {

@@ -5,7 +5,7 @@ import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets
 import { jsonOf, tableOf } from "../../../../src/broker/offsets/offset_table.ts";
 import { OffsetFeed } from "../../../../src/broker/replication/tables/offset_feed.ts";
 import { OffsetReader } from "../../../../src/broker/replication/tables/offset_reader.ts";
-import { MasterApi } from "../../../../src/client/master_api.ts";
+import { MasterApi } from "../../../../src/requests/master_api.ts";
 import { encodeJson } from "../../../../src/protocol/java_json.ts";
 import { MAX_FRAME_BYTES } from "../../../../src/remoting/frame.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";

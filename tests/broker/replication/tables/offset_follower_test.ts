@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { JsonFile } from "../../../../src/broker/files/json_file.ts";
+import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets.ts";
 import { jsonOf, tableOf } from "../../../../src/broker/offsets/offset_table.ts";
 import { OffsetFeed } from "../../../../src/broker/replication/tables/offset_feed.ts";
 import { OffsetFollower } from "../../../../src/broker/replication/tables/offset_follower.ts";
-import type { MasterApi } from "../../../../src/client/master_api.ts";
+import type { MasterApi } from "../../../../src/requests/master_api.ts";
 import { allOffsetsRequest } from "../../../../src/protocol/headers/offset.ts";
 import { encodeJson, parseJsonObject } from "../../../../src/protocol/java_json.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";

@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { chmodSync, existsSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, sep } from "node:path";
-import { systemClock } from "../../../../base/system_clock.ts";
+import { systemClock } from "../../../../base/loop/system_clock.ts";
 import type { BrokerSettings } from "../../../../config/broker_settings.ts";
 import { CONVERSION_MARK } from "../../../../store/checkpoint/store_contents.ts";
 import type { Files } from "../../../../store/files/files.ts";

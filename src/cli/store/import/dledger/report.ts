@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The preview of a DLedger import. */
-import { printable } from "../../../../base/printable.ts";
+import { printable } from "../../../../base/text/printable.ts";
 import { counted, formatBytes, listed } from "../../../command/text.ts";
 import { type Survey, unlistedTopics } from "./survey.ts";
 

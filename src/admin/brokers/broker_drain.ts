@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Redirects producers away from a broker, and back. */
+import { setTimeout } from "node:timers/promises";
+import { brokerState } from "./broker_state.ts";
+import { runtimeInfo } from "../../requests/brokers.ts";
+import { type Answers, type Broker, Cluster } from "../cluster.ts";
+import { lagOf } from "../groups/group_facts.ts";
+import { onlineGroup, producers } from "../../requests/groups.ts";
+import { mqttSessions } from "../mqtt.ts";
+import { allConsumeStats } from "../../requests/offsets.ts";
+import { INNER_PRODUCER } from "../../requests/heartbeats.ts";
+import { isWritable } from "../../protocol/bodies/topic_config.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
+
+const POLL_MS = 1000;
+
+/** Clients refresh routes every 30 seconds, and may send to a drained broker until then. */
+const OLD_ROUTES_MS = 35_000;
+
+/** A topic that is writable on every broker, so its route shows which brokers are drained. */
+const COMMON_TOPIC = "SELF_TEST_TOPIC";
+
+/** @param broker a name or an address */
+export async function previewDrain(cluster: Cluster, broker: string): Promise<Broker> {
+  return (await cluster.masters({ broker }))[0];
+}
+
+/** @returns the number of topics that each name server changed */
+export function applyDrain(cluster: Cluster, { name }: Broker): Promise<Answers<string, number>> {
+  return cluster.eachNameServer((nameServer) => nameServer.wipeWritePerm(name));
+}
+
+export async function previewResume(cluster: Cluster, broker: string): Promise<Broker> {
+  return (await cluster.brokers({ broker }))[0];
+}
+
+/** @returns the number of topics that each name server changed */
+export function applyResume(cluster: Cluster, { name }: Broker): Promise<Answers<string, number>> {
+  return cluster.eachNameServer((nameServer) => nameServer.addWritePerm(name));
+}
+
+/** The names of the brokers to which no producer is routed. */
+export async function drainedBrokers(cluster: Cluster): Promise<string[]> {
+  const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(COMMON_TOPIC));
+  return (route?.queueDatas ?? []).filter(({ perm }) => !isWritable(perm)).map(({ brokerName }) =>
+    brokerName
+  );
+}
+
+/** @throws Error if a name server lists the broker as writable again */
+export async function requireDrained(cluster: Cluster, brokerName: string): Promise<void> {
+  const answers = await cluster.eachNameServer((nameServer) => nameServer.topicRoute(COMMON_TOPIC));
+  for (const [address, route] of answers) {
+    const queues = route?.queueDatas.find((one) => one.brokerName === brokerName);
+    if (queues === undefined || !isWritable(queues.perm)) continue;
+    throw new Error(
+      `${address} lists ${brokerName} as writable again: one of them restarted or reconnected, or the ` +
+        "broker was resumed. Drain it again.",
+    );
+  }
+}
+
+export interface DrainWait {
+  readonly waitMs: number;
+  readonly stopRequested: Promise<void>;
+  onProgress(progress: { lag: number; isQuiet: boolean; mayComeMore: boolean }): void;
+}
+
+/**
+ * @returns false on timeout or interrupt
+ * @throws Error if the broker has become writable again
+ */
+export async function untilEmpty(
+  cluster: Cluster,
+  master: Broker,
+  { waitMs, stopRequested, onProgress }: DrainWait,
+): Promise<boolean> {
+  const drainedMs = performance.now();
+  const endMs = drainedMs + waitMs;
+  let isStopped = false;
+  void stopRequested.then(() => {
+    isStopped = true;
+  });
+  let logEnd = -1;
+  for (;;) {
+    const { logMaxOffset } = brokerState(await runtimeInfo(master));
+    const lag = await onlineLag(master);
+    const isQuiet = logMaxOffset === logEnd;
+    const mayComeMore = performance.now() < drainedMs + OLD_ROUTES_MS && await hasProducers(master);
+    if (lag === 0 && isQuiet && !mayComeMore) {
+      await requireDrained(cluster, master.name);
+      return true;
+    }
+    onProgress({ lag, isQuiet, mayComeMore });
+    logEnd = logMaxOffset;
+    if (isStopped || performance.now() >= endMs) return false;
+    await setTimeout(Math.min(POLL_MS, Math.max(1, endMs - performance.now())));
+  }
+}
+
+/** MQTT clients know no routes, so they publish on a drained broker until they connect to another. */
+export async function onlineMqttClientCount(master: Broker): Promise<number> {
+  if (!(await runtimeInfo(master)).has("mqttAddress")) return 0;
+  return (await mqttSessions(master, { prefix: "", only: "online", topic: undefined, limit: 1 }))?.total ?? 0;
+}
+
+/** Ignores the Java client's internal producer. Assumes true for brokers before 4.9.4, which cannot say. */
+async function hasProducers(master: Broker): Promise<boolean> {
+  if (await onlineMqttClientCount(master) > 0) return true;
+  try {
+    return [...(await producers(master)).keys()].some((group) => group !== INNER_PRODUCER);
+  } catch (error) {
+    const isUnknown = error instanceof ResponseError &&
+      error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED;
+    if (isUnknown) return true;
+    throw error;
+  }
+}
+
+/** The total lag of online groups. Offline groups would never catch up. */
+async function onlineLag(master: Broker): Promise<number> {
+  let total = 0;
+  for (const [group, byTopic] of (await allConsumeStats(master)).groups) {
+    const positions = byTopic.flatMap(({ offsetTable }) => offsetTable.map(([, position]) => position));
+    const lag = positions.reduce((sum, position) => sum + lagOf(position).lag, 0);
+    if (lag > 0 && await onlineGroup(master, group) !== undefined) total += lag;
+  }
+  return total;
+}

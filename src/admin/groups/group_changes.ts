@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Creates, updates and deletes consumer groups. A preview changes nothing. */
+import {
+  type Answers,
+  type Broker,
+  type BrokerChoice,
+  brokersOf,
+  Cluster,
+  requireMasters,
+} from "../cluster.ts";
+import { changedAttributes, type ConfigChange, type CreateChoice, requireNew } from "../config_change.ts";
+import { type Member, membershipOf, oneGroup } from "./group_facts.ts";
+import { groupStatus } from "./group_status.ts";
+import { deleteGroup, groupConfigs, putGroup, setRequestMode } from "../../requests/groups.ts";
+import { deleteRoutes } from "../topics/topic_changes.ts";
+import { oneTopic } from "../topics/topic_facts.ts";
+import { deleteTopic } from "../../requests/topics.ts";
+import type { GroupRequestMode } from "../../protocol/bodies/request_mode.ts";
+import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
+import { groupNameProblem } from "../../protocol/topic_name.ts";
+
+/**
+ * An omitted setting keeps its value in an update, and gets its default otherwise. `attributes` holds
+ * changes: `+name` to value, `-name`.
+ */
+export type GroupSettings = {
+  readonly [K in Exclude<keyof GroupConfig, "groupName">]?: GroupConfig[K] | undefined;
+};
+
+export interface GroupChange {
+  readonly group: string;
+  readonly brokers: readonly ConfigChange<GroupConfig>[];
+}
+
+/** @throws Error if the group exists, unless `replace` is set */
+export async function previewGroupCreate(
+  cluster: Cluster,
+  group: string,
+  settings: GroupSettings,
+  choice: CreateChoice,
+): Promise<GroupChange> {
+  const masters = await cluster.mastersToChange(choice);
+  const known = await cluster.each(masters, async (broker) => (await groupConfigs(broker)).get(group));
+  if (!choice.replace) requireNew("group", group, known);
+  const after = withSettings(groupConfig(group), settings);
+  return { group, brokers: known.map(([broker, before]) => ({ broker, before, after })) };
+}
+
+export async function previewGroupUpdate(
+  cluster: Cluster,
+  group: string,
+  settings: GroupSettings,
+  choice: BrokerChoice,
+): Promise<GroupChange> {
+  const { configs } = await oneGroup(cluster, group, choice);
+  requireMasters(brokersOf(configs));
+  return {
+    group,
+    brokers: configs.map(([broker, before]) => ({ broker, before, after: withSettings(before, settings) })),
+  };
+}
+
+/** An MQTT session or share gets a group on every master, because its clients may connect to any. */
+export async function previewGroupPause(
+  cluster: Cluster,
+  group: string,
+  isPaused: boolean,
+  choice: BrokerChoice,
+): Promise<GroupChange> {
+  const settings = { consumeEnable: !isPaused };
+  const isMqtt = isPaused && mqttNameOf(group) !== undefined &&
+    (await groupStatus(cluster, group, choice)).mode === "mqtt";
+  if (!isMqtt) return await previewGroupUpdate(cluster, group, settings, choice);
+  const problem = groupNameProblem(group);
+  if (problem !== undefined) {
+    throw new Error(`only a name that is valid for a group can be paused. ${problem}`);
+  }
+  return await previewGroupCreate(cluster, group, settings, { ...choice, replace: true });
+}
+
+function withSettings(base: GroupConfig, settings: GroupSettings): GroupConfig {
+  const given = Object.entries(settings).filter(([, value]) => value !== undefined);
+  // The request carries attribute changes, so an empty map keeps them all.
+  return { ...base, attributes: new Map(), ...Object.fromEntries(given) };
+}
+
+export function applyGroupChange(
+  cluster: Cluster,
+  { brokers }: GroupChange,
+): Promise<Answers<Broker, GroupConfig>> {
+  const configs = new Map(brokers.map((change) => [change.broker, change]));
+  return cluster.each([...configs.keys()], async (broker) => {
+    const { before, after } = configs.get(broker)!;
+    await putGroup(broker, after);
+    return { ...after, attributes: changedAttributes(before?.attributes, after.attributes) };
+  });
+}
+
+export interface GroupDeletion {
+  readonly group: string;
+  readonly brokers: readonly Broker[];
+  readonly members: readonly Member[];
+  /** The topics that are deleted with the group. */
+  readonly topics: readonly string[];
+  readonly keepsOffsets: boolean;
+}
+
+export async function previewGroupDelete(
+  cluster: Cluster,
+  group: string,
+  options: Pick<BrokerChoice, "cluster"> & { keepsOffsets?: boolean; deletesDeadLetters?: boolean },
+): Promise<GroupDeletion> {
+  const brokers = brokersOf((await oneGroup(cluster, group, { cluster: options.cluster })).configs);
+  requireMasters(brokers, { isClusterWide: true });
+  const { members } = await membershipOf(cluster, brokers, group);
+  const topics = [retryTopicOf(group), ...options.deletesDeadLetters ? [dlqTopicOf(group)] : []];
+  return { group, brokers, members, topics, keepsOffsets: options.keepsOffsets ?? false };
+}
+
+export async function applyGroupDelete(
+  cluster: Cluster,
+  { group, brokers, topics, keepsOffsets }: GroupDeletion,
+): Promise<Answers<Broker, void>> {
+  const done = await cluster.each(brokers, async (broker) => {
+    await deleteGroup(broker, group, !keepsOffsets);
+    for (const topic of topics) await deleteTopic(broker, topic);
+  });
+  for (const topic of topics) await deleteRoutes(cluster, topic, brokersOf(done));
+  return done;
+}
+
+export interface GroupModeChange {
+  readonly mode: GroupRequestMode;
+  readonly brokers: readonly Broker[];
+}
+
+export async function previewGroupMode(
+  cluster: Cluster,
+  mode: GroupRequestMode,
+  choice: BrokerChoice,
+): Promise<GroupModeChange> {
+  await oneGroup(cluster, mode.consumerGroup, choice);
+  const brokers = brokersOf((await oneTopic(cluster, mode.topic, choice)).configs);
+  requireMasters(brokers);
+  return { mode, brokers };
+}
+
+export function applyGroupMode(
+  cluster: Cluster,
+  { mode, brokers }: GroupModeChange,
+): Promise<Answers<Broker, void>> {
+  return cluster.each(brokers, (broker) => setRequestMode(broker, mode));
+}

@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import { nearestName } from "../../base/text/near_name.ts";
+import { printable } from "../../base/text/printable.ts";
+import { mqttGroupOf } from "../../protocol/mqtt_groups.ts";
+import { isSystemGroup } from "../../protocol/topic_name.ts";
+import { groupConfigs, onlineGroup } from "../../requests/groups.ts";
+import type { ClientConnection, OnlineGroup } from "../../protocol/bodies/client_connections.ts";
+import type { ConsumeStats, GroupQueueOffsets } from "../../protocol/bodies/consume_stats.ts";
+import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
+import type { Broker, BrokerChoice, Cluster } from "../cluster.ts";
+import { mqttNamesLike } from "../mqtt.ts";
+import { byName } from "../names.ts";
+import { doesNotExist } from "../checks/sentences.ts";
+
+/** A consumer group across the brokers of a cluster. */
+export interface GroupFacts {
+  readonly group: string;
+  readonly isSystem: boolean;
+  readonly configs: readonly (readonly [Broker, GroupConfig])[];
+}
+
+/** All groups on the selected brokers, sorted by name. */
+export async function groupFacts(cluster: Cluster, choice: BrokerChoice): Promise<GroupFacts[]> {
+  const answers = await cluster.each(await cluster.readers(choice), groupConfigs);
+  const names = new Set(answers.flatMap(([, configs]) => [...configs.keys()]));
+  return [...names].sort(byName).map((group) => ({
+    group,
+    isSystem: isSystemGroup(group),
+    configs: answers.flatMap(([broker, known]) => {
+      const config = known.get(group);
+      return config === undefined ? [] : [[broker, config] as const];
+    }),
+  }));
+}
+
+/** @throws Error if no selected broker has the group */
+export async function oneGroup(cluster: Cluster, group: string, choice: BrokerChoice): Promise<GroupFacts> {
+  const all = await groupFacts(cluster, choice);
+  const facts = all.find((one) => one.group === group);
+  if (facts !== undefined) return facts;
+  throw await noSuchGroup(cluster, group, all, choice);
+}
+
+/** Suggests a group that exists, or an MQTT session or share, which is in no table of groups. */
+export async function noSuchGroup(
+  cluster: Cluster,
+  group: string,
+  known: readonly GroupFacts[],
+  choice: BrokerChoice,
+): Promise<Error> {
+  const name = group.replace(/^mqtt_/i, "");
+  const brokers = name === group ? [] : await cluster.asking().readers(choice).catch(() => []);
+  // The prefix is left out of the comparison, because it would make all short names alike.
+  const near = nearestName(name, await mqttNamesLike(brokers, name));
+  if (near !== undefined && mqttGroupOf(near) !== group) {
+    return new Error(`group ${group} does not exist; did you mean ${printable(mqttGroupOf(near))}?`);
+  }
+  return new Error(`${doesNotExist("group", group, known.map((one) => one.group))} See \`rmq group list\`.`);
+}
+
+/** A consumer and the brokers it is connected to. */
+export interface Member extends ClientConnection {
+  readonly brokers: readonly string[];
+}
+
+/** A group's consumers on all brokers. */
+export interface Membership {
+  readonly members: readonly Member[];
+  /** From the first broker with a connected consumer; undefined if there is none. */
+  readonly online: OnlineGroup | undefined;
+}
+
+export async function membershipOf(
+  cluster: Cluster,
+  brokers: readonly Broker[],
+  group: string,
+): Promise<Membership> {
+  const answers = await inParallel(brokers, async (broker) => {
+    return [broker, await cluster.attempt(broker, () => onlineGroup(broker, group))] as const;
+  });
+  const members = new Map<string, Member>();
+  for (const [broker, online] of answers) {
+    for (const connection of online?.connections ?? []) {
+      const known = members.get(connection.clientId)?.brokers ?? [];
+      members.set(connection.clientId, { ...connection, brokers: [...known, broker.name] });
+    }
+  }
+  return {
+    members: [...members.values()].sort((a, b) => byName(a.clientId, b.clientId)),
+    online: answers.map(([, online]) => online).find((online) => online !== undefined),
+  };
+}
+
+/** How consumers get their messages. */
+export function consumeTypeText(consumeType: string | undefined): string {
+  switch (consumeType) {
+    case "CONSUME_PASSIVELY":
+      return "push";
+    case "CONSUME_ACTIVELY":
+      return "pull";
+    case "CONSUME_POP":
+      return "pop";
+    default:
+      return consumeType?.toLowerCase() || "-";
+  }
+}
+
+/** A group's backlog. */
+export interface Lag {
+  /** Messages from the consumer offset on. */
+  readonly lag: number;
+  /** The part of `lag` that consumers have already pulled; 0 if not reported. */
+  readonly inFlight: number;
+  /** Store time of the last consumed message; 0 if unknown. */
+  readonly lastConsumedMs: number;
+  /** Store time of the oldest unfinished message. Apache brokers don't tell. */
+  readonly oldestMs?: number;
+}
+
+export const NO_LAG: Lag = { lag: 0, inFlight: 0, lastConsumedMs: 0 };
+
+export function lagOf(position: GroupQueueOffsets): Lag {
+  const { brokerOffset, consumerOffset, pullOffset, lastTimestamp, nextTimestamp, leasedCount } = position;
+  return {
+    lag: Math.max(0, brokerOffset - consumedCountOf(position)),
+    inFlight: leasedCount ?? Math.max(0, pullOffset - consumerOffset),
+    lastConsumedMs: lastTimestamp,
+    ...nextTimestamp !== undefined && { oldestMs: nextTimestamp },
+  };
+}
+
+/** Unlike the consumer offset, this also grows behind a popped message that is not acknowledged. */
+export function consumedCountOf({ consumerOffset, pullOffset, pendingCount }: GroupQueueOffsets): number {
+  return pendingCount === undefined ? consumerOffset : pullOffset - pendingCount;
+}
+
+/** Sums two lags, keeping the older time, which shows how far behind the group is. */
+export function addLag(a: Lag, b: Lag): Lag {
+  const lag = a.lag + b.lag;
+  // If there is a backlog, queues that have caught up say nothing about its age.
+  const times = [a, b].filter((one) => lag === 0 || one.lag > 0 && one.lastConsumedMs > 0)
+    .map((one) => one.lastConsumedMs);
+  const pick = lag === 0 ? Math.max : Math.min;
+  return {
+    lag,
+    inFlight: a.inFlight + b.inFlight,
+    lastConsumedMs: times.length === 0 ? 0 : pick(...times),
+    ...(a.oldestMs ?? b.oldestMs) !== undefined && { oldestMs: Math.min(waitsSinceMs(a), waitsSinceMs(b)) },
+  };
+}
+
+/** The age of the oldest unfinished message, or an upper bound; undefined if unknown or there is no lag. */
+export function behindMs(lag: Lag, nowMs: number): number | undefined {
+  const sinceMs = waitsSinceMs(lag);
+  return sinceMs === Infinity ? undefined : Math.max(0, nowMs - sinceMs);
+}
+
+/** Infinity if unknown or there is no lag. */
+function waitsSinceMs({ lag, lastConsumedMs, oldestMs = lastConsumedMs }: Lag): number {
+  return lag > 0 && oldestMs > 0 ? oldestMs : Infinity;
+}
+
+/** What a group has been given, which its offsets overstate if it filters; undefined for Apache brokers. */
+export function deliveredCountOf(byTopic: readonly ConsumeStats[]): number | undefined {
+  if (byTopic.some(({ deliveredCount }) => deliveredCount === undefined)) return undefined;
+  return byTopic.reduce((sum, { deliveredCount = 0 }) => sum + deliveredCount, 0);
+}

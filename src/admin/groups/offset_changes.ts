@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Resets and copies consumer offsets. A preview changes nothing. */
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import { UsageError } from "../../base/usage_error.ts";
+import { brokerConfig } from "../../requests/brokers.ts";
+import {
+  type Answers,
+  type Broker,
+  type BrokerChoice,
+  brokersOf,
+  Cluster,
+  requireMasters,
+} from "../cluster.ts";
+import { membershipOf, oneGroup } from "./group_facts.ts";
+import { onlineGroup } from "../../requests/groups.ts";
+import { byName } from "../names.ts";
+import {
+  cloneOffsets,
+  consumeStats,
+  maxOffset,
+  minOffset,
+  offsetByTime,
+  resetOffset,
+  writeOffset,
+} from "../../requests/offsets.ts";
+import { parseSettings } from "../../requests/settings_text.ts";
+import { oneTopic } from "../topics/topic_facts.ts";
+
+export type Target = { readonly timeMs: number } | { readonly offset: number } | "earliest" | "latest";
+
+export interface Move {
+  readonly broker: Broker;
+  readonly queueId: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+export interface ResetRequest {
+  readonly group: string;
+  readonly topic: string;
+  readonly target: Target;
+  /** Default: all queues. */
+  readonly queueId?: number | undefined;
+  /** Leave a queue alone if the target is ahead of its offset, so that no message is skipped. */
+  readonly isRewindOnly?: boolean;
+}
+
+export interface OffsetReset extends ResetRequest {
+  /** Lacks the queues whose broker could not resolve the target; `Cluster.failures` has the reasons. */
+  readonly moves: readonly Move[];
+  /** Messages that are consumed again. */
+  readonly replayed: number;
+  readonly skipped: number;
+}
+
+export async function previewOffsetReset(
+  cluster: Cluster,
+  request: ResetRequest,
+  choice: BrokerChoice,
+): Promise<OffsetReset> {
+  const { group, topic, queueId: wanted } = request;
+  await oneGroup(cluster, group, choice);
+  const { configs } = await oneTopic(cluster, topic, choice);
+  const queues = configs.flatMap(([broker, { readQueueNums }]) => {
+    const ids = Array.from({ length: readQueueNums }, (_, queueId) => queueId);
+    return ids.filter((id) => wanted === undefined || id === wanted).map((queueId) => ({ broker, queueId }));
+  });
+  if (queues.length === 0) {
+    throw new UsageError(`${topic} has no readable queue${wanted === undefined ? "" : ` ${wanted}`}.`);
+  }
+  const moves = await movesOf(cluster, request, queues);
+  const replayed = moves.reduce((sum, { from, to }) => sum + Math.max(0, from - to), 0);
+  const skipped = moves.reduce((sum, { from, to }) => sum + Math.max(0, to - from), 0);
+  return { ...request, moves, replayed, skipped };
+}
+
+async function movesOf(
+  cluster: Cluster,
+  { group, topic, target, isRewindOnly }: ResetRequest,
+  queues: readonly { broker: Broker; queueId: number }[],
+): Promise<Move[]> {
+  const brokers = [...new Set(queues.map(({ broker }) => broker))];
+  const offsets = new Map<string, number>();
+  const answers = new Map(await cluster.each(brokers, (one) => consumeStats(one, group, topic)));
+  for (const [broker, { offsetTable }] of answers) {
+    for (const [{ queueId }, { consumerOffset }] of offsetTable) {
+      offsets.set(`${broker.name}/${queueId}`, consumerOffset);
+    }
+  }
+  const moves = await inParallel(
+    queues.filter(({ broker }) => answers.has(broker)),
+    ({ broker, queueId }) =>
+      cluster.attempt(broker, async () => {
+        const to = await offsetAt(broker, topic, queueId, target);
+        const from = offsets.get(`${broker.name}/${queueId}`) ?? 0;
+        return { broker, queueId, from, to: isRewindOnly ? Math.min(from, to) : to };
+      }),
+  );
+  return moves.filter((move) => move !== undefined)
+    .sort((a, b) => byName(a.broker.name, b.broker.name) || a.queueId - b.queueId);
+}
+
+async function offsetAt(broker: Broker, topic: string, queueId: number, target: Target): Promise<number> {
+  if (target === "earliest") return await minOffset(broker, topic, queueId);
+  if (target === "latest") return await maxOffset(broker, topic, queueId);
+  if ("timeMs" in target) return await offsetByTime(broker, topic, queueId, target.timeMs);
+  const min = await minOffset(broker, topic, queueId);
+  const max = await maxOffset(broker, topic, queueId);
+  if (target.offset >= min && target.offset <= max) return target.offset;
+  throw new Error(`queue ${queueId} of ${topic} has the offsets ${min} to ${max}, not ${target.offset}`);
+}
+
+export async function applyOffsetReset(cluster: Cluster, reset: OffsetReset): Promise<Answers<Broker, void>> {
+  const brokers = [...new Set(reset.moves.map(({ broker }) => broker))];
+  requireMasters(brokers);
+  return await cluster.each(brokers, (broker) => resetOn(broker, reset));
+}
+
+async function resetOn(broker: Broker, reset: OffsetReset): Promise<void> {
+  const { group, topic, isRewindOnly } = reset;
+  const moves = reset.moves.filter((move) =>
+    move.broker === broker && (!isRewindOnly || move.to < move.from)
+  );
+  if (moves.length === 0) return;
+  if (parseSettings(await brokerConfig(broker)).get("useServerSideResetOffset") === "true") {
+    for (const [index, { queueId, to }] of moves.entries()) {
+      // Only with the first queue: later retries may be those of messages that this reset has delivered again.
+      const skipsRetries = index === 0 && reset.queueId === undefined && !isRewindOnly;
+      await resetOffset(
+        broker,
+        { topic, group, queueId, offset: to, timestamp: -1, isForce: true },
+        skipsRetries,
+      );
+    }
+    return;
+  }
+  // These brokers reset whole topics by time, and ignore a queue or offset in the request.
+  if (await onlineGroup(broker, group) === undefined) {
+    for (const { queueId, to } of moves) {
+      await writeOffset(broker, { group, topic, queueId, offset: to }, { isReset: true });
+    }
+    return;
+  }
+  const timestamp = reset.queueId === undefined ? timestampOf(reset.target) : undefined;
+  if (timestamp === undefined) {
+    throw new Error(
+      "this broker can reset connected consumers only by time and in all queues; stop them first, or " +
+        "use --to with a time",
+    );
+  }
+  await resetOffset(broker, { topic, group, queueId: -1, offset: -1, timestamp, isForce: !isRewindOnly });
+}
+
+/** -1 means the end of the queue. */
+function timestampOf(target: Target): number | undefined {
+  if (target === "earliest") return 0;
+  if (target === "latest") return -1;
+  return "timeMs" in target ? target.timeMs : undefined;
+}
+
+export interface OffsetClone {
+  readonly from: string;
+  readonly to: string;
+  /** Undefined for all topics. */
+  readonly topic: string | undefined;
+  readonly brokers: readonly Broker[];
+}
+
+/** @throws Error if the group `to` has consumers */
+export async function previewOffsetClone(
+  cluster: Cluster,
+  { from, to, topic }: Omit<OffsetClone, "brokers">,
+  choice: BrokerChoice,
+): Promise<OffsetClone> {
+  const { configs } = await oneGroup(cluster, from, choice);
+  const masters = brokersOf(configs);
+  requireMasters(masters);
+  const { members } = await membershipOf(cluster, masters, to);
+  if (members.length > 0) {
+    const clients = members.map(({ clientId }) => clientId).join(",");
+    throw new Error(`${to} has consumers (${clients}) that would overwrite the offsets; stop them first.`);
+  }
+  return { from, to, topic, brokers: masters };
+}
+
+export function applyOffsetClone(cluster: Cluster, clone: OffsetClone): Promise<Answers<Broker, void>> {
+  return cluster.each(clone.brokers, (broker) => cloneOffsets(broker, clone));
+}

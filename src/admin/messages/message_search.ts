@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Finds messages in a cluster by ID, key or queue offset. */
+import { UsageError } from "../../base/usage_error.ts";
+import { type Broker, type BrokerChoice, brokersOf, Cluster, NoNameServerError } from "../cluster.ts";
+import { ALL_TIME, findMessages, pull, viewMessage } from "../../requests/messages.ts";
+import { oneTopic } from "../topics/topic_facts.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
+import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
+import { isLightName } from "../../protocol/topic_name.ts";
+
+export type Found = readonly [broker: string, message: ReceivedMessage];
+
+/** The default limit per broker. */
+export const MAX_FOUND = 64;
+
+/** Undefined if `id` is no offset message ID of a selected broker. @param topic Apache checks rights by it */
+export async function messageByOffsetId(
+  cluster: Cluster,
+  id: string,
+  topic?: string,
+  choice: BrokerChoice = {},
+): Promise<Found | undefined> {
+  const place = parseOffsetMessageId(id);
+  if (place === undefined) return undefined;
+  const address = `${place.ip.join(".")}:${place.port}`;
+  // If no broker has this address, the ID is a unique key.
+  const broker = (await cluster.brokers(choice)).find((one) => one.address === address);
+  if (broker === undefined) return undefined;
+  const message = await viewMessage(broker, topic, place.physicalOffset);
+  return message && [broker.name, message];
+}
+
+/** The route comes first, because a topic's configuration needs `Get`, and reading its messages only `Sub`. */
+export async function brokersWith(cluster: Cluster, topic: string, choice: BrokerChoice): Promise<Broker[]> {
+  const readers = await cluster.readers(choice);
+  const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic)).catch((error) => {
+    // A broker selected by address can be queried without a name server.
+    if (!(error instanceof NoNameServerError)) throw error;
+  });
+  const listed = readers.filter(({ name }) =>
+    route?.brokerDatas.some(({ brokerName }) => brokerName === name)
+  );
+  return listed.length > 0 ? listed : brokersOf((await oneTopic(cluster, topic, choice)).configs);
+}
+
+export interface SearchLimits {
+  /** Per broker. */
+  readonly maxCount?: number | undefined;
+  readonly fromMs?: number | undefined;
+  readonly toMs?: number | undefined;
+}
+
+/** The messages with a key or, if there are none, with that message ID. Oldest first. */
+export async function messagesByKey(
+  cluster: Cluster,
+  query: SearchLimits & { topic: string; key: string },
+  choice: BrokerChoice,
+): Promise<Found[]> {
+  const { topic, key, maxCount = MAX_FOUND, fromMs = ALL_TIME.fromMs, toMs = ALL_TIME.toMs } = query;
+  const brokers = await brokersWith(cluster, topic, choice);
+  const search = (isUniqueKey: boolean) =>
+    cluster.each(
+      brokers,
+      (broker) => findMessages(broker, { topic, key, isUniqueKey, maxCount, fromMs, toMs }),
+    );
+  const found = foundIn(await search(false));
+  return found.length > 0 ? found : foundIn(await search(true));
+}
+
+function foundIn(answers: readonly (readonly [Broker, ReceivedMessage[]])[]): Found[] {
+  return answers.flatMap(([broker, messages]) => messages.map((message): Found => [broker.name, message]))
+    .sort(([, a], [, b]) => a.storeTimestampMs - b.storeTimestampMs);
+}
+
+/** @throws Error if there is no such message, or `choice` leaves several brokers */
+export async function messageAt(
+  cluster: Cluster,
+  { topic, queueId, offset }: { topic: string; queueId: number; offset: number },
+  choice: BrokerChoice,
+): Promise<Found> {
+  const brokers = await brokersWith(cluster, topic, choice);
+  if (brokers.length > 1) {
+    const names = brokers.map(({ name }) => name).join(", ");
+    throw new UsageError(`${topic} is on several brokers (${names}); select one with --broker.`);
+  }
+  const [broker] = brokers;
+  const pulled = await pull(broker, { topic, queueId, offset, maxCount: 1 });
+  // A light queue points to records that carry the offsets of their own topics.
+  const message = pulled.messages.find(({ queueOffset }) => queueOffset === offset || isLightName(topic));
+  if (message === undefined) {
+    const { minOffset, maxOffset } = pulled;
+    throw new Error(
+      `queue ${queueId} of ${topic} on ${broker.name} has no message at ${offset}; ` +
+        (maxOffset > minOffset ? `it has ${minOffset} to ${maxOffset - 1}.` : "it is empty."),
+    );
+  }
+  return [broker.name, message];
+}

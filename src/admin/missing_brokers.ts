@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The brokers that should be there and are not, as name servers and controllers remember them. */
+import {
+  ABSENT_FIELD,
+  decodeKnownBrokers,
+  forgetBrokerRequest,
+  type KnownBroker,
+} from "../protocol/bodies/absent_brokers.ts";
+import type { ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
+import { RequestCode } from "../protocol/request_code.ts";
+import { ask } from "../requests/ask.ts";
+import type { BrokerChoice, Cluster } from "./cluster.ts";
+import { byName } from "./names.ts";
+
+/** What one name server remembers; undefined for Apache's, which remember nothing. */
+export async function absentAt(cluster: Cluster, nameServer: string): Promise<KnownBroker[] | undefined> {
+  const answer = await ask(cluster.at(nameServer), RequestCode.GET_BROKER_CLUSTER_INFO, {
+    [ABSENT_FIELD]: "true",
+  });
+  return decodeKnownBrokers(answer.body);
+}
+
+/**
+ * @param remembered what name servers, or a long-running tool, have seen leave
+ * @param sets from controllers, whose members count in place of remembered ones
+ * @returns those that are not registered, sorted; `leftMs` is undefined if only a controller knows them
+ */
+export function missingOf(
+  registered: readonly KnownBroker[],
+  remembered: readonly KnownBroker[],
+  sets: ReadonlyMap<string, ReplicasInfo> = new Map(),
+): KnownBroker[] {
+  const members = [...sets].flatMap(([name, { clusterName: cluster = "", replicas }]) =>
+    replicas.filter(({ alive }) => !alive).map(({ brokerId: id, brokerAddress: address }) => {
+      return {
+        cluster,
+        name,
+        id,
+        address,
+        leftMs: remembered.find((one) => one.address === address)?.leftMs,
+      };
+    })
+  );
+  const missing: KnownBroker[] = [];
+  for (const one of [...members, ...remembered.filter(({ name }) => !sets.has(name))]) {
+    const isSame = ({ name, id, address }: KnownBroker) =>
+      address === one.address || (name === one.name && id === one.id);
+    if (!registered.some(isSame) && !missing.some(isSame)) missing.push(one);
+  }
+  return missing.sort((a, b) => byName(a.name, b.name) || a.id - b.id);
+}
+
+/** The names of the selected broker sets of which no member is left. Figures of the cluster lack their queues. */
+export async function vanishedSets(cluster: Cluster, choice: BrokerChoice): Promise<string[]> {
+  if (choice.broker !== undefined) return [];
+  const { brokerAddrTable } = await cluster.info();
+  const absent = await cluster.askNameServer((_, address) => absentAt(cluster, address)).catch(() => []) ??
+    [];
+  const vanished = absent.filter((one) =>
+    !brokerAddrTable.has(one.name) && (choice.cluster ?? one.cluster) === one.cluster
+  );
+  return [...new Set(vanished.map(({ name }) => name))].sort(byName);
+}
+
+/** What any name server remembers of a broker set. Name servers that fail are in `cluster.failures`. */
+export async function absentMembers(cluster: Cluster, brokerName: string): Promise<KnownBroker[]> {
+  const answers = await cluster.eachNameServer((_, address) => absentAt(cluster, address));
+  return missingOf(
+    [],
+    answers.flatMap(([, absent = []]) => absent).filter(({ name }) => name === brokerName),
+  );
+}
+
+/** Makes all name servers stop expecting a broker. Those that fail are in `cluster.failures`. */
+export async function forgetBroker(
+  cluster: Cluster,
+  { name: brokerName, address: brokerAddr }: Pick<KnownBroker, "name" | "address">,
+): Promise<void> {
+  const fields = forgetBrokerRequest.encode({ brokerName, brokerAddr });
+  await cluster.eachNameServer(async (_, address) => {
+    const remembers = await absentAt(cluster, address) !== undefined;
+    if (remembers) await ask(cluster.at(address), RequestCode.FORGET_BROKER, fields);
+  });
+}

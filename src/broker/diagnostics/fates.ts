@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Follows a message through one group: its own queue, the retries, the dead letters and their resent copies. */
+import type { GroupFate } from "../../protocol/bodies/whereabouts.ts";
+import { broadcasts, groupOfName } from "../../protocol/broadcast.ts";
+import { boundTopicOf, litePlaceOf, liteQueueOf } from "../../protocol/lite.ts";
+import { Property } from "../../protocol/message/properties.ts";
+import {
+  DEAD_LETTER_CAUSE,
+  dlqTopicOf,
+  isDlqTopic,
+  popRetryTopicV1,
+  popRetryTopicV2,
+  retryTopicOf,
+} from "../../protocol/message/retry_topic.ts";
+import { isSystemGroup } from "../../protocol/topic_name.ts";
+import { isWaitingTopic } from "../../protocol/topic_rules.ts";
+import { NO_KEY } from "../pop/cursors/cursor.ts";
+import { OF_LETTERS } from "./dead_letters.ts";
+import { type Delivery, deliveryAt, isFilteredOut } from "./deliveries.ts";
+import type { Inquiry } from "./diagnostics.ts";
+import { memberPositions, type Position, positionOf } from "./positions.ts";
+import { placeOf, type Trace, tracesById } from "./records.ts";
+import { dueMsOf } from "./waiting.ts";
+
+type Fate = Omit<GroupFate, "group">;
+
+/** The groups that consume a stored message's topic, or have done so. Sorted by name. */
+export function groupsOf({ offsets, clients, groups }: Inquiry, message: Trace): string[] {
+  const { topic } = message;
+  const lite = litePlaceOf(message, message.propertyMap);
+  const names = new Set([
+    ...offsets.groupsOf(topic).map(groupOfName),
+    ...clients.groupsSubscribedTo(topic).filter((group) => boundTopicOf(groups.get(group)) === undefined),
+    ...lite === undefined ? [] : offsets.groupsOf(liteQueueOf(topic, lite.liteTopic)),
+  ]);
+  return [...names].filter((group) => !isSystemGroup(group)).sort();
+}
+
+/**
+ * @param subject the original, or a copy if the broker has no original
+ * @param others the records with its id, in its topic and in those where messages wait
+ */
+export async function fateOf(
+  inquiry: Inquiry,
+  subject: Trace,
+  group: string,
+  others: readonly Trace[],
+): Promise<GroupFate> {
+  if (inquiry.clients.consumerGroup(group)?.isBroadcast) return { group, state: "unknown" };
+  const copies = await copiesOf(inquiry, subject, group, others);
+  const last = copies.at(-1);
+  if (last === undefined) return { group, ...fateInTopic(inquiry, subject, group, false)! };
+  // After a reset, the group gets the original again.
+  const again = subject.group === undefined ? fateInTopic(inquiry, subject, group, true) : undefined;
+  if (again !== undefined) return { group, ...again };
+  const resentMs = copies.slice(0, -1).map((copy) =>
+    isDlqTopic(copy.topic) ? decisionOn(inquiry, copy) : undefined
+  )
+    .findLast((decision) => decision?.action === "resent")?.timeMs;
+  const fate = fateOfCopy(inquiry, last, group);
+  const isJustResent = resentMs !== undefined && fate.state === "retrying" && fate.attempts === 0;
+  return {
+    group,
+    ...isJustResent ? { state: "resent", timeMs: resentMs } : { ...fate, resentMs },
+    place: placeOf(last),
+  };
+}
+
+/** In the order of the log, up to the next original with that id. */
+async function copiesOf(inquiry: Inquiry, subject: Trace, group: string, others: readonly Trace[]) {
+  const { origin, messageId, physicalOffset } = subject;
+  const liteTopic = subject.propertyMap.get(Property.LITE_TOPIC);
+  const topics = [
+    retryTopicOf(group),
+    popRetryTopicV1(origin, group),
+    popRetryTopicV2(origin, group),
+    dlqTopicOf(group),
+    ...liteTopic === undefined ? [] : [liteQueueOf(origin, liteTopic)],
+  ];
+  const found = await tracesById(inquiry, topics, messageId);
+  const isOriginal = subject.group === undefined;
+  const [from, end] = isOriginal
+    ? [
+      physicalOffset,
+      others.find((one) => one.topic === origin && one.physicalOffset > physicalOffset)?.physicalOffset,
+    ]
+    : [0];
+  return [...found, ...others, ...isOriginal ? [] : [subject]]
+    .filter((one) =>
+      one.group === group && one.physicalOffset >= from && one.physicalOffset < (end ?? Infinity)
+    )
+    .sort((a, b) => a.physicalOffset - b.physicalOffset);
+}
+
+/** @returns undefined if the group has copies, and is done with the original */
+function fateInTopic(inquiry: Inquiry, message: Trace, group: string, hasCopies: boolean): Fate | undefined {
+  const { clients, groups, pop, decisions, settings } = inquiry;
+  const lite = boundTopicOf(groups.get(group)) === message.topic
+    ? litePlaceOf(message, message.propertyMap)
+    : undefined;
+  const { topic, queueId, queueOffset } = lite === undefined
+    ? message
+    : { topic: liteQueueOf(message.topic, lite.liteTopic), queueId: 0, queueOffset: lite.offset };
+  const position = memberPositions(inquiry, { topic, group, queueId })
+    .find((one) => deliveryAt(inquiry, one, queueOffset) !== undefined) ??
+    positionOf(inquiry, { topic, group, queueId });
+  const delivery = deliveryAt(inquiry, position, queueOffset);
+  const isLeased = position.cursor?.pending.has(queueOffset) ?? false;
+  // A consumer that pulls commits its offset some seconds after it has sent a message back.
+  if (hasCopies && !isLeased && (delivery?.state !== "ready" || clients.consumerGroup(group) === undefined)) {
+    return undefined;
+  }
+  // The members of a broadcasting group may filter differently.
+  const subscription = broadcasts(groups.get(group)) ? undefined : clients.subscription(group, message.topic);
+  if (
+    !isLeased && !hasCopies && subscription !== undefined && isFilteredOut(subscription, message.propertyMap)
+  ) {
+    return { state: "filtered", filter: subscription.subString };
+  }
+  if (delivery !== undefined) {
+    return unlessExpired(inquiry, message, unfinished(delivery, position, queueOffset, 0));
+  }
+  const skip = decisions.of({ topic, group, queueId }).get(queueOffset);
+  if (skip !== undefined) return { state: "skipped", timeMs: skip.timeMs };
+  if (hasExpired(inquiry, message)) return { state: "passed", timeMs: message.expiresMs };
+  const mayPrecedeGroup = message.storedMs < (pop.cursors.startMsOf(topic, group) ?? 0);
+  const hasFoundCopies = message.messageId !== undefined && settings().messageIndex;
+  const isSure = (subscription !== undefined || lite !== undefined) && !mayPrecedeGroup && hasFoundCopies;
+  return { state: isSure ? "acknowledged" : "passed" };
+}
+
+function fateOfCopy(inquiry: Inquiry, copy: Trace, group: string): Fate {
+  const { topic, queueId, queueOffset, reconsumeTimes: attempts, storedMs, propertyMap } = copy;
+  if (isWaitingTopic(topic)) {
+    return unlessExpired(inquiry, copy, { state: "retrying", attempts, untilMs: dueMsOf(inquiry, copy) });
+  }
+  if (isDlqTopic(topic)) {
+    const decision = decisionOn(inquiry, copy);
+    if (decision !== undefined) return { state: decision.action, timeMs: decision.timeMs };
+    return { state: "dead", timeMs: storedMs, cause: propertyMap.get(DEAD_LETTER_CAUSE) };
+  }
+  const position = positionOf(inquiry, { topic, group, queueId });
+  const delivery = deliveryAt(inquiry, position, queueOffset);
+  if (delivery !== undefined) {
+    return unlessExpired(inquiry, copy, unfinished(delivery, position, queueOffset, attempts));
+  }
+  const skip = inquiry.decisions.of(position).get(queueOffset);
+  if (skip !== undefined) return { state: "skipped", timeMs: skip.timeMs };
+  return hasExpired(inquiry, copy) ? { state: "passed", timeMs: copy.expiresMs } : { state: "acknowledged" };
+}
+
+function hasExpired({ clock }: Inquiry, { expiresMs }: Trace): boolean {
+  return expiresMs <= clock.nowMs();
+}
+
+/** A consumer that has the message may still finish it. */
+function unlessExpired(inquiry: Inquiry, trace: Trace, fate: Fate): Fate {
+  return fate.state !== "held" && hasExpired(inquiry, trace)
+    ? { state: "expired", timeMs: trace.expiresMs }
+    : fate;
+}
+
+function unfinished(delivery: Delivery, position: Position, offset: number, earlierAttempts: number): Fate {
+  const { state, client, untilMs, attempts } = delivery;
+  if (state === "ready") return { state: "waiting", aheadCount: aheadCountOf(position, offset) };
+  if (state === "retrying") return { state, untilMs, attempts: earlierAttempts + (attempts ?? 0) };
+  const total = attempts === undefined ? earlierAttempts && earlierAttempts + 1 : earlierAttempts + attempts;
+  return { state: "held", client, untilMs, attempts: total || undefined };
+}
+
+/** A message that a FIFO group has set aside waits for the earlier ones of its message group. */
+function aheadCountOf({ next, cursor }: Position, offset: number): number {
+  const key = cursor?.pending.get(offset)?.key ?? NO_KEY;
+  if (key === NO_KEY) return Math.max(0, offset - next);
+  let count = 0;
+  for (const [other, lease] of cursor!.pending) if (other < offset && lease.key === key) count++;
+  return count;
+}
+
+function decisionOn({ decisions }: Inquiry, { topic, queueId, queueOffset }: Trace) {
+  return decisions.of({ topic, group: OF_LETTERS, queueId }).get(queueOffset);
+}

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+/** LOCATE_MESSAGES: finds messages by key or id in all topics, and tells what has become of each. */
+import { onCluster, onGroup } from "../../access/access.ts";
+import { onMessage } from "../../access/copies.ts";
+import { Slices } from "../../base/loop/slices.ts";
+import {
+  type GroupFate,
+  type LocateRequest,
+  locateRequest,
+  MAX_FATES,
+  type Whereabouts,
+  type WhereaboutsList,
+} from "../../protocol/bodies/whereabouts.ts";
+import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { isLightName } from "../../protocol/topic_name.ts";
+import { isInternalTopic, isWaitingTopic, WAITING_TOPICS } from "../../protocol/topic_rules.ts";
+import type { Request } from "../../remoting/request.ts";
+import { fateOf, groupsOf } from "./fates.ts";
+import type { Inquiry } from "./diagnostics.ts";
+import { placeOf, type Trace, traceOf, tracesById, tracesByKey } from "./records.ts";
+import { isRecall, waitingWhereabouts } from "./waiting.ts";
+
+/** A later time can't be shown, and is as good as never. */
+const MAX_DATE_MS = 8.64e15;
+
+export async function locateMessages(inquiry: Inquiry, request: Request): Promise<WhereaboutsList> {
+  await inquiry.decisions.update();
+  return await new Locating(inquiry, request).run();
+}
+
+class Locating {
+  readonly #inquiry: Inquiry;
+  readonly #request: Request;
+  readonly #query: LocateRequest;
+  readonly #slices: Slices;
+  #isCut = false;
+
+  constructor(inquiry: Inquiry, request: Request) {
+    this.#inquiry = inquiry;
+    this.#request = request;
+    this.#query = locateRequest.decode(request.fields);
+    this.#slices = new Slices(inquiry.clock);
+  }
+
+  async run(): Promise<WhereaboutsList> {
+    const { physicalOffset, topic = "" } = this.#query;
+    const maxCount = Math.max(1, Math.min(this.#query.maxCount, this.#inquiry.settings().indexQueryMaxCount));
+    const namesRecords = physicalOffset !== undefined || isCopyTopic(topic) || isWaitingTopic(topic);
+    const hits = physicalOffset === undefined
+      ? await this.#search(namesRecords)
+      : this.#recordAt(physicalOffset);
+    const found = new Map<number, Whereabouts>();
+    for (const hit of hits.sort((a, b) => b.physicalOffset - a.physicalOffset)) {
+      const others = await tracesById(this.#inquiry, new Set([hit.origin, ...WAITING_TOPICS]), hit.messageId);
+      const subject = this.#subjectOf(hit, others);
+      const key = (namesRecords ? hit : subject).physicalOffset;
+      if (found.has(key)) continue;
+      if (found.size === maxCount) return { messages: [...found.values()].reverse(), isCut: true };
+      const whereabouts = await this.#whereaboutsOf(subject, others);
+      found.set(key, {
+        ...whereabouts,
+        named: namesRecords && key !== subject.physicalOffset ? placeOf(hit) : undefined,
+      });
+    }
+    return { messages: [...found.values()].reverse(), isCut: this.#isCut };
+  }
+
+  #recordAt(physicalOffset: number): Trace[] {
+    const { store } = this.#inquiry;
+    const record = store.readMessage(physicalOffset);
+    if (record === undefined || !store.isQueued(record) || store.retention.hides(record)) return [];
+    return [traceOf(record)].filter(this.#maySee);
+  }
+
+  async #search(namesRecords: boolean): Promise<Trace[]> {
+    const { store, settings } = this.#inquiry;
+    const { key = "", topic: wanted } = this.#query;
+    const all = () =>
+      // Traces have the keys of the messages that they are about.
+      store.topics().filter((topic) =>
+        isWaitingTopic(topic) || !(isInternalTopic(topic) || isLightName(topic))
+      );
+    const hits: Trace[] = [];
+    for (const topic of !wanted ? all() : namesRecords ? [wanted] : [wanted, ...WAITING_TOPICS]) {
+      const traces = await tracesByKey(this.#inquiry, topic, key, this.#query);
+      const seen = traces.filter((one) =>
+        (namesRecords || one.origin === (wanted || one.origin)) && this.#maySee(one)
+      );
+      this.#isCut ||= seen.length >= settings().indexQueryMaxCount;
+      hits.push(...seen.filter((trace) => namesRecords || !isRecall(trace)));
+      if (this.#slices.isOver) await this.#slices.pause();
+    }
+    return hits;
+  }
+
+  readonly #maySee = (trace: Trace): boolean => {
+    return this.#inquiry.allows(this.#request, onMessage(trace, ["Sub", "Get"], this.#inquiry.consumes));
+  };
+
+  /**
+   * The record that stands for the message of `hit`. A producer may send one id several times, so a copy belongs to
+   * the last original before it, and a waiting record to the first one after it.
+   */
+  #subjectOf(hit: Trace, others: readonly Trace[]): Trace {
+    const own = others.filter((one) =>
+      one.origin === hit.origin && one.group === undefined && !isRecall(one)
+    );
+    const originals = own.filter(({ topic }) => topic === hit.origin);
+    if (hit.group !== undefined) {
+      const original = originals.findLast(({ physicalOffset }) => physicalOffset < hit.physicalOffset);
+      return original !== undefined && this.#maySee(original) ? original : hit;
+    }
+    if (hit.topic === hit.origin) return hit;
+    return originals.find(({ physicalOffset }) => physicalOffset > hit.physicalOffset) ?? own.at(-1) ?? hit;
+  }
+
+  async #whereaboutsOf(subject: Trace, others: readonly Trace[]): Promise<Whereabouts> {
+    const inquiry = this.#inquiry;
+    const { messageId, origin: topic, group: owner } = subject;
+    if (owner === undefined && subject.topic !== topic) return waitingWhereabouts(inquiry, subject, others);
+    const groups = (owner === undefined ? groupsOf(inquiry, subject) : [owner])
+      .filter((group) => inquiry.allows(this.#request, [onGroup(group, "Get", "Sub")]));
+    const fates: GroupFate[] = [];
+    for (const group of groups.slice(0, MAX_FATES)) {
+      fates.push(await fateOf(inquiry, subject, group, others));
+      if (this.#slices.isOver) await this.#slices.pause();
+    }
+    const subscribers = owner === undefined ? await this.#mqttFatesOf(subject) : [];
+    return {
+      messageId,
+      topic,
+      state: owner === undefined ? "stored" : "copy",
+      place: placeOf(subject),
+      expiresMs: subject.expiresMs <= MAX_DATE_MS ? subject.expiresMs : undefined,
+      groups: [...fates, ...subscribers].slice(0, MAX_FATES),
+      hasMoreGroups: groups.length + subscribers.length > MAX_FATES,
+    };
+  }
+
+  async #mqttFatesOf({ physicalOffset, topic, queueId, queueOffset }: Trace): Promise<GroupFate[]> {
+    const { protocols, settings, allows, decisions } = this.#inquiry;
+    if (!allows(this.#request, [onCluster(settings().clusterName, "Get")])) return [];
+    const fields = { physicalOffset: String(physicalOffset) };
+    const fates = await protocols.get("mqtt")?.administer?.(RequestCode.LOCATE_MESSAGES, fields) ?? [];
+    return (fates as GroupFate[]).map((fate) => {
+      const { group, state } = fate;
+      const skip = decisions.of({ topic, group, queueId }).get(queueOffset);
+      const isFinished = state === "acknowledged" || state === "passed";
+      return skip !== undefined && isFinished ? { group, state: "skipped", timeMs: skip.timeMs } : fate;
+    });
+  }
+}

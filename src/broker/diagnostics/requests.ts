@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+import { settledLettersRequest, settleRequest, skipRequest } from "../../protocol/bodies/decisions.ts";
+import { groupStatusRequest } from "../../protocol/bodies/group_status.ts";
+import { decodePlaceKeys, jmsHoldersRequest } from "../../protocol/bodies/jms_holders.ts";
+import { topicExtrasRequest, waitingRequest } from "../../protocol/bodies/whereabouts.ts";
+import type { Fields } from "../../protocol/header.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { formatAddress } from "../../remoting/connection.ts";
+import type { Request, ReturningHandler } from "../../remoting/request.ts";
+import { slicedJsonResponse } from "../state/text_parts.ts";
+import { settledLetters, settleLetters } from "./dead_letters.ts";
+import { groupStatuses } from "./group_status.ts";
+import type { Inquiry } from "./diagnostics.ts";
+import { locateMessages } from "./locate.ts";
+import { skipMessage } from "./skip.ts";
+import { listWaiting, topicExtras } from "./waiting_lists.ts";
+
+export function inquiryHandlers(inquiry: Inquiry): [number, ReturningHandler][] {
+  const asJson = (answer: (request: Request) => Promise<object>): ReturningHandler => async (request) => ({
+    code: ResponseCode.SUCCESS,
+    body: await slicedJsonResponse(inquiry.clock, await answer(request)),
+  });
+  const serving = <H>(
+    header: { decode(fields: Fields | null): H },
+    answer: (inquiry: Inquiry, asked: H, peer: string, request: Request) => Promise<object>,
+  ) =>
+    asJson((request) =>
+      answer(inquiry, header.decode(request.fields), formatAddress(request.connection.remote), request)
+    );
+  return [
+    [RequestCode.GET_GROUP_STATUS, serving(groupStatusRequest, groupStatuses)],
+    [RequestCode.SKIP_MESSAGE, serving(skipRequest, skipMessage)],
+    [RequestCode.LIST_SETTLED_LETTERS, serving(settledLettersRequest, settledLetters)],
+    [RequestCode.SETTLE_DEAD_LETTERS, serving(settleRequest, settleLetters)],
+    [RequestCode.GET_TOPIC_EXTRAS, serving(topicExtrasRequest, topicExtras)],
+    [RequestCode.LIST_WAITING_MESSAGES, serving(waitingRequest, listWaiting)],
+    [RequestCode.LOCATE_MESSAGES, asJson((request) => locateMessages(inquiry, request))],
+    [RequestCode.FIND_JMS_HOLDERS, asJson((request) => findJmsHolders(inquiry, request))],
+  ];
+}
+
+async function findJmsHolders({ protocols }: Inquiry, { fields, body }: Request): Promise<object> {
+  const { consumerGroup } = jmsHoldersRequest.decode(fields);
+  const places = decodePlaceKeys(body);
+  return { holders: await protocols.get("amqp")?.holders?.(consumerGroup, places) ?? [] };
+}

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+/** GET_TOPIC_EXTRAS and LIST_WAITING_MESSAGES: the scheduled and undecided messages of a topic. */
+import { Slices } from "../../base/loop/slices.ts";
+import {
+  MAX_WAITING_LISTED,
+  type TopicExtras,
+  type TopicExtrasList,
+  type Whereabouts,
+  type WhereaboutsList,
+} from "../../protocol/bodies/whereabouts.ts";
+import { Property } from "../../protocol/message/properties.ts";
+import { decodeRecords } from "../../protocol/message/records.ts";
+import { DLQ_PREFIX, isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { refused } from "../../protocol/response_error.ts";
+import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
+import { messageAt } from "../pop/queue_offset.ts";
+import { TIMER_TOPIC } from "../schedule/timer_request.ts";
+import { HALF_QUEUE_ID, HALF_TOPIC } from "../transactions/half.ts";
+import { letterCounts } from "./dead_letters.ts";
+import type { Inquiry } from "./diagnostics.ts";
+import { type Trace, traceOf, tracesById } from "./records.ts";
+import { dueMsOf, isRecall, waitingWhereabouts } from "./waiting.ts";
+
+/** The messages of all topics share a queue. A request searches it for this long. */
+const MAX_SEARCH_MS = 2000;
+const READ_COUNT = 32;
+
+export async function topicExtras(
+  inquiry: Inquiry,
+  { topic: wanted }: { topic: string | undefined },
+): Promise<TopicExtrasList> {
+  const { store, topics, timers, transactions, decisions, delayedCounts } = inquiry;
+  await Promise.all([decisions.update(), delayedCounts.update()]);
+  const extras = new Map<string, TopicExtras>();
+  const add = (kind: keyof TopicExtras, counts: Iterable<readonly [string, number]>) => {
+    for (const [topic, count] of counts) {
+      if (count <= 0 || topic !== (wanted || topic) || !topics.has(topic)) continue;
+      const known = extras.get(topic) ?? { scheduled: 0, undecided: 0, settled: 0 };
+      extras.set(topic, { ...known, [kind]: known[kind] + count });
+    }
+  };
+  add("scheduled", delayedCounts.counts);
+  add("scheduled", timers.metrics()?.counts() ?? []);
+  add("undecided", transactions.metrics.counts());
+  const letterTopics = (wanted ? [wanted] : store.topics()).filter(isDlqTopic);
+  add(
+    "settled",
+    letterTopics.map((topic) => [topic, letterCounts(inquiry, topic.slice(DLQ_PREFIX.length)).settled]),
+  );
+  return { topics: Array.from(extras, ([topic, counts]) => ({ topic, ...counts })) };
+}
+
+/** Scheduled messages come soonest first, and transactions in the order of their last checks. */
+export function listWaiting(
+  inquiry: Inquiry,
+  { topic, state, maxCount }: { topic: string; state: string; maxCount: number },
+): Promise<WhereaboutsList> {
+  const search = new Search(inquiry, topic, Math.max(1, Math.min(maxCount, MAX_WAITING_LISTED)));
+  if (state === "scheduled") return search.scheduled();
+  if (state === "undecided") return search.undecided();
+  throw refused("the state must be scheduled or undecided");
+}
+
+class Search {
+  readonly #inquiry: Inquiry;
+  readonly #topic: string;
+  readonly #maxCount: number;
+  readonly #slices: Slices;
+  readonly #endMs: number;
+  readonly #found: Whereabouts[] = [];
+  #isCut = false;
+
+  constructor(inquiry: Inquiry, topic: string, maxCount: number) {
+    this.#inquiry = inquiry;
+    this.#topic = topic;
+    this.#maxCount = maxCount;
+    this.#slices = new Slices(inquiry.clock);
+    this.#endMs = inquiry.clock.monotonicMs() + MAX_SEARCH_MS;
+  }
+
+  async scheduled(): Promise<WhereaboutsList> {
+    await this.#findDelayed();
+    await this.#findTimed();
+    this.#keepSoonest();
+    return { messages: this.#found, isCut: this.#isCut };
+  }
+
+  async undecided(): Promise<WhereaboutsList> {
+    const { store, transactions: { transactions }, isSlave } = this.#inquiry;
+    if (isSlave) throw refused("this broker is a slave: only its master knows the open transactions");
+    const end = store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID);
+    for await (const trace of this.#read(HALF_TOPIC, end, (offset) => transactions.nextOpen(offset, end))) {
+      if (!transactions.isOpen(trace.queueOffset)) continue;
+      if (this.#found.length === this.#maxCount) return { messages: this.#found, isCut: true };
+      this.#found.push(waitingWhereabouts(this.#inquiry, trace, []));
+    }
+    return { messages: this.#found, isCut: this.#isCut };
+  }
+
+  async #findDelayed(): Promise<void> {
+    const { store, delayedCounts } = this.#inquiry;
+    await delayedCounts.update();
+    // Each level is in the order of its due times.
+    for (const { queueId, offset } of delayedCounts.firstPlacesOf(this.#topic, this.#maxCount + 1)) {
+      const record = await messageAt(store, SCHEDULE_TOPIC, queueId, offset);
+      if (record !== undefined) this.#found.push(waitingWhereabouts(this.#inquiry, traceOf(record), []));
+      if (this.#slices.isOver) await this.#slices.pause();
+    }
+  }
+
+  async #findTimed(): Promise<void> {
+    const inquiry = this.#inquiry;
+    const { store, timers } = inquiry;
+    const deliveredMs = timers.deliveredUpToMs();
+    let latestMs = this.#keepSoonest();
+    const traces = this.#read(
+      TIMER_TOPIC,
+      store.maxOffset(TIMER_TOPIC, 0),
+      (at) => timers.nextPendingFrom(at),
+    );
+    for await (const trace of traces) {
+      const dueMs = dueMsOf(inquiry, trace);
+      if (isRecall(trace) || dueMs <= deliveredMs || dueMs >= latestMs) continue;
+      const others = await tracesById(inquiry, [TIMER_TOPIC], trace.messageId);
+      // A message that is due far ahead is stored again from time to time.
+      const isRolled = others.some((one) => rollsOf(one) > rollsOf(trace) && dueMsOf(inquiry, one) === dueMs);
+      const whereabouts = waitingWhereabouts(inquiry, trace, others);
+      if (!isRolled && whereabouts.state === "scheduled") this.#found.push(whereabouts);
+      if (this.#found.length > 2 * this.#maxCount) latestMs = this.#keepSoonest();
+    }
+  }
+
+  /** @returns the due time from which no message can get into the list */
+  #keepSoonest(): number {
+    const dropped = this.#found.sort((a, b) => a.dueMs! - b.dueMs!).splice(this.#maxCount);
+    this.#isCut ||= dropped.length > 0;
+    return dropped[0]?.dueMs ?? Infinity;
+  }
+
+  /** The records of the wanted topic in a queue where messages wait. @param nextFrom skips what is done */
+  async *#read(waitsIn: string, end: number, nextFrom: (offset: number) => number): AsyncGenerator<Trace> {
+    const { store, clock } = this.#inquiry;
+    for (let offset = nextFrom(store.minOffset(waitsIn, 0)); offset < end;) {
+      if (clock.monotonicMs() > this.#endMs) {
+        this.#isCut = true;
+        return;
+      }
+      const { records, nextBeginOffset } = await store.getMessages(waitsIn, 0, offset, {
+        maxCount: READ_COUNT,
+      });
+      const traces = decodeRecords(records).map(traceOf);
+      yield* traces.filter(({ propertyMap }) => propertyMap.get(Property.REAL_TOPIC) === this.#topic);
+      offset = nextFrom(Math.max(offset + 1, nextBeginOffset));
+      if (this.#slices.isOver) await this.#slices.pause();
+    }
+  }
+}
+
+function rollsOf({ propertyMap }: Trace): number {
+  return Number(propertyMap.get(Property.TIMER_ROLL_TIMES)) || 0;
+}

@@ -1,0 +1,268 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { Given } from "../../command/args.ts";
+import { parseMoment } from "../../../base/text/time_text.ts";
+import { UsageError } from "../../../base/usage_error.ts";
+import { counted, listed } from "../../command/text.ts";
+import { brokerNames } from "../../../admin/cluster.ts";
+import {
+  adminCommand,
+  attributeOptions,
+  brokerOptions,
+  groupOperand,
+  numberOption,
+  pairOption,
+  topicOperand,
+  yesOption,
+} from "../command.ts";
+import { confirm } from "../../command/confirm.ts";
+import { configJson } from "./show.ts";
+import { createdText } from "../created_text.ts";
+import {
+  applyGroupChange,
+  applyGroupDelete,
+  applyGroupMode,
+  type GroupSettings,
+  previewGroupCreate,
+  previewGroupDelete,
+  previewGroupMode,
+  previewGroupUpdate,
+} from "../../../admin/groups/group_changes.ts";
+import { MAX_QUEUES } from "../../../admin/topics/topic_changes.ts";
+import { attributeChanges } from "../../../admin/config_change.ts";
+import {
+  DELIVERIES,
+  DELIVERY,
+  MEMBER_TIMEOUT,
+  MEMBER_TIMEOUT_RANGE,
+  memberTimeoutMs,
+} from "../../../protocol/broadcast.ts";
+import { parseJsonObject } from "../../../protocol/java_json.ts";
+import { POP_FROM } from "../../../protocol/pop_start.ts";
+import { DLQ_RESERVE_TIME } from "../../../protocol/retention.ts";
+import { requireRetention } from "../../../admin/topics/retention_setting.ts";
+
+const settingOptions = {
+  retries: { short: "r", value: "N", help: "Retries before a message is dead-lettered (default 16)" },
+  "dlq-retention": {
+    value: "DURATION",
+    help: "Keep dead letters for this time, such as 14d; default undoes it",
+  },
+  "retry-queues": { value: "N", help: "Number of queues in the retry topic (default 1)" },
+  consume: { value: "on|off", help: "Allow the group to consume (default on)" },
+  delivery: {
+    value: "shared|broadcast",
+    help: "With broadcast, every gRPC or TypeScript member gets every message (default shared)",
+  },
+  "member-timeout": {
+    value: "DURATION",
+    help: "With --delivery broadcast, how long a member that has left can resume (default 5m)",
+  },
+  broadcast: {
+    value: "on|off",
+    help: "Allow remoting clients to broadcast by their own setting (default on)",
+  },
+  orderly: { value: "on|off", help: "Make 5.x clients consume in order (default off)" },
+  from: {
+    value: "first|now|TIME",
+    help: "Where gRPC consumers start in a topic that is new to them (default now)",
+  },
+  "from-min": { value: "on|off", help: "Apache's consumeFromMinEnable (default on)" },
+  notify: { value: "on|off", help: "Tell consumers at once when a member joins or leaves (default on)" },
+  "broker-id": { value: "ID", help: "Broker ID that consumers read from (default 0, the master)" },
+  "slow-broker-id": { value: "ID", help: "Broker ID that lagging consumers read from (default 1)" },
+  "retry-policy": {
+    value: "JSON",
+    help: "Apache's groupRetryPolicy: the back-off of gRPC and JMS consumers",
+  },
+  ...attributeOptions,
+} as const;
+
+const RESULT = `{"group", "brokers": [{"cluster", "broker", "consumeEnable", "consumeBroadcastEnable",
+  "consumeFromMinEnable", "consumeMessageOrderly", "retryQueueNums", "retryMaxTimes",
+  "delivery": shared|broadcast}], "failures"}`;
+
+const create = adminCommand({
+  name: "create",
+  summary: "Create a consumer group on the brokers of a cluster",
+  operands: [{ name: "GROUP" }],
+  options: {
+    ...brokerOptions,
+    ...settingOptions,
+    replace: {
+      help: "Overwrite an existing group; omitted settings revert, but attributes stay",
+    },
+  },
+  examples: [
+    ["group create billing", "Use the default settings"],
+    ["group create billing --retries 3 --orderly on", "Consume in order and dead-letter after three retries"],
+    ["group create caches --delivery broadcast", "Give every message to every member"],
+  ],
+  json: RESULT,
+  async run({ cluster, given, operands, out }) {
+    const [group] = operands;
+    const change = await previewGroupCreate(cluster, group, settingsOf(given), given);
+    const made = await applyGroupChange(cluster, change);
+    if (out.isJson) {
+      return await out.json({ group, brokers: made.map(configJson), failures: cluster.failures });
+    }
+    await out.line(createdText(group, change.brokers, made));
+  },
+});
+
+const update = adminCommand({
+  name: "update",
+  summary: "Change selected settings of a group",
+  operands: [groupOperand],
+  options: { ...brokerOptions, ...settingOptions },
+  examples: [
+    ["group update billing --consume off", "Pause the group without stopping its consumers"],
+    ["group update billing --retries 3", "Dead-letter after three retries"],
+  ],
+  json: RESULT,
+  async run({ cluster, given, operands, out }) {
+    const [group] = operands;
+    const change = await previewGroupUpdate(cluster, group, settingsOf(given), given);
+    const changed = await applyGroupChange(cluster, change);
+    if (out.isJson) {
+      return await out.json({ group, brokers: changed.map(configJson), failures: cluster.failures });
+    }
+    await out.line(`Changed ${group} on ${listed(brokerNames(changed))}.`);
+  },
+});
+
+const remove = adminCommand({
+  name: "delete",
+  summary: "Delete groups with their offsets and pending retries",
+  operands: [{ ...groupOperand, isRepeated: true }],
+  options: {
+    cluster: brokerOptions.cluster,
+    "keep-offsets": { help: "Keep the consumer offsets, in case the group is recreated" },
+    dlq: { help: "Also delete the dead letters" },
+    ...yesOption,
+  },
+  examples: [
+    ["group delete billing", "Show how many consumers are connected, then ask to confirm"],
+    ["group delete billing --dlq --yes", "Delete the group and its dead letters without a prompt"],
+  ],
+  json: `{"deleted": [{"group", "brokers": [names]}], "failures"}`,
+  async run({ cluster, given, operands, out, surroundings }) {
+    const deleted = [];
+    for (const group of operands) {
+      const deletion = await previewGroupDelete(cluster, group, {
+        cluster: given.cluster,
+        keepsOffsets: given["keep-offsets"],
+        deletesDeadLetters: given.dlq,
+      });
+      const { brokers, members } = deletion;
+      const online = members.length === 0 ? "" : ` (${counted(members.length, "consumer")} connected)`;
+      const question = `Delete the group ${group}${online} on ${listed(brokers.map((one) => one.name))}`;
+      await confirm(surroundings, given.yes, question);
+      const done = await applyGroupDelete(cluster, deletion);
+      deleted.push({ group, brokers: brokerNames(done) });
+      if (!out.isJson) await out.line(`Deleted ${group} on ${listed(brokerNames(done))}.`);
+    }
+    if (out.isJson) await out.json({ deleted, failures: cluster.failures });
+  },
+});
+
+const mode = adminCommand({
+  name: "mode",
+  summary: "Set whether a group pops or pulls a topic",
+  help: "Applies to 5.x push consumers that let the broker assign queues (clientRebalance=false). Not " +
+    "supported by Apache 4.9 brokers.",
+  operands: [groupOperand, topicOperand, { name: "pop|pull" }],
+  options: {
+    ...brokerOptions,
+    share: { value: "N", help: "With pop, share each member's queues with N others (default: all)" },
+  },
+  examples: [["group mode billing orders pop", "Balance load per message instead of per queue"]],
+  json: `{"group", "topic", "mode": POP|PULL, "brokers": [names], "failures"}`,
+  async run({ cluster, given, operands, out }) {
+    const [group, topic, word] = operands;
+    if (word !== "pop" && word !== "pull") throw new UsageError(`expected pop or pull, got "${word}".`);
+    const mode = word === "pop" ? "POP" : "PULL";
+    const popShareQueueNum = numberOption("--share", given.share, 0);
+    const change = await previewGroupMode(
+      cluster,
+      { consumerGroup: group, topic, mode, popShareQueueNum },
+      given,
+    );
+    const brokers = brokerNames(await applyGroupMode(cluster, change));
+    if (out.isJson) return await out.json({ group, topic, mode, brokers, failures: cluster.failures });
+    await out.line(`${group} will ${word} ${topic} on ${listed(brokers)}.`);
+  },
+});
+
+/** @throws UsageError */
+function settingsOf(given: Given<typeof settingOptions>): GroupSettings {
+  const bounds = { max: 0x7fffffff };
+  return {
+    retryMaxTimes: numberOption("--retries", given.retries, undefined, bounds),
+    retryQueueNums: numberOption("--retry-queues", given["retry-queues"], undefined, { max: MAX_QUEUES }),
+    consumeEnable: onOff("--consume", given.consume),
+    consumeBroadcastEnable: onOff("--broadcast", given.broadcast),
+    consumeMessageOrderly: onOff("--orderly", given.orderly),
+    consumeFromMinEnable: onOff("--from-min", given["from-min"]),
+    notifyConsumerIdsChangedEnable: onOff("--notify", given.notify),
+    groupRetryPolicy: retryPolicyOf(given["retry-policy"]),
+    attributes: attributeChanges(
+      [
+        ...given.attribute.map((text) => pairOption("--attribute", text)),
+        ...fromAttribute(given.from),
+        ...broadcastAttributes(given),
+        ...retentionAttribute(given["dlq-retention"]),
+      ],
+      given["delete-attribute"],
+    ),
+    brokerId: numberOption("--broker-id", given["broker-id"], undefined, bounds),
+    whichBrokerWhenConsumeSlowly: numberOption(
+      "--slow-broker-id",
+      given["slow-broker-id"],
+      undefined,
+      bounds,
+    ),
+  };
+}
+
+function retentionAttribute(text: string | undefined): [string, string][] {
+  return text === undefined ? [] : [[DLQ_RESERVE_TIME, requireRetention("--dlq-retention", text)]];
+}
+
+function fromAttribute(text: string | undefined): [string, string][] {
+  if (text === undefined) return [];
+  const value = text === "first" || text === "now" ? text : parseMoment(text, Date.now());
+  if (value === undefined) {
+    throw new UsageError(`--from takes first, now, a time or a duration such as 2h, not ${text}.`);
+  }
+  return [[POP_FROM, String(value)]];
+}
+
+function broadcastAttributes(given: Given<typeof settingOptions>): [string, string][] {
+  const { delivery, "member-timeout": timeout } = given;
+  if (delivery !== undefined && !DELIVERIES.some((known) => known === delivery)) {
+    throw new UsageError(`--delivery takes shared or broadcast, not ${delivery}.`);
+  }
+  if (memberTimeoutMs(timeout) === undefined) {
+    throw new UsageError(`--member-timeout takes ${MEMBER_TIMEOUT_RANGE}, not ${timeout}.`);
+  }
+  const pairs = [[DELIVERY, delivery], [MEMBER_TIMEOUT, timeout]];
+  return pairs.filter((pair): pair is [string, string] => pair[1] !== undefined);
+}
+
+function retryPolicyOf(text: string | undefined): GroupSettings["groupRetryPolicy"] {
+  if (text === undefined) return undefined;
+  try {
+    return parseJsonObject(text);
+  } catch {
+    throw new UsageError(`--retry-policy takes a JSON object such as {"type":"EXPONENTIAL"}, not ${text}.`);
+  }
+}
+
+function onOff(option: string, text: string | undefined): boolean | undefined {
+  if (text === undefined) return undefined;
+  if (/^(on|true)$/i.test(text)) return true;
+  if (/^(off|false)$/i.test(text)) return false;
+  throw new UsageError(`${option} takes on or off, not ${text}.`);
+}
+
+export const groupChangeCommands = [create, update, remove, mode];

@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+import { messageFindCommands } from "./find.ts";
+import { messageRecallCommand } from "./recall.ts";
+import { messageSendCommand } from "./send.ts";
+import { messageTailCommand } from "./tail.ts";
+import { messageTraceCommand } from "./trace.ts";
+import { messageWaitingCommands } from "./waiting.ts";
+
+export const messageCommands = [
+  messageSendCommand,
+  messageTailCommand,
+  ...messageFindCommands,
+  messageTraceCommand,
+  ...messageWaitingCommands,
+  messageRecallCommand,
+];

@@ -1,0 +1,12 @@
+// SPDX-License-Identifier: Apache-2.0
+import { topicChangeCommands } from "./change.ts";
+import { topicListCommand } from "./list.ts";
+import { topicShowCommands } from "./show.ts";
+import { finishMoveCommand } from "./static.ts";
+
+export const topicCommands = [
+  topicListCommand,
+  ...topicShowCommands,
+  ...topicChangeCommands,
+  finishMoveCommand,
+];

@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * A session or a share lives on one master, its home, from its start to its end. There is no directory: a master asks
+ * all others before it creates one. If an absent master turns out to have it too, one of the two gives it up.
+ */
+import { getLogger } from "@logtape/logtape";
+import { printable } from "../../base/text/printable.ts";
+import type { Broker } from "../broker_view.ts";
+import type { Share } from "../delivery/subscription.ts";
+import type { Restoration } from "../sessions/restoration.ts";
+import type { Session } from "../sessions/session.ts";
+import type { Sessions } from "../sessions/sessions.ts";
+import { MqttError } from "../wire/reasons.ts";
+import { isStandIn } from "./membership.ts";
+import type { Peer } from "./peer.ts";
+import type { Peers } from "./peers.ts";
+import type { Held, Holding, Key } from "./questions.ts";
+import type { ShareMoves } from "./share_moves.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
+
+const HELD_PER_QUESTION = 1000;
+/** Added to the rank of a connected session, which goes before any that is offline. */
+const CONNECTED_RANK = 2 ** 50;
+
+export interface HomesContext extends Pick<Broker, "settings" | "clock"> {
+  readonly peers: Peers;
+  readonly sessions: Sessions;
+  readonly restoration: Restoration;
+  readonly shares: ReadonlyMap<string, Share>;
+  readonly shareMoves: ShareMoves;
+}
+
+/** Neither is set if it is here, or may be created here. */
+export interface Found {
+  /** The master that has it, or is about to create it. */
+  readonly home?: Peer | undefined;
+  /** An absent master that may have it. */
+  readonly awaited?: Peer | undefined;
+}
+
+export class Homes {
+  readonly #context: HomesContext;
+  /** The searches in progress. One is contested if a master that goes first has searched meanwhile. */
+  readonly #searches = new Map<Key, Set<{ isContested: boolean }>>();
+
+  constructor(context: HomesContext) {
+    this.#context = context;
+  }
+
+  /** @throws MqttError if a session can't be read */
+  isHere(key: Key): boolean {
+    return this.#heldAs(key) !== undefined;
+  }
+
+  /** @param use is called at once with the result, before another master can ask */
+  async find(key: Key, use: (found: Found) => void): Promise<void> {
+    const { peers } = this.#context;
+    const search = { isContested: false };
+    const searches = this.#searches.get(key) ?? new Set();
+    this.#searches.set(key, searches.add(search));
+    try {
+      await peers.catchUp();
+      for (;;) {
+        const asked = peers.all.filter(({ mayHavePort }) => mayHavePort).sort((a, b) =>
+          a.name < b.name ? -1 : 1
+        );
+        search.isContested = false;
+        const holdings = await Promise.all(asked.map((peer) => peer.find(key)));
+        if (this.isHere(key)) return use({});
+        if (holdings.includes("has")) return use({ home: asked[holdings.indexOf("has")] });
+        const home = asked[holdings.indexOf("seeks")];
+        if (home === undefined && search.isContested) continue;
+        const awaited = asked.find((peer, index) => holdings[index] === undefined && this.#isAwaited(peer));
+        return use({ home, awaited });
+      }
+    } finally {
+      searches.delete(search);
+      if (searches.size === 0) this.#searches.delete(key);
+    }
+  }
+
+  #isAwaited({ absentSinceMs = Infinity }: Peer): boolean {
+    const { clock, settings } = this.#context;
+    return clock.monotonicMs() - absentSinceMs < settings().mqttMasterWaitSeconds * 1000;
+  }
+
+  /** Of two masters that search at once, the one with the lower name goes first. */
+  holdingOf(key: Key, asker: string): Holding {
+    if (this.isHere(key)) return "has";
+    const searches = this.#searches.get(key);
+    if (searches === undefined) return "none";
+    if (this.#goesBefore(asker)) return "seeks";
+    for (const search of searches) search.isContested = true;
+    return "none";
+  }
+
+  #goesBefore(master: string): boolean {
+    return this.#context.settings().brokerName < master;
+  }
+
+  /** Compares everything with a master that was absent. */
+  onReached(peer: Peer): Promise<void> {
+    return this.#compareWith(peer, this.#keys());
+  }
+
+  /** A stand-in has begun this share, without a search from here. */
+  onBegunByStandIn(text: string): void {
+    for (const peer of this.#context.peers.all.filter(({ hasPort }) => hasPort)) {
+      // An absent master is compared when it returns.
+      this.#compareWith(peer, [`share ${text}` as const].values()).catch(() => {});
+    }
+  }
+
+  async #compareWith(peer: Peer, keys: Iterator<Key>): Promise<void> {
+    for (;;) {
+      const held: Held[] = [];
+      for (let next = keys.next(); !next.done; next = keys.next()) {
+        const one = this.#heldAs(next.value);
+        if (one !== undefined && held.push(one) === HELD_PER_QUESTION) break;
+      }
+      if (held.length === 0) return;
+      for (const key of await peer.ask("compare", { held })) this.#giveUp(key, peer.name);
+    }
+  }
+
+  /** @returns what the other master must give up */
+  compare(others: readonly Held[], master: string): Key[] {
+    return others.filter(([key, otherRank, otherUser]) => {
+      const [, rank, user] = this.#heldAs(key) ?? [];
+      // No user ends the session of another.
+      if (rank === undefined || user !== otherUser) return false;
+      const staysHere = rank === otherRank ? this.#goesBefore(master) : rank > otherRank;
+      if (!staysHere) this.#giveUp(key, master);
+      return staysHere;
+    }).map(([key]) => key);
+  }
+
+  /** Ends the session that stands for a member of a share. */
+  dismiss(clientId: string): void {
+    const session = isStandIn(clientId) ? this.#sessionOf(clientId) : undefined;
+    if (session !== undefined) this.#discard(session, "the member has left the share here");
+  }
+
+  #giveUp(key: Key, master: string): void {
+    const { shares, shareMoves } = this.#context;
+    const name = nameOf(key);
+    if (!this.isHere(key)) return;
+    logger.info("MQTT: {master} has the {key} too, and keeps it", { master, key: printable(key) });
+    if (key.startsWith("share")) shareMoves.begin(shares.get(name)!, master);
+    else this.#discard(this.#sessionOf(name)!, `the client id has a later session on ${master}`);
+  }
+
+  /** Without its will, which would tell that a client is gone that has only moved. */
+  #discard(session: Session, why: string): void {
+    const { sessions } = this.#context;
+    session.will = undefined;
+    session.client?.close(new MqttError("session_taken_over", why));
+    if (sessions.table.get(session.clientId) === session) sessions.end(session);
+  }
+
+  *#keys(): Generator<Key> {
+    const { sessions, shares } = this.#context;
+    for (const text of shares.keys()) yield `share ${text}`;
+    for (const clientId of sessions.table.keys()) if (!isStandIn(clientId)) yield `session ${clientId}`;
+  }
+
+  #heldAs(key: Key): Held | undefined {
+    const { shares, shareMoves, clock } = this.#context;
+    if (key.startsWith("share")) {
+      const share = shares.get(nameOf(key));
+      return share === undefined || shareMoves.has(share) ? undefined : [key, 0, null];
+    }
+    const session = this.#sessionOf(nameOf(key));
+    if (session === undefined) return undefined;
+    const { client, wasInterrupted, offlineSinceMs, expiresAtMs, will, username = null } = session;
+    if (client !== undefined) return [key, CONNECTED_RANK + client.connectedMs, username];
+    if (will === undefined && expiresAtMs <= clock.nowMs()) return undefined;
+    // A restart has reset the time of an interrupted session.
+    return [key, wasInterrupted ? 0 : offlineSinceMs ?? 0, username];
+  }
+
+  #sessionOf(clientId: string): Session | undefined {
+    const { restoration, sessions } = this.#context;
+    restoration.restore(clientId);
+    return sessions.table.get(clientId);
+  }
+}
+
+function nameOf(key: Key): string {
+  return key.slice(key.indexOf(" ") + 1);
+}

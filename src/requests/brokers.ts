@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Admin requests about a broker itself. */
+import { decodeHaRuntimeInfo, type HaRuntimeInfo } from "../protocol/bodies/ha_runtime_info.ts";
+import { decodeKvTable } from "../protocol/bodies/kv_table.ts";
+import { RequestCode } from "../protocol/request_code.ts";
+import { type AdminPeer, ask } from "./ask.ts";
+
+/** Runtime statistics under their Apache names. */
+export async function runtimeInfo(broker: AdminPeer): Promise<Map<string, string>> {
+  return decodeKvTable((await ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO)).body);
+}
+
+/** `key=value` lines, nothing escaped. */
+export async function brokerConfig(broker: AdminPeer): Promise<string> {
+  return new TextDecoder().decode((await ask(broker, RequestCode.GET_BROKER_CONFIG)).body ?? undefined);
+}
+
+/** Applies Java properties text. @returns the broker's remark, such as that a key needs a restart */
+export async function updateBrokerConfig(broker: AdminPeer, text: string): Promise<string | undefined> {
+  const body = new TextEncoder().encode(text);
+  const answer = await ask(broker, RequestCode.UPDATE_BROKER_CONFIG, undefined, body);
+  return answer.remark ?? undefined;
+}
+
+/** Deletes expired commit log files without waiting for `deleteWhen`. */
+export async function deleteExpiredLog(broker: AdminPeer): Promise<void> {
+  await ask(broker, RequestCode.DELETE_EXPIRED_COMMITLOG);
+}
+
+/** Deletes the queues of deleted topics. */
+export async function cleanUnusedTopics(broker: AdminPeer): Promise<void> {
+  await ask(broker, RequestCode.CLEAN_UNUSED_TOPIC);
+}
+
+/** Deletes queue files that point only to deleted messages. */
+export async function cleanExpiredQueues(broker: AdminPeer): Promise<void> {
+  await ask(broker, RequestCode.CLEAN_EXPIRED_CONSUMEQUEUE);
+}
+
+/** Replication status. Not supported by Apache 4.9. */
+export async function haRuntimeInfo(broker: AdminPeer): Promise<HaRuntimeInfo> {
+  return decodeHaRuntimeInfo((await ask(broker, RequestCode.GET_BROKER_HA_STATUS)).body);
+}

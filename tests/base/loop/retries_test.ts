@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { isWorthATry } from "../../../src/base/loop/retries.ts";
+
+test("repeated failures back off, but retries never stop", () => {
+  const tried = (from: number, to: number) => {
+    const all = [];
+    for (let failures = from; failures < to; failures++) if (isWorthATry(failures)) all.push(failures);
+    return all;
+  };
+  assert.deepEqual(tried(0, 100), [0, 1, 2, 4, 8, 16, 32, 64]);
+  assert.equal(tried(100_000, 200_000).length, 98);
+});
