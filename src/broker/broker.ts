@@ -25,7 +25,7 @@ import { listenForSlaves } from "./replication/classic/replica_set.ts";
 import { brokerDispatch } from "./handler_table.ts";
 import { Health } from "./health/health.ts";
 import { healthMetrics } from "./health/metrics.ts";
-import { openInquiry } from "./diagnostics/open.ts";
+import { openDiagnostics } from "./diagnostics/open.ts";
 import { JmsCommits } from "./jms/commits.ts";
 import { LiteTopics } from "./lite/lite_topics.ts";
 import type { MemberBrokerOptions } from "./replication/controlled/start.ts";
@@ -184,7 +184,7 @@ async function openParts(context: BrokerContext, options: BrokerOptions) {
   const clusterQueues = new ClusterQueues(clock, nameServers.route);
   const dedup = openDedup(context, tables, options.recentMessages);
   const fastStore = dedup.screen(fastIntakeOf(parts));
-  const inquiry = openInquiry({ ...parts, ...pull, transactions, pop, lite });
+  const diagnostics = openDiagnostics({ ...parts, ...pull, transactions, pop, lite });
   const admin = { config, configBlackList, space: (path: string) => files.space(path) };
   return {
     ...parts,
@@ -195,8 +195,8 @@ async function openParts(context: BrokerContext, options: BrokerOptions) {
     pop,
     lite,
     jmsCommits,
-    inquiry,
-    health: new Health({ ...parts, pop, lite, inquiry, replicaSet, config }),
+    diagnostics,
+    health: new Health({ ...parts, pop, lite, diagnostics, replicaSet, config }),
     replicaSet,
     clusterQueues,
     fastPuts: new FastPuts({ ...parts, clusterName: settings().clusterName, store: fastStore }),
@@ -222,7 +222,7 @@ async function serve(parts: Awaited<ReturnType<typeof openParts>>, options: Brok
     otherMasterCount: () => replicaSet.otherMasterCount,
     isCopy: () => replicaSet.isCopy,
   });
-  onStop(() => parts.membership ? parts.membership.hurry(metrics?.stop()) : metrics?.stop());
+  onStop(() => parts.membership ? parts.membership.unlessRoleChanges(metrics?.stop()) : metrics?.stop());
   options.stopping?.throwIfAborted();
   await openServers(parts, dispatch, operations, options);
   // Answer the long polls before the ports close.

@@ -21,7 +21,7 @@ import { orderForFifo } from "./groups/fifo_groups.ts";
 import { otherMembers } from "./replication/classic/cluster_members.ts";
 import { haInfoHandlers } from "./replication/classic/ha_info.ts";
 import { minBrokerIdHandlers } from "./replication/classic/min_broker_id.ts";
-import { inquiryHandlers } from "./diagnostics/requests.ts";
+import { diagnosticsHandlers } from "./diagnostics/requests.ts";
 import { jmsHandlers } from "./jms/requests.ts";
 import { liteHandlers, serveChildren } from "./lite/requests.ts";
 import { adminOffsetHandlers } from "./offsets/admin_offset.ts";
@@ -176,7 +176,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
         parts.pop.hold.wakeTopic(topic);
       },
     }),
-    ...inquiryHandlers(parts.inquiry),
+    ...diagnosticsHandlers(parts.diagnostics),
     ...adminBrokerHandlers({
       ...parts,
       forgetTopic: (topic) => forgetTopic(parts, topic),

@@ -30,7 +30,7 @@ import type { Groups } from "./groups/groups.ts";
 import type { Health } from "./health/health.ts";
 import type { HaInfoOptions } from "./replication/classic/ha_info.ts";
 import type { ReplicaSet } from "./replication/classic/replica_set.ts";
-import type { Inquiry } from "./diagnostics/diagnostics.ts";
+import type { Diagnostics } from "./diagnostics/diagnostics.ts";
 import type { JmsCommits } from "./jms/commits.ts";
 import type { LiteTopics } from "./lite/lite_topics.ts";
 import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
@@ -87,7 +87,7 @@ export interface BrokerParts
   pop: PopConsumption;
   lite: LiteTopics;
   jmsCommits: JmsCommits;
-  inquiry: Inquiry;
+  diagnostics: Diagnostics;
   statistics: Statistics;
   rates: RateSampler;
   putTimes: PutTimes;

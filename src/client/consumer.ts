@@ -34,7 +34,7 @@ import { Dispatch } from "../remoting/dispatch.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import { RemotingIoError } from "../remoting/errors.ts";
 import { refusal, successful } from "../requests/answer.ts";
-import { averagely } from "../requests/allocate_queues.ts";
+import { allocateEvenly } from "../requests/allocate_queues.ts";
 import { EventSource } from "./events.ts";
 import { Handover } from "./handover.ts";
 import { atLeast, callback, checkOptions, CONNECTION, required, start, subscriptions } from "./options.ts";
@@ -288,7 +288,7 @@ export class Consumer extends EventSource {
     const queues = await this.#routes.readableQueues(topic);
     if (queues.length === 0) return false;
     const members = await this.#members(queues);
-    const mine = averagely(sorted(queues), members, this.#clientId) ?? [];
+    const mine = allocateEvenly(sorted(queues), members, this.#clientId) ?? [];
     const wanted = new Map(mine.map((queue) => [keyOf(queue), queue]));
     const others = [...this.#owned].filter(([key, queue]) => queue.topic === topic && !wanted.has(key));
     for (const [key, queue] of others) this.#give(key, queue);

@@ -26,7 +26,7 @@ const schema = v.object({
 });
 
 export type SetRecord = Readonly<v.InferOutput<typeof schema>>;
-export type Member = SetRecord["members"][number];
+export type MemberRecord = SetRecord["members"][number];
 
 export function newRecord(cluster: string): SetRecord {
   return {
@@ -55,12 +55,12 @@ export function parseRecord(brokerName: string, text: string): SetRecord {
   }
 }
 
-export function memberOf(record: SetRecord, id: number | undefined): Member | undefined {
+export function memberOf(record: SetRecord, id: number | undefined): MemberRecord | undefined {
   return record.members.find((member) => member.id === id);
 }
 
 /** Adds `member`, or replaces the one with its id. */
-export function withMember(record: SetRecord, member: Member): SetRecord {
+export function withMember(record: SetRecord, member: MemberRecord): SetRecord {
   const members = [...record.members.filter(({ id }) => id !== member.id), member].sort((a, b) =>
     a.id - b.id
   );

@@ -15,7 +15,7 @@ import { formatAddress } from "../remoting/connection.ts";
 import { openProtocolPort } from "../remoting/protocol_port.ts";
 import type { BacklogWatch } from "./backlog_watch.ts";
 import { STATE_TOPIC } from "./broker_view.ts";
-import type { Door } from "./cluster/peer_request_handler.ts";
+import type { PeerRequestHandler } from "./cluster/peer_request_handler.ts";
 import { gauge } from "../base/metric_family.ts";
 import { Counts } from "./counts.ts";
 import type { Service } from "./service.ts";
@@ -27,7 +27,7 @@ const KEEP_ALIVE_MS = 120_000;
 const SILENT_TIMEOUT_MS = 10_000;
 const RETRY_MS = 10_000;
 
-export async function listenMqtt(broker: Operations, wantedPort: number, door: Door) {
+export async function listenMqtt(broker: Operations, wantedPort: number, door: PeerRequestHandler) {
   const { clock, store } = broker;
   const { advertisedHost } = broker.settings();
   const counts = new Counts(clock);

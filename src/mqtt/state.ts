@@ -5,7 +5,7 @@ import { eachSliced } from "../base/loop/each_sliced.ts";
 import { oneAtATime } from "../base/loop/one_at_a_time.ts";
 import { TurnValue } from "../base/loop/turn_value.ts";
 import type { Broker } from "./broker_view.ts";
-import { Homes } from "./cluster/session_owners.ts";
+import { SessionOwners } from "./cluster/session_owners.ts";
 import { Peers } from "./cluster/peers.ts";
 import { ShareMoves } from "./cluster/share_moves.ts";
 import { Tickets } from "./cluster/tickets.ts";
@@ -71,7 +71,7 @@ export class State implements Broker {
   readonly confirmations: Confirmations;
   readonly restoration: Restoration;
   readonly peers: Peers;
-  readonly homes: Homes = new Homes(this);
+  readonly homes: SessionOwners = new SessionOwners(this);
   readonly shareMoves: ShareMoves = new ShareMoves(this);
   readonly tickets: Tickets = new Tickets(this);
   readonly subscribedSinceMs: number;

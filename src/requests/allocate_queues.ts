@@ -5,7 +5,7 @@
  * members and brokers must compute the same result. [RMQ AllocateMessageQueueAveragely]
  * @returns undefined if `clientId` is not a member
  */
-export function averagely<Q>(
+export function allocateEvenly<Q>(
   queues: readonly Q[],
   clientIds: readonly string[],
   clientId: string,

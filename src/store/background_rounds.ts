@@ -52,7 +52,7 @@ export class BackgroundRounds {
   async stop(): Promise<void> {
     for (const timer of this.#timers) timer.cancel();
     this.#checkTimer?.cancel();
-    this.#options.derived.hurry();
+    this.#options.derived.onClosing();
     await Promise.all([this.#work.stop(), this.#removal.stop()]);
   }
 

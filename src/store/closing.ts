@@ -14,7 +14,7 @@ export async function closeStore(
 ): Promise<void> {
   parts.refusal.refuse("SHUT_DOWN", "the store is shut down", false);
   // Running tasks may be waiting for a flush.
-  parts.flusher.hurry();
+  parts.flusher.onClosing();
   await parts.tiers?.close();
   await Promise.all([parts.rounds.stop(), parts.compacted.stop()]);
   // The last round may have opened the local tier.

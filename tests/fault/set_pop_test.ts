@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cursors } from "../../src/broker/pop/cursors/cursors.ts";
-import { Floors } from "../../src/broker/pop/cursors/pending_offset_commits.ts";
+import { PendingOffsetCommits } from "../../src/broker/pop/cursors/pending_offset_commits.ts";
 import { Selection } from "../../src/broker/pop/cursors/selection.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { eachSeed } from "./campaign.ts";
@@ -76,10 +76,14 @@ testDefects(withPops, {
   },
   "commits how far a group has popped": {
     plant: () =>
-      plant(Floors.prototype, "commit", (commit) =>
-        function (this: Floors, cursor) {
-          commit.call(this, cursor, cursor.next);
-        }),
+      plant(
+        PendingOffsetCommits.prototype,
+        "commit",
+        (commit) =>
+          function (this: PendingOffsetCommits, cursor) {
+            commit.call(this, cursor, cursor.next);
+          },
+      ),
     found: /passes the unfinished/,
   },
   "takes the messages of its predecessor's leases for finished": {

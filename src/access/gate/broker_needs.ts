@@ -29,7 +29,7 @@ import {
   onSending,
   type Stored,
 } from "../copies.ts";
-import { inquiryNeeds } from "./inquiry_needs.ts";
+import { diagnosticsNeeds } from "./diagnostics_needs.ts";
 import {
   alwaysSuperUser,
   anyUser,
@@ -58,7 +58,7 @@ export function brokerNeeds(
     ...consumerNeeds(consumes),
     ...storedMessageNeeds(messageAt, consumes),
     ...topicAndGroupNeeds(),
-    ...inquiryNeeds(cluster, consumes),
+    ...diagnosticsNeeds(cluster, consumes),
     ...clusterNeeds(cluster),
     ...userNeeds(cluster),
   });

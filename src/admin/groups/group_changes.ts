@@ -9,7 +9,7 @@ import {
   requireMasters,
 } from "../cluster.ts";
 import { changedAttributes, type ConfigChange, type CreateChoice, requireNew } from "../config_change.ts";
-import { type Member, membershipOf, oneGroup } from "./group_facts.ts";
+import { type GroupMemberFacts, membershipOf, oneGroup } from "./group_facts.ts";
 import { groupStatus } from "./group_status.ts";
 import { deleteGroup, groupConfigs, putGroup, setRequestMode } from "../../requests/groups.ts";
 import { deleteRoutes } from "../topics/topic_changes.ts";
@@ -101,7 +101,7 @@ export function applyGroupChange(
 export interface GroupDeletion {
   readonly group: string;
   readonly brokers: readonly Broker[];
-  readonly members: readonly Member[];
+  readonly members: readonly GroupMemberFacts[];
   /** The topics that are deleted with the group. */
   readonly topics: readonly string[];
   readonly keepsOffsets: boolean;

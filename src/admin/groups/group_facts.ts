@@ -60,13 +60,13 @@ export async function noSuchGroup(
 }
 
 /** A consumer and the brokers it is connected to. */
-export interface Member extends ClientConnection {
+export interface GroupMemberFacts extends ClientConnection {
   readonly brokers: readonly string[];
 }
 
 /** A group's consumers on all brokers. */
 export interface Membership {
-  readonly members: readonly Member[];
+  readonly members: readonly GroupMemberFacts[];
   /** From the first broker with a connected consumer; undefined if there is none. */
   readonly online: OnlineGroup | undefined;
 }
@@ -79,7 +79,7 @@ export async function membershipOf(
   const answers = await inParallel(brokers, async (broker) => {
     return [broker, await cluster.attempt(broker, () => onlineGroup(broker, group))] as const;
   });
-  const members = new Map<string, Member>();
+  const members = new Map<string, GroupMemberFacts>();
   for (const [broker, online] of answers) {
     for (const connection of online?.connections ?? []) {
       const known = members.get(connection.clientId)?.brokers ?? [];

@@ -39,7 +39,7 @@ interface Task {
   nextMs: number;
 }
 
-export class Beats {
+export class PeriodicTasks {
   readonly #clock: Pick<Clock, "nowMs" | "monotonicMs" | "after">;
   /** Aligns beats with the wall clock, because other timers fire at full seconds. */
   readonly #phaseMs: number;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "node:timers";
-import { BEAT_MS, Beats, loggingFailures } from "./periodic_tasks.ts";
+import { BEAT_MS, loggingFailures, PeriodicTasks } from "./periodic_tasks.ts";
 import type { Clock } from "./clock.ts";
 
 export const systemClock: Clock = {
@@ -21,4 +21,4 @@ export const systemClock: Clock = {
 /** Timers count in 32 bits; a longer delay would fire at once. */
 const MAX_DELAY_MS = 0x7fffffff;
 
-const beats = new Beats(systemClock);
+const beats = new PeriodicTasks(systemClock);

@@ -34,14 +34,14 @@ import { withoutCredentials } from "../../remoting/signature.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { Topics } from "../topics/topics.ts";
-import type { Member } from "./clients.ts";
+import type { GroupMember } from "./clients.ts";
 
 /** A consumer group that is online. */
 export interface OnlineConsumers {
   readonly consumeType: string;
   readonly messageModel: string;
   readonly consumeFromWhere: string;
-  readonly members: readonly Member[];
+  readonly members: readonly GroupMember[];
   readonly subscriptions: ReadonlyMap<string, SubscriptionData>;
 }
 
@@ -49,9 +49,9 @@ export interface AdminClientsOptions {
   brokerName: string;
   clients: {
     consumerGroup(group: string): OnlineConsumers | undefined;
-    consumer(group: string, clientId: string): Member | undefined;
-    producers(group: string): readonly Member[] | undefined;
-    producerGroups(): Iterable<[group: string, members: readonly Member[]]>;
+    consumer(group: string, clientId: string): GroupMember | undefined;
+    producers(group: string): readonly GroupMember[] | undefined;
+    producerGroups(): Iterable<[group: string, members: readonly GroupMember[]]>;
   };
   topics: Pick<Topics, "get">;
   groups: Pick<Groups, "get">;
@@ -148,7 +148,7 @@ function consumeDirectly(options: AdminClientsOptions, request: Request): Promis
 
 /** Returns the client's response unchanged. */
 async function relay(
-  member: Member | undefined,
+  member: GroupMember | undefined,
   group: string,
   clientId: string,
   call: OutgoingRequest,
@@ -191,7 +191,7 @@ async function consumerStatus({ clients }: AdminClientsOptions, request: Request
 }
 
 async function askStatus(
-  { connection }: Member,
+  { connection }: GroupMember,
   fields: Record<string, string>,
 ): Promise<QueueOffsets | undefined> {
   try {
@@ -203,7 +203,7 @@ async function askStatus(
   }
 }
 
-function connectionOf({ clientId, connection, language, version }: Member) {
+function connectionOf({ clientId, connection, language, version }: GroupMember) {
   return {
     clientId,
     clientAddr: formatAddress(connection.remote),

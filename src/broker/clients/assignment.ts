@@ -3,7 +3,7 @@
  * Queue allocation strategies. Each share is computed from the same sorted lists, so all parties that see the
  * same members agree. [RMQ AllocateMessageQueueAveragely, AllocateMessageQueueAveragelyByCircle]
  */
-import { averagely } from "../../requests/allocate_queues.ts";
+import { allocateEvenly } from "../../requests/allocate_queues.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
 
 /** Returns a client's queues; undefined if it is not a member. */
@@ -13,12 +13,12 @@ export type Strategy = <Q>(queues: readonly Q[], clientIds: readonly string[], c
 
 /** Keyed by the names that clients send. */
 export const STRATEGIES: ReadonlyMap<string, Strategy> = new Map<string, Strategy>([
-  ["AVG", averagely],
-  ["AVG_BY_CIRCLE", averagelyByCircle],
+  ["AVG", allocateEvenly],
+  ["AVG_BY_CIRCLE", allocateRoundRobin],
 ]);
 
 /** Deals out queues round-robin. */
-function averagelyByCircle<Q>(
+function allocateRoundRobin<Q>(
   queues: readonly Q[],
   clientIds: readonly string[],
   clientId: string,

@@ -52,7 +52,7 @@ export interface ClientIdentity {
 }
 
 /** A client in a group. */
-export interface Member extends ClientIdentity {
+export interface GroupMember extends ClientIdentity {
   /** Wall-clock time. */
   readonly lastHeartbeatMs: number;
 }
@@ -68,7 +68,7 @@ export interface OnlineGroup {
   /** True for pull consumers, false for push consumers. */
   readonly isActive: boolean;
   /** The same array until the membership changes, so it can key a cache. */
-  readonly members: readonly Member[];
+  readonly members: readonly GroupMember[];
   /** By topic. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   subscription(topic: string): Subscription | undefined;
@@ -191,17 +191,17 @@ export class Clients {
     return this.#consumers.get(group)?.subscriptions.get(topic);
   }
 
-  consumer(group: string, clientId: string): Member | undefined {
+  consumer(group: string, clientId: string): GroupMember | undefined {
     return this.#consumers.get(group)?.members.find((member) => member.clientId === clientId);
   }
 
   /** Members of a producer group; undefined if it has none. */
-  producers(group: string): readonly Member[] | undefined {
+  producers(group: string): readonly GroupMember[] | undefined {
     return this.#producers.get(group)?.members();
   }
 
   /** Producer groups that have members. */
-  *producerGroups(): Iterable<[group: string, members: readonly Member[]]> {
+  *producerGroups(): Iterable<[group: string, members: readonly GroupMember[]]> {
     for (const [group, table] of this.#producers) yield [group, table.members()];
   }
 
@@ -248,7 +248,7 @@ export class Clients {
     }
   }
 
-  #expire(group: string, member: Member, role: "producer" | "consumer"): void {
+  #expire(group: string, member: GroupMember, role: "producer" | "consumer"): void {
     const { connection, clientId } = member;
     logger.warn("removed {role} {clientId} of {group} at {peer}: no heartbeat", {
       role,
@@ -290,7 +290,7 @@ export class Clients {
   }
 
   /** Unlike Apache, keeps the id while the client is in another group, so that replies still reach it. */
-  #forgetProducerId({ clientId, connection }: Member): void {
+  #forgetProducerId({ clientId, connection }: GroupMember): void {
     if (this.#producersById.get(clientId) !== connection) return;
     for (const group of this.#connections.get(connection.id)?.producers ?? []) {
       if (this.#producers.get(group)?.get(connection.id)?.clientId === clientId) return;
@@ -368,7 +368,7 @@ interface MutableMember extends ClientIdentity {
 class MemberTable {
   readonly #members = new Map<number, MutableMember>();
   /** Dropped on a change, never modified: callers may still be iterating over it. */
-  #list: readonly Member[] | undefined;
+  #list: readonly GroupMember[] | undefined;
   #lastChosen = 0;
 
   get isEmpty(): boolean {
@@ -379,11 +379,11 @@ class MemberTable {
     return this.#members.has(connectionId);
   }
 
-  get(connectionId: number): Member | undefined {
+  get(connectionId: number): GroupMember | undefined {
     return this.#members.get(connectionId);
   }
 
-  members(): readonly Member[] {
+  members(): readonly GroupMember[] {
     this.#list ??= [...this.#members.values()];
     return this.#list;
   }
@@ -400,12 +400,12 @@ class MemberTable {
   }
 
   /** Members whose last heartbeat is older than the given time. */
-  silentSince(monotonicMs: number): readonly Member[] {
+  silentSince(monotonicMs: number): readonly GroupMember[] {
     return [...this.#members.values()].filter((member) => member.heardMs < monotonicMs);
   }
 
   /** Adds a member or records its heartbeat. Returns the connection's previous member, if any. */
-  put(client: ClientIdentity, clock: Clock): Member | undefined {
+  put(client: ClientIdentity, clock: Clock): GroupMember | undefined {
     const { connection, clientId, language, version } = client;
     const lastHeartbeatMs = clock.nowMs();
     const heardMs = clock.monotonicMs();
@@ -420,7 +420,7 @@ class MemberTable {
     return known;
   }
 
-  remove(connectionId: number): Member | undefined {
+  remove(connectionId: number): GroupMember | undefined {
     const member = this.#members.get(connectionId);
     if (this.#members.delete(connectionId)) this.#list = undefined;
     return member;
@@ -458,7 +458,7 @@ class ConsumerGroup implements OnlineGroup {
     return this.consumeType === "CONSUME_ACTIVELY";
   }
 
-  get members(): readonly Member[] {
+  get members(): readonly GroupMember[] {
     return this.table.members();
   }
 
@@ -561,7 +561,7 @@ function logJoined(role: string, group: string, client: ClientIdentity): void {
   logger.info("{role} {clientId} of {group} connected from {peer} ({language} {version})", values);
 }
 
-function logLeft(role: string, group: string, { clientId, connection }: Member): void {
+function logLeft(role: string, group: string, { clientId, connection }: GroupMember): void {
   const peer = formatAddress(connection.remote);
   logger.info("{role} {clientId} of {group} at {peer} left", { role, clientId, group, peer });
 }

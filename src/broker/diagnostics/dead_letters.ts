@@ -20,7 +20,7 @@ import { dlqTopicOf, letterOriginOf } from "../../protocol/message/retry_topic.t
 import { refused } from "../../protocol/response_error.ts";
 import type { Request } from "../../remoting/request.ts";
 import { messageAt } from "../pop/queue_offset.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { Resender } from "./resend.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -33,7 +33,7 @@ const ACTIONS = new Map<string, SettledLetters["action"]>([
 
 /** As of the last update of the decisions. */
 export function letterCounts(
-  { store, decisions }: Inquiry,
+  { store, decisions }: Diagnostics,
   group: string,
 ): { open: number; settled: number } {
   const topic = dlqTopicOf(group);
@@ -49,7 +49,7 @@ export function letterCounts(
 export const OF_LETTERS = "";
 
 export async function settledLetters(
-  { store, decisions }: Inquiry,
+  { store, decisions }: Diagnostics,
   { consumerGroup }: { consumerGroup: string },
 ): Promise<SettledLetterList> {
   await decisions.update();
@@ -73,7 +73,7 @@ export async function settledLetters(
 
 /** @throws ResponseError */
 export function settleLetters(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   request: SettleRequest,
   peer: string,
   asked: Request,
@@ -82,14 +82,14 @@ export function settleLetters(
   const action = ACTIONS.get(request.action);
   if (action === undefined) throw refused(`the action must be one of ${[...ACTIONS.keys()].join(", ")}`);
   const offsets = offsetsOf(request.offsets);
-  const mayPublish = () => inquiry.allows(asked, [onTopic(request.topic, "Pub")]);
-  const resender = new Resender(inquiry, request, mayPublish);
-  return inquiry.decisions.inTurn(async () => {
-    const slices = new Slices(inquiry.clock);
+  const mayPublish = () => diagnostics.allows(asked, [onTopic(request.topic, "Pub")]);
+  const resender = new Resender(diagnostics, request, mayPublish);
+  return diagnostics.decisions.inTurn(async () => {
+    const slices = new Slices(diagnostics.clock);
     const letters: SettleResult["letters"][number][] = [];
     for (const offset of offsets) {
       letters.push(
-        await settle(inquiry, request, resender, offset).then(
+        await settle(diagnostics, request, resender, offset).then(
           (topic) => ({ offset, topic }),
           (error) => ({ offset, error: messageOf(error) }),
         ),
@@ -99,7 +99,7 @@ export function settleLetters(
     const settled = letters.filter(({ error }) => error === undefined).map(({ offset }) => offset);
     if (dryRun || settled.length === 0) return { letters };
     const queue = { topic: dlqTopicOf(group), group: OF_LETTERS, queueId };
-    const doubt = await inquiry.decisions.record(queue, action, settled);
+    const doubt = await diagnostics.decisions.record(queue, action, settled);
     logger.info("dead letters of {group} {action} by {peer}: {count}", {
       group,
       action,
@@ -122,12 +122,12 @@ function offsetsOf(text: string): Set<number> {
 
 /** @returns the topic of the copy, if there is one @throws Error with the reason for the operator */
 async function settle(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   request: SettleRequest,
   resender: Resender,
   offset: number,
 ): Promise<string | undefined> {
-  const { store, decisions } = inquiry;
+  const { store, decisions } = diagnostics;
   const { consumerGroup: group, queueId, action, repeat } = request;
   const topic = dlqTopicOf(group);
   const isStored = offset >= store.minOffset(topic, queueId) && offset < store.maxOffset(topic, queueId);

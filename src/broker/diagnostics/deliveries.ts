@@ -9,7 +9,7 @@ import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import type { Subscription } from "../filter/subscription.ts";
 import { attemptsAfter, dueMsOf, type Holder, type Lease, NO_TOKEN } from "../pop/cursors/cursor.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import type { Position } from "./positions.ts";
 
 export interface Delivery extends Pick<HeadMessage, "state" | "attempts" | "client" | "untilMs"> {
@@ -18,19 +18,23 @@ export interface Delivery extends Pick<HeadMessage, "state" | "attempts" | "clie
 }
 
 /** `attempts` counts only the deliveries from this queue. @returns undefined if the message is finished */
-export function deliveryAt(inquiry: Inquiry, position: Position, offset: number): Delivery | undefined {
+export function deliveryAt(
+  diagnostics: Diagnostics,
+  position: Position,
+  offset: number,
+): Delivery | undefined {
   const { topic, floor, next, cursor } = position;
   if (offset < floor) return undefined;
   if (offset >= next) return { state: isRetryTopic(topic) ? "retrying" : "ready", attempts: 0 };
-  if (cursor === undefined) return { state: "unacknowledged", client: pullerOf(inquiry, position) };
+  if (cursor === undefined) return { state: "unacknowledged", client: pullerOf(diagnostics, position) };
   const lease = cursor.pending.get(offset);
   if (lease === undefined) return undefined;
-  const { clock } = inquiry;
+  const { clock } = diagnostics;
   const leftMs = Math.round(dueMsOf(lease) - clock.monotonicMs());
   return {
     state: stateOf(topic, lease, clock.monotonicMs()),
     attempts: attemptsAfter(lease),
-    client: lease.holder && nameOf(inquiry, position.group, lease.holder),
+    client: lease.holder && nameOf(diagnostics, position.group, lease.holder),
     untilMs: leftMs > 0 ? clock.nowMs() + leftMs : undefined,
     poppedMs: lease.token === NO_TOKEN ? undefined : lease.token,
   };
@@ -44,22 +48,22 @@ export function stateOf(topic: string, lease: Lease, nowMs: number): Delivery["s
 }
 
 /** Whether the name stands for an MQTT session or share, and no other consumers use it. */
-export function isOfMqtt({ protocols, offsets }: Inquiry, group: string): boolean {
+export function isOfMqtt({ protocols, offsets }: Diagnostics, group: string): boolean {
   return mqttNameOf(group) !== undefined && protocols.has("mqtt") && offsets.topicsOf(group).length === 0;
 }
 
 /** The client that has locked the queue, for a group that pulls in order. */
-export function lockHolderOf({ locks, settings }: Inquiry, { topic, group, queueId }: Position) {
+export function lockHolderOf({ locks, settings }: Diagnostics, { topic, group, queueId }: Position) {
   return locks.holderOf(group, { topic, brokerName: settings().brokerName, queueId });
 }
 
 /** Consumers that pull divide the queues among themselves, so the broker does not always know. */
-function pullerOf(inquiry: Inquiry, position: Position): string | undefined {
-  const members = inquiry.clients.consumerGroup(position.group)?.members ?? [];
-  return lockHolderOf(inquiry, position) ?? (members.length === 1 ? members[0].clientId : undefined);
+function pullerOf(diagnostics: Diagnostics, position: Position): string | undefined {
+  const members = diagnostics.clients.consumerGroup(position.group)?.members ?? [];
+  return lockHolderOf(diagnostics, position) ?? (members.length === 1 ? members[0].clientId : undefined);
 }
 
-function nameOf({ clients }: Inquiry, group: string, { clientId, address, isRenewed }: Holder): string {
+function nameOf({ clients }: Diagnostics, group: string, { clientId, address, isRenewed }: Holder): string {
   const text = formatAddress(address);
   const members = clients.consumerGroup(group)?.members ?? [];
   const name = clientId ??

@@ -19,7 +19,7 @@ import type { Decisions, DecisionsOptions } from "./decisions.ts";
 import type { DelayedCounts, DelayedCountsOptions } from "./delayed_counts.ts";
 import type { Standstills, StandstillsOptions } from "./standstills.ts";
 
-export type InquiryParts =
+export type DiagnosticsParts =
   & DecisionsOptions
   & DelayedCountsOptions
   & StandstillsOptions
@@ -38,7 +38,7 @@ export type InquiryParts =
     allows(request: Request, needs: readonly Need[]): boolean;
   };
 
-export type Inquiry = InquiryParts & {
+export type Diagnostics = DiagnosticsParts & {
   readonly decisions: Decisions;
   readonly delayedCounts: DelayedCounts;
   readonly standstills: Standstills;

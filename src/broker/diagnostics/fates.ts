@@ -17,7 +17,7 @@ import { isWaitingTopic } from "../../protocol/topic_rules.ts";
 import { NO_KEY } from "../pop/cursors/cursor.ts";
 import { OF_LETTERS } from "./dead_letters.ts";
 import { type Delivery, deliveryAt, isFilteredOut } from "./deliveries.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { memberPositions, type Position, positionOf } from "./positions.ts";
 import { placeOf, type Trace, tracesById } from "./records.ts";
 import { dueMsOf } from "./waiting.ts";
@@ -25,7 +25,7 @@ import { dueMsOf } from "./waiting.ts";
 type Fate = Omit<GroupFate, "group">;
 
 /** The groups that consume a stored message's topic, or have done so. Sorted by name. */
-export function groupsOf({ offsets, clients, groups }: Inquiry, message: Trace): string[] {
+export function groupsOf({ offsets, clients, groups }: Diagnostics, message: Trace): string[] {
   const { topic } = message;
   const lite = litePlaceOf(message, message.propertyMap);
   const names = new Set([
@@ -41,23 +41,23 @@ export function groupsOf({ offsets, clients, groups }: Inquiry, message: Trace):
  * @param others the records with its id, in its topic and in those where messages wait
  */
 export async function fateOf(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   subject: Trace,
   group: string,
   others: readonly Trace[],
 ): Promise<GroupFate> {
-  if (inquiry.clients.consumerGroup(group)?.isBroadcast) return { group, state: "unknown" };
-  const copies = await copiesOf(inquiry, subject, group, others);
+  if (diagnostics.clients.consumerGroup(group)?.isBroadcast) return { group, state: "unknown" };
+  const copies = await copiesOf(diagnostics, subject, group, others);
   const last = copies.at(-1);
-  if (last === undefined) return { group, ...fateInTopic(inquiry, subject, group, false)! };
+  if (last === undefined) return { group, ...fateInTopic(diagnostics, subject, group, false)! };
   // After a reset, the group gets the original again.
-  const again = subject.group === undefined ? fateInTopic(inquiry, subject, group, true) : undefined;
+  const again = subject.group === undefined ? fateInTopic(diagnostics, subject, group, true) : undefined;
   if (again !== undefined) return { group, ...again };
   const resentMs = copies.slice(0, -1).map((copy) =>
-    isDlqTopic(copy.topic) ? decisionOn(inquiry, copy) : undefined
+    isDlqTopic(copy.topic) ? decisionOn(diagnostics, copy) : undefined
   )
     .findLast((decision) => decision?.action === "resent")?.timeMs;
-  const fate = fateOfCopy(inquiry, last, group);
+  const fate = fateOfCopy(diagnostics, last, group);
   const isJustResent = resentMs !== undefined && fate.state === "retrying" && fate.attempts === 0;
   return {
     group,
@@ -67,7 +67,7 @@ export async function fateOf(
 }
 
 /** In the order of the log, up to the next original with that id. */
-async function copiesOf(inquiry: Inquiry, subject: Trace, group: string, others: readonly Trace[]) {
+async function copiesOf(diagnostics: Diagnostics, subject: Trace, group: string, others: readonly Trace[]) {
   const { origin, messageId, physicalOffset } = subject;
   const liteTopic = subject.propertyMap.get(Property.LITE_TOPIC);
   const topics = [
@@ -77,7 +77,7 @@ async function copiesOf(inquiry: Inquiry, subject: Trace, group: string, others:
     dlqTopicOf(group),
     ...liteTopic === undefined ? [] : [liteQueueOf(origin, liteTopic)],
   ];
-  const found = await tracesById(inquiry, topics, messageId);
+  const found = await tracesById(diagnostics, topics, messageId);
   const isOriginal = subject.group === undefined;
   const [from, end] = isOriginal
     ? [
@@ -93,18 +93,23 @@ async function copiesOf(inquiry: Inquiry, subject: Trace, group: string, others:
 }
 
 /** @returns undefined if the group has copies, and is done with the original */
-function fateInTopic(inquiry: Inquiry, message: Trace, group: string, hasCopies: boolean): Fate | undefined {
-  const { clients, groups, pop, decisions, settings } = inquiry;
+function fateInTopic(
+  diagnostics: Diagnostics,
+  message: Trace,
+  group: string,
+  hasCopies: boolean,
+): Fate | undefined {
+  const { clients, groups, pop, decisions, settings } = diagnostics;
   const lite = boundTopicOf(groups.get(group)) === message.topic
     ? litePlaceOf(message, message.propertyMap)
     : undefined;
   const { topic, queueId, queueOffset } = lite === undefined
     ? message
     : { topic: liteQueueOf(message.topic, lite.liteTopic), queueId: 0, queueOffset: lite.offset };
-  const position = memberPositions(inquiry, { topic, group, queueId })
-    .find((one) => deliveryAt(inquiry, one, queueOffset) !== undefined) ??
-    positionOf(inquiry, { topic, group, queueId });
-  const delivery = deliveryAt(inquiry, position, queueOffset);
+  const position = memberPositions(diagnostics, { topic, group, queueId })
+    .find((one) => deliveryAt(diagnostics, one, queueOffset) !== undefined) ??
+    positionOf(diagnostics, { topic, group, queueId });
+  const delivery = deliveryAt(diagnostics, position, queueOffset);
   const isLeased = position.cursor?.pending.has(queueOffset) ?? false;
   // A consumer that pulls commits its offset some seconds after it has sent a message back.
   if (hasCopies && !isLeased && (delivery?.state !== "ready" || clients.consumerGroup(group) === undefined)) {
@@ -118,44 +123,50 @@ function fateInTopic(inquiry: Inquiry, message: Trace, group: string, hasCopies:
     return { state: "filtered", filter: subscription.subString };
   }
   if (delivery !== undefined) {
-    return unlessExpired(inquiry, message, unfinished(delivery, position, queueOffset, 0));
+    return unlessExpired(diagnostics, message, unfinished(delivery, position, queueOffset, 0));
   }
   const skip = decisions.of({ topic, group, queueId }).get(queueOffset);
   if (skip !== undefined) return { state: "skipped", timeMs: skip.timeMs };
-  if (hasExpired(inquiry, message)) return { state: "passed", timeMs: message.expiresMs };
+  if (hasExpired(diagnostics, message)) return { state: "passed", timeMs: message.expiresMs };
   const mayPrecedeGroup = message.storedMs < (pop.cursors.startMsOf(topic, group) ?? 0);
   const hasFoundCopies = message.messageId !== undefined && settings().messageIndex;
   const isSure = (subscription !== undefined || lite !== undefined) && !mayPrecedeGroup && hasFoundCopies;
   return { state: isSure ? "acknowledged" : "passed" };
 }
 
-function fateOfCopy(inquiry: Inquiry, copy: Trace, group: string): Fate {
+function fateOfCopy(diagnostics: Diagnostics, copy: Trace, group: string): Fate {
   const { topic, queueId, queueOffset, reconsumeTimes: attempts, storedMs, propertyMap } = copy;
   if (isWaitingTopic(topic)) {
-    return unlessExpired(inquiry, copy, { state: "retrying", attempts, untilMs: dueMsOf(inquiry, copy) });
+    return unlessExpired(diagnostics, copy, {
+      state: "retrying",
+      attempts,
+      untilMs: dueMsOf(diagnostics, copy),
+    });
   }
   if (isDlqTopic(topic)) {
-    const decision = decisionOn(inquiry, copy);
+    const decision = decisionOn(diagnostics, copy);
     if (decision !== undefined) return { state: decision.action, timeMs: decision.timeMs };
     return { state: "dead", timeMs: storedMs, cause: propertyMap.get(DEAD_LETTER_CAUSE) };
   }
-  const position = positionOf(inquiry, { topic, group, queueId });
-  const delivery = deliveryAt(inquiry, position, queueOffset);
+  const position = positionOf(diagnostics, { topic, group, queueId });
+  const delivery = deliveryAt(diagnostics, position, queueOffset);
   if (delivery !== undefined) {
-    return unlessExpired(inquiry, copy, unfinished(delivery, position, queueOffset, attempts));
+    return unlessExpired(diagnostics, copy, unfinished(delivery, position, queueOffset, attempts));
   }
-  const skip = inquiry.decisions.of(position).get(queueOffset);
+  const skip = diagnostics.decisions.of(position).get(queueOffset);
   if (skip !== undefined) return { state: "skipped", timeMs: skip.timeMs };
-  return hasExpired(inquiry, copy) ? { state: "passed", timeMs: copy.expiresMs } : { state: "acknowledged" };
+  return hasExpired(diagnostics, copy)
+    ? { state: "passed", timeMs: copy.expiresMs }
+    : { state: "acknowledged" };
 }
 
-function hasExpired({ clock }: Inquiry, { expiresMs }: Trace): boolean {
+function hasExpired({ clock }: Diagnostics, { expiresMs }: Trace): boolean {
   return expiresMs <= clock.nowMs();
 }
 
 /** A consumer that has the message may still finish it. */
-function unlessExpired(inquiry: Inquiry, trace: Trace, fate: Fate): Fate {
-  return fate.state !== "held" && hasExpired(inquiry, trace)
+function unlessExpired(diagnostics: Diagnostics, trace: Trace, fate: Fate): Fate {
+  return fate.state !== "held" && hasExpired(diagnostics, trace)
     ? { state: "expired", timeMs: trace.expiresMs }
     : fate;
 }
@@ -177,6 +188,6 @@ function aheadCountOf({ next, cursor }: Position, offset: number): number {
   return count;
 }
 
-function decisionOn({ decisions }: Inquiry, { topic, queueId, queueOffset }: Trace) {
+function decisionOn({ decisions }: Diagnostics, { topic, queueId, queueOffset }: Trace) {
   return decisions.of({ topic, group: OF_LETTERS, queueId }).get(queueOffset);
 }

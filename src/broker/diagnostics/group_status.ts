@@ -19,18 +19,18 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { messageAt } from "../pop/queue_offset.ts";
 import { letterCounts } from "./dead_letters.ts";
 import { deliveryAt, isFilteredOut, isOfMqtt, lockHolderOf, stateOf } from "./deliveries.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { type Position, positionsOf } from "./positions.ts";
 
 export async function groupStatuses(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   { consumerGroup, topic, protocol }: HeaderOf<typeof groupStatusRequest>,
 ): Promise<GroupStatusList> {
-  if (protocol === "mqtt") return { groups: await notableOfMqtt(inquiry) };
-  const { clock, groups, offsets, topics, clients, decisions, delayedCounts } = inquiry;
+  if (protocol === "mqtt") return { groups: await notableOfMqtt(diagnostics) };
+  const { clock, groups, offsets, topics, clients, decisions, delayedCounts } = diagnostics;
   await Promise.all([decisions.update(), delayedCounts.update()]);
-  const ofMqtt = consumerGroup && isOfMqtt(inquiry, consumerGroup)
-    ? await askMqtt(inquiry, { consumerGroup })
+  const ofMqtt = consumerGroup && isOfMqtt(diagnostics, consumerGroup)
+    ? await askMqtt(diagnostics, { consumerGroup })
     : [];
   if (ofMqtt.length > 0) return { groups: ofMqtt };
   const slices = new Slices(clock);
@@ -39,23 +39,23 @@ export async function groupStatuses(
     const isUsed = clients.consumerGroup(group) !== undefined || offsets.topicsOf(group).length > 0 ||
       topics.has(dlqTopicOf(group));
     if (isUsed || (consumerGroup && groups.has(group))) {
-      const status = await statusOf(inquiry, group, topic, slices);
+      const status = await statusOf(diagnostics, group, topic, slices);
       const listsMembers = consumerGroup && status.isBroadcast;
       statuses.push(
-        listsMembers ? { ...status, members: await membersOf(inquiry, group, topic, slices) } : status,
+        listsMembers ? { ...status, members: await membersOf(diagnostics, group, topic, slices) } : status,
       );
     }
     if (slices.isOver) await slices.pause();
   }
   if (consumerGroup || topic) return { groups: statuses };
-  return { groups: [...statuses, ...await notableOfMqtt(inquiry)] };
+  return { groups: [...statuses, ...await notableOfMqtt(diagnostics)] };
 }
 
-async function notableOfMqtt(inquiry: Inquiry): Promise<BrokerGroupStatus[]> {
-  return (await askMqtt(inquiry, {})).filter(({ group }) => isOfMqtt(inquiry, group));
+async function notableOfMqtt(diagnostics: Diagnostics): Promise<BrokerGroupStatus[]> {
+  return (await askMqtt(diagnostics, {})).filter(({ group }) => isOfMqtt(diagnostics, group));
 }
 
-async function askMqtt({ protocols }: Inquiry, fields: Fields): Promise<BrokerGroupStatus[]> {
+async function askMqtt({ protocols }: Diagnostics, fields: Fields): Promise<BrokerGroupStatus[]> {
   return await protocols.get("mqtt")?.administer?.(
     RequestCode.GET_GROUP_STATUS,
     fields,
@@ -63,16 +63,16 @@ async function askMqtt({ protocols }: Inquiry, fields: Fields): Promise<BrokerGr
 }
 
 async function statusOf(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   group: string,
   wanted: string | undefined,
   slices: Slices,
 ): Promise<BrokerGroupStatus> {
-  const { clients, groups, locks, delayedCounts } = inquiry;
+  const { clients, groups, locks, delayedCounts } = diagnostics;
   const online = clients.consumerGroup(group);
-  const survey = new Survey(inquiry);
+  const survey = new Survey(diagnostics);
   // Clients that broadcast keep their offsets themselves.
-  for (const position of online?.isBroadcast ? [] : positionsOf(inquiry, group)) {
+  for (const position of online?.isBroadcast ? [] : positionsOf(diagnostics, group)) {
     const { topic } = position;
     const names = [topic, normalTopicOf(topic, group), parseLiteQueue(topic)?.parent];
     if (!wanted || names.includes(wanted)) survey.add(position);
@@ -86,7 +86,7 @@ async function statusOf(
     group,
     ...counts,
     retrying: counts.retrying + (delayedCounts.counts.get(retryTopicOf(group)) ?? 0),
-    dead: letterCounts(inquiry, group).open,
+    dead: letterCounts(diagnostics, group).open,
     mode: online?.isBroadcast ? "broadcast" : mode,
     ...isBroadcast && { isBroadcast },
     isOrdered: isOrdered || locks.hasLiveLock(group),
@@ -98,16 +98,16 @@ async function statusOf(
 }
 
 async function membersOf(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   group: string,
   wanted: string | undefined,
   slices: Slices,
 ): Promise<MemberStatus[]> {
-  const { clock, pop: { members } } = inquiry;
+  const { clock, pop: { members } } = diagnostics;
   const statuses: MemberStatus[] = [];
   for (const member of members.of(group, wanted || undefined)) {
-    const survey = new Survey(inquiry);
-    for (const position of positionsOf(inquiry, member.name)) {
+    const survey = new Survey(diagnostics);
+    for (const position of positionsOf(diagnostics, member.name)) {
       if (position.topic === (wanted || position.topic)) survey.add(position);
     }
     const keptUntilMs = members.isPresent(member)
@@ -131,16 +131,16 @@ class Survey {
   mode: "pull" | "pop" | undefined;
   isOrdered = false;
   isAtLimit = false;
-  readonly #inquiry: Inquiry;
+  readonly #diagnostics: Diagnostics;
   #head: Candidate | undefined;
   #oldest: { position: Position; offset: number; physicalOffset: number } | undefined;
 
-  constructor(inquiry: Inquiry) {
-    this.#inquiry = inquiry;
+  constructor(diagnostics: Diagnostics) {
+    this.#diagnostics = diagnostics;
   }
 
   add(position: Position): void {
-    const { offsets, pop } = this.#inquiry;
+    const { offsets, pop } = this.#diagnostics;
     const { topic, group, queueId, floor, next, end, cursor } = position;
     if (cursor !== undefined || pop.cursors.startMsOf(topic, group) !== undefined) this.mode = "pop";
     else if (offsets.pulled(group, topic, queueId) >= 0) this.mode ??= "pull";
@@ -164,7 +164,7 @@ class Survey {
     const { suspicion: _, physicalOffset: __, ...head } = this.#head;
     const record = await this.#read(head, head.offset);
     const properties = parseProperties(record?.properties ?? "");
-    const subscription = this.#inquiry.clients.subscription(group, head.topic);
+    const subscription = this.#diagnostics.clients.subscription(group, head.topic);
     // A message that the group does not want wakes no long poll, and stays the first until the poll ends.
     if (record && subscription && head.state === "ready" && isFilteredOut(subscription, properties)) {
       return { oldestUnacknowledgedMs };
@@ -183,7 +183,7 @@ class Survey {
 
   /** @returns the offset of the first message that a consumer has */
   #countPending({ topic, floor, cursor }: Position): number | undefined {
-    const nowMs = this.#inquiry.clock.monotonicMs();
+    const nowMs = this.#diagnostics.clock.monotonicMs();
     let firstHeld: number | undefined;
     for (const [offset, lease] of cursor!.pending) {
       if (offset < floor) continue;
@@ -202,9 +202,9 @@ class Survey {
   }
 
   #noteHead(position: Position): void {
-    const { clock, standstills } = this.#inquiry;
+    const { clock, standstills } = this.#diagnostics;
     const { topic, queueId, floor, next, end, cursor } = position;
-    const delivery = deliveryAt(this.#inquiry, position, floor);
+    const delivery = deliveryAt(this.#diagnostics, position, floor);
     if (delivery === undefined) return;
     const { poppedMs = Infinity, ...known } = delivery;
     const head = {
@@ -217,7 +217,7 @@ class Survey {
       sinceMs: known.attempts === 1 && poppedMs < Infinity
         ? poppedMs
         : Math.min(poppedMs, standstills.sinceMs(position)),
-      isOrdered: cursor?.isOrdered ?? lockHolderOf(this.#inquiry, position) !== undefined,
+      isOrdered: cursor?.isOrdered ?? lockHolderOf(this.#diagnostics, position) !== undefined,
       laterCount: end - next + (cursor?.pending.size ?? next - floor) - 1,
     };
     const suspicion = suspicionOf(head, clock.nowMs());
@@ -229,11 +229,11 @@ class Survey {
 
   /** A message that is only in tiered storage is older than all others. */
   #physicalOffsetOf({ topic, queueId }: Position, offset: number): number {
-    return this.#inquiry.store.queueEntry(topic, queueId, offset)?.physicalOffset ?? 0;
+    return this.#diagnostics.store.queueEntry(topic, queueId, offset)?.physicalOffset ?? 0;
   }
 
   /** An unreadable message may be the very reason, and must not hide the counts. */
   #read({ topic, queueId }: { topic: string; queueId: number }, offset: number) {
-    return messageAt(this.#inquiry.store, topic, queueId, offset).catch(() => undefined);
+    return messageAt(this.#diagnostics.store, topic, queueId, offset).catch(() => undefined);
   }
 }

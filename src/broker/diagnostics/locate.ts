@@ -17,42 +17,49 @@ import { isLightName } from "../../protocol/topic_name.ts";
 import { isInternalTopic, isWaitingTopic, WAITING_TOPICS } from "../../protocol/topic_rules.ts";
 import type { Request } from "../../remoting/request.ts";
 import { fateOf, groupsOf } from "./fates.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { placeOf, type Trace, traceOf, tracesById, tracesByKey } from "./records.ts";
 import { isRecall, waitingWhereabouts } from "./waiting.ts";
 
 /** A later time can't be shown, and is as good as never. */
 const MAX_DATE_MS = 8.64e15;
 
-export async function locateMessages(inquiry: Inquiry, request: Request): Promise<WhereaboutsList> {
-  await inquiry.decisions.update();
-  return await new Locating(inquiry, request).run();
+export async function locateMessages(diagnostics: Diagnostics, request: Request): Promise<WhereaboutsList> {
+  await diagnostics.decisions.update();
+  return await new Locating(diagnostics, request).run();
 }
 
 class Locating {
-  readonly #inquiry: Inquiry;
+  readonly #diagnostics: Diagnostics;
   readonly #request: Request;
   readonly #query: LocateRequest;
   readonly #slices: Slices;
   #isCut = false;
 
-  constructor(inquiry: Inquiry, request: Request) {
-    this.#inquiry = inquiry;
+  constructor(diagnostics: Diagnostics, request: Request) {
+    this.#diagnostics = diagnostics;
     this.#request = request;
     this.#query = locateRequest.decode(request.fields);
-    this.#slices = new Slices(inquiry.clock);
+    this.#slices = new Slices(diagnostics.clock);
   }
 
   async run(): Promise<WhereaboutsList> {
     const { physicalOffset, topic = "" } = this.#query;
-    const maxCount = Math.max(1, Math.min(this.#query.maxCount, this.#inquiry.settings().indexQueryMaxCount));
+    const maxCount = Math.max(
+      1,
+      Math.min(this.#query.maxCount, this.#diagnostics.settings().indexQueryMaxCount),
+    );
     const namesRecords = physicalOffset !== undefined || isCopyTopic(topic) || isWaitingTopic(topic);
     const hits = physicalOffset === undefined
       ? await this.#search(namesRecords)
       : this.#recordAt(physicalOffset);
     const found = new Map<number, Whereabouts>();
     for (const hit of hits.sort((a, b) => b.physicalOffset - a.physicalOffset)) {
-      const others = await tracesById(this.#inquiry, new Set([hit.origin, ...WAITING_TOPICS]), hit.messageId);
+      const others = await tracesById(
+        this.#diagnostics,
+        new Set([hit.origin, ...WAITING_TOPICS]),
+        hit.messageId,
+      );
       const subject = this.#subjectOf(hit, others);
       const key = (namesRecords ? hit : subject).physicalOffset;
       if (found.has(key)) continue;
@@ -67,14 +74,14 @@ class Locating {
   }
 
   #recordAt(physicalOffset: number): Trace[] {
-    const { store } = this.#inquiry;
+    const { store } = this.#diagnostics;
     const record = store.readMessage(physicalOffset);
     if (record === undefined || !store.isQueued(record) || store.retention.hides(record)) return [];
     return [traceOf(record)].filter(this.#maySee);
   }
 
   async #search(namesRecords: boolean): Promise<Trace[]> {
-    const { store, settings } = this.#inquiry;
+    const { store, settings } = this.#diagnostics;
     const { key = "", topic: wanted } = this.#query;
     const all = () =>
       // Traces have the keys of the messages that they are about.
@@ -83,7 +90,7 @@ class Locating {
       );
     const hits: Trace[] = [];
     for (const topic of !wanted ? all() : namesRecords ? [wanted] : [wanted, ...WAITING_TOPICS]) {
-      const traces = await tracesByKey(this.#inquiry, topic, key, this.#query);
+      const traces = await tracesByKey(this.#diagnostics, topic, key, this.#query);
       const seen = traces.filter((one) =>
         (namesRecords || one.origin === (wanted || one.origin)) && this.#maySee(one)
       );
@@ -95,7 +102,10 @@ class Locating {
   }
 
   readonly #maySee = (trace: Trace): boolean => {
-    return this.#inquiry.allows(this.#request, onMessage(trace, ["Sub", "Get"], this.#inquiry.consumes));
+    return this.#diagnostics.allows(
+      this.#request,
+      onMessage(trace, ["Sub", "Get"], this.#diagnostics.consumes),
+    );
   };
 
   /**
@@ -116,14 +126,16 @@ class Locating {
   }
 
   async #whereaboutsOf(subject: Trace, others: readonly Trace[]): Promise<Whereabouts> {
-    const inquiry = this.#inquiry;
+    const diagnostics = this.#diagnostics;
     const { messageId, origin: topic, group: owner } = subject;
-    if (owner === undefined && subject.topic !== topic) return waitingWhereabouts(inquiry, subject, others);
-    const groups = (owner === undefined ? groupsOf(inquiry, subject) : [owner])
-      .filter((group) => inquiry.allows(this.#request, [onGroup(group, "Get", "Sub")]));
+    if (owner === undefined && subject.topic !== topic) {
+      return waitingWhereabouts(diagnostics, subject, others);
+    }
+    const groups = (owner === undefined ? groupsOf(diagnostics, subject) : [owner])
+      .filter((group) => diagnostics.allows(this.#request, [onGroup(group, "Get", "Sub")]));
     const fates: GroupFate[] = [];
     for (const group of groups.slice(0, MAX_FATES)) {
-      fates.push(await fateOf(inquiry, subject, group, others));
+      fates.push(await fateOf(diagnostics, subject, group, others));
       if (this.#slices.isOver) await this.#slices.pause();
     }
     const subscribers = owner === undefined ? await this.#mqttFatesOf(subject) : [];
@@ -139,7 +151,7 @@ class Locating {
   }
 
   async #mqttFatesOf({ physicalOffset, topic, queueId, queueOffset }: Trace): Promise<GroupFate[]> {
-    const { protocols, settings, allows, decisions } = this.#inquiry;
+    const { protocols, settings, allows, decisions } = this.#diagnostics;
     if (!allows(this.#request, [onCluster(settings().clusterName, "Get")])) return [];
     const fields = { physicalOffset: String(physicalOffset) };
     const fates = await protocols.get("mqtt")?.administer?.(RequestCode.LOCATE_MESSAGES, fields) ?? [];

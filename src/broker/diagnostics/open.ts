@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Decisions } from "./decisions.ts";
 import { DelayedCounts } from "./delayed_counts.ts";
-import type { Inquiry, InquiryParts } from "./diagnostics.ts";
+import type { Diagnostics, DiagnosticsParts } from "./diagnostics.ts";
 import { Standstills } from "./standstills.ts";
 
-export function openInquiry(parts: InquiryParts): Inquiry {
+export function openDiagnostics(parts: DiagnosticsParts): Diagnostics {
   return {
     ...parts,
     standstills: new Standstills(parts),

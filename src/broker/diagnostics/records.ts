@@ -15,7 +15,7 @@ import {
 } from "../../protocol/message/retry_topic.ts";
 import { messageExpiryOf } from "../../protocol/message/time_to_live.ts";
 import { isWaitingTopic } from "../../protocol/topic_rules.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 
 /** A record without its body. */
 export interface Trace extends RecordPlace, Pick<MessageRecord, "properties" | "reconsumeTimes"> {
@@ -72,7 +72,7 @@ export function placeOf({ topic, queueId, queueOffset, physicalOffset, storedMs 
 
 /** The newest records of a topic that have this key or message id, oldest first. */
 export async function tracesByKey(
-  { store, settings }: Inquiry,
+  { store, settings }: Diagnostics,
   topic: string,
   key: string,
   { fromMs = 0, toMs = Number.MAX_SAFE_INTEGER } = {},
@@ -90,14 +90,14 @@ export async function tracesByKey(
 
 /** The records of a message in the given topics, in the order of the log. */
 export async function tracesById(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   topics: Iterable<string>,
   id: string | undefined,
 ): Promise<Trace[]> {
   const traces: Trace[] = [];
   for (const topic of id === undefined ? [] : topics) {
-    if (inquiry.store.queueIdsOf(topic).length === 0) continue;
-    traces.push(...(await tracesByKey(inquiry, topic, id!)).filter(({ messageId }) => messageId === id));
+    if (diagnostics.store.queueIdsOf(topic).length === 0) continue;
+    traces.push(...(await tracesByKey(diagnostics, topic, id!)).filter(({ messageId }) => messageId === id));
   }
   return traces.sort((a, b) => a.physicalOffset - b.physicalOffset);
 }

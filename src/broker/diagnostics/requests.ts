@@ -11,22 +11,22 @@ import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { slicedJsonResponse } from "../state/text_parts.ts";
 import { settledLetters, settleLetters } from "./dead_letters.ts";
 import { groupStatuses } from "./group_status.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { locateMessages } from "./locate.ts";
 import { skipMessage } from "./skip.ts";
 import { listWaiting, topicExtras } from "./waiting_lists.ts";
 
-export function inquiryHandlers(inquiry: Inquiry): [number, ReturningHandler][] {
+export function diagnosticsHandlers(diagnostics: Diagnostics): [number, ReturningHandler][] {
   const asJson = (answer: (request: Request) => Promise<object>): ReturningHandler => async (request) => ({
     code: ResponseCode.SUCCESS,
-    body: await slicedJsonResponse(inquiry.clock, await answer(request)),
+    body: await slicedJsonResponse(diagnostics.clock, await answer(request)),
   });
   const serving = <H>(
     header: { decode(fields: Fields | null): H },
-    answer: (inquiry: Inquiry, asked: H, peer: string, request: Request) => Promise<object>,
+    answer: (diagnostics: Diagnostics, asked: H, peer: string, request: Request) => Promise<object>,
   ) =>
     asJson((request) =>
-      answer(inquiry, header.decode(request.fields), formatAddress(request.connection.remote), request)
+      answer(diagnostics, header.decode(request.fields), formatAddress(request.connection.remote), request)
     );
   return [
     [RequestCode.GET_GROUP_STATUS, serving(groupStatusRequest, groupStatuses)],
@@ -35,12 +35,12 @@ export function inquiryHandlers(inquiry: Inquiry): [number, ReturningHandler][] 
     [RequestCode.SETTLE_DEAD_LETTERS, serving(settleRequest, settleLetters)],
     [RequestCode.GET_TOPIC_EXTRAS, serving(topicExtrasRequest, topicExtras)],
     [RequestCode.LIST_WAITING_MESSAGES, serving(waitingRequest, listWaiting)],
-    [RequestCode.LOCATE_MESSAGES, asJson((request) => locateMessages(inquiry, request))],
-    [RequestCode.FIND_JMS_HOLDERS, asJson((request) => findJmsHolders(inquiry, request))],
+    [RequestCode.LOCATE_MESSAGES, asJson((request) => locateMessages(diagnostics, request))],
+    [RequestCode.FIND_JMS_HOLDERS, asJson((request) => findJmsHolders(diagnostics, request))],
   ];
 }
 
-async function findJmsHolders({ protocols }: Inquiry, { fields, body }: Request): Promise<object> {
+async function findJmsHolders({ protocols }: Diagnostics, { fields, body }: Request): Promise<object> {
   const { consumerGroup } = jmsHoldersRequest.decode(fields);
   const places = decodePlaceKeys(body);
   return { holders: await protocols.get("amqp")?.holders?.(consumerGroup, places) ?? [] };

@@ -9,7 +9,7 @@ import type { MessageRecord } from "../../protocol/message/record.ts";
 import { DEAD_LETTER_CAUSE, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { draftOfRecord } from "../../store/record_draft.ts";
 import { ensureTopic } from "../send/send_back.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 
 /** These describe the earlier attempts. */
 const DROPPED_PROPERTIES = [
@@ -33,15 +33,15 @@ const TO_TOPIC = "resend it to its topic instead (--to-topic)";
 
 /** The resends of one request. */
 export class Resender {
-  readonly #inquiry: Inquiry;
+  readonly #diagnostics: Diagnostics;
   readonly #request: SettleRequest;
   readonly #mayPublish: () => boolean;
   /** The messages that a broadcasting group has got a copy of. */
   readonly #copied = new Set<string>();
 
   /** @param mayPublish whether the user may send to the letters' topic */
-  constructor(inquiry: Inquiry, request: SettleRequest, mayPublish: () => boolean) {
-    this.#inquiry = inquiry;
+  constructor(diagnostics: Diagnostics, request: SettleRequest, mayPublish: () => boolean) {
+    this.#diagnostics = diagnostics;
     this.#request = request;
     this.#mayPublish = mayPublish;
   }
@@ -51,15 +51,15 @@ export class Resender {
     const { consumerGroup: group, topic } = this.#request;
     const propertyMap = parseProperties(letter.properties);
     for (const name of DROPPED_PROPERTIES) propertyMap.delete(name);
-    if (boundTopicOf(this.#inquiry.groups.get(group))) return this.#toLiteTopic(letter, propertyMap);
-    return modeOf(this.#inquiry, group, topic) === "pop"
+    if (boundTopicOf(this.#diagnostics.groups.get(group))) return this.#toLiteTopic(letter, propertyMap);
+    return modeOf(this.#diagnostics, group, topic) === "pop"
       ? this.#toPopRetries(letter, propertyMap)
       : this.#toPullRetries(letter, propertyMap);
   }
 
   #toPopRetries(letter: MessageRecord, propertyMap: Map<string, string>): string {
     const { consumerGroup: group, topic, dryRun } = this.#request;
-    const { groups, pop: { retries }, clock } = this.#inquiry;
+    const { groups, pop: { retries }, clock } = this.#diagnostics;
     // Each member that fails stores a letter of the message, and all members get each copy.
     const ids = [Property.UNIQ_KEY, Property.ORIGIN_MESSAGE_ID].map((name) => propertyMap.get(name));
     const key = JSON.stringify([...ids, letter.bodyCrc]);
@@ -79,7 +79,7 @@ export class Resender {
     const { consumerGroup: group, topic, dryRun } = this.#request;
     const retryTopic = retryTopicOf(group);
     if (dryRun) return retryTopic;
-    ensureTopic(this.#inquiry, retryTopic, 1, false);
+    ensureTopic(this.#diagnostics, retryTopic, 1, false);
     if (topic !== "") propertyMap.set(Property.RETRY_TOPIC, topic);
     this.#append(letter, retryTopic, propertyMap);
     return retryTopic;
@@ -88,7 +88,7 @@ export class Resender {
   /** Lite consumers read no retry topic; see `liteAddresseeOf`. */
   #toLiteTopic(letter: MessageRecord, propertyMap: Map<string, string>): string {
     const { consumerGroup: group, topic, dryRun } = this.#request;
-    const { store, groups, lite } = this.#inquiry;
+    const { store, groups, lite } = this.#diagnostics;
     const liteTopic = propertyMap.get(Property.LITE_TOPIC);
     if (liteTopic === undefined || boundTopicOf(groups.get(group)) !== topic) {
       throw new Error(`it is from none of the lite topics that ${group} consumes; ${TO_TOPIC}`);
@@ -108,7 +108,7 @@ export class Resender {
   }
 
   #append(letter: MessageRecord, topic: string, propertyMap: Map<string, string>, countedIn = topic): void {
-    const { store, statistics, storeHost } = this.#inquiry;
+    const { store, statistics, storeHost } = this.#diagnostics;
     const draft = draftOfRecord(letter, { topic, queueId: 0 }, propertyMap);
     const { physicalOffset, endOffset } = store.append({ ...draft, storeHost, reconsumeTimes: 0 });
     statistics.onStored(countedIn, 1, endOffset - physicalOffset);
@@ -120,7 +120,7 @@ export class Resender {
  * @throws Error if it does neither
  */
 function modeOf(
-  { groups, topics, clients, offsets, pop }: Inquiry,
+  { groups, topics, clients, offsets, pop }: Diagnostics,
   group: string,
   topic: string,
 ): "pull" | "pop" {

@@ -16,7 +16,7 @@ import { refused } from "../../protocol/response_error.ts";
 import { messageAt } from "../pop/queue_offset.ts";
 import { appendDeadLetter } from "../send/send_back.ts";
 import { deliveryAt, isOfMqtt, lockHolderOf } from "./deliveries.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { memberPositions, type Position, positionOf } from "./positions.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -24,25 +24,29 @@ const logger = getLogger(["rmq", "broker"]);
 const CAUSE = "an operator has skipped it";
 
 /** @throws ResponseError */
-export function skipMessage(inquiry: Inquiry, request: SkipRequest, peer: string): Promise<SkipResult> {
+export function skipMessage(
+  diagnostics: Diagnostics,
+  request: SkipRequest,
+  peer: string,
+): Promise<SkipResult> {
   const { consumerGroup: group, topic, queueId, offset, deadLetter, dryRun } = request;
-  const { pop, decisions } = inquiry;
+  const { pop, decisions } = diagnostics;
   return decisions.inTurn(async () => {
-    if (isOfMqtt(inquiry, group)) return await skipForMqtt(inquiry, request, peer);
-    requireSkippable(inquiry, request);
-    const record = deadLetter ? await letterOf(inquiry, request) : undefined;
+    if (isOfMqtt(diagnostics, group)) return await skipForMqtt(diagnostics, request, peer);
+    requireSkippable(diagnostics, request);
+    const record = deadLetter ? await letterOf(diagnostics, request) : undefined;
     // The group may have moved during the read.
-    const positions = requireSkippable(inquiry, request);
+    const positions = requireSkippable(diagnostics, request);
     const [position] = positions;
     const { cursor, next } = position;
     const isRetriedByClient = cursor?.isOrdered && cursor.pending.get(offset)?.holder?.isRenewed;
     const result = {
       repeatedCount: cursor === undefined ? Math.max(0, next - offset - 1) : 0,
-      retryingClient: isRetriedByClient ? deliveryAt(inquiry, position, offset)?.client : undefined,
+      retryingClient: isRetriedByClient ? deliveryAt(diagnostics, position, offset)?.client : undefined,
     };
     if (dryRun) return result;
     const originTopic = normalTopicOf(topic, group);
-    if (record !== undefined) appendDeadLetter(inquiry, { group, cause: CAUSE, originTopic }, record);
+    if (record !== undefined) appendDeadLetter(diagnostics, { group, cause: CAUSE, originTopic }, record);
     for (const { cursor } of positions) {
       if (cursor === undefined) continue;
       const lease = cursor.pending.get(offset);
@@ -53,7 +57,9 @@ export function skipMessage(inquiry: Inquiry, request: SkipRequest, peer: string
     const doubt = await decisions.record({ topic, group, queueId }, "skipped", [offset]);
     // Offsets are saved outside the log, so the dead letter must be durable first.
     for (const position of positions) {
-      if (position.cursor === undefined) moveOffset(inquiry, positionOf(inquiry, position), offset + 1);
+      if (position.cursor === undefined) {
+        moveOffset(diagnostics, positionOf(diagnostics, position), offset + 1);
+      }
     }
     logSkip(request, peer);
     if (doubt !== undefined) throw doubt;
@@ -62,9 +68,13 @@ export function skipMessage(inquiry: Inquiry, request: SkipRequest, peer: string
 }
 
 /** @throws ResponseError */
-async function skipForMqtt(inquiry: Inquiry, request: SkipRequest, peer: string): Promise<SkipResult> {
+async function skipForMqtt(
+  diagnostics: Diagnostics,
+  request: SkipRequest,
+  peer: string,
+): Promise<SkipResult> {
   const { consumerGroup: group, topic, queueId, offset, deadLetter, dryRun } = request;
-  const { store, pop, protocols, decisions } = inquiry;
+  const { store, pop, protocols, decisions } = diagnostics;
   pop.cursors.requireWritable();
   if (deadLetter) throw refused("MQTT has no dead letters; a skipped message stays in its topic");
   const entry = store.queueEntry(topic, queueId, offset);
@@ -93,8 +103,11 @@ function logSkip(
 }
 
 /** @returns the positions that are to pass the message @throws ResponseError */
-function requireSkippable(inquiry: Inquiry, { consumerGroup: group, topic, queueId, offset }: SkipRequest) {
-  const { pop, offsets, clients } = inquiry;
+function requireSkippable(
+  diagnostics: Diagnostics,
+  { consumerGroup: group, topic, queueId, offset }: SkipRequest,
+) {
+  const { pop, offsets, clients } = diagnostics;
   pop.cursors.requireWritable();
   if (clients.consumerGroup(group)?.isBroadcast) {
     throw refused(`${group} broadcasts, so its clients keep their own offsets`);
@@ -102,12 +115,12 @@ function requireSkippable(inquiry: Inquiry, { consumerGroup: group, topic, queue
   if (offsets.query(group, topic, queueId) < 0 && offsets.pulled(group, topic, queueId) < 0) {
     throw refused(`${group} does not consume queue ${queueId} of ${topic}`);
   }
-  const members = memberPositions(inquiry, { topic, group, queueId })
+  const members = memberPositions(diagnostics, { topic, group, queueId })
     .filter(({ floor, end, cursor }) => (offset === floor && offset < end) || cursor?.pending.has(offset));
   if (members.length > 0) return members;
-  const position = positionOf(inquiry, { topic, group, queueId });
+  const position = positionOf(diagnostics, { topic, group, queueId });
   if (offset >= position.end) throw refused(`queue ${queueId} of ${topic} has no message at ${offset}`);
-  if (deliveryAt(inquiry, position, offset) === undefined) {
+  if (deliveryAt(diagnostics, position, offset) === undefined) {
     throw refused(`${group} has finished the message at ${offset}, or has moved it to its retries`);
   }
   if (offset > position.floor && !position.cursor?.pending.has(offset)) {
@@ -117,14 +130,17 @@ function requireSkippable(inquiry: Inquiry, { consumerGroup: group, topic, queue
 }
 
 /** @throws ResponseError, and read errors */
-async function letterOf({ store }: Inquiry, { topic, queueId, offset }: SkipRequest): Promise<MessageRecord> {
+async function letterOf(
+  { store }: Diagnostics,
+  { topic, queueId, offset }: SkipRequest,
+): Promise<MessageRecord> {
   const record = await messageAt(store, topic, queueId, offset);
   if (record !== undefined && (record.sysFlag & SysFlag.INNER_BATCH) === 0) return record;
   throw refused(`the message at ${offset} is gone or part of a stored batch, and can't become a dead letter`);
 }
 
-function moveOffset(inquiry: Inquiry, position: Position, offset: number): void {
-  const { offsets, hold, pop, clients, settings } = inquiry;
+function moveOffset(diagnostics: Diagnostics, position: Position, offset: number): void {
+  const { offsets, hold, pop, clients, settings } = diagnostics;
   const { topic, group, queueId, floor, next, end } = position;
   if (floor >= offset) return;
   offsets.reset(group, topic, queueId, offset);
@@ -132,7 +148,7 @@ function moveOffset(inquiry: Inquiry, position: Position, offset: number): void 
   pop.hold.wakeTopic(topic);
   if (next === floor || next === end) return;
   // A consumer whose buffer is full has stopped pulling, so no response would tell it.
-  const owner = lockHolderOf(inquiry, position);
+  const owner = lockHolderOf(diagnostics, position);
   const notice = {
     code: RequestCode.RESET_CONSUMER_CLIENT_OFFSET,
     fields: resetClientOffsetRequest.encode({ topic, group, timestamp: -1, isForce: true }),

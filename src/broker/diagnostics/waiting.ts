@@ -6,7 +6,7 @@ import { queueTagsCode, SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.t
 import { recallHandleOf } from "../schedule/recall_handle.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import { GIVEN_UP_TOPIC } from "../transactions/half.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { placeOf, type Trace } from "./records.ts";
 
 export function isRecall({ topic, propertyMap }: Trace): boolean {
@@ -14,7 +14,7 @@ export function isRecall({ topic, propertyMap }: Trace): boolean {
 }
 
 /** Of a record in the schedule topic or the timer topic. */
-export function dueMsOf({ store, settings }: Inquiry, trace: Trace): number {
+export function dueMsOf({ store, settings }: Diagnostics, trace: Trace): number {
   const { topic, queueId, queueOffset, propertyMap, storedMs } = trace;
   const { delayLevelsMs, timerPrecisionMs } = settings();
   if (topic === SCHEDULE_TOPIC) {
@@ -28,15 +28,19 @@ export function dueMsOf({ store, settings }: Inquiry, trace: Trace): number {
  * @param trace the message's last record, in a topic where messages wait
  * @param others the records with its id, among them any recall
  */
-export function waitingWhereabouts(inquiry: Inquiry, trace: Trace, others: readonly Trace[]): Whereabouts {
+export function waitingWhereabouts(
+  diagnostics: Diagnostics,
+  trace: Trace,
+  others: readonly Trace[],
+): Whereabouts {
   const { topic, messageId, origin, propertyMap, queueOffset } = trace;
-  const { transactions, settings, isSlave } = inquiry;
+  const { transactions, settings, isSlave } = diagnostics;
   const common = { messageId, topic: origin, place: placeOf(trace), groups: [] };
-  if (topic === SCHEDULE_TOPIC) return { ...common, state: "scheduled", dueMs: dueMsOf(inquiry, trace) };
+  if (topic === SCHEDULE_TOPIC) return { ...common, state: "scheduled", dueMs: dueMsOf(diagnostics, trace) };
   if (topic === TIMER_TOPIC) {
-    const dueMs = dueMsOf(inquiry, trace);
+    const dueMs = dueMsOf(diagnostics, trace);
     const recall = others.find((one) =>
-      isRecall(one) && one.origin === origin && dueMsOf(inquiry, one) === dueMs
+      isRecall(one) && one.origin === origin && dueMsOf(diagnostics, one) === dueMs
     );
     if (recall !== undefined) return { ...common, state: "recalled", dueMs, recalledMs: recall.storedMs };
     return {

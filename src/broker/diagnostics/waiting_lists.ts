@@ -17,7 +17,7 @@ import { messageAt } from "../pop/queue_offset.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import { HALF_QUEUE_ID, HALF_TOPIC } from "../transactions/half.ts";
 import { letterCounts } from "./dead_letters.ts";
-import type { Inquiry } from "./diagnostics.ts";
+import type { Diagnostics } from "./diagnostics.ts";
 import { type Trace, traceOf, tracesById } from "./records.ts";
 import { dueMsOf, isRecall, waitingWhereabouts } from "./waiting.ts";
 
@@ -26,10 +26,10 @@ const MAX_SEARCH_MS = 2000;
 const READ_COUNT = 32;
 
 export async function topicExtras(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   { topic: wanted }: { topic: string | undefined },
 ): Promise<TopicExtrasList> {
-  const { store, topics, timers, transactions, decisions, delayedCounts } = inquiry;
+  const { store, topics, timers, transactions, decisions, delayedCounts } = diagnostics;
   await Promise.all([decisions.update(), delayedCounts.update()]);
   const extras = new Map<string, TopicExtras>();
   const add = (kind: keyof TopicExtras, counts: Iterable<readonly [string, number]>) => {
@@ -45,24 +45,24 @@ export async function topicExtras(
   const letterTopics = (wanted ? [wanted] : store.topics()).filter(isDlqTopic);
   add(
     "settled",
-    letterTopics.map((topic) => [topic, letterCounts(inquiry, topic.slice(DLQ_PREFIX.length)).settled]),
+    letterTopics.map((topic) => [topic, letterCounts(diagnostics, topic.slice(DLQ_PREFIX.length)).settled]),
   );
   return { topics: Array.from(extras, ([topic, counts]) => ({ topic, ...counts })) };
 }
 
 /** Scheduled messages come soonest first, and transactions in the order of their last checks. */
 export function listWaiting(
-  inquiry: Inquiry,
+  diagnostics: Diagnostics,
   { topic, state, maxCount }: { topic: string; state: string; maxCount: number },
 ): Promise<WhereaboutsList> {
-  const search = new Search(inquiry, topic, Math.max(1, Math.min(maxCount, MAX_WAITING_LISTED)));
+  const search = new Search(diagnostics, topic, Math.max(1, Math.min(maxCount, MAX_WAITING_LISTED)));
   if (state === "scheduled") return search.scheduled();
   if (state === "undecided") return search.undecided();
   throw refused("the state must be scheduled or undecided");
 }
 
 class Search {
-  readonly #inquiry: Inquiry;
+  readonly #diagnostics: Diagnostics;
   readonly #topic: string;
   readonly #maxCount: number;
   readonly #slices: Slices;
@@ -70,12 +70,12 @@ class Search {
   readonly #found: Whereabouts[] = [];
   #isCut = false;
 
-  constructor(inquiry: Inquiry, topic: string, maxCount: number) {
-    this.#inquiry = inquiry;
+  constructor(diagnostics: Diagnostics, topic: string, maxCount: number) {
+    this.#diagnostics = diagnostics;
     this.#topic = topic;
     this.#maxCount = maxCount;
-    this.#slices = new Slices(inquiry.clock);
-    this.#endMs = inquiry.clock.monotonicMs() + MAX_SEARCH_MS;
+    this.#slices = new Slices(diagnostics.clock);
+    this.#endMs = diagnostics.clock.monotonicMs() + MAX_SEARCH_MS;
   }
 
   async scheduled(): Promise<WhereaboutsList> {
@@ -86,31 +86,31 @@ class Search {
   }
 
   async undecided(): Promise<WhereaboutsList> {
-    const { store, transactions: { transactions }, isSlave } = this.#inquiry;
+    const { store, transactions: { transactions }, isSlave } = this.#diagnostics;
     if (isSlave) throw refused("this broker is a slave: only its master knows the open transactions");
     const end = store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID);
     for await (const trace of this.#read(HALF_TOPIC, end, (offset) => transactions.nextOpen(offset, end))) {
       if (!transactions.isOpen(trace.queueOffset)) continue;
       if (this.#found.length === this.#maxCount) return { messages: this.#found, isCut: true };
-      this.#found.push(waitingWhereabouts(this.#inquiry, trace, []));
+      this.#found.push(waitingWhereabouts(this.#diagnostics, trace, []));
     }
     return { messages: this.#found, isCut: this.#isCut };
   }
 
   async #findDelayed(): Promise<void> {
-    const { store, delayedCounts } = this.#inquiry;
+    const { store, delayedCounts } = this.#diagnostics;
     await delayedCounts.update();
     // Each level is in the order of its due times.
     for (const { queueId, offset } of delayedCounts.firstPlacesOf(this.#topic, this.#maxCount + 1)) {
       const record = await messageAt(store, SCHEDULE_TOPIC, queueId, offset);
-      if (record !== undefined) this.#found.push(waitingWhereabouts(this.#inquiry, traceOf(record), []));
+      if (record !== undefined) this.#found.push(waitingWhereabouts(this.#diagnostics, traceOf(record), []));
       if (this.#slices.isOver) await this.#slices.pause();
     }
   }
 
   async #findTimed(): Promise<void> {
-    const inquiry = this.#inquiry;
-    const { store, timers } = inquiry;
+    const diagnostics = this.#diagnostics;
+    const { store, timers } = diagnostics;
     const deliveredMs = timers.deliveredUpToMs();
     let latestMs = this.#keepSoonest();
     const traces = this.#read(
@@ -119,12 +119,14 @@ class Search {
       (at) => timers.nextPendingFrom(at),
     );
     for await (const trace of traces) {
-      const dueMs = dueMsOf(inquiry, trace);
+      const dueMs = dueMsOf(diagnostics, trace);
       if (isRecall(trace) || dueMs <= deliveredMs || dueMs >= latestMs) continue;
-      const others = await tracesById(inquiry, [TIMER_TOPIC], trace.messageId);
+      const others = await tracesById(diagnostics, [TIMER_TOPIC], trace.messageId);
       // A message that is due far ahead is stored again from time to time.
-      const isRolled = others.some((one) => rollsOf(one) > rollsOf(trace) && dueMsOf(inquiry, one) === dueMs);
-      const whereabouts = waitingWhereabouts(inquiry, trace, others);
+      const isRolled = others.some((one) =>
+        rollsOf(one) > rollsOf(trace) && dueMsOf(diagnostics, one) === dueMs
+      );
+      const whereabouts = waitingWhereabouts(diagnostics, trace, others);
       if (!isRolled && whereabouts.state === "scheduled") this.#found.push(whereabouts);
       if (this.#found.length > 2 * this.#maxCount) latestMs = this.#keepSoonest();
     }
@@ -139,7 +141,7 @@ class Search {
 
   /** The records of the wanted topic in a queue where messages wait. @param nextFrom skips what is done */
   async *#read(waitsIn: string, end: number, nextFrom: (offset: number) => number): AsyncGenerator<Trace> {
-    const { store, clock } = this.#inquiry;
+    const { store, clock } = this.#diagnostics;
     for (let offset = nextFrom(store.minOffset(waitsIn, 0)); offset < end;) {
       if (clock.monotonicMs() > this.#endMs) {
         this.#isCut = true;

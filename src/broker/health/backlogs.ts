@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a group has left to do: how much, how old it is, and whether it moves. */
 import { parseLiteQueue } from "../../protocol/lite.ts";
-import type { Inquiry } from "../diagnostics/diagnostics.ts";
+import type { Diagnostics } from "../diagnostics/diagnostics.ts";
 import { lagOf, type Position } from "../diagnostics/positions.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { type GroupTopic, reportedTopic } from "./group_queues.ts";
@@ -18,7 +18,7 @@ export interface Backlog extends GroupTopic {
 }
 
 /** @throws I/O errors */
-export function backlogAt({ clock, store, offsets, standstills }: Inquiry, position: Position): Backlog {
+export function backlogAt({ clock, store, offsets, standstills }: Diagnostics, position: Position): Backlog {
   const { group, topic, queueId, floor, next, cursor } = position;
   const lag = lagOf(position);
   const backlog = { group, topic: reportedTopic(position), lag, ageMs: 0, stillMs: 0, passed: next };

@@ -17,7 +17,7 @@ import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts"
 import { isLightName } from "../../protocol/topic_name.ts";
 import type { OnlineGroup } from "../clients/clients.ts";
 import { letterCounts } from "../diagnostics/dead_letters.ts";
-import type { Inquiry } from "../diagnostics/diagnostics.ts";
+import type { Diagnostics } from "../diagnostics/diagnostics.ts";
 import { positionsOf, type PositionSources } from "../diagnostics/positions.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import { isCompacted } from "../topics/compaction.ts";
@@ -41,7 +41,7 @@ const MAX_DETAIL_LENGTH = 200;
 
 export interface GroupWatchOptions extends PositionSources {
   readonly clock: Clock;
-  readonly inquiry: Inquiry;
+  readonly diagnostics: Diagnostics;
   readonly statistics: Statistics;
   readonly settings: () => Pick<BrokerSettings, "groupStallMs">;
   /** Without a topic, the broker's own. */
@@ -50,7 +50,7 @@ export interface GroupWatchOptions extends PositionSources {
   readonly isCopy: () => boolean;
 }
 
-export interface Look {
+export interface GroupScan {
   /** Only those that are not empty. */
   readonly backlogs: readonly Backlog[];
   readonly symptoms: readonly GroupSymptom[];
@@ -63,16 +63,16 @@ interface Findings {
 }
 
 /** When a condition was first seen, and a count at that time. */
-interface Onset {
+interface FirstSeen {
   readonly sinceMs: number;
   readonly count: number;
 }
 
 export class GroupWatch {
-  latest: Look = { backlogs: [], symptoms: [] };
+  latest: GroupScan = { backlogs: [], symptoms: [] };
   readonly #options: GroupWatchOptions;
-  #onsetsBefore = new Map<string, Onset>();
-  #onsets = new Map<string, Onset>();
+  #onsetsBefore = new Map<string, FirstSeen>();
+  #onsets = new Map<string, FirstSeen>();
   /** By dead-letter topic. Kept, because reading the time may need the disk. */
   readonly #lastDeaths = new WeakMap<TopicConfig, { end: number; latestMs: number }>();
   #looking: Promise<void> | undefined;
@@ -118,9 +118,9 @@ export class GroupWatch {
   }
 
   async #look(): Promise<void> {
-    const { clock, isCopy, inquiry } = this.#options;
-    if (!isCopy()) await inquiry.decisions.update();
-    inquiry.standstills.forgetUnseen();
+    const { clock, isCopy, diagnostics } = this.#options;
+    if (!isCopy()) await diagnostics.decisions.update();
+    diagnostics.standstills.forgetUnseen();
     [this.#onsetsBefore, this.#onsets] = [this.#onsets, new Map()];
     const look = { backlogs: [], symptoms: [] };
     const steps = isCopy() ? [] : this.#steps(look);
@@ -133,9 +133,9 @@ export class GroupWatch {
 
   /** Devices come and go, so a session that is offline matters only when its messages are about to expire. */
   async #lookAtMqtt({ backlogs, symptoms }: Findings): Promise<void> {
-    const { inquiry, settings, retentionMs } = this.#options;
+    const { diagnostics, settings, retentionMs } = this.#options;
     const limits = { stallMs: settings().groupStallMs, oldMs: retentionMs() * NEAR_EXPIRY };
-    const found = await inquiry.protocols.get("mqtt")?.backlogs?.(limits) ?? [];
+    const found = await diagnostics.protocols.get("mqtt")?.backlogs?.(limits) ?? [];
     const watched = found.filter(({ isShared, isConnected }) => isShared || isConnected);
     for (const some of Map.groupBy(watched, keyOf).values()) {
       const backlog = some.map((one): Backlog => ({ ...one, passed: 0 })).reduce(joined);
@@ -156,7 +156,7 @@ export class GroupWatch {
       const byTopic = new Map<string, Backlog>();
       for (const position of positionsOf(this.#options, group)) {
         if (!isLightName(position.topic) || parseLiteQueue(position.topic) !== undefined) {
-          const backlog = backlogAt(this.#options.inquiry, position);
+          const backlog = backlogAt(this.#options.diagnostics, position);
           const others = byTopic.get(backlog.topic);
           byTopic.set(backlog.topic, others === undefined ? backlog : joined(backlog, others));
         }
@@ -226,7 +226,7 @@ export class GroupWatch {
     const config = topics.get(topic);
     if (config === undefined) return;
     const end = store.maxOffset(topic, 0);
-    const count = letterCounts(this.#options.inquiry, group).open;
+    const count = letterCounts(this.#options.diagnostics, group).open;
     if (count <= 0) return;
     const known = this.#lastDeaths.get(config);
     const latestMs = known?.end === end ? known.latestMs : store.storeTimestampOf(topic, 0, end - 1);

@@ -16,7 +16,7 @@ import type { MessageStore } from "../../store/message_store.ts";
 import type { LiveConfig } from "../admin/admin_config.ts";
 import type { BrokerContext } from "../context.ts";
 import { JsonFile } from "../state/json_file.ts";
-import type { Inquiry } from "../diagnostics/diagnostics.ts";
+import type { Diagnostics } from "../diagnostics/diagnostics.ts";
 import type { PositionSources } from "../diagnostics/positions.ts";
 import type { Registration } from "../registration/registration.ts";
 import type { ReplicaRole } from "../replication/classic/replica_set.ts";
@@ -58,7 +58,7 @@ const AGREED_IN_SET = [
 
 export interface HealthParts extends BrokerContext, PositionSources, ObstacleSources {
   readonly store: MessageStore;
-  readonly inquiry: Inquiry;
+  readonly diagnostics: Diagnostics;
   readonly statistics: Statistics;
   readonly config: LiveConfig;
   readonly registration: Pick<Registration, "nameServers">;

@@ -6,7 +6,7 @@ import type { Operations } from "../../broker/operations.ts";
 import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { DEFAULT_MQTT_PORT } from "../../config/keys/mqtt.ts";
-import { Door } from "../../mqtt/cluster/peer_request_handler.ts";
+import { PeerRequestHandler } from "../../mqtt/cluster/peer_request_handler.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -17,7 +17,7 @@ export function mqttServers(
 ): NonNullable<ServerOptions["servers"]> {
   const hasPort = mqttPort === undefined ? byDefault !== "off" : mqttPort >= 0;
 
-  async function listen(operations: Operations, door: Door) {
+  async function listen(operations: Operations, door: PeerRequestHandler) {
     const { listenMqtt } = await import("../../mqtt/server.ts");
     try {
       // A broker that takes any free port does so for all its ports.
@@ -32,7 +32,7 @@ export function mqttServers(
   return [async (operations) => {
     // A closed port sends clients and load balancers on to the master.
     if (operations.settings().brokerRole === "SLAVE") return undefined;
-    const door = new Door(operations);
+    const door = new PeerRequestHandler(operations);
     const server = hasPort ? await listen(operations, door) : undefined;
     door.open();
     return {

@@ -63,7 +63,7 @@ export class Observer {
   readonly #cluster: Cluster;
   readonly #roundMs: number;
   #roundEnd = Promise.withResolvers<void>();
-  #hurry = Promise.withResolvers<void>();
+  #pollNow = Promise.withResolvers<void>();
   #hasRead = false;
   #isLooking = false;
   #isStopped = false;
@@ -119,7 +119,7 @@ export class Observer {
   /** Starts a round as early as the time budget allows, and waits a moment for it. */
   async refresh(): Promise<void> {
     this.#roundsUntilCheck = 0;
-    this.#hurry.resolve();
+    this.#pollNow.resolve();
     const isOutdated = this.#isLooking && this.hasLooked;
     await Promise.race([
       isOutdated ? this.nextRound().then(() => this.nextRound()) : this.nextRound(),
@@ -131,7 +131,7 @@ export class Observer {
   async run(): Promise<void> {
     let workMs = [0, 0, 0];
     while (!this.#isStopped) {
-      this.#hurry = Promise.withResolvers();
+      this.#pollNow = Promise.withResolvers();
       const due = sleep(systemClock, this.#roundMs);
       this.#isLooking = true;
       workMs = [...workMs.slice(1), await this.#round()];
@@ -145,7 +145,7 @@ export class Observer {
         systemClock,
         this.failures.length > 0 ? Math.min(pauseMs, MAX_PAUSE_AFTER_FAILURE_MS) : pauseMs,
       );
-      await Promise.race([due, this.#hurry.promise]);
+      await Promise.race([due, this.#pollNow.promise]);
     }
   }
 

@@ -4,7 +4,7 @@
 /** The consumers of a group, and what they report about themselves. */
 import { inParallel } from "../../base/loop/in_parallel.ts";
 import type { Cluster } from "../../admin/cluster.ts";
-import type { Member } from "../../admin/groups/group_facts.ts";
+import type { GroupMemberFacts } from "../../admin/groups/group_facts.ts";
 import { consumerRunningInfo } from "../../requests/groups.ts";
 import { byQueue } from "../../admin/names.ts";
 import { libraryOf } from "../../protocol/bodies/client_connections.ts";
@@ -42,7 +42,7 @@ export function libraryText(client: Parameters<typeof libraryOf>[0]): string {
 async function askMember(
   cluster: Cluster,
   group: string,
-  member: Member,
+  member: GroupMemberFacts,
   hasStacks = false,
 ): Promise<Report> {
   try {
@@ -138,7 +138,7 @@ export function standInNote({ t }: View, { clientId }: { clientId: string }) {
 export function memberTable(view: View, { name, membership, lastMember }: GroupState, reports: Reports) {
   const { t, w, ago, observer } = view;
   const members = membership?.members ?? [];
-  const columns: Column<Member>[] = [
+  const columns: Column<GroupMemberFacts>[] = [
     [
       w.client,
       ({ clientId }) => <a href={href("groups", name, "consumers", clientId)}>{visible(clientId)}</a>,

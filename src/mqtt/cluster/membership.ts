@@ -15,7 +15,7 @@ import { MqttError } from "../wire/reasons.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
 import type { Guest, Key } from "./questions.ts";
-import { Refusal, StandIn } from "./remote_share_client.ts";
+import { Refusal, RemoteShareClient } from "./remote_share_client.ts";
 import type { Tickets } from "./tickets.ts";
 
 export const STAND_IN_PREFIX = "$member/";
@@ -35,7 +35,7 @@ export interface MembershipContext extends Pick<Broker, "clock" | "settings"> {
   readonly counts: Counts;
 }
 
-export interface Member {
+export interface MqttMaster {
   readonly clientId: string;
   readonly username: string | undefined;
   readonly expirySeconds: number;
@@ -57,19 +57,19 @@ interface Visit {
   readonly guest: Guest;
   readonly tried: PromiseWithResolvers<void>;
   refusal?: MqttError | undefined;
-  standIn?: StandIn;
+  standIn?: RemoteShareClient;
 }
 
 export class Membership {
   readonly #context: MembershipContext;
-  readonly #member: Member;
+  readonly #member: MqttMaster;
   readonly #onHere: () => void;
   #visit: Visit | undefined;
 
   /** @param onHere makes it an ordinary subscription, because the share is here or is new */
   constructor(
     context: MembershipContext,
-    member: Member,
+    member: MqttMaster,
     readonly text: string,
     public options: SubscriptionOptions,
     onHere: () => void,
@@ -153,7 +153,7 @@ export class Membership {
     if (this.#visit !== visit) return void socket.destroy();
     const { text, options } = this;
     const wanted = { clientId: this.#standInId, expirySeconds: this.#member.expirySeconds, text, options };
-    visit.standIn = new StandIn(clock, socket, visit.outbox, wanted, onJoined);
+    visit.standIn = new RemoteShareClient(clock, socket, visit.outbox, wanted, onJoined);
     await visit.standIn.ended;
   }
 }

@@ -6,7 +6,7 @@ import type { Response } from "../../remoting/command.ts";
 import type { Request } from "../../remoting/request.ts";
 import type { Answers, Host } from "./answers.ts";
 
-export class Door {
+export class PeerRequestHandler {
   /** Set if this master has an MQTT port. */
   host: Host | undefined;
   readonly #broker: Operations;

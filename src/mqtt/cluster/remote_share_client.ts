@@ -35,7 +35,7 @@ interface Wanted {
   readonly options: SubscriptionOptions;
 }
 
-export class StandIn {
+export class RemoteShareClient {
   /** Rejects if the other master has refused it. */
   readonly ended: Promise<void>;
   readonly #clock: Clock;

@@ -39,7 +39,7 @@ export interface Found {
   readonly awaited?: Peer | undefined;
 }
 
-export class Homes {
+export class SessionOwners {
   readonly #context: HomesContext;
   /** The searches in progress. One is contested if a master that goes first has searched meanwhile. */
   readonly #searches = new Map<Key, Set<{ isContested: boolean }>>();

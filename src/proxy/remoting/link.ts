@@ -58,7 +58,7 @@ interface Call extends Relayed {
   reject(error: RelayError): void;
 }
 
-interface Member {
+interface BrokerLink {
   readonly address: string;
   readonly connection: Connection;
   readonly connectedMs: number;
@@ -70,7 +70,7 @@ interface Member {
 export class Link {
   readonly #name: string;
   readonly #options: LinkOptions;
-  #member: Member | undefined;
+  #member: BrokerLink | undefined;
   #waiting: Call[] = [];
   #isReaching = false;
   #isClosed = false;
@@ -218,7 +218,7 @@ export class Link {
     if (former !== undefined) this.#retire(former);
   }
 
-  #retire({ connection, unansweredCount }: Member): void {
+  #retire({ connection, unansweredCount }: BrokerLink): void {
     if (unansweredCount === 0) return connection.close();
     const timer = this.#options.clock.after(RETIRING_MS, () => connection.close());
     connection.onClose(() => timer.cancel());

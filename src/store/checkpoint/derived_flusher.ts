@@ -50,7 +50,7 @@ export interface DerivedFlusherOptions {
   thoroughIntervalMs: number;
   dispatcher: Dispatcher;
   flusher: LogFlusher;
-  index: Pick<MessageIndex, "flush" | "hurry" | "lastUpdatePhysicalOffset"> | undefined;
+  index: Pick<MessageIndex, "flush" | "onClosing" | "lastUpdatePhysicalOffset"> | undefined;
   checkpoint: Checkpoint;
   markFile: DurableMarkFile;
   /** Syncs all queue files at once; false if the platform has no such call. */
@@ -114,9 +114,9 @@ export class DerivedFlusher {
   }
 
   /** Called on close: makes a running flush end soon, possibly unfinished. */
-  hurry(): void {
+  onClosing(): void {
     this.#isHurried = true;
-    this.#options.index?.hurry();
+    this.#options.index?.onClosing();
     this.#endPauses();
   }
 

@@ -46,7 +46,7 @@ export class MessageIndex implements KeyIndex {
   #failure: Error | undefined;
   /** Serializes flushes. */
   #flushed: Promise<void> = Promise.resolve();
-  #hurry = new AbortController();
+  #closing = new AbortController();
 
   static open(options: MessageIndexOptions): MessageIndex {
     const index = new MessageIndex(options);
@@ -148,8 +148,8 @@ export class MessageIndex implements KeyIndex {
   }
 
   /** Called on close: flushes stop pausing. */
-  hurry(): void {
-    this.#hurry.abort();
+  onClosing(): void {
+    this.#closing.abort();
   }
 
   /** Drops the entries from `physicalOffset` on, after the log was truncated there. */
@@ -238,7 +238,7 @@ export class MessageIndex implements KeyIndex {
   async #link(file: IndexFile): Promise<void> {
     const { clock, mayWrite } = this.#options;
     await mayWrite?.();
-    const { signal } = this.#hurry;
+    const { signal } = this.#closing;
     const pause = async (sliceMs: number) => {
       // Not the clock's timers, which do not keep the process alive.
       await setTimeout(pauseMsAfter(sliceMs), undefined, { signal }).catch(() => {});

@@ -90,14 +90,14 @@ export class LogFlusher {
   }
 
   /** Called on close: a sync that lacks a descriptor fails instead of being retried. */
-  hurry(): void {
+  onClosing(): void {
     this.#isHurried = true;
   }
 
   /** Stops the timer and flushes all written data and any truncation. @throws I/O errors */
   async stop(): Promise<void> {
     this.#timer.cancel();
-    this.hurry();
+    this.onClosing();
     await this.#running;
     await this.flushed();
     await this.#log.syncCut();

@@ -34,7 +34,7 @@ export interface StoredQueues extends ReadableQueues {
 /** Told that a queue is about to begin at `offset`, because the messages from `fromOffset` on have expired. */
 export type ExpiryListener = (topic: string, queueId: number, fromOffset: number, offset: number) => void;
 
-interface Floor {
+interface RetentionStart {
   readonly topic: string;
   readonly queueId: number;
   readonly retentionMs: number;
@@ -56,7 +56,7 @@ export class Retention {
   readonly #clock: Clock;
   readonly #openedMs: number;
   /** By topic and queue id. */
-  readonly #floors = new Map<string, Map<number, Floor>>();
+  readonly #floors = new Map<string, Map<number, RetentionStart>>();
 
   constructor(queues: StoredQueues, clock: Clock) {
     this.#queues = queues;
@@ -130,7 +130,7 @@ export class Retention {
    * A read from before the floor continues there. It is not told that its offset is illegal: Java's consumers then
    * pause for so long that the floor would have passed them again.
    */
-  #readFromFloor(floor: Floor, offset: number, limits: GetLimits): GetResult | Promise<GetResult> {
+  #readFromFloor(floor: RetentionStart, offset: number, limits: GetLimits): GetResult | Promise<GetResult> {
     const { topic, queueId } = floor;
     const from = Math.max(offset, floor.offset);
     const check = (result: GetResult) => {
@@ -155,14 +155,14 @@ export class Retention {
   }
 
   /** The floor was just found. In a busy queue, a second check would fail again and again. */
-  #readAtFloor(floor: Floor, offset: number, limits: GetLimits): GetResult | Promise<GetResult> {
+  #readAtFloor(floor: RetentionStart, offset: number, limits: GetLimits): GetResult | Promise<GetResult> {
     const { topic, queueId, offset: from } = floor;
     const read = this.#queues.getMessages(topic, queueId, from, limits);
     const skipping = (result: GetResult) => skippingTo(from, offset, floor, result);
     return read instanceof Promise ? read.then(skipping) : skipping(read);
   }
 
-  #floorOf(topic: string, queueId: number, retentionMs: number): Floor {
+  #floorOf(topic: string, queueId: number, retentionMs: number): RetentionStart {
     const known = this.#floors.get(topic)?.get(queueId);
     if (known?.retentionMs === retentionMs) return known;
     const { reportedOffset } = known ?? {};
@@ -174,7 +174,7 @@ export class Retention {
   }
 
   /** @returns a promise if tiered storage may move the floor further */
-  #advance(floor: Floor): Promise<void> | undefined {
+  #advance(floor: RetentionStart): Promise<void> | undefined {
     const { topic, queueId, retentionMs } = floor;
     const oldestMs = this.#clock.nowMs() - retentionMs + 1;
     floor.searchedMs = this.#clock.monotonicMs();
@@ -182,7 +182,7 @@ export class Retention {
     return this.#queues.exactOffsetAt(topic, queueId, oldestMs)?.then((offset) => this.#raise(floor, offset));
   }
 
-  #raise(floor: Floor, offset: number): void {
+  #raise(floor: RetentionStart, offset: number): void {
     const { topic, queueId, retentionMs } = floor;
     // If the first message is young enough, earlier ones may be too: a slave's master may have them.
     if (offset <= Math.max(floor.offset, this.#queues.minOffset(topic, queueId))) return;
@@ -199,7 +199,7 @@ export class Retention {
 const NOTHING = { status: "NO_MATCHED_MESSAGE", records: [], messageCount: 0, byteCount: 0 } as const;
 
 /** The result of a read at `from`, for a reader that is at `offset`. */
-function skippingTo(from: number, offset: number, floor: Floor, result: GetResult): GetResult {
+function skippingTo(from: number, offset: number, floor: RetentionStart, result: GetResult): GetResult {
   const minOffset = Math.max(result.minOffset, floor.offset);
   const isAtEnd = from > offset && result.status === "OFFSET_OVERFLOW_ONE";
   return { ...result, minOffset, status: isAtEnd ? "NO_MATCHED_MESSAGE" : result.status };

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { Beats } from "../../../src/base/loop/periodic_tasks.ts";
+import { PeriodicTasks } from "../../../src/base/loop/periodic_tasks.ts";
 import { systemClock } from "../../../src/base/loop/system_clock.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { until } from "../../harness/until.ts";
 
-describe("Beats", () => {
+describe("PeriodicTasks", () => {
   let clock: ManualClock;
-  let beats: Beats;
+  let beats: PeriodicTasks;
   let wakeUps: number;
   let seen: string[];
 
@@ -22,7 +22,7 @@ describe("Beats", () => {
     beginMs = clock.monotonicMs();
     wakeUps = 0;
     seen = [];
-    beats = new Beats({
+    beats = new PeriodicTasks({
       nowMs: () => clock.nowMs(),
       monotonicMs: () => clock.monotonicMs(),
       after: (delayMs, callback) => clock.after(delayMs, () => (wakeUps++, callback())),
@@ -43,7 +43,7 @@ describe("Beats", () => {
   test("long periods align to half seconds of the wall clock", () => {
     clock = new ManualClock(1_700_000_000_130);
     beginMs = -130;
-    beats = new Beats(clock);
+    beats = new PeriodicTasks(clock);
     clock.advance(250);
     beats.every(500, note("a"));
     clock.advance(70);

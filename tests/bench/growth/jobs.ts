@@ -291,7 +291,7 @@ export const JOBS: readonly Job[] = [
       for (let n = 1; n <= size; n++) {
         index.put("t", undefined, "k", n * 100, startMs + (n === 1 ? 0 : 60_000));
       }
-      index.hurry();
+      index.onClosing();
       await index.flush();
       return async () => {
         assert.deepEqual(await index.query("t", "k", 64, 0, startMs + 1000), [100]);

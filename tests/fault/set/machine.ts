@@ -7,9 +7,9 @@ import { Buffer } from "node:buffer";
 import { Durability, type Outcome } from "../../../src/broker/durability/durability.ts";
 import { listenForSlaves } from "../../../src/broker/replication/classic/replica_set.ts";
 import {
-  Member,
   type OpenedBroker,
   type Opening,
+  SetMember,
 } from "../../../src/broker/replication/controlled/member.ts";
 import type { MemberRole } from "../../../src/broker/replication/controlled/member_role.ts";
 import { queryMessageHandlers } from "../../../src/broker/pull/query_message.ts";
@@ -73,7 +73,7 @@ export class Machine {
   id: number | undefined;
   readonly name: string;
   readonly #world: World;
-  #member: Member | undefined;
+  #member: SetMember | undefined;
   #durability: Durability | undefined;
   #bootCount = 0;
   /** What its member believes; true from a power cut under ASYNC_FLUSH until the member has started. */
@@ -104,7 +104,7 @@ export class Machine {
     const { time, requests, settings, onError } = this.#world;
     const process = this.process = new Process(this.name, time);
     const { files } = this;
-    this.#member = new Member({
+    this.#member = new SetMember({
       settings,
       files,
       clock: process,

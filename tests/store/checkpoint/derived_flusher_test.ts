@@ -110,7 +110,7 @@ test("messages that arrive during a sync count for the next checkpoint", async (
       isLate = true;
       return Promise.resolve();
     },
-    hurry: () => {},
+    onClosing: () => {},
   });
   let isLate = false;
   let late = 0;
@@ -133,7 +133,7 @@ test("the checkpoint does not advance if index, queue or log fails to sync", asy
   const { derived, store, durable } = newDerived({
     lastUpdatePhysicalOffset: 0,
     flush: () => Promise.reject(new Error("no index")),
-    hurry: () => {},
+    onClosing: () => {},
   });
   const end = store();
   await assert.rejects(derived.flush(true), /no index/);
@@ -233,13 +233,13 @@ test("closing does not wait for pauses", async () => {
   const index = {
     lastUpdatePhysicalOffset: 0,
     flush: () => Promise.resolve(),
-    hurry: () => void (isIndexHurried = true),
+    onClosing: () => void (isIndexHurried = true),
   };
   const { clock, derived, store } = newDerived(index, { writeMs: 150 });
   store();
   const flushed = derived.flush();
   await until(() => clock.timerCount > 0);
-  derived.hurry();
+  derived.onClosing();
   await flushed;
   assert.ok(isIndexHurried);
 });

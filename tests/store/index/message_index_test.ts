@@ -495,7 +495,7 @@ test("a flush on a slow disk pauses briefly, except on close", async () => {
   await index.flush();
   fill(index, 3, 90);
   const flushed = index.flush();
-  index.hurry();
+  index.onClosing();
   await flushed;
   assertFound(index, 0, 90);
   await index.close();
@@ -528,7 +528,7 @@ test("a query finds a key's old message behind 900,000 newer entries, and pauses
   const index = new Setup().open({ entryCount: 1_000_000 });
   index.put("topic", undefined, "busy", 100, START_MS);
   for (let i = 2; i < 900_000; i++) index.put("topic", undefined, "busy", 100 * i, START_MS + 60_000);
-  index.hurry();
+  index.onClosing();
   await index.flush();
   const found = index.query("topic", "busy", 64, 0, START_MS + 1000);
   assert.deepEqual(await found, [100]);

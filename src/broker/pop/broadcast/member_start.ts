@@ -15,7 +15,7 @@ import { NO_OFFSET } from "../../offsets/offset_table.ts";
 import { isCompacted } from "../../topics/compaction.ts";
 import type { Cursors } from "../cursors/cursors.ts";
 import { firstSince, type GroupStartsOptions } from "../group_starts.ts";
-import type { Member, Members } from "./members.ts";
+import type { BroadcastMember, Members } from "./members.ts";
 
 /** Covers the way of the pop to the broker. */
 const MARGIN_MS = 1000;
@@ -73,7 +73,7 @@ export function startMember(
 function startInTopic(
   { store, cursors, members }: MemberStartOptions,
   { topicName: topic, readQueueNums }: TopicConfig,
-  { group, name }: Member,
+  { group, name }: BroadcastMember,
   timeMs: number,
 ): void {
   // What the group had left to do when it began to broadcast goes to its first member.

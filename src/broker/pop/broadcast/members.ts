@@ -51,7 +51,7 @@ export interface MembersOptions {
   readonly isSlave: boolean;
 }
 
-export interface Member {
+export interface BroadcastMember {
   readonly group: string;
   readonly clientId: string;
   /** See `memberNameOf`. */
@@ -65,7 +65,7 @@ export interface Member {
 export class Members {
   readonly #options: MembersOptions;
   /** By group and client id. */
-  readonly #groups = new Map<string, Map<string, Member>>();
+  readonly #groups = new Map<string, Map<string, BroadcastMember>>();
   readonly #clientIds = new WeakMap<Clients, ReadonlySet<string>>();
   #count = 0;
   #sweepCount = 0;
@@ -102,7 +102,7 @@ export class Members {
    * Notes a pop of a broadcasting group.
    * @throws ResponseError if the client names no id, or the group has no room
    */
-  join(group: string, clientId: string | undefined): Member {
+  join(group: string, clientId: string | undefined): BroadcastMember {
     if (!clientId || clientId.length > MAX_CLIENT_ID_LENGTH) {
       throw new ResponseError(
         ResponseCode.NO_PERMISSION,
@@ -139,7 +139,7 @@ export class Members {
   }
 
   /** All members, or those that read a topic. Empty unless the group broadcasts. */
-  of(group: string, topic?: string): Member[] {
+  of(group: string, topic?: string): BroadcastMember[] {
     const members = this.#groups.get(group);
     if (members === undefined || !this.#broadcasts(group)) return [];
     const { offsets } = this.#options;
@@ -147,18 +147,18 @@ export class Members {
   }
 
   /** The members whose backlog is the group's: those that are there, or else all. */
-  counted(group: string, topic: string): Member[] {
+  counted(group: string, topic: string): BroadcastMember[] {
     const members = this.of(group, topic);
     const present = members.filter((member) => this.isPresent(member));
     return present.length > 0 ? present : members;
   }
 
-  isPresent(member: Member): boolean {
+  isPresent(member: BroadcastMember): boolean {
     return this.#isConnected(member) || this.#options.clock.monotonicMs() - member.seenMs < member.graceMs;
   }
 
   /** How long a member that stays away is kept. */
-  leftMs({ group, seenMs, graceMs }: Member): number {
+  leftMs({ group, seenMs, graceMs }: BroadcastMember): number {
     const { clock, groups } = this.#options;
     const timeoutMs = memberTimeoutMs(groups.get(group)?.attributes.get(MEMBER_TIMEOUT)) ??
       memberTimeoutMs()!;
@@ -191,7 +191,7 @@ export class Members {
     return broadcasts(this.#options.groups.get(group));
   }
 
-  #isConnected({ group, clientId }: Member): boolean {
+  #isConnected({ group, clientId }: BroadcastMember): boolean {
     const clients = this.#options.clientsOf?.(group);
     if (clients === undefined) return false;
     const ids = this.#clientIds.get(clients) ?? new Set(clients.map((client) => client.clientId));
@@ -199,7 +199,7 @@ export class Members {
     return ids.has(clientId);
   }
 
-  #add(group: string, clientId: string): Member {
+  #add(group: string, clientId: string): BroadcastMember {
     const name = memberNameOf(group, clientId);
     const seenMs = this.#options.clock.monotonicMs();
     const member = { group, clientId, name, seenMs, graceMs: 0 };
@@ -210,7 +210,7 @@ export class Members {
 
   /** Clients that keep restarting must not lock themselves out. @throws ResponseError */
   #makeRoom(group: string): void {
-    const members = this.#groups.get(group) ?? new Map<string, Member>();
+    const members = this.#groups.get(group) ?? new Map<string, BroadcastMember>();
     const isGroupFull = members.size >= MAX_MEMBERS_PER_GROUP;
     if (!isGroupFull && this.#count < MAX_MEMBERS) return;
     const away = [...members.values()].filter((member) => !this.isPresent(member));
@@ -225,7 +225,7 @@ export class Members {
     );
   }
 
-  #remove({ group, clientId, name }: Member): void {
+  #remove({ group, clientId, name }: BroadcastMember): void {
     const members = this.#groups.get(group)!;
     members.delete(clientId);
     this.#count--;
@@ -237,7 +237,7 @@ export class Members {
    * The group's offsets in a topic go with the last member that reads it: nobody is owed that backlog. Those in a
    * retry topic stay, and tell the next member which resent letters are done.
    */
-  #expire(member: Member): void {
+  #expire(member: BroadcastMember): void {
     const { offsets } = this.#options;
     const { group, clientId, name } = member;
     const topics = offsets.topicsOf(name).filter((topic) => !isRetryTopic(topic));

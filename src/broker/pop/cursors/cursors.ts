@@ -39,8 +39,8 @@ import {
   writeStart,
   writeState,
 } from "./entries.ts";
-import { Floors } from "./pending_offset_commits.ts";
-import { exceptionFor, isRowExcepted, type Scope, UnflushedMoves } from "./moves.ts";
+import { PendingOffsetCommits } from "./pending_offset_commits.ts";
+import { exceptionFor, isRowExcepted, type Scope, UnflushedResets } from "./moves.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
@@ -75,8 +75,8 @@ export class Cursors implements OffsetMoves {
   readonly #options: CursorsOptions;
   readonly #table = new CursorTable();
   readonly #journal: StateJournal;
-  readonly #floors: Floors;
-  readonly #moves: UnflushedMoves;
+  readonly #floors: PendingOffsetCommits;
+  readonly #moves: UnflushedResets;
   #state: "UNREAD" | "OPEN" | "LOST" | "STOPPED";
   /** Pending while the mark is being saved. Never rejects. */
   #marking: Promise<void> | undefined;
@@ -86,8 +86,8 @@ export class Cursors implements OffsetMoves {
   constructor(options: CursorsOptions) {
     this.#options = options;
     this.#state = options.isSlave ? "STOPPED" : "UNREAD";
-    this.#floors = new Floors(options.store, options.offsets);
-    this.#moves = new UnflushedMoves(options.store);
+    this.#floors = new PendingOffsetCommits(options.store, options.offsets);
+    this.#moves = new UnflushedResets(options.store);
     this.#journal = new StateJournal({
       ...options,
       topic: DELIVERY_TOPIC,

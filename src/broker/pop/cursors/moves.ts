@@ -18,7 +18,7 @@ export function isRowExcepted(exceptions: ReadonlySet<string>, { topic, group }:
 }
 
 /** The moves that a failed write can still take from the journal. */
-export class UnflushedMoves {
+export class UnflushedResets {
   readonly #store: { readonly flushedOffset: number };
   /** In log order. An end is Infinity until the entries are appended. */
   readonly #steps: { endOffset: number; readonly exceptions: string[] }[] = [];

@@ -11,7 +11,7 @@ interface Step {
   readonly floors: Map<Cursor, number>;
 }
 
-export class Floors {
+export class PendingOffsetCommits {
   readonly #store: { readonly flushedOffset: number };
   readonly #offsets: Pick<ConsumerOffsets, "query" | "commitFloor">;
   readonly #changed = new Set<Cursor>();

@@ -46,7 +46,7 @@ export interface MemberOptions extends LinkOptions {
   readonly open: (opening: Opening) => Promise<OpenedBroker>;
 }
 
-export class Member {
+export class SetMember {
   /** Resolves when the broker has a role, or the first attempt to get one has failed. */
   readonly firstAttempt: Promise<void>;
   readonly disk: DiskWatch;

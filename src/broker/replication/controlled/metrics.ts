@@ -3,10 +3,10 @@ import { join } from "node:path";
 import type { Files } from "../../../store/files/files.ts";
 import { cutDirectory } from "../../../store/recovery/log_cut.ts";
 import { type Family, gauge } from "../../../base/metric_family.ts";
-import type { Member } from "./member.ts";
+import type { SetMember } from "./member.ts";
 import type { MemberRole } from "./member_role.ts";
 
-export function memberMetrics(member: Member, role: MemberRole, files: Files): Family[] {
+export function memberMetrics(member: SetMember, role: MemberRole, files: Files): Family[] {
   const { store, inSync, following } = role;
   const members = () => inSync?.known.members ?? member.state?.syncStateSet ?? [];
   const directory = cutDirectory(store.directory.path);

@@ -51,8 +51,8 @@ export interface RelayPort {
   readonly forwarding: Dispatch | undefined;
 }
 
-/** Of a master: whether enough slaves are in sync for it to accept sends. */
-type Mastery = { readonly hasEnough: boolean };
+/** Whether enough slaves are in sync for the master to accept sends. */
+type MasterState = { readonly hasEnough: boolean };
 type Log = Pick<MessageStore, "minPhysicalOffset" | "dispatchedOffset">;
 
 export interface SendRelayOptions {
@@ -75,7 +75,7 @@ interface Held {
 
 export class SendRelay {
   readonly #options: SendRelayOptions;
-  #mastery: Mastery | undefined;
+  #masterState: MasterState | undefined;
   #log: Log | undefined;
   #phase: "steady" | "leaving" | "closing" | "settling" = "closing";
   #phaseEndMs = Infinity;
@@ -104,15 +104,15 @@ export class SendRelay {
 
   /** The broker is about to reopen. */
   onClosing(): void {
-    if (this.#mastery !== undefined) this.#steppedDownMs = this.#options.clock.monotonicMs();
-    this.#mastery = undefined;
+    if (this.#masterState !== undefined) this.#steppedDownMs = this.#options.clock.monotonicMs();
+    this.#masterState = undefined;
     this.#enter("closing", Infinity);
   }
 
-  /** @param mastery undefined for a slave */
-  onRole(mastery: Mastery | undefined, log: Log): void {
+  /** @param masterState undefined for a slave */
+  onRole(masterState: MasterState | undefined, log: Log): void {
     this.#log = log;
-    this.#mastery = mastery;
+    this.#masterState = masterState;
     this.#enter("settling", SETTLING_MS);
   }
 
@@ -144,21 +144,21 @@ export class SendRelay {
   #isSteady(): boolean {
     if (this.#phase === "steady") return true;
     const hasSettled = this.#phase === "settling" &&
-      (this.#mastery?.hasEnough ?? (!this.#isFormerMaster || this.#options.otherMaster() !== undefined));
+      (this.#masterState?.hasEnough ?? (!this.#isFormerMaster || this.#options.otherMaster() !== undefined));
     if (!hasSettled && this.#options.clock.monotonicMs() < this.#phaseEndMs) return false;
     this.#phase = "steady";
     return true;
   }
 
   get #isFormerMaster(): boolean {
-    return this.#mastery === undefined && (this.steppedDownAgoMs ?? Infinity) < FORWARDING_MS;
+    return this.#masterState === undefined && (this.steppedDownAgoMs ?? Infinity) < FORWARDING_MS;
   }
 
   #mustWait(request: Request, { serving }: RelayPort, isSteady: boolean): boolean {
     if (serving === undefined) return true;
     if (!isRelayed(request)) return false;
     if (!isSteady) return true;
-    if (this.#mastery !== undefined) return false;
+    if (this.#masterState !== undefined) return false;
     // A forwarded send can arrive before its receiver knows that it is elected.
     return this.#isFormerMaster ? !this.#mayForward(request) : forwardedEpochOf(request) >= 0;
   }
@@ -178,7 +178,9 @@ export class SendRelay {
     // The handover waits for the sends in flight, so the election then cuts none off.
     const isHandOver = request.code === RequestCode.EXCHANGE_BROKER_HA_INFO &&
       request.fields?.[HAND_OVER_FIELD] !== undefined;
-    if (isHandOver && request.isAdmitted && this.#mastery !== undefined) this.#enter("leaving", LEAVING_MS);
+    if (isHandOver && request.isAdmitted && this.#masterState !== undefined) {
+      this.#enter("leaving", LEAVING_MS);
+    }
   }
 
   #hold(request: Request, port: RelayPort): void {

@@ -27,7 +27,7 @@ import { lacksCompacted } from "../tables/compacted_copy.ts";
 import { lacksRetained } from "../tables/retained_copy.ts";
 import { copySteps } from "../tables/metadata_copy.ts";
 import { inheritLocks } from "./lock_copy.ts";
-import type { Member } from "./member.ts";
+import type { SetMember } from "./member.ts";
 import type { MemberRole } from "./member_role.ts";
 import type { SendRelay } from "./send_relay.ts";
 import type { SetSettings } from "./set_settings.ts";
@@ -61,7 +61,7 @@ export class SetRole implements ReplicaRole {
   readonly knownSlaves = [];
   readonly hasNoMaster = false;
   readonly lastMaster = { address: undefined, haAddress: undefined };
-  readonly #member: Member;
+  readonly #member: SetMember;
   readonly #role: MemberRole;
   readonly #settings: SetSettings;
   readonly #parts: SetParts;
@@ -71,7 +71,7 @@ export class SetRole implements ReplicaRole {
   #registering: Timer | undefined;
   #dispatch: Dispatch | undefined;
 
-  constructor(member: Member, role: MemberRole, settings: SetSettings, parts: SetParts) {
+  constructor(member: SetMember, role: MemberRole, settings: SetSettings, parts: SetParts) {
     this.#member = member;
     this.#role = role;
     this.#settings = settings;

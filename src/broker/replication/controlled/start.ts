@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Runs a broker in controller mode: a `Member` opens it, again for each role. Loaded only in that mode. */
+/** Runs a broker in controller mode: a `SetMember` opens it, again for each role. Loaded only in that mode. */
 import { join } from "node:path";
 import { atMost } from "../../../base/loop/at_most.ts";
 import { bootId } from "../../../base/os/boot_id.ts";
@@ -18,7 +18,7 @@ import { RecentMessages } from "../../dedup/recent_messages.ts";
 import { JsonFile } from "../../state/json_file.ts";
 import type { Listening, ServerOptions } from "../../servers.ts";
 import { confirmedStore } from "./confirmed_store.ts";
-import { Member, type OpenedBroker, type Opening } from "./member.ts";
+import { type OpenedBroker, type Opening, SetMember } from "./member.ts";
 import { MemberPorts } from "./member_ports.ts";
 import { memberMetrics } from "./metrics.ts";
 import { SendRelay } from "./send_relay.ts";
@@ -35,7 +35,7 @@ const MAX_HA_HEARTBEAT_MS = 500;
 /** What the parts of a broker need from its set. */
 export type Membership = ReturnType<typeof membershipOf> & {
   /** For a stop that waits for a peer, which may have failed together with the master. A role change goes on. */
-  hurry(stopping: unknown): unknown;
+  unlessRoleChanges(stopping: unknown): unknown;
 };
 
 export interface MemberBrokerOptions extends ServerOptions {
@@ -44,7 +44,7 @@ export interface MemberBrokerOptions extends ServerOptions {
   stopping?: AbortSignal;
   /** Set in controller mode, for each opening. Called once the store is recovered. */
   join?: (context: BrokerContext, store: MessageStore, network: Network | undefined) => Membership;
-  /** Set in controller mode. See `Member.currentAsOfMs`. */
+  /** Set in controller mode. See `SetMember.currentAsOfMs`. */
   currentAsOfMs?: () => number;
   /** Outlives the broker, so that a new master has its windows at once. */
   recentMessages?: RecentMessages;
@@ -107,7 +107,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
         ...membershipOf(member, relay, setSettings, opening, (opened) => {
           setRole = opened;
         }, ...given),
-        hurry: (stopping) =>
+        unlessRoleChanges: (stopping) =>
           isHurried ? atMost(clock, HURRIED_CLOSE_MS, Promise.resolve(stopping)) : stopping,
       }),
     }).catch(async (error) => {
@@ -127,7 +127,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
       },
     };
   };
-  const member: Member = new Member({
+  const member: SetMember = new SetMember({
     files,
     clock,
     open,
@@ -156,7 +156,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
 }
 
 function membershipOf(
-  member: Member,
+  member: SetMember,
   relay: SendRelay,
   setSettings: SetSettings,
   opening: Opening,

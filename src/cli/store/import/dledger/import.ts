@@ -13,7 +13,7 @@ import { diskReader } from "../../../../store/inspect/reader.ts";
 import type { Surroundings } from "../../../command/command.ts";
 import { confirm } from "../../../command/confirm.ts";
 import { convert, requireTarget } from "./convert.ts";
-import { type Member, openMember, openTables } from "./member.ts";
+import { type DledgerMember, openMember, openTables } from "./member.ts";
 import { describe, factsOf } from "./report.ts";
 import { surveyMembers } from "./survey.ts";
 
@@ -74,7 +74,7 @@ export async function importDLedger(options: DLedgerImport, surroundings: Surrou
     }
   };
   try {
-    const members: Member[] = [];
+    const members: DledgerMember[] = [];
     for (const directory of new Set(sources)) members.push(await open(directory));
     const tablesFrom = tablesSource ? await openTables(files, reader, tablesSource) : undefined;
     const context = { files, reader, settings, onProgress };

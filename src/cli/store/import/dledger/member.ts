@@ -26,7 +26,7 @@ export interface MemberTables {
   readonly hasCrashed: boolean;
 }
 
-export interface Member extends MemberTables {
+export interface DledgerMember extends MemberTables {
   /** Its `dLegerSelfId`. */
   readonly id: string;
   readonly layout: StoreLayout;
@@ -44,7 +44,7 @@ export async function openMember(
   reader: StoreReader,
   directory: string,
   places: LogPlaces,
-): Promise<Member> {
+): Promise<DledgerMember> {
   const names = dledgerDirectoriesOf(files, directory);
   if (names.length !== 1) {
     throw new Error(

@@ -11,7 +11,7 @@ import type { StoreReader } from "../../../../store/inspect/reader.ts";
 import type { QueueToBuild } from "../../../../store/inspect/rebuild.ts";
 import { isDirectoryName } from "../../../../store/queues/queue_files.ts";
 import { EntryFile, type EntryHeader } from "./entries.ts";
-import type { Member, MemberTables } from "./member.ts";
+import type { DledgerMember, MemberTables } from "./member.ts";
 import { type EntryRun, type Pause, scanEntries, scanOrdinary } from "./scan.ts";
 
 const MAX_DISORDER_MS = 1000;
@@ -23,9 +23,9 @@ export interface SurveyContext {
 }
 
 export interface Survey {
-  readonly ends: ReadonlyMap<Member, EntryHeader | undefined>;
+  readonly ends: ReadonlyMap<DledgerMember, EntryHeader | undefined>;
   /** The member whose log is imported. */
-  readonly member: Member;
+  readonly member: DledgerMember;
   readonly tablesFrom: MemberTables;
   readonly runs: readonly EntryRun[];
   readonly queues: readonly QueueToBuild[];
@@ -38,11 +38,11 @@ export interface Survey {
 /** @param tablesFrom by default the member that was leader last, as far as its tables show */
 export async function surveyMembers(
   context: SurveyContext,
-  members: readonly Member[],
+  members: readonly DledgerMember[],
   tablesFrom: MemberTables = members.toSorted(byNewerTables)[0],
 ): Promise<Survey> {
   const { reader } = context;
-  const ends = new Map<Member, EntryHeader | undefined>();
+  const ends = new Map<DledgerMember, EntryHeader | undefined>();
   for (const one of members) {
     ends.set(one, await lastEntryOf(reader, one, pauseOf(context, "comparing", one)));
   }
@@ -77,13 +77,13 @@ export async function surveyMembers(
   return { ends, member, tablesFrom, runs, queues: queues.queues, lastTimesMs, messageCount, byteCount };
 }
 
-export function pauseOf({ onProgress }: SurveyContext, what: string, member: Member): Pause {
+export function pauseOf({ onProgress }: SurveyContext, what: string, member: DledgerMember): Pause {
   const files = [...member.ordinaryFiles, ...member.entryFiles];
   return (offset) => onProgress(what, offset - files[0].start, files.length * member.fileBytes);
 }
 
 /** Reads only the last two files that have entries. */
-async function lastEntryOf(reader: StoreReader, { entryFiles }: Member, pause: Pause) {
+async function lastEntryOf(reader: StoreReader, { entryFiles }: DledgerMember, pause: Pause) {
   const last = entryFiles.findLastIndex((file) => !new EntryFile(reader, file).isEmptyAt(file.start));
   const runs = await scanEntries(reader, entryFiles.slice(Math.max(0, last - 1)), () => {}, pause);
   return runs.at(-1)?.last;
@@ -127,7 +127,7 @@ class QueueSurvey {
   readonly #hasCrashed: boolean;
   #lastDispatchedOffset = -1;
 
-  constructor(reader: StoreReader, { layout, hasCrashed }: Member, tablesFrom: MemberTables) {
+  constructor(reader: StoreReader, { layout, hasCrashed }: DledgerMember, tablesFrom: MemberTables) {
     this.#tablesFrom = tablesFrom;
     this.#hasCrashed = hasCrashed;
     for (const place of layout.queues) {

@@ -7,7 +7,7 @@ import { onCluster, onGroup, onTopic } from "../access.ts";
 import { type Consumes, onMessage, onMessagesOf } from "../copies.ts";
 import type { NeedsByName } from "./needs.ts";
 
-export function inquiryNeeds(cluster: string, consumes: Consumes): NeedsByName {
+export function diagnosticsNeeds(cluster: string, consumes: Consumes): NeedsByName {
   return {
     GET_GROUP_STATUS: ({ consumerGroup, topic }) =>
       consumerGroup
