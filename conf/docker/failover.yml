@@ -79,7 +79,7 @@ services:
     ulimits:
       nofile: 1048576
   namesrv-1:
-    image: rmq:0.1.0
+    image: rmq:0.3.0
     build:
       context: ../..
       dockerfile: conf/docker/Dockerfile
@@ -100,7 +100,7 @@ services:
     ulimits:
       nofile: 1048576
   namesrv-2:
-    image: rmq:0.1.0
+    image: rmq:0.3.0
     pull_policy: never
     depends_on:
       - namesrv-1
@@ -120,7 +120,7 @@ services:
     ulimits:
       nofile: 1048576
   namesrv-3:
-    image: rmq:0.1.0
+    image: rmq:0.3.0
     pull_policy: never
     depends_on:
       - namesrv-1
@@ -140,7 +140,7 @@ services:
     ulimits:
       nofile: 1048576
   broker-a-1:
-    image: rmq:0.1.0
+    image: rmq:0.3.0
     pull_policy: never
     depends_on:
       - namesrv-1
@@ -171,7 +171,7 @@ services:
     ulimits:
       nofile: 1048576
   broker-a-2:
-    image: rmq:0.1.0
+    image: rmq:0.3.0
     pull_policy: never
     depends_on:
       - namesrv-1
@@ -202,7 +202,7 @@ services:
     ulimits:
       nofile: 1048576
   broker-a-3:
-    image: rmq:0.1.0
+    image: rmq:0.3.0
     pull_policy: never
     depends_on:
       - namesrv-1

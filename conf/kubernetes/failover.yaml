@@ -237,7 +237,7 @@ spec:
       containers:
         - name: server
           imagePullPolicy: IfNotPresent
-          image: rmq:0.1.0
+          image: rmq:0.3.0
           args:
             - namesrv
             - --set=listenPort=9876
@@ -363,7 +363,7 @@ spec:
       containers:
         - name: server
           imagePullPolicy: IfNotPresent
-          image: rmq:0.1.0
+          image: rmq:0.3.0
           args:
             - broker
             - --set=minInSyncReplicas=2

@@ -53,7 +53,7 @@ export function brokerState(info: ReadonlyMap<string, string>): BrokerState {
   };
 }
 
-/** `5.4.0` for an Apache broker; `rmq-0.1.0/5.4.0` for rmq. One word, so that `awk` can split tables. */
+/** `5.4.0` for an Apache broker; `rmq-0.3.0/5.4.0` for rmq. One word, so that `awk` can split tables. */
 export function versionText(info: ReadonlyMap<string, string>): string {
   const protocol = shortVersion(info.get("brokerVersionDesc") ?? "");
   return info.has("rmqVersion") ? `rmq-${info.get("rmqVersion")}/${protocol}` : protocol;

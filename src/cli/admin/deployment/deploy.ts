@@ -171,7 +171,7 @@ export const upgradeCommand = adminCommand({
   isLocal: true,
   operands,
   options: { ...executableOption, ...rolloutOptions },
-  examples: [["cluster upgrade prod --executable rmq-0.2.0-linux-x64/rmq", "Upgrade to that executable"]],
+  examples: [["cluster upgrade prod --executable rmq-0.3.0-linux-x64/rmq", "Upgrade to that executable"]],
   async run(context) {
     const { given, operands: [folder], out, surroundings } = context;
     const site = hostsSite(folder, readDescription(folder));
