@@ -101,6 +101,7 @@ const ORDER: Record<string, readonly string[]> = {
   ],
   broker: [
     "broker.ts",
+    "open_parts.ts",
     "replication/controlled",
     "handler_table.ts servers.ts access.ts replication/acting_master",
     "operations.ts admin_effects.ts",

@@ -77,7 +77,8 @@ export async function openBrokerAccess(
   );
   const keptQuotas = openQuotas(context, quotas);
   const { control, gate, protect, requireSuperUser } = openAccess({
-    ...context,
+    clock: context.clock,
+    isSlave: context.isSlave,
     quotas,
     users,
     lease,

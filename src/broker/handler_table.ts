@@ -81,7 +81,12 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
     ...recallHandlers(operations.recall, settings),
     ...endTransactionHandlers(operations.endTransaction, parts.transactions.resumeCheck),
     ...replyHandlers({
-      ...parts,
+      topics: parts.topics,
+      statistics: parts.statistics,
+      mayProduce: parts.mayProduce,
+      clock: parts.clock,
+      storeHost: parts.storeHost,
+      settings,
       ...intakeOf(parts),
       connectionOf: (id) => clients.connectionOf(id),
       count: ({ user, body }, topic) => countUndelayed(parts.quotas, user, topic, body?.length ?? 0),
@@ -106,12 +111,17 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
     ...heartbeatHandlers(parts, operations.heartbeat),
     ...groupMembersHandlers(parts),
     ...queryAssignmentHandlers({
-      ...parts,
+      clients: parts.clients,
+      settings: parts.settings,
       queuesOf: (topic) => parts.clusterQueues.of(topic),
       modeOf: (topic, group) => parts.pop.modes.get(topic, group),
     }),
     ...consumerOffsetHandlers({
-      ...parts,
+      offsets: parts.offsets,
+      resets: parts.resets,
+      groups: parts.groups,
+      topics: parts.topics,
+      settings: parts.settings,
       minOffset: (topic, queueId) => store.minOffset(topic, queueId),
       isOffsetZeroHot: (topic, queueId) => store.isHot(topic, queueId, 0),
       popStateOf: (topic, group, queueId) => ({
@@ -120,21 +130,24 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
       }),
     }),
     ...queueOffsetHandlers(store, parts.topics),
-    ...queueLockHandlers({ ...parts, quorum: new LockQuorum({ ...parts, others }) }),
+    ...queueLockHandlers({
+      locks: parts.locks,
+      quorum: new LockQuorum({ clock: parts.clock, client, settings: parts.settings, others }),
+    }),
   ];
 }
 
 function adminHandlers(parts: BrokerParts): [number, Handler][] {
-  const { offsets, statistics, settings } = parts;
-  const common = {
-    ...parts,
-    brokerName: settings().brokerName,
-    queues: parts.store,
-    metadataPageCount: () => settings().metadataPageCount,
-  };
+  const { settings, clock, store, topics, groups, offsets, clients, statistics } = parts;
+  const { brokerName } = settings();
+  const metadataPageCount = () => settings().metadataPageCount;
   const changing = [
     ...adminTopicHandlers({
-      ...common,
+      clock,
+      brokerName,
+      topics,
+      queues: store,
+      metadataPageCount,
       belongings: {
         groupsOf: (topic) => offsets.groupsOf(topic),
         forget: (topic) => forgetTopic(parts, topic),
@@ -147,13 +160,21 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       deletedTopics: () => parts.deletedTopics.ends,
     }),
     ...adminGroupHandlers({
-      ...common,
+      clock,
+      groups,
+      metadataPageCount,
       removeOffsets: (group) => removeOffsets(parts, group),
       beforeReceive: (topic, group) => orderForFifo(parts, topic, group),
       removeStatistics: (group) => statistics.removeGroup(group),
     }),
     ...adminOffsetHandlers({
-      ...common,
+      clock,
+      brokerName,
+      topics,
+      groups,
+      offsets,
+      clients,
+      queues: store,
       brokerAddress: parts.address,
       groupNames: () => parts.groups.table.groups.keys(),
       popProgressOf: (...queue) => parts.pop.members.progressOf(...queue),
@@ -161,7 +182,11 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       deliveredCount: (topic, group) => statistics.deliveredCount(topic, group),
     }),
     ...adminResetHandlers({
-      ...common,
+      brokerName,
+      topics,
+      groups,
+      clients,
+      queues: store,
       offsets: {
         query: (group, topic, queueId) => offsets.query(group, topic, queueId),
         reset(group, topic, queueId, offset) {
@@ -178,7 +203,11 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
     }),
     ...diagnosticsHandlers(parts.diagnostics),
     ...adminBrokerHandlers({
-      ...parts,
+      clock,
+      store,
+      topics,
+      clients,
+      statistics,
       forgetTopic: (topic) => forgetTopic(parts, topic),
       runtimeInfo: () => runtimeInfoOf(parts),
       haStatus: () => parts.replicaSet.status(),
@@ -188,13 +217,18 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
   ];
   return [
     ...answeredWhenKept(parts, changing),
-    ...adminClientsHandlers(common),
+    ...adminClientsHandlers({ brokerName, clients, topics, groups, store }),
     ...connectedHandlers(parts),
     ...parts.health.handlers(),
     ...adminTimerHandlers(parts),
     ...adminMqttHandlers(parts),
     ...adminRocksdbHandlers(settings),
     ...correctionOffsetHandlers(parts),
-    ...adminConfigHandlers({ ...parts, blackList: parts.configBlackList }),
+    ...adminConfigHandlers({
+      config: parts.config,
+      onPermissionChanged: parts.onPermissionChanged,
+      onNameServersChanged: parts.onNameServersChanged,
+      blackList: parts.configBlackList,
+    }),
   ];
 }

@@ -125,18 +125,25 @@ export interface Operations extends PopOperations, LiteOperations, FastSendOpera
 }
 
 export function openOperations(parts: BrokerParts): Operations {
-  const { clients, filters, transactions } = parts;
-  const { clusterName, brokerName, brokerRole, delayLevelsMs } = parts.settings();
-  const writing = {
-    ...parts,
-    ...intakeOf(parts),
-    clusterName,
-    brokerName,
-    delayLevelCount: delayLevelsMs.length,
-    timed: (draft: MessageDraft) => parts.timers.draftFor(draft),
-  };
+  const { settings, clock, storeHost, topics, groups, clients, filters, statistics, transactions } = parts;
+  const { clusterName, brokerName, brokerRole, delayLevelsMs } = settings();
+  const { store, durability } = intakeOf(parts);
+  const delayLevelCount = delayLevelsMs.length;
+  const timed = (draft: MessageDraft) => parts.timers.draftFor(draft);
   const send = sendOperation({
-    ...writing,
+    published: parts.published,
+    statistics,
+    brokerName,
+    dedup: parts.dedup,
+    requireMembers: parts.requireMembers,
+    topics,
+    groups,
+    clock,
+    storeHost,
+    clusterName,
+    delayLevelCount,
+    timed,
+    settings,
     // A producer that does not wait needs no replicas. [RMQ CommitLog.needHandleHA]
     ...intakeOf(parts, ({ propertyMap }) => mayWait(propertyMap)),
     hasLocks: (group) => parts.locks.hasLiveLock(group),
@@ -146,15 +153,41 @@ export function openOperations(parts: BrokerParts): Operations {
     ...viewOf(parts),
     send,
     ...fastSendOperations(parts.fastPuts, send),
-    sendBack: sendBackOperation(writing),
+    sendBack: sendBackOperation({
+      store,
+      durability,
+      topics,
+      groups,
+      statistics,
+      retentions: parts.retentions,
+      storeHost,
+      delayLevelCount,
+      settings,
+    }),
     recall: recallOperation({
-      ...writing,
+      store,
+      durability,
+      topics,
+      clock,
+      storeHost,
+      brokerName,
+      timed,
+      settings,
       onRecalled: (...stored) => parts.dedup.repeats.remember(...stored),
     }),
     endTransaction: transactions.end,
     ...withLiteOperations(parts.lite, popOperations(parts)),
     pull: pullOperation({
-      ...parts,
+      store: parts.store,
+      topics,
+      groups,
+      offsets: parts.offsets,
+      hold: parts.hold,
+      rules: parts.rules,
+      coldReads: parts.coldReads,
+      statistics,
+      clock,
+      settings,
       online: (group) => clients.consumerGroup(group),
       parseSubscription: Subscription.parse,
       filterOf: (group, topic, subscription) => filters.filterOf(group, topic, subscription),
@@ -180,7 +213,12 @@ export function openOperations(parts: BrokerParts): Operations {
 
 function withQuotas(operations: Operations, parts: BrokerParts): Operations {
   const { quotas } = parts;
-  const holdings = new SendHoldings({ ...parts, transactions: parts.transactions.transactions });
+  const holdings = new SendHoldings({
+    quotas,
+    clock: parts.clock,
+    store: parts.store,
+    transactions: parts.transactions.transactions,
+  });
   return {
     ...operations,
     send: meteredSend(quotas, holdings, operations.send),

@@ -128,7 +128,12 @@ const MAX_GROUPS_NAMED = 20;
 export function runtimeInfoOf(parts: BrokerParts): ReadonlyMap<string, string> {
   const { storeDirectory, commitLogDirectory } = parts.settings();
   const info = runtimeInfo({
-    ...parts,
+    clock: parts.clock,
+    statistics: parts.statistics,
+    rates: parts.rates,
+    putTimes: parts.putTimes,
+    store: parts.store,
+    space: parts.space,
     storeDirectory,
     commitLogDirectory,
     isActive: parts.isActive(),

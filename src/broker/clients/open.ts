@@ -19,8 +19,12 @@ export function openClients(
   const locks = new QueueLocks({ clock, file: new JsonFile(files, clock, locksPath) });
   onStop(() => locks.keep());
   const filters = ConsumerFilters.open({
-    ...settings(),
-    ...context,
+    bloomErrorPercent: settings().bloomErrorPercent,
+    bloomGroupCount: settings().bloomGroupCount,
+    files,
+    clock,
+    directory: context.directory,
+    settings,
     isOnline: (group, topic) => clients.subscription(group, topic) !== undefined,
     lastStoreTimestampMs: () => store.lastStoreTimestampMs,
     wasStoppedCleanly: store.directory.wasLeftCleanly,

@@ -36,9 +36,18 @@ export function openDedup(
   const windows = new Windows(recent, settings().dedupMaxBytes, clock);
   const held = new HeldSends();
   // A classic slave becomes master only by a restart.
-  if (!isSlave || settings().controllerMode) keepWindows(context, { ...parts, recent, windows, held });
+  if (!isSlave || settings().controllerMode) {
+    keepWindows(context, { store, topics: parts.topics, recent, windows, held });
+  }
   return {
-    repeats: new Repeats({ ...parts, clock, recent, windows }),
+    repeats: new Repeats({
+      store,
+      topics: parts.topics,
+      deletedTopics: parts.deletedTopics,
+      clock,
+      recent,
+      windows,
+    }),
     held,
     metrics: dedupMetrics(recent),
     mustWait: (topic) => held.isHolding && windows.of(topic) !== undefined,
@@ -58,7 +67,7 @@ function keepWindows(
   parts: { store: MessageStore; topics: Topics; recent: RecentMessages; windows: Windows; held: HeldSends },
 ): void {
   const { store, topics, recent, windows, held } = parts;
-  const fill = new WindowFill({ ...parts, clock });
+  const fill = new WindowFill({ store, recent, windows, clock });
   let rounds: Timer | undefined;
   const update = (changed: Iterable<TopicConfig>, endOffset: number) => {
     windows.update(changed, (topic) => topics.has(topic), endOffset);

@@ -27,7 +27,8 @@ export function openDurability(
 ): { durability: Durability; requireMembers: (() => void) | undefined } {
   const { policy, replicas } = ofSet ?? { policy: replicaPolicy(settings()), replicas: slaves };
   const durability = new Durability({
-    ...settings(),
+    flushMode: settings().flushMode,
+    syncFlushTimeoutMs: settings().syncFlushTimeoutMs,
     store,
     clock,
     replication: policy && { policy, replicas },

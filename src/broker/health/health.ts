@@ -75,10 +75,32 @@ export class Health {
     const { files, clock, settings, replicaSet, onStop } = parts;
     const isCopy = () => replicaSet.isCopy;
     const file = new JsonFile(files, clock, join(settings().storeDirectory, "rmq", "deleted_unread.json"));
-    this.deleted = new DeletedUnread({ ...parts, file, isCopy });
+    this.deleted = new DeletedUnread({
+      clock,
+      store: parts.store,
+      topics: parts.topics,
+      offsets: parts.offsets,
+      clients: parts.clients,
+      pop: parts.pop,
+      groups: parts.groups,
+      lite: parts.lite,
+      protocols: parts.protocols,
+      file,
+      isCopy,
+    });
     onStop(() => this.deleted.stop());
     this.groups = new GroupWatch({
-      ...parts,
+      clock,
+      diagnostics: parts.diagnostics,
+      statistics: parts.statistics,
+      settings,
+      store: parts.store,
+      topics: parts.topics,
+      offsets: parts.offsets,
+      clients: parts.clients,
+      pop: parts.pop,
+      groups: parts.groups,
+      lite: parts.lite,
       isCopy,
       retentionMs: (topic = "") => parts.store.retention.rules.msOf(topic) ?? this.retentionMs ?? Infinity,
     });

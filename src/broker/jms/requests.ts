@@ -54,7 +54,13 @@ export function jmsHandlers(parts: JmsParts): [number, Handler][] {
   const { brokerRole, clusterName, delayLevelsMs } = parts.settings();
   const isSlave = brokerRole === "SLAVE";
   const check = new SendCheck({
-    ...parts,
+    store: parts.store,
+    topics: parts.topics,
+    groups: parts.groups,
+    statistics: parts.statistics,
+    clock: parts.clock,
+    storeHost: parts.storeHost,
+    settings: parts.settings,
     clusterName,
     delayLevelCount: delayLevelsMs.length,
     timed: (draft) => parts.timers.draftFor(draft),

@@ -155,7 +155,20 @@ function exporterFamilies(
 ): Family[] {
   const { clusterName, brokerName } = options.settings();
   const topics = () => options.topics.table.values();
-  return exporterMetrics({ ...options, clusterName, brokerName, readQueueCount, nowMs, topics })
+  return exporterMetrics({
+    address: options.address,
+    clients: options.clients,
+    statistics: options.statistics,
+    runtimeInfo: options.runtimeInfo,
+    offsets: options.offsets,
+    store: options.store,
+    isCopy: options.isCopy,
+    clusterName,
+    brokerName,
+    readQueueCount,
+    nowMs,
+    topics,
+  })
     .map((family) => ({ ...family, hasFractions: true }));
 }
 

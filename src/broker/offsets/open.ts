@@ -10,7 +10,9 @@ export function openOffsets(
   notes: { resets: OffsetResets; ownPositions: JsonFile | undefined },
 ): ConsumerOffsets {
   const offsets = ConsumerOffsets.open({
-    ...context,
+    files: context.files,
+    directory: context.directory,
+    clock: context.clock,
     flushIntervalMs: context.settings().consumerOffsetFlushIntervalMs,
     lightQueues: context.settings().lightQueues,
     ownFile: notes.ownPositions,

@@ -69,7 +69,7 @@ export interface PopConsumptionOptions
   remote: RemoteMessages;
   askOthers: GroupStartsOptions["askOthers"];
   statistics: Statistics;
-  retentions?: Pick<RetentionRules, "msOf">;
+  retentions?: Pick<RetentionRules, "msOf"> | undefined;
   unreadable: UnreadablePlaces;
   storeHost: StoredHost;
   /** True if checkpoints go to another broker, which then also schedules them. */
@@ -132,7 +132,13 @@ export class PopConsumption {
     this.hold = new PopHold({ store: log, clock, settings, wakes: "first" });
     this.notifications = new PopHold({ store: log, clock, settings, wakes: "last" });
     this.cursors = new Cursors({
-      ...options,
+      clock,
+      storeHost,
+      log,
+      store,
+      durability: options.durability,
+      offsets: options.offsets,
+      isSlave: options.isSlave,
       isControlled: controllerMode,
       onOpened: (isTrusted) => {
         if (!options.isSlave) this.#restoreRetryTopics(retries);
@@ -144,10 +150,33 @@ export class PopConsumption {
     const { cursors, counts } = this;
     const wakeGroup = (topic: string, group: string) => this.#wakeGroup(topic, group);
     this.definitions = new GroupDefinitions(options);
-    this.members = new Members({ ...options, cursors });
-    this.starts = new GroupStarts({ ...options, cursors, onStarted: wakeGroup });
+    this.members = new Members({
+      clock,
+      groups: options.groups,
+      offsets: options.offsets,
+      clientsOf: options.clientsOf,
+      isSlave: options.isSlave,
+      cursors,
+    });
+    this.starts = new GroupStarts({
+      clock,
+      log,
+      offsets: options.offsets,
+      groups: options.groups,
+      askOthers: options.askOthers,
+      settings,
+      cursors,
+      onStarted: wakeGroup,
+    });
     const retries = new Retries({
-      ...options,
+      store,
+      topics: options.topics,
+      groups: options.groups,
+      offsets: options.offsets,
+      statistics: options.statistics,
+      retentions: options.retentions,
+      storeHost,
+      settings,
       counts,
       whenStored: (endOffset, settle) => options.durability.when(endOffset, true, settle),
       onStored: (topic, group) => {
@@ -164,7 +193,11 @@ export class PopConsumption {
       onEnded: (cursor) => this.#onEnded(cursor),
     });
     this.reader = new PopReader({
-      ...options,
+      store,
+      offsets: options.offsets,
+      statistics: options.statistics,
+      clock,
+      settings,
       cursors,
       retries,
       counts,
@@ -175,7 +208,14 @@ export class PopConsumption {
     const timed = (draft: MessageDraft) => storesRemotely ? draft : timers.draftFor(draft);
     this.reviveLog = new ReviveLog({ store, clock, storeHost, reviveTopic, timed, counts });
     this.revive = new Revive({
-      ...options,
+      store,
+      clock,
+      unreadable: options.unreadable,
+      deletedTopics: options.deletedTopics,
+      offsets: options.offsets,
+      storesRemotely,
+      remote: options.remote,
+      settings,
       reviveLog: this.reviveLog,
       retries,
       brokerName,

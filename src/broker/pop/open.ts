@@ -29,8 +29,20 @@ export function openPop(
   const others = { client: context.client, route: parts.route, brokerName: context.settings().brokerName };
   const isAlone = () => parts.nameServers().length === 0;
   const pop: PopConsumption = new PopConsumption({
-    ...context,
-    ...parts,
+    files: context.files,
+    clock: context.clock,
+    directory: context.directory,
+    isSlave: context.isSlave,
+    storeHost: context.storeHost,
+    settings: context.settings,
+    topics: parts.topics,
+    groups: parts.groups,
+    offsets: parts.offsets,
+    deletedTopics: parts.deletedTopics,
+    statistics: parts.statistics,
+    retentions: parts.retentions,
+    unreadable: parts.unreadable,
+    timers: parts.timers,
     ...target,
     log: parts.store,
     clientsOf: (group) => parts.clients.consumerGroup(group)?.members,

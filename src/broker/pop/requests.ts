@@ -54,7 +54,22 @@ export function popOperations(parts: PopParts): PopOperations {
   const { reader, hold, cursors, starts, definitions, members } = parts.pop;
   const isPaused = () => parts.pop.isPaused;
   return {
-    pop: popOperation({ ...parts, reader, hold, cursors, starts, definitions, members, isPaused }),
+    pop: popOperation({
+      groups: parts.groups,
+      filters: parts.filters,
+      settings: parts.settings,
+      topics: parts.topics,
+      store: parts.store,
+      clock: parts.clock,
+      offsets: parts.offsets,
+      reader,
+      hold,
+      cursors,
+      starts,
+      definitions,
+      members,
+      isPaused,
+    }),
     ack: operationOf(parts, ack),
     batchAck: operationOf(parts, batchAck),
     changeInvisibleTime: operationOf(parts, changeInvisibleTime),
@@ -70,9 +85,29 @@ export function popConsumptionHandlers(
     ...popHandlers(operations.pop),
     ...popAckHandlers(operations.ack, operations.batchAck),
     ...popInvisibleTimeHandlers(operations.changeInvisibleTime),
-    ...popLookHandlers({ ...parts, reader, cursors, members, pops: hold, notifications }),
-    ...requestModeHandlers({ ...parts, modes }),
-    [RequestCode.LIST_PENDING_MESSAGES, (request) => listPending({ ...parts, cursors, members }, request)],
+    ...popLookHandlers({
+      groups: parts.groups,
+      store: parts.store,
+      filters: parts.filters,
+      settings: parts.settings,
+      topics: parts.topics,
+      clock: parts.clock,
+      offsets: parts.offsets,
+      reader,
+      cursors,
+      members,
+      pops: hold,
+      notifications,
+    }),
+    ...requestModeHandlers({ topics: parts.topics, groups: parts.groups, modes }),
+    [
+      RequestCode.LIST_PENDING_MESSAGES,
+      (request) =>
+        listPending(
+          { clock: parts.clock, store: parts.store, offsets: parts.offsets, cursors, members },
+          request,
+        ),
+    ],
     [RequestCode.POP_ROLLBACK, () => exportPending(parts)],
   ];
 }

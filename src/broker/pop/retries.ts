@@ -44,7 +44,7 @@ export interface RetriesOptions {
   onStored: (topic: string, group: string) => void;
   statistics: { onStored(topic: string, messageCount: number, byteCount: number): void };
   counts: Pick<PopCounts, "onRevived">;
-  retentions?: Pick<RetentionRules, "msOf">;
+  retentions?: Pick<RetentionRules, "msOf"> | undefined;
   storeHost: StoredHost;
   settings: () => RetrySettings;
 }

@@ -17,11 +17,24 @@ export function openPull(
 ): { hold: PullHold; rules: ReadRules; coldReads: ColdReads } {
   const { files, clock, settings, onStop } = context;
   const { store, offsets } = parts;
-  if (!context.isSlave) onStop(watchSlowGroups({ ...parts, clock, settings }));
+  if (!context.isSlave) {
+    onStop(
+      watchSlowGroups({
+        store,
+        clients: parts.clients,
+        groups: parts.groups,
+        topics: parts.topics,
+        offsets,
+        clock,
+        settings,
+      }),
+    );
+  }
   const hold = new PullHold(store, clock);
   onStop(() => hold.stop());
   const rules = new ReadRules({
-    ...context,
+    isSlave: context.isSlave,
+    settings,
     masterServes: () => replicaSet.masterServes,
     showsUnconfirmed: () => replicaSet.showsUnconfirmed ?? false,
     isResetAtMaster: (...queue) => offsets.isResetAtMaster(...queue),

@@ -35,7 +35,13 @@ export function openRegistration(
   const haAddress = formatAddress({ host: haAdvertisedHost, port: haPort });
   const events = new EventEmitter<{ answer: [string, RegisterBrokerResponse]; lost: [string] }>();
   const registration = new Registration({
-    ...settings(),
+    clusterName: settings().clusterName,
+    brokerName: settings().brokerName,
+    brokerId: settings().brokerId,
+    registerIntervalMs: settings().registerIntervalMs,
+    registerTimeoutMs: settings().registerTimeoutMs,
+    forceRegister: settings().forceRegister,
+    heartbeats: settings().heartbeats,
     clock,
     topics,
     masterEpoch,

@@ -27,7 +27,8 @@ export function openSchedule(
   const { storeDirectory, delayLevelsMs } = settings();
   const due = new DueMessages({ topics, clock, settings });
   const delay = new DelayDelivery({
-    ...settings(),
+    delayLevelsMs,
+    delayOffsetFlushIntervalMs: settings().delayOffsetFlushIntervalMs,
     ...targets.delay,
     clock,
     unreadable,
@@ -36,7 +37,10 @@ export function openSchedule(
   });
   onStop(() => delay.stop());
   const timers = new Timers({
-    ...context,
+    files,
+    clock,
+    isSlave: context.isSlave,
+    settings,
     ...targets.timers,
     storeDirectory,
     unreadable,

@@ -36,7 +36,10 @@ export async function openStoreAndTopics(
   const maxOpenFiles = Math.min(MAX_OPEN_FILES, descriptorsFor(STORE_SHARE));
   const options = { ...settings(), files, clock, maxOpenFiles, inMemoryBytes };
   for (const name of LIVE_SETTINGS) Object.defineProperty(options, name, { get: () => settings()[name] });
-  const { store, topics } = await openStore(options, () => Topics.open({ ...settings(), ...context }));
+  const { store, topics } = await openStore(
+    options,
+    () => Topics.open({ ...settings(), files, directory, clock, settings }),
+  );
   let isRecovered = store.directory.wasLeftCleanly;
   onStop(() => store.close(isRecovered));
   makeDurableDirectory(files, directory);

@@ -73,7 +73,10 @@ export class Topics {
 
   private constructor(options: TopicsOptions) {
     this.#file = new TopicsFile({
-      ...options,
+      maxPlainTopics: options.maxPlainTopics,
+      files: options.files,
+      clock: options.clock,
+      directory: options.directory,
       current: () => ({ table: this.#table, dataVersion: this.#dataVersion }),
     });
     this.mappings = new Mappings(options.files, options.clock, options.directory);

@@ -27,7 +27,7 @@ export const TOPICS_FORMAT: TableFormat<TopicConfig> = {
 export interface TopicsFileOptions extends TablePlace {
   readonly current: () => VersionedTable<TopicConfig>;
   /** For tests. */
-  readonly maxPlainTopics?: number;
+  readonly maxPlainTopics?: number | undefined;
 }
 
 export class TopicsFile extends JournaledFile<TopicConfig> {

@@ -58,7 +58,7 @@ export interface CheckOptions {
     ): Connection | undefined;
   };
   /** Whether access control lets a producer see the half messages of a topic. */
-  mayProduce?: (producer: Connection, topic: string) => boolean;
+  mayProduce?: ((producer: Connection, topic: string) => boolean) | undefined;
   /** Creates TRANS_CHECK_MAX_TIME_TOPIC. */
   makeGivenUpTopic: () => void;
   metrics: { onGivenUp(topic: string): void };

@@ -67,18 +67,30 @@ export function openTransactions(parts: TransactionParts): TransactionService {
   const file = new JsonFile(parts.files, clock, join(parts.directory, "transactionMetrics"));
   const metrics = new TransactionMetrics(file, clock);
   const transactions = new Transactions({
-    ...parts,
+    store: parts.store,
+    offsets: parts.offsets,
+    statistics: parts.statistics,
+    clock,
+    unreadable: parts.unreadable,
+    storeHost: parts.storeHost,
+    settings,
     whenStored: (endOffset, settle) => durability.when(endOffset, true, settle),
   });
   const check = new TransactionCheck({
-    ...parts,
+    store: parts.store,
+    mayProduce: parts.mayProduce,
+    clock,
+    unreadable: parts.unreadable,
+    brokerName: parts.brokerName,
+    settings,
     transactions,
     metrics,
     producers: clients,
     makeGivenUpTopic: () =>
       parts.topics.createForSendBack(GIVEN_UP_TOPIC, { queueCount: 1, perm: Perm.READ | Perm.WRITE }),
   });
-  const options = { ...parts, transactions, metrics };
+  const { store, isGenuine, asStored } = parts;
+  const options = { settings, clock, store, durability, isGenuine, asStored, transactions, metrics };
   let saveTimer: Timer | undefined;
   const saveMetrics = async () => {
     try {

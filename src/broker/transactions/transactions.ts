@@ -104,7 +104,14 @@ export class Transactions {
     const half = this.#committedOffset(HALF_TOPIC);
     const op = this.#committedOffset(OP_TOPIC);
     this.#settled = new FinishedHalves(half);
-    this.#ops = new OpLog({ ...options, onStored: (appended) => this.#count(OP_TOPIC, appended) }, op);
+    this.#ops = new OpLog({
+      store: options.store,
+      whenStored: options.whenStored,
+      clock: options.clock,
+      storeHost: options.storeHost,
+      settings: options.settings,
+      onStored: (appended) => this.#count(OP_TOPIC, appended),
+    }, op);
     this.#knownFrom = options.store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID);
     this.#opsAtStart = { offset: op, end: options.store.maxOffset(OP_TOPIC, HALF_QUEUE_ID) };
     this.#committed = { half, op };

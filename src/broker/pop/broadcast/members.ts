@@ -46,7 +46,7 @@ export interface MembersOptions {
   readonly offsets: ConsumerOffsets;
   readonly cursors: Cursors;
   /** The group's connected consumers: the same array until they change. */
-  readonly clientsOf?: (group: string) => Clients | undefined;
+  readonly clientsOf?: ((group: string) => Clients | undefined) | undefined;
   /** An acting master serves members, and leaves their expiry to the master. */
   readonly isSlave: boolean;
 }

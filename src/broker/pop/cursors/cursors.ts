@@ -89,7 +89,9 @@ export class Cursors implements OffsetMoves {
     this.#floors = new PendingOffsetCommits(options.store, options.offsets);
     this.#moves = new UnflushedResets(options.store);
     this.#journal = new StateJournal({
-      ...options,
+      durability: options.durability,
+      clock: options.clock,
+      storeHost: options.storeHost,
       topic: DELIVERY_TOPIC,
       store: options.log,
       owner: {

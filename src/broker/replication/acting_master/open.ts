@@ -89,7 +89,17 @@ export function openRole(parts: ActingParts, targets: AppendTargets): Role {
     store,
     clock,
     send: (draft) => sender.send(draft),
-    open: () => new Transactions({ ...parts, whenStored: localTarget(store, parts.durability).whenStored }),
+    open: () =>
+      new Transactions({
+        store,
+        offsets: parts.offsets,
+        statistics: parts.statistics,
+        clock,
+        unreadable: parts.unreadable,
+        storeHost: parts.storeHost,
+        settings: parts.settings,
+        whenStored: localTarget(store, parts.durability).whenStored,
+      }),
   });
   const acting = halves && openActingMaster(parts, targets, halves);
   return {

@@ -68,7 +68,7 @@ export interface MasterReturnOptions extends TakeOverOptions {
   /** Appends a slave's log up to `endOffset`. Rejects if the logs have diverged or the slave goes offline. */
   fetchLog: (slave: SlaveSource, endOffset: number) => Promise<void>;
   /** Restores users and rules if this master has lost them. Never rejects. */
-  takeUsers?: (slave: AskedSlave) => Promise<void>;
+  takeUsers?: ((slave: AskedSlave) => Promise<void>) | undefined;
   /** Records the missing range until it has been fetched. */
   lacking: Pick<MissingLogNote, "beyond" | "note" | "forget">;
   /** `--give-up-slave-log`: keep the local log even if slaves have more. */

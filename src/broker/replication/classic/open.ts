@@ -43,7 +43,23 @@ export async function reconcileTables(
   await clampOffsets(tables);
   if (context.isSlave) return;
   // In a controlled set, the election ensures that no slave has more.
-  if (!settings.controllerMode) await catchUpWithSlaves({ ...context, ...tables, ...options, settings });
+  if (!settings.controllerMode) {
+    await catchUpWithSlaves({
+      files: context.files,
+      clock: context.clock,
+      client: context.client,
+      knownSlaves: tables.knownSlaves,
+      store: tables.store,
+      topics: tables.topics,
+      groups: tables.groups,
+      offsets: tables.offsets,
+      resets: tables.resets,
+      deletedTopics: tables.deletedTopics,
+      lacking: tables.lacking,
+      ...options,
+      settings,
+    });
+  }
   await tables.deletedTopics.clampToLog();
   // A crash may have brought back queues of deleted topics, and consumer offsets in them.
   await clampOffsets(tables);
@@ -67,8 +83,22 @@ export function openReplicaSet(
   acting: () => { readonly isBusy: boolean; look(): void } | undefined,
 ): ReplicaSet {
   const replicaSet = new ReplicaSet({
-    ...context,
-    ...parts,
+    clock: context.clock,
+    client: context.client,
+    delay: parts.delay,
+    modes: parts.modes,
+    accessCopySteps: parts.accessCopySteps,
+    masterNote: parts.masterNote,
+    serving: parts.serving,
+    nameServers: parts.nameServers,
+    store: parts.store,
+    topics: parts.topics,
+    groups: parts.groups,
+    offsets: parts.offsets,
+    resets: parts.resets,
+    deletedTopics: parts.deletedTopics,
+    lacking: parts.lacking,
+    network: parts.network,
     settings: context.settings(),
     timers: parts.timers.copy,
     knownSlaves: context.isSlave ? undefined : parts.knownSlaves,

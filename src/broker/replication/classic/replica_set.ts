@@ -107,7 +107,11 @@ export class ReplicaSet {
       const onReplaced = (other: OtherMaster, reason: string) => this.#stepDown(other, reason);
       const { brokerName, clusterName } = settings;
       this.#others = new OtherMasters({
-        ...options,
+        clock: options.clock,
+        client: options.client,
+        ownAddress: options.ownAddress,
+        nameServers: options.nameServers,
+        store,
         brokerName,
         clusterName,
         knownSlaves,
@@ -133,11 +137,32 @@ export class ReplicaSet {
       if (phase === "FOLLOWING") lacking.followsNow();
     });
     const slave = new Slave({
-      ...options,
+      clock: options.clock,
+      client: options.client,
+      ownAddress: options.ownAddress,
+      masterNote,
+      topics,
+      askNameServers: options.askNameServers,
+      isActing: options.isActing,
       brokerId: settings.brokerId,
       haMasterAddress: settings.haMasterAddress,
       log,
-      steps: [...options.accessCopySteps, ...copySteps({ ...options, log: store })],
+      steps: [
+        ...options.accessCopySteps,
+        ...copySteps({
+          clock: options.clock,
+          topics,
+          groups: options.groups,
+          offsets: options.offsets,
+          resets: options.resets,
+          deletedTopics: options.deletedTopics,
+          delay: options.delay,
+          timers: options.timers,
+          modes: options.modes,
+          store,
+          log: store,
+        }),
+      ],
       makeTopic: (topic) => makeProvisionalTopic(options, topic),
     });
     this.#slave = slave;
@@ -361,7 +386,17 @@ export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> 
   const isSuccessor = !wasSlave(files, storeDirectory);
   try {
     await returnToService({
-      ...options,
+      client,
+      groups: options.groups,
+      deletedTopics: options.deletedTopics,
+      takeUsers: options.takeUsers,
+      givesUpSlaveLog: options.givesUpSlaveLog,
+      stopping: options.stopping,
+      store,
+      topics: options.topics,
+      offsets: options.offsets,
+      resets: options.resets,
+      clock,
       slaves,
       masters,
       brokerName,

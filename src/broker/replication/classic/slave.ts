@@ -67,7 +67,13 @@ export class Slave {
     this.#master = new KnownMaster(options.ownAddress, options.haMasterAddress, options.masterNote);
     const master = () => this.#mayCopy() ? this.#api() : undefined;
     this.#copy = new MetadataCopy({ clock, master, steps });
-    this.#changes = new ChangeListener({ ...options, master, copy: () => this.#copyChanges() });
+    this.#changes = new ChangeListener({
+      clock,
+      brokerId: options.brokerId,
+      ownAddress: options.ownAddress,
+      master,
+      copy: () => this.#copyChanges(),
+    });
     this.#master.onChange(() => this.#follow());
     log.onPhase(() => {
       if (this.isFollowing) void this.#copy.copy();

@@ -57,7 +57,11 @@ export class Following {
     this.#options = options;
     const { clock, store, settings, network } = options;
     this.#stream = new SetSlaveStream({
-      ...options,
+      store,
+      clock,
+      epochs: options.epochs,
+      hello: options.hello,
+      onCaughtUp: options.onCaughtUp,
       masterEpoch: () => this.#master?.epoch ?? -1,
       haAddress: () => this.#askHaAddress(),
       onDiverged: (cut) => {

@@ -79,7 +79,13 @@ export class InSyncSet {
     const { store, clock, settings, elected } = options;
     this.known = new KnownSet(elected);
     this.#owed = { offset: store.writtenOffset, tableVersion: 0 };
-    this.stream = new SetMasterStream({ ...options, onChange: () => this.#onChange() });
+    this.stream = new SetMasterStream({
+      clock,
+      store,
+      ownId: options.ownId,
+      epochs: options.epochs,
+      onChange: () => this.#onChange(),
+    });
     this.confirmation = new Confirmation(
       settings,
       store.writtenOffset,

@@ -74,7 +74,9 @@ export class MemberRole {
     store.becomeCopy();
     if (id === undefined) return;
     this.following = new Following({
-      ...options,
+      clock,
+      settings,
+      newClient: options.newClient,
       store,
       epochs,
       network,
@@ -125,7 +127,8 @@ export class MemberRole {
     epochs.begin(epoch, store);
     const master = { brokerName: settings.brokerName, masterBrokerId: ownId, masterEpoch: epoch };
     return new InSyncSet({
-      ...options,
+      clock: options.clock,
+      settings,
       store,
       ownId,
       epoch,

@@ -108,7 +108,7 @@ export class SetRole implements ReplicaRole {
       parts.deletedTopics.onNoted(() => feed.changeNow());
     }
     if (following === undefined) return;
-    rewindRestartedQueues({ ...parts, store });
+    rewindRestartedQueues({ offsets, deletedTopics: parts.deletedTopics, store });
     // Progress that refers to an unconfirmed part of the log would outlive a cut.
     const log = {
       get writtenOffset() {
@@ -116,12 +116,28 @@ export class SetRole implements ReplicaRole {
       },
       flush: () => store.flush(),
     };
-    const tables = { ...parts, timers: parts.timers.copy, store, log, trustsMaster: true };
     this.#copy = new TableCopy({
       clock,
       following,
       memberId: role.id!,
-      steps: () => [settings.copyStep, ...parts.accessCopySteps, ...copySteps(tables)],
+      steps: () => [
+        settings.copyStep,
+        ...parts.accessCopySteps,
+        ...copySteps({
+          clock,
+          topics,
+          groups,
+          offsets,
+          resets: parts.resets,
+          deletedTopics: parts.deletedTopics,
+          delay: parts.delay,
+          modes: parts.modes,
+          timers: parts.timers.copy,
+          store,
+          log,
+          trustsMaster: true,
+        }),
+      ],
       lacksKeys: async (master) =>
         await lacksCompacted(master, store, topics) || lacksRetained(master, { store, topics }),
       flush: () => {

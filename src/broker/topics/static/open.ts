@@ -10,7 +10,13 @@ export function openStaticTopics(
   { topics, route }: { topics: Topics } & Pick<StaticTopicsOptions, "route">,
   hold: { wakeTopic(topic: string): void },
 ): StaticTopics {
-  const staticTopics = new StaticTopics({ ...context, topics, route });
+  const staticTopics = new StaticTopics({
+    isSlave: context.isSlave,
+    clock: context.clock,
+    client: context.client,
+    topics,
+    route,
+  });
   if (!context.isSlave) {
     const trimming = context.clock.every(TRIM_INTERVAL_MS, () => void staticTopics.trim());
     context.onStop(() => trimming.cancel());

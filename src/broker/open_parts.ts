@@ -1,0 +1,278 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Wires a broker together; the only file that sees every part. Each folder's `open.ts` does the details. */
+import { setTimeout } from "node:timers/promises";
+import type { BrokerSettings } from "../config/broker_settings.ts";
+import { type Network, ProtectedNetwork } from "../log_shipping/mod.ts";
+import { openBrokerAccess } from "./access.ts";
+import type { LiveConfig } from "./admin/admin_config.ts";
+import { ClusterQueues } from "./clients/cluster_queues.ts";
+import { openClients } from "./clients/open.ts";
+import { openDedup } from "./dedup/open.ts";
+import { openDurability } from "./durability/open.ts";
+import { appendTargets, openRole, type Role } from "./replication/acting_master/open.ts";
+import { UnreadablePlaces } from "./state/unreadable_places.ts";
+import type { BrokerContext } from "./context.ts";
+import { openGroups } from "./groups/open.ts";
+import { openReplicaNotes, openReplicaSet, reconcileTables } from "./replication/classic/open.ts";
+import { listenForSlaves } from "./replication/classic/replica_set.ts";
+import { Health } from "./health/health.ts";
+import { openDiagnostics } from "./diagnostics/open.ts";
+import { JmsCommits } from "./jms/commits.ts";
+import { LiteTopics } from "./lite/lite_topics.ts";
+import type { MemberBrokerOptions } from "./replication/controlled/start.ts";
+import { openOffsets } from "./offsets/open.ts";
+import { openPop } from "./pop/open.ts";
+import { openPull } from "./pull/open.ts";
+import { openRegistration } from "./registration/open.ts";
+import { TopicRetentions } from "./retention/rules.ts";
+import { openSchedule } from "./schedule/open.ts";
+import { FastPuts } from "./send/fast/fast_put.ts";
+import { fastIntakeOf } from "./send/intake.ts";
+import { openStats } from "./stats/open.ts";
+import { openStoreAndTopics } from "./topics/open.ts";
+import { openStaticTopics } from "./topics/static/open.ts";
+import { openTransactions } from "./transactions/open.ts";
+
+export interface PartsOptions
+  extends Pick<MemberBrokerOptions, "join" | "currentAsOfMs" | "recentMessages" | "keptUsers" | "startedMs"> {
+  config: LiveConfig;
+  /** Keys that no request may change. */
+  configBlackList: readonly string[];
+  /** Start a master even if a slave has messages beyond its log. Those messages are lost. */
+  givesUpSlaveLog?: boolean;
+  /** The settings of the gRPC port, if it checks more than the other ports. */
+  grpcChecks?: BrokerSettings | undefined;
+  /** Cancels the start, which then rejects with the signal's reason. */
+  stopping?: AbortSignal;
+  /** The transport between master and slaves; TCP by default. */
+  replicationNetwork?: Network;
+}
+
+export type OpenedParts = Awaited<ReturnType<typeof openParts>>;
+
+/** Opens every folder, each with the earlier parts that it uses. They stop in reverse order. */
+export async function openParts(context: BrokerContext, options: PartsOptions) {
+  const { settings, files, clock, directory, storeHost, isSlave, onStop } = context;
+  const { givesUpSlaveLog = false, stopping, config, configBlackList } = options;
+  const { brokerName, clusterName, haProtection, storeDirectory, commitLogDirectory } = settings();
+  const network = options.replicationNetwork ??
+    (haProtection && new ProtectedNetwork(haProtection, clock, context.acceptCounts));
+
+  // The store and the tables, which must agree with each other before anything else opens.
+  const { store, topics, markRecovered } = await openStoreAndTopics(context);
+  const groups = openGroups(context);
+  const retentions = new TopicRetentions(topics, groups);
+  store.retention.rules = retentions;
+  // Recovery blocks the event loop; give a signal that arrived meanwhile its turn.
+  if (stopping !== undefined) await setTimeout(1);
+  stopping?.throwIfAborted();
+  const notes = openReplicaNotes(context, store);
+  const { resets, deletedTopics } = notes;
+  const offsets = openOffsets(context, notes);
+  const access = await openBrokerAccess(
+    context,
+    { store, topics, offsets },
+    options.grpcChecks,
+    options.currentAsOfMs,
+    options.keptUsers,
+  );
+  const { quotas, mayProduce, isGenuine, accessCopySteps, takeUsers } = access;
+  onStop(() => context.client.close());
+  const tables = { store, topics, groups, offsets, ...notes };
+  await reconcileTables(context, tables, { network, givesUpSlaveLog, stopping, takeUsers });
+  const { clients, locks, filters } = openClients(context, store);
+  const membership = options.join?.(context, store, network);
+  markRecovered();
+
+  // What a write needs: counters, slaves, the policy of acknowledgements, and the name servers.
+  const { statistics, rates, putTimes, slow } = openStats(context, topics, options.startedMs);
+  const serving = await listenForSlaves(settings(), store, clock, network, membership?.stream);
+  onStop(() => serving.close());
+  const { durability, requireMembers } = openDurability(context, store, serving, membership?.replication);
+  const registering = openRegistration(context, topics, serving.port, membership?.masterEpoch);
+  const { registration, nameServers, route, haAddress } = registering;
+  const unreadable = new UnreadablePlaces({ storeDirectory, commitLogDirectory, files, clock, store });
+
+  // Services that append messages of their own.
+  const serviceStore = membership?.serviceStore ?? store;
+  const targets = appendTargets(context, serviceStore, durability, route);
+  const { delay, timers, asStored } = openSchedule(context, { topics, unreadable }, targets);
+  const transactionParts = {
+    settings,
+    files,
+    clock,
+    directory,
+    storeHost,
+    brokerName,
+    offsets,
+    topics,
+    clients,
+    durability,
+    statistics,
+    unreadable,
+    mayProduce,
+    isGenuine,
+    asStored,
+  };
+  const transactions = openTransactions({ ...transactionParts, store: serviceStore });
+  onStop(() => transactions.stop());
+  const pop = openPop(context, {
+    store,
+    topics,
+    groups,
+    offsets,
+    deletedTopics,
+    clients,
+    timers,
+    statistics,
+    unreadable,
+    retentions,
+    nameServers,
+    route,
+  }, targets.pop);
+  const lite = new LiteTopics({
+    clock,
+    settings,
+    store,
+    topics,
+    groups,
+    offsets,
+    deletedTopics,
+    clients,
+    quotas,
+    pop,
+  });
+  onStop(() => lite.stop());
+  const jmsCommits = new JmsCommits({ offsets, durability, store, clock, storeHost });
+  onStop(() => jmsCommits.stop());
+
+  // The broker's role in its set.
+  const copied = { delay, timers, modes: pop.modes, accessCopySteps, serving };
+  const replicaSet = membership?.openRole({
+    ...context,
+    ...copied,
+    topics,
+    groups,
+    offsets,
+    resets,
+    deletedTopics,
+    locks,
+    registration,
+    nameServers,
+    haAddress,
+    asStored,
+  }) ??
+    openReplicaSet(context, { ...tables, ...copied, ...registering, asStored, network }, () => role.acting);
+  const role: Role = openRole({
+    ...context,
+    ...transactionParts,
+    ...registering,
+    store,
+    delay,
+    timers,
+    pop,
+    replicaSet,
+  }, targets);
+
+  // Reads, sends, and what operators ask about them.
+  const { hold, rules, coldReads } = openPull(
+    context,
+    { store, clients, groups, topics, offsets },
+    replicaSet,
+  );
+  const staticTopics = openStaticTopics(context, { topics, route }, hold);
+  const dedup = openDedup(context, { store, topics, deletedTopics }, options.recentMessages);
+  const fastStore = dedup.screen(fastIntakeOf({ store, durability, putTimes, clock, requireMembers }));
+  const diagnostics = openDiagnostics({
+    settings,
+    clock,
+    storeHost,
+    isSlave,
+    protocols: context.protocols,
+    store,
+    durability,
+    topics,
+    groups,
+    offsets,
+    clients,
+    locks,
+    statistics,
+    delay,
+    timers,
+    transactions,
+    pop,
+    lite,
+    hold,
+    consumes: access.consumes,
+    allows: access.allows,
+  });
+  const health = new Health({
+    ...context,
+    config,
+    store,
+    durability,
+    topics,
+    groups,
+    offsets,
+    clients,
+    statistics,
+    registration,
+    replicaSet,
+    pop,
+    lite,
+    diagnostics,
+    lacksAccessLease: access.lacksAccessLease,
+  });
+  const fastPuts = new FastPuts({
+    settings,
+    clock,
+    storeHost,
+    clusterName,
+    store: fastStore,
+    durability,
+    topics,
+    quotas,
+    statistics,
+    putTimes,
+    slow,
+  });
+
+  return {
+    ...context,
+    ...access,
+    ...tables,
+    ...registering,
+    ...role,
+    brokerName,
+    config,
+    configBlackList,
+    space: (path: string) => files.space(path),
+    retentions,
+    clients,
+    locks,
+    filters,
+    membership,
+    statistics,
+    rates,
+    putTimes,
+    slow,
+    durability,
+    requireMembers,
+    delay,
+    timers,
+    transactions,
+    pop,
+    lite,
+    jmsCommits,
+    replicaSet,
+    hold,
+    rules,
+    coldReads,
+    staticTopics,
+    clusterQueues: new ClusterQueues(clock, route),
+    dedup,
+    diagnostics,
+    health,
+    fastPuts,
+  };
+}
