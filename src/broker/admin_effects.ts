@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The effects of administrative requests that span several parts of the broker. */
 import { normalTopicOf } from "../protocol/message/retry_topic.ts";
-import { RequestCode } from "../protocol/request_code.ts";
+import { REQUEST_TRAITS, type SavedFirst } from "../protocol/request_traits.ts";
 import type { Response } from "../remoting/command.ts";
 import type { ReturningHandler } from "../remoting/request.ts";
 import { NO_OFFSET } from "./offsets/offset_table.ts";
@@ -60,7 +60,7 @@ export function removeOffsets({ offsets, pop, topics, store }: BrokerParts, grou
   }
 }
 
-/** Delays the response to some requests until their change is published or durable. */
+/** Delays each response until what its code declares as `savedFirst` is published or durable. */
 export function answeredWhenKept(
   { published, offsets, resets, deletedTopics, store, jmsCommits, pop }: BrokerParts,
   handlers: [number, ReturningHandler][],
@@ -71,25 +71,19 @@ export function answeredWhenKept(
     await pop.cursors.flushMoves();
     await offsets.flush();
   };
-  const saveRewinds = () => saveOffsets().then(() => jmsCommits.flushRewinds());
-  const steps = new Map<number, () => Promise<void>>([
-    // A client that creates a topic finds its route as soon as it has the response.
-    [RequestCode.UPDATE_AND_CREATE_TOPIC, published],
-    [RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, published],
-    // The tool reads the end of a queue that has moved away as soon as it has the response.
-    [RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC, () => store.flush().then(published)],
-    // Old offsets restored by a crash would skip messages of a recreated topic or group, or undo a rewind.
-    [RequestCode.DELETE_TOPIC_IN_BROKER, saveOffsets],
-    [RequestCode.DELETE_TOPIC_IN_BROKER_LIST, saveOffsets],
-    [RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST, saveRewinds],
-    [RequestCode.CLEAN_UNUSED_TOPIC, saveOffsets],
-    [RequestCode.DELETE_SUBSCRIPTIONGROUP, saveRewinds],
-    [RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, saveRewinds],
-    [RequestCode.CLONE_GROUP_OFFSET, saveRewinds],
-    [RequestCode.SKIP_MESSAGE, saveRewinds],
-  ]);
+  const steps: Record<SavedFirst, (() => Promise<void>) | undefined> = {
+    nothing: undefined,
+    routes: published,
+    logAndRoutes: () => store.flush().then(published),
+    offsets: saveOffsets,
+    rewinds: () => saveOffsets().then(() => jmsCommits.flushRewinds()),
+  };
+  for (const [code, { savedFirst }] of REQUEST_TRAITS) {
+    if (savedFirst === "nothing" || handlers.some(([handled]) => handled === code)) continue;
+    throw new Error(`the request code ${code} declares savedFirst, but its handler is not among these`);
+  }
   return handlers.map(([code, handler]) => {
-    const keep = steps.get(code);
+    const keep = steps[REQUEST_TRAITS.get(code)!.savedFirst];
     if (keep === undefined) return [code, handler];
     return [code, (request) => {
       const outcome = handler(request);

@@ -100,7 +100,7 @@ export const LIMITS: readonly Limit[] = [
     source: ["remoting/request_bounds.ts", "MAX_HEADER_VALUES"],
   },
   {
-    what: "Bytes in a heartbeat, a lock request or a batch of acknowledgements",
+    what: "Bytes in a heartbeat, a lock request, a batch of acknowledgements or a similar JSON body",
     value: 4_194_304,
     beyond: "The request is rejected.",
     source: ["remoting/request_bounds.ts", "MAX_CLIENT_BODY_BYTES"],
@@ -109,13 +109,19 @@ export const LIMITS: readonly Limit[] = [
     what: "JSON values in such a request",
     value: 250_000,
     beyond: "The request is rejected.",
-    source: ["remoting/request_bounds.ts", "MAX_CLIENT_BODY_VALUES"],
+    source: ["protocol/json_bounds.ts", "MAX_CLIENT_BODY_VALUES"],
   },
   {
     what: "JSON values in a broker's registration, or in a list of topics, groups or rules",
     value: 1_500_000,
     beyond: "The request is rejected.",
-    source: ["remoting/request_bounds.ts", "MAX_TABLE_VALUES"],
+    source: ["protocol/json_bounds.ts", "MAX_TABLE_VALUES"],
+  },
+  {
+    what: "Bytes in a request that changes settings",
+    value: 1_048_576,
+    beyond: "The request is rejected.",
+    source: ["remoting/request_bounds.ts", "MAX_TEXT_BODY_BYTES"],
   },
   {
     what: "Bytes of decompressed bodies in a gRPC receive, besides its last message",

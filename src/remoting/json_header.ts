@@ -14,12 +14,13 @@
 import { Buffer } from "node:buffer";
 import { type Fields, MalformedError } from "../protocol/header.ts";
 import { type Json, parseJson, stringifyJson } from "../protocol/java_json.ts";
+import { jsonExcess } from "../protocol/json_bounds.ts";
 import { LANGUAGES } from "../protocol/language.ts";
 import { CURRENT_VERSION } from "../protocol/version.ts";
 import type { ByteWriter } from "./byte_writer.ts";
 import { type Author, type Command, SerializeType } from "./command.ts";
 import { FrameError } from "./errors.ts";
-import { jsonExcess, MAX_HEADER_VALUES } from "./request_bounds.ts";
+import { MAX_HEADER_VALUES } from "./request_bounds.ts";
 
 /** Reads the header in `bytes[start..end)`. @throws FrameError if it is malformed */
 export function readJsonHeader(bytes: Buffer, start: number, end: number, body: Uint8Array | null): Command {

@@ -5,6 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import { answeredWhenKept } from "../../src/broker/admin_effects.ts";
 import type { BrokerParts } from "../../src/broker/parts.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
+import { REQUEST_TRAITS } from "../../src/protocol/request_traits.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { MemoryConnection } from "../harness/memory_connection.ts";
 
@@ -23,11 +24,16 @@ test("offsets are saved after an asynchronous handler has finished, and before i
     pop: { cursors: { flushMoves() {} } },
   };
   const code = RequestCode.CLONE_GROUP_OFFSET;
-  const handlers = answeredWhenKept(parts as BrokerParts, [[code, async () => {
+  const handler = async () => {
     await setImmediate();
     events.push("changed");
     return { code: ResponseCode.SUCCESS };
-  }]]);
+  };
+  assert.throws(() => answeredWhenKept(parts as BrokerParts, [[code, handler]]), /declares savedFirst/);
+  const handlers = answeredWhenKept(
+    parts as BrokerParts,
+    [...REQUEST_TRAITS.keys()].map((one) => [one, handler]),
+  );
   assert.equal((await new MemoryConnection().ask(new Map(handlers), { code })).code, ResponseCode.SUCCESS);
   assert.deepEqual(events, ["changed", "saving", "saved"]);
 });

@@ -235,7 +235,7 @@ for (const mayAct of [false, true]) {
     await assert.rejects(run(operations.ack, ACK), unavailable);
     await assert.rejects(run(operations.batchAck, { brokerName: "broker-a", acks: [] }), unavailable);
     await assert.rejects(run(operations.changeInvisibleTime, { ...ACK, invisibleTime: 1 }), unavailable);
-    const masterOnly = { code: ResponseCode.SLAVE_NOT_AVAILABLE, remark: /its master ends/ };
+    const masterOnly = { code: ResponseCode.SLAVE_NOT_AVAILABLE, remark: /only its master serves/ };
     await assert.rejects(run(operations.recall, RECALL), masterOnly);
     await assert.rejects(run(operations.endTransaction, COMMIT), masterOnly);
   });

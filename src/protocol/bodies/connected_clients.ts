@@ -2,6 +2,7 @@
 /** LIST_CLIENTS and DISCONNECT_CLIENTS, which only rmq has. Brokers pass both on to their proxies. */
 import { header, type HeaderOf, int, optional, text, withDefault } from "../header.ts";
 import { type Json, parseJsonObject } from "../java_json.ts";
+import { MAX_TABLE_VALUES, requireBoundedJson } from "../json_bounds.ts";
 import { asArray, asBoolean, asInteger, asObject, asText, isObject } from "./json_fields.ts";
 
 export const CLIENT_PROTOCOLS = ["remoting", "grpc", "mqtt", "jms"] as const;
@@ -73,7 +74,7 @@ export interface BrokerClients extends ClientList {
 
 /** @throws MalformedError if it is not a JSON object */
 export function decodeClientList(body: Uint8Array | null): ClientList {
-  return listFromJson(parseJsonObject(body));
+  return listFromJson(parseJsonObject(requireBoundedJson(body, MAX_TABLE_VALUES)));
 }
 
 /** @throws MalformedError if it is not a JSON object */

@@ -11,6 +11,7 @@ import { Buffer } from "node:buffer";
 import { allSteps, type Steps } from "../../base/loop/steps.ts";
 import { MalformedError } from "../header.ts";
 import { plainSendRequest, type SendRequest } from "../headers/send.ts";
+import { MAX_TABLE_VALUES, requireBoundedJson } from "../json_bounds.ts";
 import { asBuffer } from "../message/record.ts";
 import { groupNameProblem } from "../topic_name.ts";
 
@@ -122,13 +123,13 @@ export function* decodeInSteps(body: Uint8Array | null): Steps<JmsCommit> {
 /** One part for each line of rows. A broker of version 0.1.0 sends a single line. */
 function* partsOf(json: Buffer): Generator<Record<keyof JmsCommit, unknown[][]>> {
   let end = json.indexOf("\n");
-  if (end < 0) return yield JSON.parse(json.toString());
+  if (end < 0) return yield JSON.parse(boundedText(json));
   if (json.toString("utf8", 0, end) !== SENDS_LINE) throw new Error("it does not begin with its sends");
   let list: keyof JmsCommit = "sends";
   for (const lastEnd = json.lastIndexOf("\n"); end < lastEnd;) {
     const start = end + 1;
     end = json.indexOf("\n", start);
-    const line = json.toString("utf8", start, end);
+    const line = boundedText(json.subarray(start, end));
     if (line === RECEIPTS_LINE) list = "receipts";
     else {yield {
         sends: [],
@@ -137,6 +138,10 @@ function* partsOf(json: Buffer): Generator<Record<keyof JmsCommit, unknown[][]>>
       };}
   }
   if (list !== "receipts") throw new Error("it has no receipts");
+}
+
+function boundedText(json: Buffer): string {
+  return requireBoundedJson(json, MAX_TABLE_VALUES).toString();
 }
 
 export function encodeIndexes(indexes: readonly number[]): Uint8Array {

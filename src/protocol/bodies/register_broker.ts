@@ -21,6 +21,7 @@
 import { crc32, inflateSync } from "node:zlib";
 import { MalformedError } from "../header.ts";
 import { encodeJson, type Json, parseJson, parseJsonObject } from "../java_json.ts";
+import { MAX_CLIENT_BODY_VALUES, requireBoundedJson } from "../json_bounds.ts";
 import { Version } from "../version.ts";
 import { DataVersion } from "./data_version.ts";
 import { asInteger, asObject, asTextList, asTextMap, isObject } from "./json_fields.ts";
@@ -105,7 +106,7 @@ export function decodeRegisterBroker(
 ): RegisterBrokerBody {
   if (body === null || body.length === 0) return EMPTY_REGISTRATION;
   if (version < Version.V3_0_11) return fromWrapper(parseJsonObject(body), undefined);
-  if (compressed || body[0] === ZLIB_FIRST_BYTE) return decodeCompressed(body, version);
+  if (compressed || isCompressedRegistration(body)) return decodeCompressed(body, version);
   const object = parseJsonObject(body);
   const servers = object.filterServerList;
   return fromWrapper(
@@ -115,6 +116,11 @@ export function decodeRegisterBroker(
 }
 
 const ZLIB_FIRST_BYTE = 0x78;
+
+/** No JSON begins as a zlib stream does. */
+export function isCompressedRegistration(body: Uint8Array): boolean {
+  return body[0] === ZLIB_FIRST_BYTE;
+}
 
 function fromWrapper(
   wrapper: { [key: string]: Json },
@@ -202,11 +208,12 @@ class Pieces {
     return count;
   }
 
+  /** Every piece is JSON, or a line that ends in JSON. */
   next(): Uint8Array {
     const length = this.count();
     const from = this.#at;
     this.#at += length;
-    return this.bytes.subarray(from, this.#at);
+    return requireBoundedJson(this.bytes.subarray(from, this.#at), MAX_CLIENT_BODY_VALUES);
   }
 }
 

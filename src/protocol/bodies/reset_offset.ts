@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Queue offsets in reset requests and consumer status reports. */
 import { encodeJson, parseJsonObject } from "../java_json.ts";
+import { MAX_CLIENT_BODY_VALUES, requireBoundedJson } from "../json_bounds.ts";
 import { asInteger } from "./json_fields.ts";
 import { type MessageQueue, messageQueueToJson, queueKeyedEntries, queueKeyedMap } from "./message_queue.ts";
 
@@ -23,7 +24,8 @@ export function encodeResetOffsetForCpp(offsets: QueueOffsets): Uint8Array {
 
 /** A client's response to GET_CONSUMER_STATUS_FROM_CLIENT. @throws MalformedError */
 export function decodeConsumerStatus(body: Uint8Array | null): QueueOffsets {
-  return queueKeyedEntries(parseJsonObject(body).messageQueueTable).map(([queue, offset]) => [
+  const { messageQueueTable } = parseJsonObject(requireBoundedJson(body, MAX_CLIENT_BODY_VALUES));
+  return queueKeyedEntries(messageQueueTable).map(([queue, offset]) => [
     queue,
     asInteger(offset, 0),
   ]);

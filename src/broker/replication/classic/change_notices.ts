@@ -12,12 +12,12 @@ import type { MasterApi } from "../../../requests/master_api.ts";
 import { copyingSlave, tableChanges, UNCONFIRMED_SLAVES_FIELD } from "../../../protocol/headers/member.ts";
 import { IS_RESET_FIELD } from "../../../protocol/headers/offset.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
+import { codesWith } from "../../../protocol/request_traits.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import type { Response } from "../../../remoting/command.ts";
 import type { Connection } from "../../../remoting/connection.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
 import { type Handler, LATER, type Request } from "../../../remoting/request.ts";
-import { CHANGES_OFFSETS, CHANGES_TABLES } from "../tables/changing_requests.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -73,7 +73,7 @@ export class ChangeNotices {
       return tableChangeCount === undefined ? handler(request) : this.#hold(request, tableChangeCount);
     });
     dispatch.wrap(
-      [...CHANGES_TABLES, ...CHANGES_OFFSETS],
+      codesWith("changes", "tables", "offsets", "queues"),
       (handler) => (request) => this.#change(handler, request),
     );
     dispatch.wrap(

@@ -6,14 +6,14 @@
 import { BY_SLAVE_FIELD } from "../../../protocol/headers/member.ts";
 import { IS_RESET_FIELD } from "../../../protocol/headers/offset.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
+import { codesWith } from "../../../protocol/request_traits.ts";
 import type { Response } from "../../../remoting/command.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
 import { type Handler, LATER, type Request } from "../../../remoting/request.ts";
-import { CHANGES_OFFSETS, CHANGES_TABLES } from "../tables/changing_requests.ts";
 
 export function markSlaveChanges(dispatch: Dispatch): void {
   dispatch.wrap(
-    [...CHANGES_TABLES, ...CHANGES_OFFSETS, RequestCode.UPDATE_BROKER_CONFIG],
+    [...codesWith("changes", "tables", "offsets", "queues"), RequestCode.UPDATE_BROKER_CONFIG],
     (handler) => (request) => change(handler, request),
   );
   dispatch.wrap(

@@ -9,6 +9,7 @@ import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { HAND_OVER_FIELD, tablesCopied, tablesOffered } from "../../../protocol/headers/member.ts";
 import { handOverOffset, IS_RESET_FIELD } from "../../../protocol/headers/offset.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
+import { codesWith } from "../../../protocol/request_traits.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { Response } from "../../../remoting/command.ts";
@@ -17,7 +18,6 @@ import { LATER, type Request } from "../../../remoting/request.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { QueueLocks } from "../../clients/queue_locks.ts";
 import { asResponseError } from "../../durability/put_outcome.ts";
-import { CHANGES_OFFSETS, CHANGES_TABLES, DELETES_TOPICS } from "../tables/changing_requests.ts";
 import type { InSyncSet } from "./in_sync_set.ts";
 import { encodeLocks, RENEWAL_MS } from "./lock_copy.ts";
 
@@ -74,14 +74,14 @@ export class TableFeed {
       const isFromSlave = handOverOffset.decode(request.fields).knownVersion !== undefined;
       return isFromSlave ? outcome : this.whenCopied(outcome, true);
     });
-    for (const [codes, withOffsets] of [[CHANGES_TABLES, false], [CHANGES_OFFSETS, true]] as const) {
-      dispatch.wrap(codes, (handler) => (request) => {
+    for (const changes of ["tables", "offsets", "queues"] as const) {
+      dispatch.wrap(codesWith("changes", changes), (handler) => (request) => {
         const outcome = handler(request);
-        return outcome === LATER ? outcome : this.whenCopied(outcome, withOffsets);
+        return outcome === LATER ? outcome : this.whenCopied(outcome, changes !== "tables");
       });
     }
     // The next master's tables undo any other change, but bring back no deleted queues.
-    dispatch.wrap(DELETES_TOPICS, (handler) => async (request) => {
+    dispatch.wrap(codesWith("changes", "queues"), (handler) => async (request) => {
       await this.#requireCopied(false, "nothing is deleted, because not every in-sync slave answered");
       return await handler(request) as Response;
     });
