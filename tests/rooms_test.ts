@@ -60,6 +60,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   mqtt: [
     "broker/operations.ts",
     "broker/call.ts",
+    "broker/state/private_queue.ts",
     "store/record_draft.ts",
     "store/types.ts",
     "access",

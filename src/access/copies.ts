@@ -5,6 +5,7 @@
  * to the group `a` if that pops `b`. So the message's properties decide.
  */
 import type { Action } from "../protocol/bodies/users.ts";
+import { isPrivateQueueName } from "../protocol/message/private_topics.ts";
 import { parseProperties, Property, PropertyText } from "../protocol/message/properties.ts";
 import type { MessageRecord } from "../protocol/message/record.ts";
 import { mapRecords, requireRecord } from "../protocol/message/records.ts";
@@ -16,7 +17,6 @@ import {
   normalTopicOf,
   RETRY_PREFIX,
 } from "../protocol/message/retry_topic.ts";
-import { isPrivateQueueName } from "../protocol/topic_name.ts";
 import { isWaitingTopic } from "../protocol/topic_rules.ts";
 import { type Need, onGroup, onTopic, SUPER_USER } from "./access.ts";
 import { isInternalTopic } from "./scheme.ts";

@@ -27,10 +27,11 @@ import type { MessageStore } from "../store/message_store.ts";
 import type { BrokerContext } from "./context.ts";
 import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
 import { NO_OFFSET } from "./offsets/offset_table.ts";
-import { openQuotas } from "./quotas/open.ts";
+import { StoredQuotas } from "./quotas/table.ts";
+import type { CopyStep } from "./state/copy_step.ts";
+import { JsonFile } from "./state/json_file.ts";
 import type { Topics } from "./topics/topics.ts";
 import type { AskedSlave } from "./replication/classic/slave_progress.ts";
-import type { CopyStep } from "./replication/tables/metadata_copy.ts";
 import { type Family, gauge } from "../base/metric_family.ts";
 
 const logger = getLogger(["rmq", "access"]);
@@ -75,7 +76,8 @@ export async function openBrokerAccess(
     context.clock,
     (user) => grpcControl?.isSuper(user) ?? users.get(user)?.isSuper ?? false,
   );
-  const keptQuotas = openQuotas(context, quotas);
+  const quotaFile = new JsonFile(context.files, context.clock, join(context.directory, "quotas.json"));
+  const storedQuotas = new StoredQuotas(quotaFile, quotas);
   const { control, gate, protect, requireSuperUser } = openAccess({
     clock: context.clock,
     isSlave: context.isSlave,
@@ -102,13 +104,12 @@ export async function openBrokerAccess(
     control?.refusals,
     lease,
   );
-  const quotaStep: CopyStep = { what: "quotas", kind: "table", copy: keptQuotas.copy };
   return {
     access: control ?? OPEN_ACCESS,
     grpcAccess: grpcControl ?? OPEN_ACCESS,
     quotas,
     protect(dispatch: Dispatch) {
-      dispatch.override(keptQuotas.stored.handlers((request) => requireSuperUser(request, "quotas")));
+      dispatch.override(storedQuotas.handlers((request) => requireSuperUser(request, "quotas")));
       protect(dispatch);
     },
     lacksAccessLease: () => lease !== undefined && !lease.isHeld,
@@ -118,10 +119,10 @@ export async function openBrokerAccess(
     allows: (request: Request, needs: readonly Need[]) => gate?.allows(request, needs) ?? true,
     consumes,
     isGenuine: (record: MessageRecord) => grpcControl === undefined || store.isQueued(record),
-    accessCopySteps: [...copySteps(context, users, lease), quotaStep],
+    accessCopySteps: [...copySteps(context, users, lease), storedQuotas.copyStep],
     async takeUsers(slave: AskedSlave) {
       await takeUsers(context, users, slave);
-      await keptQuotas.restore(slave.api, slave.address);
+      await storedQuotas.restore(slave.api, slave.address);
     },
     accessMetrics: [...grpcControl === undefined ? [] : accessMetrics(grpcControl), ...quotaMetrics(quotas)],
   };

@@ -59,6 +59,8 @@ type FollowedLog = Pick<
   | "fetchMessage"
   | "minOffset"
   | "maxOffset"
+  | "nextOffset"
+  | "readWrittenRecord"
   | "queueEntry"
   | "getMessages"
   | "retention"

@@ -1,8 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the MQTT server needs from its broker, and the queues in which it keeps its own records. */
 import type { Operations } from "../broker/operations.ts";
-import { MQTT_STATE_TOPIC } from "../protocol/topic_name.ts";
-import { ownDraft, type OwnRecord } from "../store/record_draft.ts";
+import { PrivateQueue } from "../broker/state/private_queue.ts";
+import {
+  MQTT_BACKLOG_TOPIC,
+  MQTT_COPIES_TOPIC,
+  MQTT_STATE_TOPIC,
+} from "../protocol/message/private_topics.ts";
+import type { OwnRecord } from "../store/record_draft.ts";
 
 export type Broker = Pick<
   Operations,
@@ -22,13 +27,9 @@ export type Broker = Pick<
   | "clusterInfo"
 >;
 
-/**
- * Like light queues, these have no topic configuration and no route. The tilde is illegal in a topic name, so
- * no client can write to them.
- */
 export const STATE_TOPIC = MQTT_STATE_TOPIC;
-export const BACKLOG_TOPIC = "rmq_sys_mqtt~backlog";
-export const COPIES_TOPIC = "rmq_sys_mqtt~copies";
+export const BACKLOG_TOPIC = MQTT_BACKLOG_TOPIC;
+export const COPIES_TOPIC = MQTT_COPIES_TOPIC;
 
 /** The store reads no record above 64 MiB, and writes none above a log file. Half is left for the rest of a record. */
 export function maxRowBytes({ store }: Pick<Broker, "store">): number {
@@ -36,8 +37,8 @@ export function maxRowBytes({ store }: Pick<Broker, "store">): number {
 }
 
 /** @throws StoreRefusedError, MessageIllegalError */
-export function appendOwn({ store, clock, storeHost }: Broker, record: OwnRecord) {
-  return store.append(ownDraft(record, storeHost, clock.nowMs()));
+export function appendOwn(broker: Broker, { topic, queueId, body, propertyMap }: OwnRecord) {
+  return new PrivateQueue(broker, topic, queueId).append(body, propertyMap);
 }
 
 /** Whether a topic was deleted after a message was appended at this log offset. */

@@ -25,14 +25,6 @@ export const SystemTopic = {
 /** Every topic with this prefix is a system topic. */
 export const SYSTEM_TOPIC_PREFIX = "rmq_sys_";
 
-/** Holds MQTT's sessions and retained messages; queue 0 has their changes. */
-export const MQTT_STATE_TOPIC = "rmq_sys_mqtt~state";
-
-/** The MQTT server, JMS commits and POP keep their records in queues without a topic, out of the reach of clients. */
-export function isPrivateQueueName(name: string): boolean {
-  return /^rmq_sys_(mqtt|jms|delivery)~/.test(name);
-}
-
 /** Groups with this prefix are created on first use even if automatic creation is off. */
 const SYSTEM_GROUP_PREFIX = "CID_RMQ_SYS_";
 

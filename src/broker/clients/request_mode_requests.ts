@@ -15,7 +15,7 @@ import { requirePoppable } from "../topics/queue_kinds.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 
 export interface RequestModeOptions {
-  modes: { set(mode: GroupRequestMode): void; toJson(): Record<string, unknown> };
+  modes: { set(mode: GroupRequestMode): void; toJson(): unknown };
   topics: { get(topic: string): TopicConfig | undefined; mappings?: { get(topic: string): unknown } };
   groups: { find(group: string): unknown };
 }

@@ -7,28 +7,20 @@
  * messages in the log and so never expires before them, which makes snapshots needless. Memory only mirrors that
  * queue, on a master and a slave alike.
  */
-import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { Slices } from "../../base/loop/slices.ts";
+import { serially } from "../../base/loop/serially.ts";
 import { encodeJson, parseJsonObject } from "../../protocol/java_json.ts";
-import type { MessageRecord } from "../../protocol/message/record.ts";
-import { decodeRecords } from "../../protocol/message/records.ts";
-import { DECISIONS_TOPIC } from "../../protocol/message/retry_topic.ts";
+import { DECISIONS_TOPIC } from "../../protocol/message/private_topics.ts";
+import type { RecordFrame } from "../../protocol/message/record.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { ownDraft } from "../../store/record_draft.ts";
 import type { StoredHost } from "../../store/types.ts";
 import type { Durability, Outcome } from "../durability/durability.ts";
 import { asResponseError, mapStoreErrors, statusName } from "../durability/put_outcome.ts";
 import type { GroupQueue } from "../pop/cursors/cursor.ts";
 import { queueKey } from "../pop/queue_key.ts";
-
-const logger = getLogger(["rmq", "broker"]);
-
-/** In `preparedTransactionOffset`, which no producer can set. On Apache, a timed message can reach any queue. */
-const GENUINE = 0x726d7164;
-const READ_COUNT = 32;
+import { PrivateQueue } from "../state/private_queue.ts";
 
 export interface DecisionsOptions {
   readonly clock: Clock;
@@ -40,7 +32,7 @@ export interface DecisionsOptions {
 export interface Decision {
   readonly action: "resent" | "dropped" | "skipped";
   readonly timeMs: number;
-  /** Of its record. */
+  /** The log offset of the decision's record. */
   readonly physicalOffset: number;
 }
 
@@ -61,19 +53,25 @@ const NONE: ReadonlyMap<number, Decision> = new Map();
 export class Decisions {
   readonly #options: DecisionsOptions;
   readonly #queues = new Map<string, QueueDecisions>();
+  readonly #records: PrivateQueue;
+  readonly #updating = serially();
+  readonly #deciding = serially();
+  /** The queue offset of the first record that is not in memory. */
   #nextOffset = 0;
-  #updated: Promise<unknown> = Promise.resolve();
-  #decided: Promise<unknown> = Promise.resolve();
 
   constructor(options: DecisionsOptions) {
     this.#options = options;
+    this.#records = new PrivateQueue(options, DECISIONS_TOPIC);
   }
 
   /** Reads the new records. Rejects with read errors. */
   update(): Promise<void> {
-    const updating = this.#updated.then(() => this.#read());
-    this.#updated = updating.catch(() => {});
-    return updating;
+    return this.#updating(async () => {
+      this.#nextOffset = await this.#records.readToEnd(
+        this.#nextOffset,
+        (body, frame) => this.#apply(body, frame),
+      );
+    });
   }
 
   /** By queue offset, for the messages that still exist. As of the last `update`. */
@@ -91,17 +89,14 @@ export class Decisions {
    * @throws ResponseError
    */
   inTurn<T>(decide: () => Promise<T>): Promise<T> {
-    const { store } = this.#options;
-    const deciding = this.#decided.then(async () => {
-      if (store.nextOffset(DECISIONS_TOPIC, 0) > store.maxOffset(DECISIONS_TOPIC, 0)) {
+    return this.#deciding(async () => {
+      if (!this.#records.isReadable) {
         const remark = "an earlier decision waits for the disk or for slaves; try again";
         throw new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, remark);
       }
       await this.update();
       return await decide();
     });
-    this.#decided = deciding.catch(() => {});
-    return deciding;
   }
 
   /**
@@ -114,12 +109,9 @@ export class Decisions {
     action: Entry["action"],
     offsets: readonly number[],
   ): Promise<ResponseError | undefined> {
-    const { store, clock, storeHost, durability } = this.#options;
+    const { durability } = this.#options;
     const body = encodeJson({ topic, group, queueId, action, offsets } satisfies Entry);
-    const draft = ownDraft({ topic: DECISIONS_TOPIC, queueId: 0, body }, storeHost, clock.nowMs());
-    const { endOffset } = mapStoreErrors(() =>
-      store.append({ ...draft, preparedTransactionOffset: GENUINE })
-    );
+    const { endOffset } = mapStoreErrors(() => this.#records.append(body));
     const outcome = await new Promise<Outcome>((settle) => durability.when(endOffset, true, settle));
     if (outcome instanceof Error) throw asResponseError(outcome);
     if (outcome === "STORED") return undefined;
@@ -127,21 +119,7 @@ export class Decisions {
     return new ResponseError(ResponseCode.SYSTEM_ERROR, remark);
   }
 
-  async #read(): Promise<void> {
-    const { store, clock } = this.#options;
-    const slices = new Slices(clock);
-    while (this.#nextOffset < store.maxOffset(DECISIONS_TOPIC, 0)) {
-      const read = await store.getMessages(DECISIONS_TOPIC, 0, this.#nextOffset, { maxCount: READ_COUNT });
-      for (const record of decodeRecords(read.records)) this.#apply(record);
-      this.#nextOffset = Math.max(this.#nextOffset + 1, read.nextBeginOffset);
-      if (slices.isOver) await slices.pause();
-    }
-  }
-
-  #apply({ body, preparedTransactionOffset, physicalOffset, storeTimestampMs: timeMs }: MessageRecord): void {
-    if (preparedTransactionOffset !== GENUINE) {
-      return logger.warn("{topic}: ignoring a foreign record", { topic: DECISIONS_TOPIC });
-    }
+  #apply(body: Uint8Array, { physicalOffset, storeTimestampMs: timeMs }: RecordFrame): void {
     const { topic, group, queueId, action, offsets } = parseJsonObject(body) as unknown as Entry;
     const key = queueKey(topic, group, queueId);
     const byOffset = this.#queues.get(key)?.byOffset ?? new Map<number, Decision>();

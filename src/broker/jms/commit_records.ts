@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/**
- * The records of JMS commits, in two queues without a topic. Clients can't name these queues, and Apache ignores
- * them. Reads throw I/O errors, and return undefined for a record that has expired or is corrupt.
- */
+/** The records of JMS commits. Reads throw I/O errors, and return undefined for an expired or corrupt record. */
 import { Buffer } from "node:buffer";
 import type { Clock } from "../../base/loop/clock.ts";
+import { JMS_COMMITS_TOPIC } from "../../protocol/message/private_topics.ts";
 import {
   appendProperty,
   parseProperties,
@@ -14,11 +12,11 @@ import {
 import { asBuffer, type MessageRecord } from "../../protocol/message/record.ts";
 import { requireRecord } from "../../protocol/message/records.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { draftOfRecord, ownDraft } from "../../store/record_draft.ts";
+import { draftOfRecord } from "../../store/record_draft.ts";
 import type { Appended, MessageDraft, StoredHost } from "../../store/types.ts";
+import { PrivateQueue } from "../state/private_queue.ts";
 import type { Row } from "./consumed.ts";
 
-const COMMIT_TOPIC = "rmq_sys_jms~commits";
 const Queue = { DECISIONS: 0, STAGED: 1 } as const;
 /** The queue id and topic that a staged message is for. */
 const DESTINATION = "JMS_STAGED_FOR_QUEUE";
@@ -43,22 +41,24 @@ export interface RecordOptions {
 }
 
 export class CommitRecords {
-  readonly #options: RecordOptions;
   readonly #store: MessageStore;
+  readonly #decisions: PrivateQueue;
+  readonly #staged: PrivateQueue;
 
   constructor(options: RecordOptions) {
-    this.#options = options;
     this.#store = options.store;
+    this.#decisions = new PrivateQueue(options, JMS_COMMITS_TOPIC, Queue.DECISIONS);
+    this.#staged = new PrivateQueue(options, JMS_COMMITS_TOPIC, Queue.STAGED);
   }
 
   /** The queue offset of the next decision. */
   get nextOffset(): number {
-    return this.#store.nextOffset(COMMIT_TOPIC, Queue.DECISIONS);
+    return this.#decisions.nextOffset;
   }
 
   /** False while a decision waits for the flush or for slaves. */
   get isReadable(): boolean {
-    return this.nextOffset === this.#store.maxOffset(COMMIT_TOPIC, Queue.DECISIONS);
+    return this.#decisions.isReadable;
   }
 
   /**
@@ -68,30 +68,24 @@ export class CommitRecords {
   stage(draft: MessageDraft): number {
     const properties = appendProperty(draft.properties, DESTINATION, `${draft.queueId} ${draft.topic}`);
     const propertyMap = new PropertyText(properties);
-    const staged = { ...draft, topic: COMMIT_TOPIC, queueId: Queue.STAGED, propertyMap, properties };
+    const staged = { ...draft, topic: JMS_COMMITS_TOPIC, queueId: Queue.STAGED, propertyMap, properties };
     return this.#store.append(staged).queueOffset;
   }
 
   /** @throws StoreRefusedError, MessageIllegalError */
   decide(decision: Decision): Appended {
-    const { clock, storeHost } = this.#options;
-    const record = {
-      topic: COMMIT_TOPIC,
-      queueId: Queue.DECISIONS,
-      body: Buffer.from(JSON.stringify(decision)),
-    };
-    return this.#store.append(ownDraft(record, storeHost, clock.nowMs()));
+    return this.#decisions.append(Buffer.from(JSON.stringify(decision)));
   }
 
   decisionAt(queueOffset: number): Decision & { endOffset: number } | undefined {
-    const record = this.#queued(Queue.DECISIONS, queueOffset);
+    const record = this.#decisions.recordAt(queueOffset);
     if (record === undefined) return undefined;
     const endOffset = record.physicalOffset + record.totalBytes;
     return { ...JSON.parse(asBuffer(record.body).toString()), endOffset };
   }
 
   stagedAt(queueOffset: number): MessageDraft | undefined {
-    const record = this.#queued(Queue.STAGED, queueOffset);
+    const record = this.#staged.recordAt(queueOffset);
     const propertyMap = parseProperties(record?.properties ?? "");
     const [queueId, topic] = propertyMap.get(DESTINATION)?.split(" ") ?? [];
     if (record === undefined || topic === undefined) return undefined;
@@ -107,12 +101,6 @@ export class CommitRecords {
     const isCopy = record?.topic === draft.topic && record.queueId === draft.queueId &&
       parseProperties(record.properties).get(Property.UNIQ_KEY) === draft.propertyMap.get(Property.UNIQ_KEY);
     return isCopy ? record.physicalOffset + record.totalBytes : undefined;
-  }
-
-  #queued(queueId: number, queueOffset: number): MessageRecord | undefined {
-    const entry = this.#store.queueEntry(COMMIT_TOPIC, queueId, queueOffset);
-    const record = entry && this.#written(entry.physicalOffset);
-    return record?.topic === COMMIT_TOPIC && record.queueOffset === queueOffset ? record : undefined;
   }
 
   #written(physicalOffset: number): MessageRecord | undefined {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Keeps a broker's quotas in `config/quotas.json`, and serves the requests that read and change them. */
+import { getLogger } from "@logtape/logtape";
 import { auditChange } from "../../access/audit.ts";
-import { KNOWN_VERSION_FIELD } from "../../access/quotas/copy.ts";
+import { fetchQuotas, KNOWN_VERSION_FIELD } from "../../access/quotas/copy.ts";
 import type { Quotas } from "../../access/quotas/quotas.ts";
 import { messageOf } from "../../base/message_of.ts";
 import {
@@ -16,29 +17,44 @@ import { MalformedError } from "../../protocol/header.ts";
 import { encodeJson, type Json, parseJsonObject } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import { refused } from "../../protocol/response_error.ts";
+import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
+import type { MasterApi } from "../../requests/master_api.ts";
 import type { JsonFile } from "../state/json_file.ts";
+import { ReplicatedTable } from "../state/replicated_table.ts";
+
+const logger = getLogger(["rmq", "access"]);
 
 /** Each change writes and copies the whole table. A default covers any number of users. */
 const MAX_QUOTAS = 5000;
 
-export class StoredQuotas {
-  readonly #file: JsonFile;
+export class StoredQuotas extends ReplicatedTable<QuotaTable> {
   readonly #quotas: Quotas;
 
   /** @throws ConfigFileError */
   constructor(file: JsonFile, quotas: Quotas) {
-    this.#file = file;
+    super(file, {
+      what: "quotas",
+      empty: quotas.table,
+      decode: storedTableFromJson,
+      encode: (table) => table,
+      fetch: (source) => fetchQuotas(quotas, source),
+      onChange: (table) => quotas.use(table),
+    });
     this.#quotas = quotas;
-    const stored = file.load(storedTableFromJson);
-    if (stored !== undefined) quotas.use(stored);
+    quotas.use(this.value);
   }
 
-  /** Durable before it takes effect. @throws ResponseError if the write fails */
-  replace(table: QuotaTable): void {
-    this.#file.write(table);
-    this.#quotas.use(table);
+  /** Gives a master with a new disk the quotas of its slave. Never rejects. */
+  async restore(slave: MasterApi, address: string): Promise<void> {
+    if (this.value.isEdited) return;
+    await this.copyStep.copy(slave).catch((error) => {
+      if (error instanceof ResponseError && error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return;
+      logger.warn("can't fetch quotas from slave {address}: {problem}; compare them with rmq quota list", {
+        address,
+        problem: messageOf(error),
+      });
+    });
   }
 
   /** @param requireSuperUser throws unless the request may change rules */
@@ -62,7 +78,7 @@ export class StoredQuotas {
   }
 
   #change({ type, name, limits: change }: QuotaChange): void {
-    const { quotas } = this.#quotas.table;
+    const { quotas } = this.value;
     const old = quotas.find((one) => one.type === type && one.name === name);
     const limits = changedLimits(old?.limits ?? {}, change);
     const next = quotas.filter((one) => one !== old);

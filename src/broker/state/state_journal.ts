@@ -17,17 +17,14 @@ import { Slices } from "../../base/loop/slices.ts";
 import { atEndOfTurn } from "../../base/loop/turn.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { asBuffer } from "../../protocol/message/record.ts";
-import { requireRecord } from "../../protocol/message/records.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { ownDraft } from "../../store/record_draft.ts";
 import { type StoredHost, StoreRefusedError } from "../../store/types.ts";
 import type { Durability, Outcome } from "../durability/durability.ts";
 import { EntryReader, EntryWriter } from "./journal_entries.ts";
+import { PrivateQueue } from "./private_queue.ts";
 
 const VERSION = 1;
 const Flag = { FIRST: 1, LAST: 2 } as const;
-/** In `preparedTransactionOffset`, which no producer can set. On Apache, a timed message can reach any queue. */
-const GENUINE = 0x726d716a;
 const MAX_PART_BYTES = 64 << 10;
 /** A snapshot is due when the records since the last one exceed both this and its size. */
 const MIN_CHANGE_BYTES = 128 << 10;
@@ -48,7 +45,7 @@ export interface JournalOwner {
 }
 
 export interface StateJournalOptions {
-  /** Contains `~`, so that clients can't name it. */
+  /** One of `protocol/message/private_topics.ts`. */
   readonly topic: string;
   readonly owner: JournalOwner;
   readonly store: MessageStore;
@@ -61,6 +58,7 @@ type Settle = (outcome: Outcome) => void;
 
 export class StateJournal {
   readonly #options: StateJournalOptions;
+  readonly #queue: PrivateQueue;
   readonly #entries = new EntryWriter();
   readonly #head = new EntryWriter();
   #waiters: Settle[] = [];
@@ -81,6 +79,7 @@ export class StateJournal {
 
   constructor(options: StateJournalOptions) {
     this.#options = options;
+    this.#queue = new PrivateQueue(options, options.topic);
     const { store } = options;
     store.onWatermark(() => this.#snapshotIfDue());
     store.onLoss((fromOffset, error) => {
@@ -95,12 +94,12 @@ export class StateJournal {
 
   /** Whether the log never had a record of this journal. */
   get isUnused(): boolean {
-    return this.#nextOffset === 0;
+    return this.#queue.nextOffset === 0;
   }
 
   /** False while records wait for a flush or for slaves, and are not in their queue yet. */
   get isReadable(): boolean {
-    return this.#nextOffset === this.#options.store.maxOffset(this.#options.topic, 0);
+    return this.#queue.isReadable;
   }
 
   /** The writer for this turn's batch. */
@@ -109,16 +108,12 @@ export class StateJournal {
     return this.#entries;
   }
 
-  get #nextOffset(): number {
-    return this.#options.store.nextOffset(this.#options.topic, 0);
-  }
-
   /**
    * Passes every whole batch since the base to `apply`, and opens the journal. It must be readable.
    * @throws MalformedError if a record is missing, damaged or of an unknown version; I/O errors
    */
   replay(apply: (entries: EntryReader, place: BatchPlace) => void): void {
-    const endOffset = this.#nextOffset;
+    const endOffset = this.#queue.nextOffset;
     const base = endOffset === 0 ? 0 : this.#read(endOffset - 1).base;
     let parts: Buffer[] = [];
     let byteCount = 0;
@@ -137,7 +132,7 @@ export class StateJournal {
 
   /** Opens the journal with an empty state, whatever the log holds. */
   startOver(): void {
-    this.#open(this.#nextOffset, 0);
+    this.#open(this.#queue.nextOffset, 0);
     this.#snapshotDueOffset = Infinity;
     if (this.isUnused) return;
     this.#nextBase = this.#base;
@@ -186,7 +181,7 @@ export class StateJournal {
   }
 
   #appendBatch(batch: Buffer): void {
-    const { topic, store, clock, storeHost } = this.#options;
+    const { store } = this.#options;
     const partBytes = Math.min(MAX_PART_BYTES, Math.floor(store.logFileBytes / 4));
     const partCount = Math.max(1, Math.ceil(batch.length / partBytes));
     for (let index = 0; index < partCount; index++) {
@@ -195,9 +190,7 @@ export class StateJournal {
       const flags = (index === 0 ? Flag.FIRST : 0) | (isLast ? Flag.LAST : 0);
       const head = this.#head.integer(VERSION).integer(flags).integer(this.#base).take();
       const body = Buffer.concat([head, batch.subarray(index * partBytes, (index + 1) * partBytes)]);
-      const draft = ownDraft({ topic, queueId: 0, body }, storeHost, clock.nowMs());
-      draft.preparedTransactionOffset = GENUINE;
-      const { physicalOffset, endOffset } = store.append(draft);
+      const { physicalOffset, endOffset } = this.#queue.append(body);
       this.#endOffset = endOffset;
       this.#changeBytes += endOffset - physicalOffset;
       if (this.#snapshotDueOffset === Infinity) this.#snapshotDueOffset = this.#endOfFile(physicalOffset);
@@ -221,7 +214,7 @@ export class StateJournal {
     await slices.pause();
     if (epoch === this.#epoch) this.append();
     if (epoch !== this.#epoch) return;
-    const base = this.#nextOffset;
+    const base = this.#queue.nextOffset;
     const startOffset = store.maxPhysicalOffset;
     this.#changeBytes = 0;
     for (const _ of owner.snapshot()) {
@@ -244,15 +237,12 @@ export class StateJournal {
   }
 
   #read(queueOffset: number) {
-    const { store, topic } = this.#options;
-    const entry = store.queueEntry(topic, 0, queueOffset);
-    const bytes = entry && store.readWrittenRecord(entry.physicalOffset);
-    const record = bytes && requireRecord(bytes, 0, false);
-    if (record?.topic !== topic || record.queueOffset !== queueOffset) {
-      throw new MalformedError(`record ${queueOffset} is missing or damaged`);
+    const record = this.#queue.recordAt(queueOffset);
+    if (record === undefined) {
+      throw new MalformedError(`record ${queueOffset} is missing, damaged or foreign`);
     }
     const reader = new EntryReader(asBuffer(record.body));
-    if (record.preparedTransactionOffset !== GENUINE || reader.integer() !== VERSION) {
+    if (reader.integer() !== VERSION) {
       throw new MalformedError(`record ${queueOffset} has an unknown format`);
     }
     return {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import { isPrivateQueueName } from "../../protocol/topic_name.ts";
+import { isPrivateQueueName } from "../../protocol/message/private_topics.ts";
 import type { Topics } from "./topics.ts";
 
 const logger = getLogger(["rmq", "broker"]);

@@ -3,8 +3,8 @@
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
 import { Slices } from "../../base/loop/slices.ts";
-import { emptyFrame, type RecordFrame } from "../../protocol/message/record.ts";
-import { mapRecords, requireFrame } from "../../protocol/message/records.ts";
+import { PrivateQueue, type RecordUser } from "../../broker/state/private_queue.ts";
+import type { RecordFrame } from "../../protocol/message/record.ts";
 import { type Broker, STATE_TOPIC } from "../broker_view.ts";
 import type { Change } from "./changes.ts";
 import { CHANGES, type Checkpoint, CHECKPOINTS, type Recovered } from "./journal.ts";
@@ -14,22 +14,23 @@ import { Replay } from "./replay.ts";
 const logger = getLogger(["rmq", "mqtt"]);
 
 /** @throws I/O errors */
-export async function readJournal({ store, clock }: Broker): Promise<Recovered> {
+export async function readJournal(broker: Broker): Promise<Recovered> {
+  const checkpoints = new PrivateQueue(broker, STATE_TOPIC, CHECKPOINTS);
+  const changes = new PrivateQueue(broker, STATE_TOPIC, CHANGES);
   let checkpoint: Checkpoint | undefined;
-  const firstCheckpoint = store.minOffset(STATE_TOPIC, CHECKPOINTS);
+  const useCheckpoint = skippingInvalid((text) => {
+    const json: Checkpoint = JSON.parse(text);
+    checkpoint = json.snapshot && json;
+  });
   // An earlier checkpoint is as good as the last one, only slower.
-  for (let at = store.maxOffset(STATE_TOPIC, CHECKPOINTS) - 1; at >= firstCheckpoint && !checkpoint; at--) {
-    await readRecords(store, CHECKPOINTS, at, 1, (text) => {
-      const json: Checkpoint = JSON.parse(text);
-      checkpoint = json.snapshot && json;
-    });
+  for (let at = checkpoints.maxOffset - 1; at >= checkpoints.minOffset && !checkpoint; at--) {
+    await checkpoints.read(at, 1, useCheckpoint);
   }
-  const first = store.minOffset(STATE_TOPIC, CHANGES);
+  const first = changes.minOffset;
   if (first > (checkpoint?.snapshot.from ?? 0)) {
     logger.warn("MQTT sessions and retained messages may be missing: the log files that held them are gone");
   }
-  const replay = new Replay(store);
-  const slices = new Slices(clock);
+  const replay = new Replay(broker.store);
   let replayedBytes = 0;
   let lastChangeMs: number | undefined;
   const apply = (text: string, { physicalOffset, totalBytes, storeTimestampMs }: RecordFrame) => {
@@ -37,12 +38,8 @@ export async function readJournal({ store, clock }: Broker): Promise<Recovered> 
     replayedBytes += totalBytes;
     replay.apply(changesOf(text), physicalOffset + totalBytes);
   };
-  let at = Math.max(first, checkpoint?.snapshot.from ?? 0);
-  while (at < store.maxOffset(STATE_TOPIC, CHANGES)) {
-    at = await readRecords(store, CHANGES, at, 256, apply);
-    if (slices.isOver) await slices.pause();
-  }
-  await replay.finish(slices);
+  await changes.readToEnd(Math.max(first, checkpoint?.snapshot.from ?? 0), skippingInvalid(apply));
+  await replay.finish(new Slices(broker.clock));
   // A partial snapshot can't build on one whose packs lie among the changes, so a full one follows.
   const usable = checkpoint?.snapshot.full ? checkpoint : { routedOffset: checkpoint?.routedOffset ?? 0 };
   return { ...usable, replay, replayedBytes, lastChangeMs };
@@ -57,30 +54,16 @@ function changesOf(text: string): Change[] {
   return [...changes, ...clientIds.map((clientId, at) => ["session", unpack(clientId, lines[at])])];
 }
 
-/** Skips the records that `use` throws on. @returns the queue offset of the next read @throws I/O errors */
-async function readRecords(
-  store: Broker["store"],
-  queueId: number,
-  from: number,
-  maxCount: number,
-  use: (body: string, frame: RecordFrame) => void,
-): Promise<number> {
-  const { records, nextBeginOffset, giveBack } = await store.getMessages(STATE_TOPIC, queueId, from, {
-    maxCount,
-  });
-  const reused = emptyFrame();
-  mapRecords(records, (bytes, at) => {
-    // The store has checked the body, and decoding the whole record would cost as much as applying it.
-    const frame = requireFrame(bytes, at, reused);
+/** Logs and skips the records that `use` throws on. */
+function skippingInvalid(use: (text: string, frame: RecordFrame) => void): RecordUser {
+  return (body, frame) => {
     try {
-      use(bytes.toString("utf8", frame.bodyAt, frame.bodyAt + frame.bodyBytes), frame);
+      use(body.toString(), frame);
     } catch (error) {
       logger.error("the MQTT state at offset {offset} is invalid and is skipped: {problem}", {
         offset: frame.physicalOffset,
         problem: messageOf(error),
       });
     }
-  });
-  giveBack?.();
-  return Math.max(nextBeginOffset, from + 1);
+  };
 }

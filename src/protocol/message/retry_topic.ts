@@ -8,8 +8,6 @@ import { Property } from "./properties.ts";
 
 export const RETRY_PREFIX = "%RETRY%";
 export const DLQ_PREFIX = "%DLQ%";
-/** The private queue that says which dead letters were resent or dropped, and which messages were skipped. */
-export const DECISIONS_TOPIC = "rmq_sys_delivery~decisions";
 
 const SEPARATOR_V1 = "_";
 const SEPARATOR_V2 = "+";

@@ -16,7 +16,7 @@
  * a broker finds its own history by following the links back from its oldest file.
  */
 import type { Buffer } from "node:buffer";
-import { DECISIONS_TOPIC } from "../../protocol/message/retry_topic.ts";
+import { DECISIONS_TOPIC } from "../../protocol/message/private_topics.ts";
 
 /** Part of every key, because all writers of a name must produce the same bytes. */
 export const FORMAT_FOLDER = "v1";

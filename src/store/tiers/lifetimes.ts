@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** How long a segment keeps each topic, and so which topics it takes. */
 import type { Clock } from "../../base/loop/clock.ts";
-import { DECISIONS_TOPIC } from "../../protocol/message/retry_topic.ts";
+import { DECISIONS_TOPIC } from "../../protocol/message/private_topics.ts";
 import { isTiered, type SegmentName } from "./format.ts";
 import type { RetentionNote } from "./retention_note.ts";
 

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ConsumerOffsets } from "../../../src/broker/offsets/consumer_offsets.ts";
-import { DELIVERY_TOPIC } from "../../../src/broker/pop/cursors/cursors.ts";
 import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
+import { DELIVERY_TOPIC } from "../../../src/protocol/message/private_topics.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ownDraft } from "../../../src/store/record_draft.ts";

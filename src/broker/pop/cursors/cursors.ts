@@ -14,6 +14,7 @@ import { ByteGate } from "../../../base/loop/byte_gate.ts";
 import type { Clock } from "../../../base/loop/clock.ts";
 import { isMemberName } from "../../../protocol/broadcast.ts";
 import { MalformedError } from "../../../protocol/header.ts";
+import { DELIVERY_TOPIC } from "../../../protocol/message/private_topics.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import { isMediumError } from "../../../store/files/files.ts";
@@ -45,7 +46,6 @@ import { exceptionFor, isRowExcepted, type Scope, UnflushedResets } from "./move
 const logger = getLogger(["rmq", "pop"]);
 
 const MAX_UNDELIVERED_BYTES = 4_194_304;
-export const DELIVERY_TOPIC = "rmq_sys_delivery~state";
 /** A snapshot leaves a cursor to the offset table if nothing is pending and it has not changed for this long. */
 const IDLE_MS = 600_000;
 /** A token further ahead than this is from before the clock was set back. */

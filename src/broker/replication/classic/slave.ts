@@ -6,11 +6,12 @@ import { formatAddress } from "../../../remoting/connection.ts";
 import { parseAddress } from "../../../remoting/host_address.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 import type { FollowerState, MasterProbe, MasterToFollow } from "../../../log_shipping/mod.ts";
+import type { CopyStep } from "../../state/copy_step.ts";
 import type { Topics } from "../../topics/topics.ts";
 import { ChangeListener } from "./change_notices.ts";
 import { KnownMaster, type MasterAnswer } from "./known_master.ts";
 import type { MasterNote } from "./master_note.ts";
-import { type CopyStep, MetadataCopy, OFFSETS_STEP, TOPICS_STEP } from "../tables/metadata_copy.ts";
+import { MetadataCopy, OFFSETS_STEP, TOPICS_STEP } from "../tables/metadata_copy.ts";
 
 /** The part of `ReplicationSlave` used here. */
 export interface FollowingLog {

@@ -9,8 +9,9 @@ import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { asInteger, asObject, asText, type JsonObject } from "../../../protocol/bodies/json_fields.ts";
 import type { LiveConfig } from "../../admin/admin_config.ts";
+import type { CopyStep } from "../../state/copy_step.ts";
 import type { JsonFile } from "../../state/json_file.ts";
-import type { CopyStep } from "../tables/metadata_copy.ts";
+import { ReplicatedTable } from "../../state/replicated_table.ts";
 import { mayOpen, valueInSet } from "./protective_keys.ts";
 
 const logger = getLogger(["rmq", "member"]);
@@ -21,23 +22,37 @@ interface Row {
   readonly changedMs: number;
 }
 
+type Rows = ReadonlyMap<string, Row>;
+
 export class SetSettings {
   /** Rises when a request changes the table. */
   changeCount = 0;
-  readonly #file: JsonFile;
+  readonly #table: ReplicatedTable<Rows>;
   readonly #config: LiveConfig;
   readonly #clock: Clock;
-  #rows: Map<string, Row>;
-  #isSaved = true;
 
   /** Applies the saved rows over the configuration file, but not over the command line. @throws ConfigFileError */
   constructor(file: JsonFile, config: LiveConfig, clock: Clock) {
-    this.#file = file;
     this.#config = config;
     this.#clock = clock;
-    this.#rows = file.load(rowsOf) ?? new Map();
+    this.#table = new ReplicatedTable<Rows>(file, {
+      what: "settings",
+      empty: new Map(),
+      decode: rowsOf,
+      encode: (settings) => ({ settings }),
+      async fetch(master) {
+        const table = await master.setWideSettings();
+        return table && rowsOf(table);
+      },
+      isRequired: true,
+      // Lowering the retention must work on a full disk.
+      appliesUnsaved: true,
+      onChange: (rows, before, isCopy) => {
+        if (isCopy) this.#applyChanged(rows, before);
+      },
+    });
     const configured = new Map(config.values());
-    for (const [key, row] of this.#rows) {
+    for (const [key, row] of this.#table.value) {
       const value = valueInSet(key, configured.get(key) ?? "", row.value);
       if ((configured.get(key) ?? "") === value) continue;
       if (config.isOverridden(key)) {
@@ -58,7 +73,11 @@ export class SetSettings {
 
   /** The content of the file, and of the response to a slave. */
   toJson(): unknown {
-    return { settings: this.#rows };
+    return this.#table.toJson();
+  }
+
+  get copyStep(): CopyStep {
+    return this.#table.copyStep;
   }
 
   /**
@@ -73,12 +92,13 @@ export class SetSettings {
     const opening = setWide.filter((key) => mayOpen(key, values.get(key) ?? ""));
     // A slave that changed such a row would copy the master's again, and so undo the change.
     const keys = isMaster ? setWide : setWide.filter((key) => !opening.includes(key));
-    const unshared = isMaster ? [] : keys.filter((key) => this.#rows.get(key)?.value !== values.get(key));
+    const rows = new Map(this.#table.value);
+    const unshared = isMaster ? [] : keys.filter((key) => rows.get(key)?.value !== values.get(key));
     for (const key of keys) {
-      const changedMs = Math.max(this.#clock.nowMs(), (this.#rows.get(key)?.changedMs ?? 0) + 1);
-      this.#rows.set(key, { value: values.get(key) ?? "", changedMs });
+      const changedMs = Math.max(this.#clock.nowMs(), (rows.get(key)?.changedMs ?? 0) + 1);
+      rows.set(key, { value: values.get(key) ?? "", changedMs });
     }
-    const remarks = [remark, this.#saveChange()];
+    const remarks = [remark, this.#save(rows)];
     for (const key of opening) {
       remarks.push(
         `${key}=${values.get(key)} applies to this member only: the set shares just what it forbids.`,
@@ -92,31 +112,18 @@ export class SetSettings {
 
   /** Leaves the keys to each member's configuration file again. @returns a note for the operator */
   unset(keys: readonly string[]): string | undefined {
-    for (const key of keys) this.#rows.delete(key);
-    return this.#saveChange();
+    const rows = new Map(this.#table.value);
+    for (const key of keys) rows.delete(key);
+    return this.#save(rows);
   }
 
-  readonly copyStep: CopyStep = {
-    what: "settings",
-    kind: "table",
-    isRequired: true,
-    copy: async (master) => {
-      const table = await master.setWideSettings();
-      if (table !== undefined) this.#adopt(rowsOf(table));
-    },
-  };
-
-  /** @throws ResponseError if the write fails */
-  #adopt(rows: Map<string, Row>): void {
-    const changed = [...rows].filter(([key, { value, changedMs }]) => {
-      const own = this.#rows.get(key);
-      return own?.value !== value || own.changedMs !== changedMs;
-    });
-    if (changed.length === 0 && rows.size === this.#rows.size && this.#isSaved) return;
+  #applyChanged(rows: Rows, before: Rows): void {
     const own = new Map(this.#config.values());
-    for (const [key, { value }] of changed) this.#apply(key, valueInSet(key, own.get(key) ?? "", value));
-    this.#rows = rows;
-    this.#save();
+    for (const [key, { value, changedMs }] of rows) {
+      const old = before.get(key);
+      if (old?.value === value && old.changedMs === changedMs) continue;
+      this.#apply(key, valueInSet(key, own.get(key) ?? "", value));
+    }
   }
 
   /** A key that this member's version or `configBlackList` rejects must not keep it out of the set. */
@@ -133,25 +140,19 @@ export class SetSettings {
     }
   }
 
-  /** Lowering the retention must work on a full disk. @returns a note if the write fails */
-  #saveChange(): string | undefined {
+  /** @returns a note for the operator if the write fails */
+  #save(rows: Rows): string | undefined {
     this.changeCount++;
     try {
-      this.#save();
+      this.#table.replace(rows);
       return undefined;
     } catch (error) {
       return `This member may forget the change at its next start: ${messageOf(error)}.`;
     }
   }
-
-  #save(): void {
-    this.#isSaved = false;
-    this.#file.write(this.toJson());
-    this.#isSaved = true;
-  }
 }
 
-function rowsOf({ settings }: JsonObject): Map<string, Row> {
+function rowsOf({ settings }: JsonObject): Rows {
   return new Map(
     Object.entries(asObject(settings)).map(([key, row]) => {
       const { value, changedMs } = asObject(row);

@@ -7,7 +7,8 @@ import { MasterApi } from "../../../requests/master_api.ts";
 import { tablesCopied, tablesOffered } from "../../../protocol/headers/member.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import type { HeldLock } from "../../clients/queue_locks.ts";
-import { type CopyStep, MetadataCopy, OFFSETS_STEP } from "../tables/metadata_copy.ts";
+import type { CopyStep } from "../../state/copy_step.ts";
+import { MetadataCopy, OFFSETS_STEP } from "../tables/metadata_copy.ts";
 import type { FollowedMaster, Following } from "./following.ts";
 import { decodeLocks } from "./lock_copy.ts";
 

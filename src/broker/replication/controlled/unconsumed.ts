@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import { MQTT_STATE_TOPIC } from "../../../protocol/message/private_topics.ts";
 import { isDlqTopic } from "../../../protocol/message/retry_topic.ts";
-import { isLightName, MQTT_STATE_TOPIC } from "../../../protocol/topic_name.ts";
+import { isLightName } from "../../../protocol/topic_name.ts";
 import { SCHEDULE_TOPIC } from "../../../store/dispatch/queue_tags.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";

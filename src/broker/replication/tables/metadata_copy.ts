@@ -10,10 +10,10 @@ import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { eachSliced } from "../../../base/loop/each_sliced.ts";
 import type { MasterApi } from "../../../requests/master_api.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
-import { requestModesFromJson } from "../../../protocol/bodies/request_mode.ts";
 import type { JsonObject } from "../../../protocol/bodies/json_fields.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
+import type { CopyStep } from "../../state/copy_step.ts";
 import { isPeerError } from "./peer_error.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import { type CommittedOffset, NO_OFFSET, tableOf } from "../../offsets/offset_table.ts";
@@ -34,23 +34,6 @@ import { isBrokerGroup } from "../../../protocol/topic_name.ts";
 import type { Topics } from "../../topics/topics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
-
-/** Copies one table. */
-export interface CopyStep {
-  /** The table's name in log lines. */
-  readonly what: string;
-  /**
-   * In a controlled set, a `table` is copied at each change, before the change is acknowledged. `progress` is
-   * copied periodically. `bulk` takes long or blocks, and no client waits for it.
-   */
-  readonly kind: "table" | "progress" | "bulk";
-  /** Whether a member stays out of the in-sync set until it has this table. */
-  readonly isRequired?: boolean;
-  /** An error is logged and does not affect the other steps. */
-  copy(master: MasterApi): Promise<void>;
-  /** Drops deferred state when the master is lost; it would not apply to the next master. */
-  forget?(): void;
-}
 
 export interface MetadataCopyOptions {
   clock: Clock;
@@ -160,7 +143,7 @@ export interface CopiedTables {
   deletedTopics: Pick<DeletedTopics, "adopt" | "forgetMessages">;
   delay: DelayDelivery;
   timers: TimersCopy;
-  modes: Pick<RequestModes, "adopt">;
+  modes: Pick<RequestModes, "copyStep">;
   log: HeldLog;
   store: RetainingStore & CompactingStore;
   /** An elected master has not lost its tables; what only this slave has was never confirmed. */
@@ -232,11 +215,7 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
       },
       forget: () => delays.forget(),
     },
-    {
-      what: "message request modes",
-      kind: "table",
-      copy: async (master) => modes.adopt(requestModesFromJson(await master.messageRequestModes())),
-    },
+    modes.copyStep,
     {
       what: "timer metrics",
       kind: "bulk",

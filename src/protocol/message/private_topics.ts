@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * The topics in which a broker keeps records of its own. They have no configuration and no route, and Apache
+ * ignores them. The tilde is illegal in a topic name, so no client can name one.
+ */
+
+/** POP's cursors. */
+export const DELIVERY_TOPIC = "rmq_sys_delivery~state";
+/** Which dead letters were resent or dropped, and which messages were skipped. */
+export const DECISIONS_TOPIC = "rmq_sys_delivery~decisions";
+/** The decisions and staged messages of JMS transactions. */
+export const JMS_COMMITS_TOPIC = "rmq_sys_jms~commits";
+/** MQTT's sessions and retained messages; queue 0 has their changes. */
+export const MQTT_STATE_TOPIC = "rmq_sys_mqtt~state";
+/** The messages that wait for MQTT sessions. */
+export const MQTT_BACKLOG_TOPIC = "rmq_sys_mqtt~backlog";
+/** MQTT messages that were published on other masters. */
+export const MQTT_COPIES_TOPIC = "rmq_sys_mqtt~copies";
+
+/** Also true for a topic of these features that a later version adds. */
+export function isPrivateQueueName(name: string): boolean {
+  return /^rmq_sys_(mqtt|jms|delivery)~/.test(name);
+}
+
+/**
+ * While Apache runs on the store, a timed message can reach any queue. A record therefore carries its topic's mark
+ * in `preparedTransactionOffset`, which no producer can set. A new topic needs a mark; the released formats of JMS
+ * and MQTT have none.
+ */
+export const RECORD_MARKS: ReadonlyMap<string, number> = new Map([
+  [DELIVERY_TOPIC, 0x726d716a],
+  [DECISIONS_TOPIC, 0x726d7164],
+]);
