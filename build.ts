@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Builds the executable from src/main.ts. Runs on Deno (`deno task build`) and on Bun (`bun build.ts`).
-import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
+import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import {
+  buildCommit,
   BUN_COMPILE,
   BUN_VERSION,
+  bunCommitOption,
   findBun,
   findDeno,
   installDependencies,
@@ -27,6 +29,8 @@ bun@BUN_VERSION from the npm registry.
   --target TARGET   Cross-compile, using the compiler's target name (bun-linux-arm64,
                     aarch64-unknown-linux-gnu). Downloads the runtime for that platform.
   --out FILE        Output file (default dist/rmq)
+
+Outside a git clone, set RMQ_BUILD_COMMIT to the commit that \`rmq --version\` should print.
 `;
 
 function main(): number {
@@ -53,8 +57,15 @@ function main(): number {
     const made = join(staging, basename(out));
     const compiler = values.deno ? findDeno() : findBun();
     const args = values.deno
-      ? ["compile", "--allow-all", ...option("--target", values.target), "--output", made]
-      : [...BUN_COMPILE, ...option("--target", values.target), "--outfile", made];
+      ? [
+        "compile",
+        "--allow-all",
+        denoCommitOption(staging),
+        ...option("--target", values.target),
+        "--output",
+        made,
+      ]
+      : [...BUN_COMPILE, bunCommitOption(), ...option("--target", values.target), "--outfile", made];
     console.log(`Compiling src/main.ts with ${values.deno ? "Deno" : "Bun"} ${versionOf(compiler)}`);
     if (run([...compiler, ...args, "src/main.ts"]) !== 0) {
       console.error(values.deno ? "deno compile failed. (It must reach dl.deno.land.)" : "bun build failed.");
@@ -67,6 +78,13 @@ function main(): number {
   const megabytes = (statSync(out).size / 1e6).toFixed(1);
   console.log(`${relative(process.cwd(), out) || out}: ${megabytes} MB`);
   return 0;
+}
+
+/** Deno's compiler replaces no expressions, but embeds the variables of a file. */
+function denoCommitOption(directory: string): string {
+  const file = join(directory, "build.env");
+  writeFileSync(file, `RMQ_BUILD_COMMIT=${buildCommit()}\n`);
+  return `--env-file=${file}`;
 }
 
 function option(name: string, value: string | undefined): string[] {

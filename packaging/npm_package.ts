@@ -7,7 +7,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { writeDeclarations } from "./declarations.ts";
 import { bundledLicences } from "./licences.ts";
-import { findBun, installDependencies, root, runQuietly } from "./tools.ts";
+import { bunCommitOption, findBun, installDependencies, root, runQuietly } from "./tools.ts";
 
 const LIBRARIES = ["client", "testing"];
 const out = join(root, "dist", "npm");
@@ -19,6 +19,7 @@ installDependencies();
 rmSync(out, { recursive: true, force: true });
 runQuietly([
   ...bundle,
+  bunCommitOption(),
   `--outdir=${out}/lib`,
   "--chunk-naming=chunk-[hash].js",
   `--metafile=${metafile}`,

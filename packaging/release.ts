@@ -13,6 +13,7 @@ import { bundledLicences } from "./licences.ts";
 import {
   BUN_COMPILE,
   BUN_VERSION,
+  bunCommitOption,
   findBun,
   installDependencies,
   root,
@@ -95,6 +96,7 @@ function compile(target: string, staging: string): string {
   runQuietly([
     ...findBun(),
     ...BUN_COMPILE,
+    bunCommitOption(),
     `--target=bun-${target}`,
     `--compile-executable-path=${staging}/package/bin/bun`,
     `--metafile=${metafile}`,

@@ -5,6 +5,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
+import { commitAt } from "../src/base/own_build.ts";
 
 /** The versions that the project is tested with. */
 export const BUN_VERSION = "1.4.5";
@@ -32,6 +33,20 @@ export const BUN_COMPILE = [
   "--no-compile-autoload-dotenv",
   "--no-compile-autoload-bunfig",
 ];
+
+/** The commit that a build reports, with `-dirty` after uncommitted changes. Empty outside a git clone. */
+export function buildCommit(): string {
+  if (process.env.RMQ_BUILD_COMMIT !== undefined) return process.env.RMQ_BUILD_COMMIT;
+  const commit = commitAt(new URL("..", import.meta.url));
+  if (commit === undefined) return "";
+  const changes = spawnSync("git", ["status", "--porcelain", "--untracked-files=no"], { cwd: root }).stdout;
+  return changes.length > 0 ? `${commit}-dirty` : commit;
+}
+
+/** The option that makes Bun write the commit into what it builds. */
+export function bunCommitOption(): string {
+  return `--define=process.env.RMQ_BUILD_COMMIT=${JSON.stringify(buildCommit())}`;
+}
 
 /** Bun finds packages only in node_modules, which `deno install` creates from the imports in deno.json. */
 export function installDependencies(): void {

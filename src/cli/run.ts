@@ -15,7 +15,8 @@ import { proxyCommand } from "./server/proxy.ts";
 import { consoleCommand } from "./server/console.ts";
 import { standaloneCommand } from "./server/standalone.ts";
 import { storeCommand } from "./store/commands.ts";
-import { VERSION } from "../base/version.ts";
+import { OWN_BUILD } from "../base/own_build.ts";
+import { buildText } from "../base/version.ts";
 
 const COMMANDS: ReadonlyMap<string, Command> = new Map([
   ["namesrv", namesrvCommand],
@@ -40,7 +41,7 @@ ${[...COMMANDS].map(([name, { summary }]) => line(name, summary)).join("")}
 Administration (of rmq and Apache RocketMQ clusters):
 ${ADMIN_LINES.join("")}
   rmq COMMAND --help    Show the options of a command
-  rmq --version         Show the version
+  rmq --version         Show the version and the commit
 `;
 
 function line(name: string, summary: string): string {
@@ -66,7 +67,7 @@ export async function run(args: readonly string[], given: Surroundings): Promise
     case "version":
     case "-v":
     case "--version":
-      surroundings.print(`rmq ${VERSION}\n`);
+      surroundings.print(`rmq ${buildText(OWN_BUILD)}\n`);
       return 0;
   }
   const administration = await administer(name, rest, options, surroundings);

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { reset } from "@logtape/logtape";
 import { run } from "../../src/cli/run.ts";
+import { OWN_BUILD } from "../../src/base/own_build.ts";
 import { VERSION } from "../../src/base/version.ts";
 import { freePort } from "../interop/ports.ts";
 
@@ -81,8 +82,9 @@ test("rmq --help fits 80 columns and lists lazily loaded commands", async () => 
   }
 });
 
-test("rmq --version prints the version", async () => {
-  assert.deepEqual(await rmq(["--version"]), { status: 0, out: `rmq ${VERSION}\n`, err: "" });
+test("rmq --version prints the version as its second word, and then the commit", async () => {
+  const commit = OWN_BUILD.commit === undefined ? "" : ` (${OWN_BUILD.commit})`;
+  assert.deepEqual(await rmq(["--version"]), { status: 0, out: `rmq ${VERSION}${commit}\n`, err: "" });
 });
 
 test("no command, or an unknown one, is an error", async () => {

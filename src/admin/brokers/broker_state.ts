@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { buildText } from "../../base/version.ts";
 import { shortVersion } from "../../protocol/version.ts";
 import { latestRate } from "../names.ts";
 
@@ -11,6 +12,8 @@ export interface BrokerState {
   readonly version: string;
   /** Null for Apache brokers. */
   readonly rmqVersion: string | null;
+  /** Null if the broker does not know the commit that it was built from. */
+  readonly rmqCommit: string | null;
   readonly startedMs: number;
   /** Messages per second over the last ten seconds. */
   readonly inPerSecond: number;
@@ -38,6 +41,7 @@ export function brokerState(info: ReadonlyMap<string, string>): BrokerState {
   return {
     version: info.get("brokerVersionDesc") ?? "",
     rmqVersion: info.get("rmqVersion") ?? null,
+    rmqCommit: info.get("rmqCommit") ?? null,
     startedMs: number("bootTimestamp"),
     inPerSecond: latestRate(info.get("putTps")),
     outPerSecond: latestRate(info.get("getTransferredTps") ?? info.get("getTransferedTps")),
@@ -57,4 +61,9 @@ export function brokerState(info: ReadonlyMap<string, string>): BrokerState {
 export function versionText(info: ReadonlyMap<string, string>): string {
   const protocol = shortVersion(info.get("brokerVersionDesc") ?? "");
   return info.has("rmqVersion") ? `rmq-${info.get("rmqVersion")}/${protocol}` : protocol;
+}
+
+/** `versionText`, followed by the commit if the broker reports its commit. */
+export function versionWithCommit(info: ReadonlyMap<string, string>): string {
+  return buildText({ version: versionText(info), commit: info.get("rmqCommit") });
 }

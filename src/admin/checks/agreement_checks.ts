@@ -1,21 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Finds versions, settings and group definitions that differ between brokers that should agree. */
+/** Finds settings and group definitions that differ between brokers that should agree. */
 import { printable } from "../../base/text/printable.ts";
 import { agreedDefinition } from "../../protocol/bodies/broker_health.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import type { BrokerReport } from "../brokers/broker_reports.ts";
-import { versionText } from "../brokers/broker_state.ts";
 import { type Answers, type Broker, memberName } from "../cluster.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 
 type Values = readonly (readonly [Broker, ReadonlyMap<string, string> | undefined])[];
 
 export function* agreementChecks(reports: readonly BrokerReport[]): Generator<ClusterFinding> {
-  const versions = differences(
-    reports.map(({ broker, info }) => [broker, new Map([["", versionText(info)]])]),
-  );
-  for (const [, text] of versions) yield clusterFinding("mixedVersions", { versions: text });
   for (const some of Map.groupBy(reports, ({ broker }) => broker.cluster).values()) {
     for (
       const [key, values] of differences(some.map(({ broker, health }) => [broker, health?.clusterSettings]))

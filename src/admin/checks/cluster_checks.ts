@@ -14,6 +14,7 @@ import { absentAt, missingOf } from "../missing_brokers.ts";
 import { byName } from "../names.ts";
 import { describeError } from "./sentences.ts";
 import { controllerChecks } from "./set_checks.ts";
+import { nameServerBuild, versionChecks } from "./version_checks.ts";
 
 export interface CheckOptions {
   /** Brokers that the caller has seen leave. They count if the name servers are Apache's, which forget them. */
@@ -38,7 +39,7 @@ export async function clusterChecks(cluster: Cluster): Promise<ClusterFinding[]>
 
 async function check(cluster: Cluster, options: CheckOptions, checksGroups: boolean): Promise<ClusterHealth> {
   const { seenLeaving = [] } = options;
-  const { findings, absent } = await nameServerChecks(cluster);
+  const { findings, absent, builds } = await nameServerChecks(cluster);
   if (!findings.some(({ state }) => state === "ok")) return { findings };
   const { findings: ofControllers, sets, controllerCount } = await controllerChecks(cluster);
   findings.push(...ofControllers);
@@ -55,6 +56,7 @@ async function check(cluster: Cluster, options: CheckOptions, checksGroups: bool
       ...await memberChecks({ ...reports, registered, missing, sets, controllerCount }),
       ...reports.failures.map(({ broker, error }) => failureCheck(broker, error)),
       ...reports.answers.flatMap(brokerChecks),
+      ...versionChecks(reports.answers, builds),
       ...agreementChecks(reports.answers),
       ...await drainChecks(cluster, registered),
       ...checksGroups ? await consumerChecks(cluster, reports.answers) : [],
@@ -71,7 +73,11 @@ async function nameServerChecks(cluster: Cluster) {
     const names = [...brokerAddrTable].flatMap(([name, { brokerAddrs }]) =>
       [...brokerAddrs].map(([id, at]) => `${name}[${id}]=${at}`)
     );
-    return { tookMs, names: names.sort(byName), absent: await absentAt(cluster, address) };
+    const [absent, build] = await Promise.all([
+      absentAt(cluster, address),
+      nameServerBuild(cluster, address),
+    ]);
+    return { tookMs, names: names.sort(byName), absent, build };
   }).catch((error) => error instanceof AllFailedError ? [] : Promise.reject(error));
   const findings: ClusterFinding[] = [
     ...answers.map(([address, { tookMs, names }]) =>
@@ -92,6 +98,7 @@ async function nameServerChecks(cluster: Cluster) {
     answers.some(([, { names }]) => names.some((name) => name.endsWith(`=${address}`)));
   return {
     findings,
+    builds: answers.map(([address, { build }]) => [address, build] as const),
     absent: lists.length === 0 ? undefined : lists.flat().filter((one) => !isRegistered(one)),
   };
 }

@@ -85,7 +85,11 @@ const KINDS = {
   mixedVersions: {
     state: "warning",
     subject: ["versions", "版本"],
-    finding: ["mixed broker versions: {versions}", "Broker 版本不一致：{versions}"],
+    finding: ["mixed versions: {versions}", "版本不一致：{versions}"],
+    advice: [
+      "Finish the upgrade, so that all servers run one build.",
+      "请完成升级，使所有服务运行同一构建。",
+    ],
   },
   settingDiffers: {
     state: "problem",

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import process from "node:process";
-import { VERSION } from "../../base/version.ts";
+import { OWN_BUILD } from "../../base/own_build.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { CURRENT_VERSION, versionName } from "../../protocol/version.ts";
@@ -66,7 +66,8 @@ export function runtimeInfo(options: RuntimeInfoOptions): Map<string, string> {
   set("brokerActive", String(options.isActive));
   set("brokerVersion", CURRENT_VERSION);
   set("brokerVersionDesc", versionName(CURRENT_VERSION));
-  set("rmqVersion", VERSION);
+  set("rmqVersion", OWN_BUILD.version);
+  if (OWN_BUILD.commit !== undefined) set("rmqCommit", OWN_BUILD.commit);
   const { user, system } = process.cpuUsage();
   set("processCpuTimeUs", user + system);
   set("residentMemoryBytes", process.memoryUsage.rss());

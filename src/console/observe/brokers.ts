@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { inParallel } from "../../base/loop/in_parallel.ts";
-import { type BrokerState, brokerState, versionText } from "../../admin/brokers/broker_state.ts";
+import { type BrokerState, brokerState, versionWithCommit } from "../../admin/brokers/broker_state.ts";
 import { runtimeInfo } from "../../requests/brokers.ts";
 import { type Broker, type Cluster, memberName } from "../../admin/cluster.ts";
 import { byName } from "../../admin/names.ts";
@@ -94,7 +94,7 @@ async function look(broker: Broker): Promise<SeenBroker> {
     return {
       broker,
       state: brokerState(info),
-      version: versionText(info),
+      version: versionWithCommit(info),
       slowestWriteMs: Number(info.get("putMessageEntireTimeMax") ?? 0),
       seenMs: Date.now(),
     };

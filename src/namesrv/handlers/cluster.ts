@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { OWN_BUILD } from "../../base/own_build.ts";
 import { ABSENT_FIELD, forgetBrokerRequest } from "../../protocol/bodies/absent_brokers.ts";
 import { encodeBrokerMemberGroup } from "../../protocol/bodies/broker_member_group.ts";
 import { encodeClusterInfo } from "../../protocol/bodies/cluster_info.ts";
@@ -15,7 +16,9 @@ import type { RouteTable } from "../route_table.ts";
 export function clusterHandlers(routes: RouteTable, roster: Roster): HandlerTable {
   function handleClusterInfo(request: Request): Response {
     if (request.fields?.[ABSENT_FIELD] === "true") {
-      return { code: ResponseCode.SUCCESS, body: encodeJson({ brokers: roster.absent() }) };
+      const { version, commit } = OWN_BUILD;
+      const fields = { rmqVersion: version, ...commit !== undefined && { rmqCommit: commit } };
+      return { code: ResponseCode.SUCCESS, fields, body: encodeJson({ brokers: roster.absent() }) };
     }
     return { code: ResponseCode.SUCCESS, body: encodeClusterInfo(routes.clusterInfo()) };
   }

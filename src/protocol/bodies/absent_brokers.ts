@@ -19,8 +19,8 @@ export interface AbsentBroker extends KnownBroker {
 }
 
 /**
- * With this field, GET_BROKER_CLUSTER_INFO lists the absent brokers instead. Other name servers ignore it, whereas
- * they might deny a new request code or leave it unanswered.
+ * With this field, GET_BROKER_CLUSTER_INFO lists the absent brokers instead, and the response's fields name the
+ * server's build. Other name servers ignore it, whereas they might deny a new request code or leave it unanswered.
  */
 export const ABSENT_FIELD = "absentBrokers";
 

@@ -2,6 +2,7 @@
 /** What people type without reading the help, and what they are told while a master is offline. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { OWN_BUILD } from "../../../src/base/own_build.ts";
 import { VERSION } from "../../../src/base/version.ts";
 import { FAMILIES } from "../../../src/cli/admin/families.ts";
 import { type BrokerSet, type Member, newBrokerSet } from "../../harness/broker_set.ts";
@@ -74,8 +75,9 @@ describe("everyday use", () => {
     for (const line of ["broker list", "broker status"]) {
       assert.ok((await ok(line)).includes(` rmq-${VERSION}/5.4.0`));
     }
-    const [{ version, rmqVersion }] = (await rmq.json("broker", "list")).brokers;
-    assert.deepEqual([version, rmqVersion], ["V5_4_0", VERSION]);
+    const [{ version, rmqVersion, rmqCommit }] = (await rmq.json("broker", "list")).brokers;
+    assert.deepEqual([version, rmqVersion, rmqCommit], ["V5_4_0", VERSION, OWN_BUILD.commit ?? null]);
+    assert.equal((await rmq.rows("broker", "list"))[0].at(-1), OWN_BUILD.commit ?? "-");
   });
 
   describe("without a master", () => {

@@ -25,8 +25,8 @@ const list = adminCommand({
     ["broker list", "List masters (ID 0) and slaves"],
     ["broker list -c DefaultCluster --json", "List one cluster's brokers as JSON"],
   ],
-  json: `{"brokers": [{"cluster", "broker", "id", "address", "version", "rmqVersion", "startedMs",
-  "inPerSecond", "outPerSecond", "inToday", "outToday", "diskUse", "logMinOffset",
+  json: `{"brokers": [{"cluster", "broker", "id", "address", "version", "rmqVersion", "rmqCommit",
+  "startedMs", "inPerSecond", "outPerSecond", "inToday", "outToday", "diskUse", "logMinOffset",
   "logMaxOffset", "earliestMessageMs", "dispatchBehindBytes", "inYesterday", "outYesterday"}],
  "masterless": [names], "failures"}`,
   async run(context) {
@@ -56,6 +56,7 @@ const list = adminCommand({
           : [],
         { head: "DISK", isNumber: true },
         { head: "UP", isNumber: true },
+        { head: "COMMIT", isOptional: true },
       ],
       rows: states.map(([broker, state, version]) => [
         broker.cluster,
@@ -70,6 +71,7 @@ const list = adminCommand({
         ...given.yesterday ? [state.inYesterday, state.outYesterday] : [],
         diskCell(state),
         formatAge(state.startedMs, nowMs),
+        state.rmqCommit ?? "-",
       ]),
     });
   },
