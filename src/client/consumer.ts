@@ -3,6 +3,7 @@
  * A push consumer in clustering mode. It shares queues with the other members of its group, pulls messages
  * for the handler and commits the offsets. If the handler throws, the batch is sent back for a retry.
  */
+import { backoffMs } from "../base/loop/backoff.ts";
 import { decodeConsumerList } from "../protocol/bodies/consumer_list.ts";
 import { encodeCheckClientRequest } from "../protocol/bodies/heartbeat.ts";
 import {
@@ -88,8 +89,8 @@ const KINDS = {
 };
 
 const REBALANCE_MS = 20_000;
-/** Initial rebalance backoff for a topic without a route, which the first send or heartbeat creates. */
-const BACKOFF_MS = 500;
+/** The rebalance backoff for a topic without a route, which the first send or heartbeat creates. */
+const REBALANCE_BACKOFF = { firstMs: 500, maxMs: REBALANCE_MS };
 const COMMIT_MS = 5000;
 const RETRY_MS = 1000;
 const SUSPEND_MS = 15_000;
@@ -125,7 +126,7 @@ export class Consumer extends EventSource {
   #timers: ReturnType<typeof setInterval>[] = [];
   #rebalancing: Promise<void> = Promise.resolve();
   #backoffTimer: ReturnType<typeof setTimeout> | undefined;
-  #backoffMs = BACKOFF_MS;
+  #failedRebalances = 0;
   #isStopped = false;
   /** Created on demand, when a send-back fails. */
   #producer: Producer | undefined;
@@ -265,10 +266,10 @@ export class Consumer extends EventSource {
         if (!await this.#rebalanceTopic(subscription).catch(() => false)) isComplete = false;
       }
       clearTimeout(this.#backoffTimer);
-      if (isComplete) this.#backoffMs = BACKOFF_MS;
+      if (isComplete) this.#failedRebalances = 0;
       else if (!this.#isStopped) {
-        this.#backoffTimer = setTimeout(() => void this.#retryRebalance(), this.#backoffMs);
-        this.#backoffMs = Math.min(this.#backoffMs * 2, REBALANCE_MS);
+        const delayMs = backoffMs(REBALANCE_BACKOFF, this.#failedRebalances++);
+        this.#backoffTimer = setTimeout(() => void this.#retryRebalance(), delayMs);
       }
     });
     return this.#rebalancing;

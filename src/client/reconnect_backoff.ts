@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Waiting for a broker that restarts, or for its successor. */
 import { setTimeout } from "node:timers/promises";
+import { backoffMs } from "../base/loop/backoff.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import { ConnectError } from "../remoting/errors.ts";
 
 /** Longer than an election, and than most restarts. */
 export const FAILOVER_TIMEOUT_MS = 30_000;
-const FIRST_PAUSE_MS = 25;
-const MAX_PAUSE_MS = 1000;
+const BACKOFF = { firstMs: 25, maxMs: 1000 };
 
 const UNAVAILABLE_CODES: ReadonlySet<number> = new Set([
   ResponseCode.SYSTEM_BUSY,
@@ -32,7 +32,7 @@ export function isUnavailable(error: unknown): boolean {
 
 /** Pauses after a failure, longer each time and at random, so that clients don't return in step. Ends on abort. */
 export function backOff(failures: number, signal?: AbortSignal): Promise<void> {
-  const maxMs = Math.min(FIRST_PAUSE_MS * 2 ** failures, MAX_PAUSE_MS);
+  const maxMs = backoffMs(BACKOFF, failures);
   return pause(maxMs / 2 + Math.random() * maxMs / 2, signal);
 }
 

@@ -4,7 +4,7 @@ import type { Duplex } from "node:stream";
 import { Holding } from "../base/memory/client_buffers.ts";
 import type { Clock, Timer } from "../base/loop/clock.ts";
 import { garbage } from "../base/memory/garbage.ts";
-import { inLaterSlice, mustWait } from "../base/loop/read_slices.ts";
+import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
 import { systemClock } from "../base/loop/system_clock.ts";
 import { ConnectionError, ErrorCode, limitError } from "./errors.ts";
 import { FloodGuard } from "./flood_guard.ts";
@@ -181,13 +181,13 @@ export class Http2Connection implements ControlSink {
 
   #receive(chunk: Buffer): void {
     garbage.onTraffic(chunk.length);
-    if (this.#unserved === undefined && !mustWait(chunk)) return this.#advance(chunk);
+    if (this.#unserved === undefined && !mustDeferInput(chunk)) return this.#advance(chunk);
     this.#serveLater(chunk);
     this.#updateReading();
   }
 
   #serveLater(chunk: Buffer): void {
-    if (this.#unserved === undefined) inLaterSlice(() => this.#serveUnserved());
+    if (this.#unserved === undefined) resumeInputLater(() => this.#serveUnserved());
     this.#unserved ??= [];
     this.#unserved.push(chunk);
     this.#requests.set(this.#requests.bytes + chunk.length);

@@ -8,6 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
+import { backoffMs } from "../base/loop/backoff.ts";
 import type { Clock, Timer } from "../base/loop/clock.ts";
 import { compareWithMaster } from "./comparison.ts";
 import type { BytePipe, Network } from "./pipe.ts";
@@ -84,7 +85,7 @@ export class ReplicationSlave {
   /** Incremented when the master or connection changes, which cancels older attempts. */
   #attempt = 0;
   #pipe: BytePipe | undefined;
-  #retryMs = FIRST_RETRY_MS;
+  #failureCount = 0;
   #retry: Timer | undefined;
   #timer: Timer;
   #isPaused = false;
@@ -142,7 +143,7 @@ export class ReplicationSlave {
     this.#problem = undefined;
     this.#differences = 0;
     this.#unreachableSinceMs = undefined;
-    this.#retryMs = FIRST_RETRY_MS;
+    this.#failureCount = 0;
     if (master === undefined) this.#enter("IDLE");
     else this.#seek();
   }
@@ -284,7 +285,7 @@ export class ReplicationSlave {
       this.#onLost((error as Error).message, true);
       return;
     }
-    if (store.writtenOffset > this.#connectedEnd) this.#retryMs = FIRST_RETRY_MS;
+    if (store.writtenOffset > this.#connectedEnd) this.#failureCount = 0;
     this.#pauseIfAhead();
   }
 
@@ -336,7 +337,7 @@ export class ReplicationSlave {
     } else if (nowMs - this.#lastReportMs >= heartbeatIntervalMs) {
       this.#send(Math.max(this.#reported, this.#safeOffset()));
       // The connection is idle but stable, so reset the backoff.
-      this.#retryMs = FIRST_RETRY_MS;
+      this.#failureCount = 0;
     }
   }
 
@@ -361,8 +362,9 @@ export class ReplicationSlave {
       this.#enter("SEEKING");
     }
     const maxMs = isSevere || wasFollowing ? MAX_RETRY_MS : MAX_OFFLINE_RETRY_MS;
-    this.#retryAfter(Math.min(maxMs, this.#retryMs));
-    this.#retryMs = Math.min(maxMs, this.#retryMs * 2);
+    const delayMs = backoffMs({ firstMs: FIRST_RETRY_MS, maxMs }, this.#failureCount);
+    if (delayMs < maxMs) this.#failureCount++;
+    this.#retryAfter(delayMs);
   }
 
   #onUnreachable(reason: string): void {

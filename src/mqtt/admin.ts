@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The requests behind `rmq mqtt`. */
-import { eachSliced } from "../base/loop/each_sliced.ts";
-import { Slices } from "../base/loop/slices.ts";
+import { eachSliced, Slices } from "../base/loop/slices.ts";
 import type {
   KickRequest,
   MqttSessionInfo,

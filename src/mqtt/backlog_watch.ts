@@ -3,8 +3,7 @@
  * Finds the sessions and shares whose backlogs matter to the broker's health. A look at all sessions reads only
  * memory; backlogs are read for a few suspects, and for a limited time, so a large one may be counted too low.
  */
-import { eachSliced } from "../base/loop/each_sliced.ts";
-import { Slices } from "../base/loop/slices.ts";
+import { eachSliced, Slices } from "../base/loop/slices.ts";
 import { type BacklogLimits, mqttGroupOf, type SubscriberBacklog } from "../protocol/mqtt_groups.ts";
 import { originalOf } from "./cluster/copies.ts";
 import type { Feed } from "./delivery/feed.ts";

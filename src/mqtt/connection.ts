@@ -7,7 +7,7 @@ import { Holding } from "../base/memory/client_buffers.ts";
 import { garbage } from "../base/memory/garbage.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { Connected as Listed } from "../remoting/connected.ts";
-import { inLaterSlice, mustWait } from "../base/loop/read_slices.ts";
+import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
 import { formatAddress, type HostAddress } from "../remoting/connection.ts";
 import { hostAddress } from "../remoting/host_address.ts";
 import type { Peer } from "./cluster/peer.ts";
@@ -174,7 +174,7 @@ export class MqttConnection implements InboxConnection {
       return this.#fail(error);
     }
     this.#hasEnded ||= this.#webSocket?.hasEnded ?? false;
-    if (!this.#isResting && mustWait(chunk)) this.#rest();
+    if (!this.#isResting && mustDeferInput(chunk)) this.#rest();
     const wasStalled = this.#isStalled;
     this.resume();
     if (!wasStalled || !this.isOpen) return;
@@ -232,7 +232,7 @@ export class MqttConnection implements InboxConnection {
 
   #rest(): void {
     this.#isResting = true;
-    inLaterSlice(() => {
+    resumeInputLater(() => {
       this.#isResting = false;
       this.resume();
     });

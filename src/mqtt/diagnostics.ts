@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Answers the broker's questions about groups and messages for sessions and shares; see `protocol/mqtt_groups`. */
-import { eachSliced } from "../base/loop/each_sliced.ts";
-import { Slices } from "../base/loop/slices.ts";
+import { eachSliced, Slices } from "../base/loop/slices.ts";
 import { type BrokerGroupStatus, type HeadMessage, STANDSTILL_MS } from "../protocol/bodies/group_status.ts";
 import { type GroupFate, MAX_FATES } from "../protocol/bodies/whereabouts.ts";
 import { Property, PropertyText } from "../protocol/message/properties.ts";

@@ -3,8 +3,7 @@
  * Counts the unfinished messages that shares and sessions lose with deleted log files. The backlog is deleted with
  * them, so it is read beforehand. A deletion can't wait for long, so a large loss may be counted too low.
  */
-import { eachSliced } from "../base/loop/each_sliced.ts";
-import { Slices } from "../base/loop/slices.ts";
+import { eachSliced, Slices } from "../base/loop/slices.ts";
 import { ALL_MQTT_SESSIONS, mqttGroupOf, type SubscriberLoss } from "../protocol/mqtt_groups.ts";
 import type { Feed } from "./delivery/feed.ts";
 import type { Filter } from "./delivery/filters.ts";

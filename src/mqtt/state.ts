@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Everything of the MQTT server but its connections: restores it from the log, maintains it and saves it. */
 import { getLogger } from "@logtape/logtape";
-import { eachSliced } from "../base/loop/each_sliced.ts";
-import { oneAtATime } from "../base/loop/one_at_a_time.ts";
+import { coalesced } from "../base/loop/coalesced.ts";
+import { eachSliced } from "../base/loop/slices.ts";
 import { TurnValue } from "../base/loop/turn_value.ts";
 import type { Broker } from "./broker_view.ts";
 import { SessionOwners } from "./cluster/session_owners.ts";
@@ -133,7 +133,7 @@ export class State implements Broker {
     // The router must know every filter. Until then, new messages wait in the log.
     this.restored = this.restoration.restoreAll().then((isDone) => void (isDone && this.router.start()));
     void this.restored.then(() => this.#reviewSessions());
-    const review = oneAtATime(() => this.#reviewSessions());
+    const review = coalesced(() => this.#reviewSessions());
     broker.access.onChange((keepsStatuses) => keepsStatuses || queueMicrotask(review));
     broker.store.onLoss((fromOffset) => {
       for (const { subscriptions } of this.sessions.table.values()) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Lists and closes the connections of all client ports. Rates are measured on request, and cost nothing before. */
 import { type Clock, sleep } from "../base/loop/clock.ts";
-import { eachSliced } from "../base/loop/each_sliced.ts";
+import { eachSliced } from "../base/loop/slices.ts";
 import {
   type ClientList,
   type ClientProtocol,

@@ -10,11 +10,11 @@
 import { getLogger } from "@logtape/logtape";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers";
-import { runBetweenSlices } from "../base/loop/between_slices.ts";
+import { runUrgentTasks } from "../base/loop/urgent_tasks.ts";
 import { clientBuffers, Holding, type HoldingOwner } from "../base/memory/client_buffers.ts";
 import type { Clock, Timer } from "../base/loop/clock.ts";
 import { garbage } from "../base/memory/garbage.ts";
-import { inLaterSlice, mustWait } from "../base/loop/read_slices.ts";
+import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
 import { ReceivedBytes } from "../base/memory/received_bytes.ts";
 import { atEndOfTurn } from "../base/loop/turn.ts";
 import type { Library } from "../protocol/bodies/connected_clients.ts";
@@ -343,12 +343,12 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
 
   /** Serves bytes from the socket, including those that were read before this connection took it over. */
   receive(chunk: Uint8Array): void {
-    runBetweenSlices();
+    runUrgentTasks();
     garbage.onTraffic(chunk.length);
     if (this.#closed || this.#isDropped) return;
     this.#isActive = true;
     this.#receivedChunks++;
-    if (!this.#isPaused && !this.#isGone && mustWait(chunk, this.#clock)) {
+    if (!this.#isPaused && !this.#isGone && mustDeferInput(chunk, this.#clock)) {
       this.#pauseBetweenChunks();
       this.#resumeLater();
     }
@@ -559,11 +559,11 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
   #resumeLater(): void {
     if (this.#isResumePending || !this.#hasRoom()) return;
     this.#isResumePending = true;
-    inLaterSlice(this.#resume, this.#clock);
+    resumeInputLater(this.#resume, this.#clock);
   }
 
   readonly #resume = (): void => {
-    runBetweenSlices();
+    runUrgentTasks();
     this.#isResumePending = false;
     if (this.#closed || !this.#isPaused || !this.#hasRoom()) return;
     this.#serveWaiting();

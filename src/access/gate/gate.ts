@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The one check in front of a remoting server's handlers and fast paths. */
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
-import { oneAtATime } from "../../base/loop/one_at_a_time.ts";
+import { coalesced } from "../../base/loop/coalesced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { QUOTA_USER_FIELD } from "../../protocol/bodies/quotas.ts";
 import type { Action } from "../../protocol/bodies/users.ts";
 import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
@@ -63,7 +63,7 @@ export class Gate implements Guard {
   readonly #peers = new Map<Connection, Peer>();
   /** Admitted lookups by id. Servers in this process authorize theirs themselves, and bypass the gate. */
   readonly #lookups = new WeakSet<Request>();
-  readonly #review = oneAtATime(async () => {
+  readonly #review = coalesced(async () => {
     if (!this.#control.isDryRun()) await eachSliced(this.#clock, this.#reviews(), (review) => review());
   });
 

@@ -4,7 +4,7 @@
  * topic are cached. A send that is not admitted here takes the ordinary path, which gives the reason.
  */
 import { naturalIn } from "../../base/text/ascii.ts";
-import { isWorthATry } from "../../base/loop/retries.ts";
+import { isWorthATry } from "../../base/loop/backoff.ts";
 import { KnownNames } from "../../protocol/known_names.ts";
 import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The requests and connections that wait for a rate. A flood has thousands, so those of one tick share a timer. */
 import type { Clock, Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 
 /** A late end costs a client nothing, because its rate saves up meanwhile. */
 const TICK_MS = 5;

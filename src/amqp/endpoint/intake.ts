@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Keeps the incoming messages of one connection in order, and their memory within bounds. */
+import { serially } from "../../base/loop/serially.ts";
 import type { Context } from "../context.ts";
 import { free, type Reservation } from "./reservation.ts";
 import type { Transport } from "./transport.ts";
@@ -10,7 +11,7 @@ const MAX_STORING_BYTES = 8 << 20;
 export class Intake {
   readonly #context: Context;
   readonly #transport: Transport;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #inOrder = serially();
   #storingBytes = 0;
 
   constructor(context: Context, transport: Transport) {
@@ -35,8 +36,7 @@ export class Intake {
   ): Promise<void> {
     const byteCount = message?.byteCount ?? 0;
     this.#storingBytes += byteCount;
-    const begun = this.#last.then(step);
-    this.#last = begun.catch(() => {});
+    const begun = this.#inOrder(step);
     try {
       await (await begun).stored;
     } finally {

@@ -8,12 +8,12 @@ import { Worker } from "node:worker_threads";
 import { getLogger } from "@logtape/logtape";
 import { Lending } from "../../access/lending.ts";
 import { atMost } from "../../base/loop/at_most.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { Holding } from "../../base/memory/client_buffers.ts";
 import type { Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
 import { garbage } from "../../base/memory/garbage.ts";
 import { printable } from "../../base/text/printable.ts";
-import { inLaterSlice, mustWait } from "../../base/loop/read_slices.ts";
+import { mustDeferInput, resumeInputLater } from "../../base/loop/bulk_input.ts";
 import type { Accepted } from "../../base/tls/acceptor.ts";
 import type { Operations } from "../../broker/operations.ts";
 import type { JmsHolder } from "../../protocol/bodies/jms_holders.ts";
@@ -129,7 +129,7 @@ export class Relay {
       post({ kind: "received", id, bytes: postable([chunk]) });
       client.unconsumedBytes += chunk.length;
       const isFull = client.unconsumedBytes > MAX_UNCONSUMED_BYTES;
-      if (isFull || mustWait(chunk)) socket.pause();
+      if (isFull || mustDeferInput(chunk)) socket.pause();
       if (isFull) requests.set(client.unconsumedBytes);
     };
     post({ kind: "opened", id, host });
@@ -260,7 +260,7 @@ export class Relay {
       client.unconsumedBytes -= event.byteCount;
       if (client.unconsumedBytes > MAX_UNCONSUMED_BYTES) return;
       client.requests.set(0);
-      if (socket.isPaused()) inLaterSlice(() => socket.resume());
+      if (socket.isPaused()) resumeInputLater(() => socket.resume());
     } else {
       socket.end();
       const linger = this.#broker.clock.after(LINGER_MS, () => socket.destroy());

@@ -2,11 +2,11 @@
 /** HTTP requests that are retried with exponential back-off and jitter, as AWS's SDKs do. */
 import { Buffer } from "node:buffer";
 import { setTimeout as delay } from "node:timers/promises";
+import { backoffMs } from "../loop/backoff.ts";
 import { Fetcher, isAboutCertificate, type Outgoing, reasonOf } from "./s3_fetcher.ts";
 import { type Reply, RequestError } from "./s3_replies.ts";
 
-const FIRST_BACK_OFF_MS = 100;
-const MAX_BACK_OFF_MS = 20_000;
+const BACKOFF = { firstMs: 100, maxMs: 20_000 };
 /** An attempt ends after this long without a byte. The limit doubles with each such attempt. */
 const FIRST_SILENCE_MS = 10_000;
 /** `fetch` does not show the progress of an upload, so it gets the time for its bytes at this rate. */
@@ -61,8 +61,8 @@ export class Transport {
             throw attempts === 1 ? error : new Error(`${error.message} (${attempts} attempts)`);
           }
           silenceMs = Math.max(firstSilenceMs, Math.min(silenceMs + silentMs, leftMs));
-          const backOffMs = Math.random() * Math.min(MAX_BACK_OFF_MS, FIRST_BACK_OFF_MS * 2 ** attempts);
-          await delay(Math.min(backOffMs, leftMs), undefined, { signal: call.signal }).catch(() => {});
+          const delayMs = Math.random() * backoffMs(BACKOFF, attempts);
+          await delay(Math.min(delayMs, leftMs), undefined, { signal: call.signal }).catch(() => {});
           call.signal.throwIfAborted();
         }
       }

@@ -8,7 +8,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { StepQueue } from "../../base/loop/steps.ts";
 import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";

@@ -5,7 +5,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { printable } from "../../base/text/printable.ts";
 import type { GroupSymptom } from "../../protocol/bodies/broker_health.ts";

@@ -6,7 +6,7 @@
 import { getLogger } from "@logtape/logtape";
 import { atMost } from "../../base/loop/at_most.ts";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { type GroupSymptom, LATE_MESSAGES, type SymptomKind } from "../../protocol/bodies/broker_health.ts";

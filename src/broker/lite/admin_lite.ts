@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What `mqadmin` asks about lite topics: requests 200074 to 200079. [RMQ LiteManagerProcessor] */
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { topicRequest } from "../../protocol/headers/admin_topic.ts";
 import {
   liteClientInfoRequest,

@@ -7,7 +7,7 @@
  * [RMQ AbstractLiteLifecycleManager]
  */
 import { getLogger } from "@logtape/logtape";
-import { eachSliced, pauseMsAfter } from "../../base/loop/each_sliced.ts";
+import { eachSliced, pauseMsAfter } from "../../base/loop/slices.ts";
 import { expirationMinutesOf, isLiteParent } from "../../protocol/lite.ts";
 import { setTimeout } from "node:timers/promises";
 import type { Children } from "./children.ts";

@@ -6,7 +6,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
 import { boundTopicOf, isLiteParent, LiteAttribute, parseLiteQueue } from "../../protocol/lite.ts";

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Assembles and exports a broker's metrics, with the names and labels of Apache RocketMQ 5. */
+import { eachSliced } from "../../base/loop/slices.ts";
 import { httpApp, type HttpViews } from "../../http/app.ts";
 import { listenProblem } from "../../base/net/listen_problem.ts";
 import { listenHttp } from "../../http/listen.ts";
@@ -7,7 +8,6 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { type MetricsPage, metricsPage, type PageOptions } from "./page.ts";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
 import process from "node:process";
 import type { Dispatch } from "../../remoting/dispatch.ts";
 import type { MessageStore } from "../../store/message_store.ts";

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { setImmediate } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { Slices } from "../../base/loop/slices.ts";
+import { nextUrgentTurn, Slices } from "../../base/loop/slices.ts";
 import type { Family, Labels } from "../../base/metric_family.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -60,8 +59,7 @@ export async function metricsPage(
         values = piece;
         const lines = await registry.getSingleMetricAsString(family.name);
         pieces.push(pieces.length === 0 ? lines : withoutHeading(lines));
-        // Don't queue behind background work: a scrape times out after a few seconds.
-        if (slices.isOver) await slices.pause(() => setImmediate());
+        if (slices.isOver) await slices.pause(nextUrgentTurn);
       }
       texts.push(pieces.join("\n"));
     }

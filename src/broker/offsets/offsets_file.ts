@@ -10,7 +10,7 @@
 import { getLogger } from "@logtape/logtape";
 import { dirname, join } from "node:path";
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
 import type { TablePlace } from "../state/journaled_file.ts";
 import { type Digest, JsonFile } from "../state/json_file.ts";

@@ -5,7 +5,7 @@
  * it. Its receipt no longer counts.
  */
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { isMemberName } from "../../protocol/broadcast.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";

@@ -5,7 +5,7 @@
  */
 import { setImmediate } from "node:timers";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import type { ArrivalListener } from "../../store/dispatch/dispatcher.ts";

@@ -2,7 +2,7 @@
 /** Disables online groups that read too far behind the end of the log. [RMQ BrokerController.protectBroker] */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import { setImmediate } from "node:timers/promises";
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced, nextUrgentTurn } from "../../base/loop/slices.ts";
 import { jsonPieces } from "../../protocol/java_json.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -49,8 +48,7 @@ export async function slicedBody(clock: Clock, text: Iterable<string>): Promise<
   const add = (part: Uint8Array | undefined) => {
     if (part !== undefined) body.push(part);
   };
-  // Don't queue behind background work: the client may time out after three seconds.
-  await eachSliced(clock, textParts(text), add, () => setImmediate());
+  await eachSliced(clock, textParts(text), add, nextUrgentTurn);
   return body;
 }
 

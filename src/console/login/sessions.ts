@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { randomBytes } from "node:crypto";
+import { backoffMs } from "../../base/loop/backoff.ts";
 import type { Clock } from "../../base/loop/clock.ts";
 import { keyToDrop } from "./fair_share.ts";
 import type { Reader } from "./verify.ts";
@@ -8,8 +9,7 @@ const IDLE_MS = 8 * 3_600_000;
 const MAX_SESSIONS = 1000;
 const MAX_NAMES = 10_000;
 const FREE_ATTEMPTS = 5;
-const FIRST_WAIT_MS = 5000;
-const MAX_WAIT_MS = 900_000;
+const BACKOFF = { firstMs: 5000, maxMs: 900_000 };
 
 /** Logged-in readers. Their secrets stay in this process; the cookie holds only a random token. */
 export class Sessions {
@@ -74,7 +74,7 @@ export class Attempts {
     if (nextMs > nowMs) return nextMs - nowMs;
     if (count === 0 && this.#byName.size >= MAX_NAMES) this.#forgetLeastTried();
     const excess = count + 1 - FREE_ATTEMPTS;
-    const waitMs = excess < 0 ? 0 : Math.min(MAX_WAIT_MS, FIRST_WAIT_MS * 2 ** excess);
+    const waitMs = excess < 0 ? 0 : backoffMs(BACKOFF, excess);
     this.#byName.set(name, { count: count + 1, nextMs: nowMs + waitMs });
     return 0;
   }

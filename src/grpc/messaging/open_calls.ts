@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Ends waiting receives and telemetry streams whose user or rights are gone. */
 import type { Need } from "../../access/access.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
-import { oneAtATime } from "../../base/loop/one_at_a_time.ts";
+import { coalesced } from "../../base/loop/coalesced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { reauthorize } from "./caller.ts";
@@ -21,7 +21,7 @@ export class OpenCalls {
   constructor(broker: Backend) {
     this.#broker = broker;
     broker.access.onChange(
-      oneAtATime(() => eachSliced(broker.clock, [...this.#calls.keys()], (call) => this.#review(call))),
+      coalesced(() => eachSliced(broker.clock, [...this.#calls.keys()], (call) => this.#review(call))),
     );
   }
 

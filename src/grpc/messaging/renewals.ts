@@ -6,7 +6,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { changeLease, parseLease, RELEASE_MS } from "./lease.ts";

@@ -2,7 +2,7 @@
 /** The properties of a stored record, read as `parseProperties` reads them, but without a string for each. */
 import { Buffer, isUtf8 } from "node:buffer";
 import { recurringText } from "../../base/text/recurring_text.ts";
-import { isWorthATry } from "../../base/loop/retries.ts";
+import { isWorthATry } from "../../base/loop/backoff.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { PropertyPattern } from "../../protocol/message/property_pattern.ts";
 import type { Writer } from "../wire/writer.ts";

@@ -4,7 +4,7 @@
  * handling, and are stored without creating a string.
  */
 import { Buffer } from "node:buffer";
-import { isWorthATry } from "../../base/loop/retries.ts";
+import { isWorthATry } from "../../base/loop/backoff.ts";
 import { hexDigit, isText } from "../../base/text/ascii.ts";
 import { type DescribedProperties, Property } from "./properties.ts";
 import { isOrdinary, PropertyPattern } from "./property_pattern.ts";

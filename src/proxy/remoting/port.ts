@@ -5,9 +5,9 @@ import type { Access } from "../../access/access.ts";
 import { AccessControl } from "../../access/control.ts";
 import type { Quotas } from "../../access/quotas/quotas.ts";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { listenProblem } from "../../base/net/listen_problem.ts";
-import { oneAtATime } from "../../base/loop/one_at_a_time.ts";
+import { coalesced } from "../../base/loop/coalesced.ts";
 import type { AcceptCounts } from "../../base/tls/accept_counts.ts";
 import type { MeteredClients } from "../../broker/metrics/broker.ts";
 import type { Routes } from "../../requests/routes.ts";
@@ -89,7 +89,7 @@ export class RemotingPort implements MeteredClients {
 
   /** Never rejects: a port that is taken must not keep the proxy's other clients out. It is tried again. */
   async open(): Promise<void> {
-    const follow = oneAtATime(() => this.#follow());
+    const follow = coalesced(() => this.#follow());
     follow();
     await this.#listen();
     this.#timer = this.#options.clock.every(LOOK_MS, () => {

@@ -9,8 +9,8 @@
 import { setImmediate } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { eachSliced, pauseMsAfter } from "../../base/loop/each_sliced.ts";
 import { SmallSet } from "../../base/collections/small_set.ts";
+import { eachSliced, pauseMsAfter } from "../../base/loop/slices.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import { isSpaceError, lacksDescriptors } from "../files/files.ts";
 import type { MessageIndex } from "../index/message_index.ts";

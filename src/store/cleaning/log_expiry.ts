@@ -2,7 +2,7 @@
 /** Deletes old log files with their queue and index entries, and rejects appends while the disk is full. */
 import { getLogger } from "@logtape/logtape";
 import { type Clock, sleep } from "../../base/loop/clock.ts";
-import { eachSliced } from "../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import type { DerivedFlusher } from "../checkpoint/derived_flusher.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { MessageIndex } from "../index/message_index.ts";

@@ -3,6 +3,7 @@
 import { Buffer } from "node:buffer";
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
+import { serially } from "../../base/loop/serially.ts";
 import type { Files } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
 import type { OpenFiles } from "../files/open_files.ts";
@@ -46,7 +47,7 @@ export class CompactedQueue {
   readonly #files: Files;
   readonly #open: OpenFiles;
   #passedOffset = 0;
-  #appending: Promise<unknown> = Promise.resolve();
+  readonly #appending = serially();
   #isClosed = false;
 
   /** Opens and recovers the files, if there are any. @throws StoreCorruptError, I/O errors */
@@ -83,9 +84,7 @@ export class CompactedQueue {
    * @throws I/O errors, QueueClosedError
    */
   append(records: readonly KeyedRecord[], endOffset: number): Promise<void> {
-    const appended = this.#appending.then(() => this.#append(records, endOffset));
-    this.#appending = appended.catch(() => {});
-    return appended;
+    return this.#appending(() => this.#append(records, endOffset));
   }
 
   /** Removes the unit at `place` and all later ones. */

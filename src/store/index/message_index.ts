@@ -10,8 +10,8 @@ import { basename, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { nextTurn } from "../../base/loop/slices.ts";
-import { eachSliced, pauseMsAfter } from "../../base/loop/each_sliced.ts";
+import { serially } from "../../base/loop/serially.ts";
+import { eachSliced, nextTurn, pauseMsAfter } from "../../base/loop/slices.ts";
 import { javaHashCode, javaHashOfAscii, topicHashOf } from "../../protocol/message/java_string.ts";
 import { type Files, isMediumError, lacksDescriptors } from "../files/files.ts";
 import { IndexFile, indexFileBytes, type IndexShape } from "./index_file.ts";
@@ -45,7 +45,7 @@ export class MessageIndex implements KeyIndex {
   #topicHashes = new Map<string, number>();
   #failure: Error | undefined;
   /** Serializes flushes. */
-  #flushed: Promise<void> = Promise.resolve();
+  readonly #flushing = serially();
   #closing = new AbortController();
 
   static open(options: MessageIndexOptions): MessageIndex {
@@ -142,9 +142,7 @@ export class MessageIndex implements KeyIndex {
 
   /** Makes the current entries durable. @throws I/O errors; always after a failed sync */
   flush(): Promise<void> {
-    const flushed = this.#flushed.then(() => this.#flushAll());
-    this.#flushed = flushed.catch(() => {});
-    return flushed;
+    return this.#flushing(() => this.#flushAll());
   }
 
   /** Called on close: flushes stop pausing. */
@@ -249,7 +247,7 @@ export class MessageIndex implements KeyIndex {
 
   /** Drains the buffer in the background. The next flush reports any failure. */
   #linkSoon(file: IndexFile): void {
-    this.#flushed = this.#flushed.then(() => this.#link(file)).catch(() => {});
+    this.#flushing(() => this.#link(file)).catch(() => {});
   }
 
   /** A failed sync is fatal, unless it only lacked a descriptor. */

@@ -6,8 +6,8 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
-import { eachSliced } from "../../../base/loop/each_sliced.ts";
-import { oneAtATime } from "../../../base/loop/one_at_a_time.ts";
+import { coalesced } from "../../../base/loop/coalesced.ts";
+import { eachSliced } from "../../../base/loop/slices.ts";
 import {
   broadcasts,
   clientIdOfName,
@@ -79,7 +79,7 @@ export class Members {
     const { clock, isSlave } = this.#options;
     const sweep = () =>
       this.#sweep().catch((error) => logger.warn("can't check broadcasting groups: {error}", { error }));
-    if (!isSlave) this.#timer ??= clock.every(SWEEP_MS, oneAtATime(sweep));
+    if (!isSlave) this.#timer ??= clock.every(SWEEP_MS, coalesced(sweep));
   }
 
   stop(): void {

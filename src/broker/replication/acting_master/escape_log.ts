@@ -8,6 +8,7 @@
  * would be sent again on every attempt.
  */
 import { getLogger } from "@logtape/logtape";
+import { backoffMs } from "../../../base/loop/backoff.ts";
 import type { Clock } from "../../../base/loop/clock.ts";
 import { type Appended, type MessageDraft, StoreRefusedError } from "../../../store/types.ts";
 import type { Outcome } from "../../durability/durability.ts";
@@ -28,13 +29,12 @@ interface Entry {
 
 interface Pause {
   readonly untilMs: number;
-  readonly delayMs: number;
+  readonly failureCount: number;
 }
 
 /** Above every real log offset, so that real offsets compare as already stored. */
 const FIRST_OFFSET = 2 ** 52;
-const FIRST_PAUSE_MS = 500;
-const MAX_PAUSE_MS = 30_000;
+const BACKOFF = { firstMs: 500, maxMs: 30_000 };
 const MAX_TOPICS = 10_000;
 /** Includes messages that already count as lost. A single message may exceed the limit. */
 const MAX_BYTES_IN_FLIGHT = 32 << 20;
@@ -180,8 +180,11 @@ export class EscapeLog {
     if (before !== undefined && nowMs < before.untilMs) return;
     if (before === undefined) logger.warn("can't forward to {topic}, will retry: {error}", { topic, error });
     if (this.#pauses.size >= MAX_TOPICS) this.#pauses.clear();
-    const delayMs = Math.min(before === undefined ? FIRST_PAUSE_MS : before.delayMs * 2, MAX_PAUSE_MS);
-    this.#pauses.set(topic, { untilMs: nowMs + delayMs, delayMs });
+    const failureCount = before?.failureCount ?? 0;
+    this.#pauses.set(topic, {
+      untilMs: nowMs + backoffMs(BACKOFF, failureCount),
+      failureCount: failureCount + 1,
+    });
   }
 }
 

@@ -7,7 +7,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
-import { eachSliced } from "../../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../../base/loop/slices.ts";
 import type { MasterApi } from "../../../requests/master_api.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import type { JsonObject } from "../../../protocol/bodies/json_fields.ts";

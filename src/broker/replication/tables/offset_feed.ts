@@ -7,9 +7,8 @@
  * A cursor is valid once. After a lost response, a reconnect or a restart, the reader gets everything again.
  */
 import { randomUUID } from "node:crypto";
-import { setImmediate } from "node:timers/promises";
 import type { Clock } from "../../../base/loop/clock.ts";
-import { Slices } from "../../../base/loop/slices.ts";
+import { nextUrgentTurn, Slices } from "../../../base/loop/slices.ts";
 import type { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { allOffsetsRequest } from "../../../protocol/headers/offset.ts";
 import type { Connection } from "../../../remoting/connection.ts";
@@ -134,8 +133,7 @@ async function nextPart(clock: Clock, { changes }: Pass) {
       rows[section].set(key, Object.fromEntries(queues));
       bytes += key.length + queues.size * QUEUE_BYTES;
     }
-    // Don't queue behind background work: the reader's request has a timeout.
-    if (slices.isOver) await slices.pause(() => setImmediate());
+    if (slices.isOver) await slices.pause(nextUrgentTurn);
   }
   return { ...rows, hasMore: true };
 }

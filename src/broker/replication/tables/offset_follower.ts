@@ -5,7 +5,7 @@
  * lags and commits that the master lacks need the whole table.
  */
 import type { Clock } from "../../../base/loop/clock.ts";
-import { eachSliced } from "../../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../../base/loop/slices.ts";
 import type { MasterApi } from "../../../requests/master_api.ts";
 import type { ChangedRows } from "../../offsets/changed_rows.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads another broker's consumer offsets: in parts from an `OffsetFeed`, whole from any other broker. */
 import type { Clock } from "../../../base/loop/clock.ts";
-import { eachSliced } from "../../../base/loop/each_sliced.ts";
+import { eachSliced } from "../../../base/loop/slices.ts";
 import type { MasterApi } from "../../../requests/master_api.ts";
 import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { asObject, type JsonObject } from "../../../protocol/bodies/json_fields.ts";

@@ -6,7 +6,7 @@
  */
 import { Buffer } from "node:buffer";
 import { naturalIn } from "../../../base/text/ascii.ts";
-import { isWorthATry } from "../../../base/loop/retries.ts";
+import { isWorthATry } from "../../../base/loop/backoff.ts";
 import type { PropertyScan } from "../../../protocol/message/property_scan.ts";
 import type { FastRequest } from "../../../remoting/fast_path.ts";
 import { HeaderPattern, type ValueRange } from "../../../remoting/header_pattern.ts";

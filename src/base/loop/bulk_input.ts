@@ -7,7 +7,7 @@ import { setImmediate } from "node:timers";
 import type { Clock } from "./clock.ts";
 import { systemClock } from "./system_clock.ts";
 
-/** For new input, and again for connections that have waited. */
+/** The time per turn for new input, and again for connections that have waited. */
 const TURN_MS = 8;
 const BULK_BYTES = 16_384;
 /** The runtime reads every resumed socket in the next turn, up to 512 KiB of each, before any code can stop it. */
@@ -16,8 +16,8 @@ const RESUMED_PER_TURN = 16;
 const waiting: (() => void)[] = [];
 let turnEndMs: number | undefined;
 
-/** Whether a chunk that was just read should wait for `inLaterSlice`. */
-export function mustWait(chunk: Uint8Array, clock: Clock = systemClock): boolean {
+/** Whether a chunk that was just read should wait for `resumeInputLater`. */
+export function mustDeferInput(chunk: Uint8Array, clock: Clock = systemClock): boolean {
   if (chunk.length < BULK_BYTES) return false;
   if (turnEndMs !== undefined) return clock.monotonicMs() > turnEndMs;
   turnEndMs = clock.monotonicMs() + TURN_MS;
@@ -26,7 +26,7 @@ export function mustWait(chunk: Uint8Array, clock: Clock = systemClock): boolean
 }
 
 /** Calls `resume` after this turn's reads or in a later turn, in the order of the calls. */
-export function inLaterSlice(resume: () => void, clock: Clock = systemClock): void {
+export function resumeInputLater(resume: () => void, clock: Clock = systemClock): void {
   if (waiting.push(resume) === 1) setImmediate(resumeSome, clock);
 }
 
@@ -36,7 +36,7 @@ function endTurn(): void {
 
 function resumeSome(clock: Clock): void {
   const endMs = clock.monotonicMs() + TURN_MS;
-  // Those that join meanwhile have just had their slice.
+  // Connections that join meanwhile have just had their slice.
   const dueCount = Math.min(waiting.length, RESUMED_PER_TURN);
   let count = 0;
   try {

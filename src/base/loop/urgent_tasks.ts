@@ -5,7 +5,7 @@ import type { Timer } from "./clock.ts";
 let tasks: readonly (() => void)[] = [];
 
 /** Calls `task` before each time slice of a connection. It must be cheap and must not throw. */
-export function betweenSlices(task: () => void): Timer {
+export function addUrgentTask(task: () => void): Timer {
   tasks = [...tasks, task];
   return {
     cancel: () => {
@@ -14,6 +14,6 @@ export function betweenSlices(task: () => void): Timer {
   };
 }
 
-export function runBetweenSlices(): void {
+export function runUrgentTasks(): void {
   for (let index = 0; index < tasks.length; index++) tasks[index]();
 }
