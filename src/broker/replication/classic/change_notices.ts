@@ -18,6 +18,7 @@ import type { Response } from "../../../remoting/command.ts";
 import type { Connection } from "../../../remoting/connection.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
 import { type Handler, LATER, type Request } from "../../../remoting/request.ts";
+import { HeldRequests } from "../tables/held_requests.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -36,8 +37,6 @@ interface Listener {
   hasFailed: boolean;
   /** It missed a deadline, and is not waited for until it asks again. */
   isLate: boolean;
-  /** Answers its waiting request. */
-  answer: (() => void) | undefined;
   /** Settles at its next request, or when it is gone. */
   next: PromiseWithResolvers<void>;
 }
@@ -55,6 +54,7 @@ export interface NoticeOptions {
 export class ChangeNotices {
   readonly #options: NoticeOptions;
   readonly #clock: Clock;
+  readonly #held: HeldRequests<Connection>;
   readonly #listeners = new Map<Connection, Listener>();
   /** The last address of every slave since the start, by id. The saved list drops one while another is online. */
   readonly #addresses = new Map<number, string>();
@@ -65,6 +65,7 @@ export class ChangeNotices {
   constructor(options: NoticeOptions) {
     this.#options = options;
     this.#clock = options.clock;
+    this.#held = new HeldRequests(options.clock, HOLD_MS);
   }
 
   serve(dispatch: Dispatch): void {
@@ -98,7 +99,7 @@ export class ChangeNotices {
     if (response.code !== ResponseCode.SUCCESS) return response;
     const count = ++this.#changeCount;
     const listeners = [...this.#listeners.values()];
-    for (const listener of listeners) listener.answer?.();
+    this.#held.answerAll();
     const isAwaited = (listener: Listener) => listener.copiedCount < count && !listener.isLate;
     const copies = listeners.map(async (listener) => {
       while (isAwaited(listener)) await listener.next.promise;
@@ -134,7 +135,7 @@ export class ChangeNotices {
     const listener = known ?? this.#add(request.connection);
     if (known === undefined) this.#identify(listener, slaveId, slaveAddress);
     listener.hasFailed = hasFailed;
-    listener.answer?.();
+    this.#held.answer(request.connection);
     // A count that came over another connection may be that of this master's previous run.
     listener.copiedCount = known === undefined ? -1 : copiedCount;
     listener.isLate = false;
@@ -145,15 +146,7 @@ export class ChangeNotices {
       fields: tableChanges.encode({ tableChangeCount: this.#changeCount }),
     });
     if (listener.copiedCount !== this.#changeCount) return notice();
-    const answer = () => {
-      timer.cancel();
-      listener.answer = undefined;
-      request.respond(notice());
-    };
-    const timer = this.#clock.after(HOLD_MS, answer);
-    listener.answer = answer;
-    request.release();
-    return LATER;
+    return this.#held.hold(request.connection, request, notice);
   }
 
   #identify(listener: Listener, id: number | undefined, address: string | undefined): void {
@@ -169,13 +162,12 @@ export class ChangeNotices {
       copiedCount: -1,
       hasFailed: false,
       isLate: false,
-      answer: undefined,
       next: Promise.withResolvers(),
     };
     this.#listeners.set(connection, listener);
     connection.onClose(() => {
       this.#listeners.delete(connection);
-      listener.answer?.();
+      this.#held.answer(connection);
       giveUp(listener);
     });
     return listener;

@@ -18,6 +18,7 @@ import { LATER, type Request } from "../../../remoting/request.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { QueueLocks } from "../../clients/queue_locks.ts";
 import { asResponseError } from "../../durability/put_outcome.ts";
+import { HeldRequests } from "../tables/held_requests.ts";
 import type { InSyncSet } from "./in_sync_set.ts";
 import { encodeLocks, RENEWAL_MS } from "./lock_copy.ts";
 
@@ -41,8 +42,8 @@ export interface TableFeedOptions {
 
 export class TableFeed {
   readonly #options: TableFeedOptions;
-  /** By member id: a function that answers its request. */
-  readonly #held = new Map<number, () => void>();
+  /** The waiting requests, by member id. */
+  readonly #held: HeldRequests<number>;
   #offsetsVersion = 0;
   /** The last version that changed locks. */
   #locks: { readonly version: number; readonly changeCount: number; body?: Uint8Array };
@@ -54,6 +55,7 @@ export class TableFeed {
 
   constructor(options: TableFeedOptions) {
     this.#options = options;
+    this.#held = new HeldRequests(options.clock, HOLD_MS);
     this.#locks = { version: 0, changeCount: options.locks.changeCount };
   }
 
@@ -131,7 +133,7 @@ export class TableFeed {
   stop(): void {
     this.#isStopped = true;
     this.#soon?.cancel();
-    this.#release();
+    this.#held.answerAll();
   }
 
   /** Holds a success back until the in-sync slaves have the change. */
@@ -181,16 +183,12 @@ export class TableFeed {
     if (withOffsets) this.#offsetsVersion = version;
     const { changeCount } = this.#options.locks;
     if (changeCount !== this.#locks.changeCount) this.#locks = { version, changeCount };
-    this.#release();
+    this.#held.answerAll();
     return version;
   }
 
-  #release(): void {
-    for (const answer of [...this.#held.values()]) answer();
-  }
-
   #hold(request: Request): Response | typeof LATER {
-    const { clock, set, epoch, locks } = this.#options;
+    const { set, epoch, locks } = this.#options;
     const { memberId, tablesEpoch, tablesVersion } = tablesCopied.decode(request.fields);
     if (this.#isStopped) {
       throw new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, "this master is stopping");
@@ -208,15 +206,6 @@ export class TableFeed {
       };
     };
     if (copied !== set.tableVersion) return offer();
-    this.#held.get(memberId)?.();
-    const answer = () => {
-      timer.cancel();
-      this.#held.delete(memberId);
-      request.respond(offer());
-    };
-    const timer = clock.after(HOLD_MS, answer);
-    this.#held.set(memberId, answer);
-    request.release();
-    return LATER;
+    return this.#held.hold(memberId, request, offer);
   }
 }
