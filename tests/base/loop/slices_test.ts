@@ -46,10 +46,10 @@ test("an iteration pauses between slices for the requested time", async () => {
     clock.advance(5);
   }, () => new Promise((resolve) => clock.after(12, resolve)));
   for (const count of [1, 2, 3]) {
-    await new Promise((resolve) => setImmediate(resolve));
+    await setImmediate();
     assert.equal(seen.length, count);
     clock.advance(11);
-    await new Promise((resolve) => setImmediate(resolve));
+    await setImmediate();
     assert.equal(seen.length, count);
     clock.advance(1);
   }
