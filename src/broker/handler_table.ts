@@ -123,6 +123,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
       topics: parts.topics,
       settings: parts.settings,
       minOffset: (topic, queueId) => store.minOffset(topic, queueId),
+      maxOffset: (topic, queueId) => store.maxOffset(topic, queueId),
       isOffsetZeroHot: (topic, queueId) => store.isHot(topic, queueId, 0),
       popStateOf: (topic, group, queueId) => ({
         popOffset: parts.pop.cursors.nextOf(topic, group, queueId),

@@ -348,7 +348,11 @@ export class Consumer extends EventSource {
     const query = { consumerGroup: this.#options.group, topic, queueId, setZeroIfNotFound: undefined };
     try {
       const fields = forBroker(queue.brokerName, queryOffsetRequest.encode(query));
-      return offsetOf(await this.#call(queue.address, { code: RequestCode.QUERY_CONSUMER_OFFSET, fields }));
+      const code = RequestCode.QUERY_CONSUMER_OFFSET;
+      const nextOffset = offsetOf(await this.#call(queue.address, { code, fields }));
+      // A broker answers 0 for a new queue without storing it.
+      if (nextOffset === 0) await this.#commit({ ...queue, nextOffset }).catch(() => {});
+      return nextOffset;
     } catch (error) {
       if (!(error instanceof ResponseError) || error.code !== ResponseCode.QUERY_NOT_FOUND) throw error;
     }

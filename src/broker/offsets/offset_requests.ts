@@ -33,6 +33,7 @@ export interface ConsumerOffsetOptions {
   readonly topics: Pick<Topics, "get">;
   /** 0 for an unknown queue. */
   readonly minOffset: (topic: string, queueId: number) => number;
+  readonly maxOffset: (topic: string, queueId: number) => number;
   /** Whether the queue's first message exists and is in memory. */
   readonly isOffsetZeroHot: (topic: string, queueId: number) => boolean;
   readonly popStateOf: (topic: string, group: string, queueId: number) => HeaderOf<typeof popStateResponse>;
@@ -56,7 +57,8 @@ export function consumerOffsetHandlers(options: ConsumerOffsetOptions): [number,
 /**
  * Clients treat QUERY_NOT_FOUND (in 4.9, any error) as a new group, which by default starts at the end of the
  * queue. If the queue's first message is still in memory, the group gets offset 0 instead, because producers
- * often start just before their consumers.
+ * often start just before their consumers. An empty queue is answered with its end: the client would ask for that
+ * in a second request, and miss what is sent in between.
  */
 function handleQuery(options: ConsumerOffsetOptions, request: Request): Response {
   const { consumerGroup, topic, queueId, setZeroIfNotFound } = queryOffsetRequest.decode(request.fields);
@@ -70,7 +72,10 @@ function handleQuery(options: ConsumerOffsetOptions, request: Request): Response
   if (setZeroIfNotFound === false) {
     throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored (setZeroIfNotFound=false)");
   }
-  if (options.minOffset(topic, queueId) <= 0 && options.isOffsetZeroHot(topic, queueId)) return found(0);
+  const minOffset = options.minOffset(topic, queueId);
+  if (minOffset <= 0 && options.isOffsetZeroHot(topic, queueId)) return found(0);
+  const maxOffset = options.maxOffset(topic, queueId);
+  if (minOffset >= maxOffset && options.topics.get(topic) !== undefined) return found(maxOffset);
   throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored: the group may be new");
 }
 

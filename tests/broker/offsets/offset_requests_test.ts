@@ -21,7 +21,7 @@ function setUp() {
     flushIntervalMs: 5000,
   });
   const moved = new DataVersion(0, 1000, 7);
-  const state = { minOffset: 0, isHot: true, serverSideResetOffset: true };
+  const state = { minOffset: 0, maxOffset: 9, isHot: true, serverSideResetOffset: true };
   const topic = topicConfig("t", { readQueueNums: 4, writeQueueNums: 8 });
   const table = new Map(consumerOffsetHandlers({
     offsets,
@@ -35,6 +35,7 @@ function setUp() {
     },
     topics: { get: (name) => name === "t" ? topic : undefined },
     minOffset: () => state.minOffset,
+    maxOffset: () => state.maxOffset,
     isOffsetZeroHot: () => state.isHot,
     settings: () => state,
   }));
@@ -73,6 +74,16 @@ describe("QUERY_CONSUMER_OFFSET", () => {
       code: ResponseCode.SUCCESS,
       fields: { offset: "0" },
     });
+  });
+
+  test("answers the end of an empty queue, so that the client does not ask for it after a send", async () => {
+    const { query, state } = setUp();
+    for (const end of [0, 7]) {
+      Object.assign(state, { isHot: false, minOffset: end, maxOffset: end });
+      assert.deepEqual((await query()).fields, { offset: String(end) });
+      assert.equal((await query({ setZeroIfNotFound: "false" })).code, ResponseCode.QUERY_NOT_FOUND);
+      assert.equal((await query({ topic: "unknown" })).code, ResponseCode.QUERY_NOT_FOUND);
+    }
   });
 
   test("answers QUERY_NOT_FOUND to a new group otherwise", async () => {
