@@ -2,6 +2,7 @@
 /** PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361). [RMQ PullMessageProcessor, DefaultPullMessageResultHandler] */
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { ALL_TAGS, isTagExpression } from "../../protocol/bodies/subscription_data.ts";
 import { isReadable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { type PullRequest, pullRequest, pullResponse } from "../../protocol/headers/pull.ts";
 import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
@@ -294,7 +295,7 @@ class Pull implements HeldPull {
   }
 
   #registeredSubscription(): Wanted {
-    const { consumerGroup, topic, subVersion } = this.#header;
+    const { consumerGroup, topic, subVersion, expressionType } = this.#header;
     const group = this.#options.online(consumerGroup);
     if (group === undefined) {
       throw new ResponseError(
@@ -321,10 +322,13 @@ class Pull implements HeldPull {
         `the consumer's subscription not exist: group ${consumerGroup}, topic ${topic}`,
       );
     }
-    if (subscription.subVersion < subVersion) {
-      throw new ResponseError(ResponseCode.SUBSCRIPTION_NOT_LATEST, "the consumer's subscription not latest");
+    if (subscription.subVersion >= subVersion) return subscription;
+    // A Java member raises the version at each rebalance, and may not report that for 30 s. The old filter could
+    // skip a message, so none applies: the clients that change a subscription after joining compare tags themselves.
+    if (isTagExpression(expressionType) && group.hasConnection(this.connection.id)) {
+      return this.#options.parseSubscription(topic, ALL_TAGS, expressionType);
     }
-    return subscription;
+    throw new ResponseError(ResponseCode.SUBSCRIPTION_NOT_LATEST, "the consumer's subscription not latest");
   }
 
   #answer(config: TopicConfig, result: GetResult): void {

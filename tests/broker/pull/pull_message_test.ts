@@ -425,13 +425,24 @@ describe("a pull of a registered consumer", () => {
     assert.deepEqual(told(await pull(registered)), [20, 2]);
   });
 
-  test("is rejected without a heartbeat, for another topic, and with a newer subscription", async () => {
+  test("is rejected without a heartbeat, for another topic, and with a newer SQL92 subscription", async () => {
     await refused(registered, ResponseCode.SUBSCRIPTION_NOT_EXIST);
     await broker.heartbeat("g", "Other");
     await refused(registered, ResponseCode.SUBSCRIPTION_NOT_EXIST);
     await broker.heartbeat("g", "T", { subVersion: 5 });
     assert.equal((await pull({ ...registered, subVersion: "5" })).code, ResponseCode.PULL_NOT_FOUND);
-    await refused({ ...registered, subVersion: "6" }, ResponseCode.SUBSCRIPTION_NOT_LATEST);
+    const newer = { ...registered, subVersion: "6", expressionType: "SQL92" };
+    await refused(newer, ResponseCode.SUBSCRIPTION_NOT_LATEST);
+  });
+
+  test("gets every message while its subscription by tag is newer than its heartbeat", async () => {
+    await send("a#x", "b#y");
+    await broker.heartbeat("g", "T", { subString: "y", subVersion: 5 });
+    assert.deepEqual(told(await pull({ ...registered, subVersion: "6" })), [0, 2, "a", "b"]);
+    assert.deepEqual(told(await pull({ ...registered, subVersion: "5" })), [0, 2, "b"]);
+    const newer = { group: "g", topic: "T", header: { ...registered, subVersion: "6" } };
+    const { code } = await broker.pull(newer, new MemoryConnection());
+    assert.equal(code, ResponseCode.SUBSCRIPTION_NOT_LATEST);
   });
 
   test("is rejected where the group may not broadcast, or not read this topic", async () => {
