@@ -10,16 +10,29 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { MessageDraft, RetentionRules } from "../../store/types.ts";
 
-/** Turns a time to live into a time by the broker's clock. @throws ResponseError MESSAGE_ILLEGAL */
+/** Turns a time to live into a time by the broker's clock. Any other value of `TTL_MS` is the application's own. */
 export function withSentExpiry(draft: MessageDraft, clock: { nowMs(): number }): MessageDraft {
-  const { propertyMap } = draft;
-  if (propertyMap.has(Property.TTL_MS)) {
-    const expiresMs = clock.nowMs() + requireMs(propertyMap, Property.TTL_MS);
-    return expiringAt(draft, expiresMs);
+  const ttlText = draft.propertyMap.get(Property.TTL_MS);
+  if (ttlText !== undefined && POSITIVE_NUMBER.test(ttlText)) {
+    const propertyMap = new Map(draft.propertyMap);
+    propertyMap.delete(Property.TTL_MS);
+    return expiringAt({ ...draft, propertyMap }, clock.nowMs() + Math.min(Number(ttlText), MAX_MS));
   }
-  if (!EXPIRY_PROPERTIES.some((name) => propertyMap.has(name))) return draft;
-  if (propertyMap.has(Property.EXPIRES_AT_MS)) requireMs(propertyMap, Property.EXPIRES_AT_MS);
+  if (!EXPIRY_PROPERTIES.some((name) => draft.propertyMap.has(name))) return draft;
   return { ...draft, sysFlag: draft.sysFlag | SysFlag.EXPIRES };
+}
+
+/** @throws ResponseError MESSAGE_ILLEGAL if the message would expire while it waits for its delivery time */
+export function requireAliveWhenDue(draft: MessageDraft, nowMs: number, dueMs: number): void {
+  const expiresMs = expiryOf(draft.propertyMap, nowMs);
+  if (!(dueMs > nowMs) || expiresMs > dueMs) return;
+  throw new ResponseError(
+    ResponseCode.MESSAGE_ILLEGAL,
+    `the message is illegal: its time to live ends in ${
+      Math.max(0, expiresMs - nowMs)
+    } ms, before its delay of ` +
+      `${dueMs - nowMs} ms; both count from the send`,
+  );
 }
 
 /** A retry expires with its original, though it is stored later and in another topic. */
@@ -46,19 +59,10 @@ export function withoutExpiry(draft: MessageDraft): MessageDraft {
 
 function expiringAt(draft: MessageDraft, timeMs: number): MessageDraft {
   const propertyMap = new Map(draft.propertyMap).set(Property.EXPIRES_AT_MS, String(timeMs));
-  propertyMap.delete(Property.TTL_MS);
   const sysFlag = draft.sysFlag | SysFlag.EXPIRES;
   return { ...draft, sysFlag, propertyMap, properties: encodeProperties(propertyMap) };
 }
 
-function requireMs(properties: ReadonlyMap<string, string>, name: string): number {
-  const text = properties.get(name)!;
-  if (/^[0-9]{1,16}$/.test(text) && Number(text) > 0) return Math.min(Number(text), MAX_MS);
-  throw new ResponseError(
-    ResponseCode.MESSAGE_ILLEGAL,
-    `the message is illegal: its property ${name} must be a positive number of ms, not ${text.slice(0, 32)}`,
-  );
-}
-
+const POSITIVE_NUMBER = /^0*[1-9][0-9]*$/;
 /** With any time of day added, it is still a safe integer. */
 const MAX_MS = 2 ** 52;

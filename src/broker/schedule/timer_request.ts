@@ -72,6 +72,17 @@ export function isTimed({ topic, propertyMap }: MessageDraft): boolean {
     !(delayLevelOf(propertyMap) > 0);
 }
 
+/** When a message asks to be delivered, by its delay level or its time. NaN if it asks for neither. */
+export function requestedTimeOf(
+  draft: MessageDraft,
+  nowMs: number,
+  delayLevelsMs: readonly number[],
+): number {
+  const level = Math.min(delayLevelOf(draft.propertyMap), delayLevelsMs.length);
+  if (level > 0) return nowMs + delayLevelsMs[level - 1];
+  return isTimed(draft) ? deliveryTimeOf(draft.propertyMap, nowMs) : NaN;
+}
+
 /** NaN if the property is malformed. */
 function deliveryTimeOf(properties: ReadonlyMap<string, string>, nowMs: number): number {
   const seconds = properties.get(Property.TIMER_DELAY_SEC);

@@ -32,7 +32,8 @@ import { withLiteDispatch } from "./lite_dispatch.ts";
 import { fittedDeadLetter } from "./property_room.ts";
 import { SendStamp, type StampSettings } from "./send_stamp.ts";
 import { SendTarget, type TargetSettings, type TargetTopics } from "./send_target.ts";
-import { withSentExpiry } from "../retention/expiry.ts";
+import { requireAliveWhenDue, withSentExpiry } from "../retention/expiry.ts";
+import { requestedTimeOf } from "../schedule/timer_request.ts";
 
 export interface CheckOptions {
   store: Pick<MessageStore, "lightQueueProblem">;
@@ -57,6 +58,7 @@ export type SendSettings =
   & Pick<
     BrokerSettings,
     | "maxMessageBytes"
+    | "delayLevelsMs"
     | "rejectTransactions"
     | "multiDispatch"
     | "maxLiteTopicLength"
@@ -82,6 +84,9 @@ export interface CheckedBatch extends Pick<CheckedSend, "queueId" | "isNewTopic"
   /** The properties of the batch itself. */
   readonly outer: ReadonlyMap<string, string>;
 }
+
+/** The `maxReconsumeTimes` of a message that an acting master passes on. It has no retry limit, and no sender to refuse. */
+export const ALREADY_ACCEPTED = 0x7fffffff;
 
 const MAX_BATCH_TOPIC_LENGTH = 127;
 /** The count is stored as a Java short. */
@@ -115,6 +120,7 @@ export class SendCheck {
     let draft = this.#draft(bornHost, send, queueId, body, propertyMap);
     if (isCompacted) requireCompactable(draft, this.#options.settings().compaction);
     if (isRetryTopic(send.topic)) draft = this.#checkRetry(draft, send, clientVersion);
+    else if (send.maxReconsumeTimes !== ALREADY_ACCEPTED) this.#requireDeliverable(draft);
     const isTransactional = isHalf(send.reconsumeTimes, propertyMap);
     if (isTransactional) draft = this.#half(draft);
     else draft = this.#options.timed(withDelay(draft, this.#options.delayLevelCount));
@@ -156,11 +162,20 @@ export class SendCheck {
     if (isOneRecord && drafts.length > MAX_INNER_MESSAGES) {
       throw illegal(`the batch holds ${drafts.length} messages, at most ${MAX_INNER_MESSAGES} are allowed`);
     }
-    if (isOneRecord && drafts.some(({ propertyMap }) => propertyMap.has(Property.EXPIRES_AT_MS))) {
+    if (
+      isOneRecord && drafts.some(({ propertyMap }) => Number(propertyMap.get(Property.EXPIRES_AT_MS)) > 0)
+    ) {
       throw illegal("messages of a batch that is stored as one record can't have a time to live");
     }
     const oneRecord = isOneRecord ? this.#innerBatch(bornHost, send, queueId, body, outer) : undefined;
     return { drafts, oneRecord, outer, queueId, isNewTopic };
+  }
+
+  /** @throws ResponseError MESSAGE_ILLEGAL */
+  #requireDeliverable(draft: MessageDraft): void {
+    if ((draft.sysFlag & SysFlag.EXPIRES) === 0) return;
+    const nowMs = this.#options.clock.nowMs();
+    requireAliveWhenDue(draft, nowMs, requestedTimeOf(draft, nowMs, this.#options.settings().delayLevelsMs));
   }
 
   /** @throws ResponseError MESSAGE_ILLEGAL, LMQ_QUOTA_EXCEEDED */

@@ -29,9 +29,9 @@ export function isEmptyBody(body: Uint8Array, properties: Properties): boolean {
 export function expiryOf(properties: Properties, storedMs: number): number {
   const seconds = wholeNumber(properties.get(MqttProperty.EXPIRY_SECONDS));
   const mqttMs = seconds <= MAX_MQTT_EXPIRY_SECONDS ? storedMs + seconds * 1000 : Infinity;
-  // In JMS, 0 means never.
+  // 0 means never, as in JMS.
   const jmsMs = wholeNumber(properties.get(JmsProperty.EXPIRATION)) || Infinity;
-  return Math.min(mqttMs, jmsMs, wholeNumber(properties.get(Property.EXPIRES_AT_MS)));
+  return Math.min(mqttMs, jmsMs, wholeNumber(properties.get(Property.EXPIRES_AT_MS)) || Infinity);
 }
 
 /** Infinity for anything else. */

@@ -91,10 +91,14 @@ class Stage {
     return eventually(async () => await this.set.master.admin.maxOffset(topic, 0).catch(() => 0) === count);
   }
 
-  async lostCount(): Promise<number | undefined> {
+  async symptom(wanted: string): Promise<{ count: number; retentionMs?: number } | undefined> {
     const { body } = await ask(this.peer, RequestCode.GET_BROKER_HEALTH);
     const { symptoms } = JSON.parse(textOf({ body: body! }));
-    return symptoms.find(({ kind }: { kind: string }) => kind === "expired")?.count;
+    return symptoms.find(({ kind }: { kind: string }) => kind === wanted);
+  }
+
+  async lostCount(): Promise<number | undefined> {
+    return (await this.symptom("expired"))?.count;
   }
 }
 
@@ -214,10 +218,6 @@ test(
       /hours/,
     );
     assert.match(await complaint("message", "send", "T", "x", "--ttl", "0s"), /--ttl takes a duration/);
-    assert.match(
-      await complaint("message", "send", "T", "x", "--property", "TTL_MS=1s"),
-      /positive number of ms/,
-    );
     const compacted = ["--attribute", "cleanup.policy=COMPACTION"];
     assert.match(
       await complaint("topic", "create", "C", ...compacted, ...ONE_HOUR),
@@ -228,5 +228,83 @@ test(
     }
     await rmq.ok("topic", "update", "T", "--retention", "default", "--yes");
     assert.match(await rmq.ok("topic", "show", "T"), /Retention +default/);
+  }),
+);
+
+test(
+  "a retry ends with its time to live, also in a topic that is kept for longer",
+  Stage.with(["--retention", "30d"], async (stage) => {
+    await stage.send("m", "--ttl", "1h");
+    const [{ message: { physicalOffset }, receipt }] = await stage.pop();
+    await stage.pops.changeInvisibleTime(stage.peer, receipt, 0);
+    await stage.sendBack(physicalOffset, 1);
+    for (const topic of ["%RETRY%g_T", "%RETRY%g"]) await stage.stored(topic, 1);
+    stage.pass(59);
+    assert.deepEqual((await stage.pull("%RETRY%g")).texts, ["m"]);
+    stage.pass(2);
+    assert.deepEqual([(await stage.pull("%RETRY%g")).texts, await stage.pop()], [[], []]);
+  }),
+);
+
+test(
+  "a change of the dead letters' retention applies at once",
+  Stage.with([], async (stage) => {
+    await stage.send("m");
+    await stage.sendBack((await stage.pull()).records[0].physicalOffset, -1);
+    await stage.stored("%DLQ%g", 1);
+    stage.pass(90);
+    for (const [retention, texts] of [["1h", []], ["2h", ["m"]], ["1h", []], ["default", ["m"]]] as const) {
+      await stage.rmq.ok("group", "update", "g", "--dlq-retention", retention);
+      assert.deepEqual((await stage.pull("%DLQ%g")).texts, texts, retention);
+    }
+  }),
+);
+
+for (const [retention, hours] of [["10h", 10], ["30d", 720]] as const) {
+  test(
+    `the warning of expiry follows the topic's retention of ${retention}`,
+    Stage.with(["--retention", retention], async (stage) => {
+      await stage.send("m");
+      await stage.rmq.ok("offset", "reset", "g", "T", "--to", "earliest", "--yes");
+      stage.pass(hours * 60 * 0.4);
+      assert.equal(await stage.symptom("nearExpiry"), undefined);
+      stage.pass(hours * 60 * 0.55);
+      assert.equal((await stage.symptom("nearExpiry"))?.retentionMs, hours * 60 * MINUTE_MS);
+    }),
+  );
+}
+
+test(
+  "an application's own TTL_MS and EXPIRES_AT_MS stay, also in a retry",
+  Stage.with([], async (stage) => {
+    const own = ["TTL_MS=0", "TTL_MS=30s", "TTL_MS=-1", "EXPIRES_AT_MS=0", "EXPIRES_AT_MS=never"];
+    for (const property of own) await stage.send("m", "--property", property);
+    stage.pass(1);
+    const { records } = await stage.pull();
+    assert.deepEqual(
+      records.map(({ properties }, at) => properties.includes(own[at].replace("=", "\x01"))),
+      own.map(() => true),
+    );
+    await stage.rmq.ok("topic", "update", "T", "--retention", "30d");
+    await stage.sendBack(records[1].physicalOffset, 1);
+    await stage.stored("%RETRY%g", 1);
+    assert.ok((await stage.pull("%RETRY%g")).records[0].properties.includes("TTL_MS\x0130s"));
+  }),
+);
+
+test(
+  "a message whose time to live ends before its delay is refused, unless it is a retry",
+  Stage.with([], async ({ set }) => {
+    const send = (properties: Record<string, string>, topic = "T") =>
+      set.send(set.master, topic, { properties }).then(({ code, remark }) => remark ?? code, String);
+    const inAnHour = String(Date.now() + 60 * MINUTE_MS);
+    const delays = [{ DELAY: "1" }, { TIMER_DELAY_SEC: "60" }, { TIMER_DELIVER_MS: inAnHour }];
+    for (const delay of delays) {
+      assert.match(`${await send({ ...delay, TTL_MS: "1000" })}`, /time to live ends .*before its delay/);
+      assert.equal(await send({ ...delay, TTL_MS: "7200000" }), ResponseCode.SUCCESS);
+    }
+    const half = { TRAN_MSG: "true", PGROUP: "p", TIMER_DELAY_SEC: "60", TTL_MS: "1000" };
+    assert.match(`${await send(half)}`, /time to live ends/);
+    assert.equal(await send({ DELAY: "1", EXPIRES_AT_MS: "1" }, "%RETRY%g"), ResponseCode.SUCCESS);
   }),
 );

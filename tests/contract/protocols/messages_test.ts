@@ -120,6 +120,17 @@ contract("an expired message is not delivered", (each) =>
     assert.deepEqual(pair.bodies, ["long"]);
   }));
 
+contract(
+  "a message whose time to live ends before its delivery time is refused",
+  (each) =>
+    each(async (pair) => {
+      if (pair.differs(DIFFERENCES.delay)) return;
+      const delayed = { body: "delayed", deliverAtMs: Date.now() + 600_000 };
+      assert.equal(await pair.isAccepted({ ...delayed, timeToLiveSeconds: 60 }), false);
+      await pair.send({ ...delayed, timeToLiveSeconds: 3600 });
+    }),
+);
+
 contract("a message beyond its topic's retention is not delivered", (each, world) =>
   each(async (pair) => {
     await pair.listen();

@@ -11,6 +11,7 @@ import type { MessageDraft } from "../../../store/types.ts";
 import { TIMER_REQUESTS } from "../../schedule/delay_levels.ts";
 import { TIMER_TOPIC } from "../../schedule/timer_request.ts";
 import { isRetryTopic, normalTopicOf } from "../../../protocol/message/retry_topic.ts";
+import { ALREADY_ACCEPTED } from "../../send/send_check.ts";
 import { HALF_TOPIC } from "../../transactions/half.ts";
 
 /** A message on its way to another broker. */
@@ -151,7 +152,7 @@ export function sendRequestOf(
     reconsumeTimes: draft.reconsumeTimes,
     unitMode: false,
     // The dead-letter decision was made when the message was sent back.
-    maxReconsumeTimes: 0x7fffffff,
+    maxReconsumeTimes: ALREADY_ACCEPTED,
     batch: false,
   };
 }
