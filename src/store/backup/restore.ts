@@ -23,6 +23,7 @@ import { HEAD_BYTES } from "../log/record_head.ts";
 import { RESTORED_FILE } from "./history.ts";
 import type { Content, Manifest, SavedFile } from "./manifest.ts";
 import { CHUNK_BYTES, hashOf, type Repository, TRANSFERS } from "./repository.ts";
+import { isLocalFile } from "./state_files.ts";
 
 /** Names that do not keep a directory from counting as empty. */
 const HARMLESS = ["lost+found", "lock", `${RESTORE_MARK}.tmp`];
@@ -153,7 +154,8 @@ export async function restoreFiles(
   saved: readonly SavedFile[],
   into: string,
 ): Promise<void> {
-  for (const file of saved) {
+  // Backups of older versions hold some local files.
+  for (const file of saved.filter(({ path }) => !isLocalFile(path))) {
     const path = join(into, file.path === BROKER_CONFIG ? `${BROKER_CONFIG}.restored` : file.path);
     await writeContent(options, path, file, file.bytes, () => options.onProgress(0, 0), file.mode);
   }

@@ -41,6 +41,11 @@ const DELETED_TOPICS = "rmq/deleted_topics.json";
 const TRIES = 20;
 const RETRY_MS = 50;
 
+/** A table's `.bak` counts too, because a broker reads it when the table is missing. */
+export function isLocalFile(path: string): boolean {
+  return LOCAL_FILES.some((name) => path === `rmq/${name}` || path === `rmq/${name}.bak`);
+}
+
 /** Relative paths of the files below `folder`, except in the `skipped` folders. */
 export function filesBelow(
   reader: StoreReader,
@@ -92,7 +97,7 @@ export function hasDeletedSince(
 async function readState(reader: StoreReader, store: string, isWanted: (path: string) => boolean) {
   const found: StateFile[] = [];
   for (const folder of ["rmq", "config"]) {
-    const paths = filesBelow(reader, store, folder, ["deleted", ...LOCAL_FILES].map((name) => `rmq/${name}`));
+    const paths = filesBelow(reader, store, folder, ["rmq/deleted"]).filter((path) => !isLocalFile(path));
     for (const path of paths.filter((path) => isWanted(path) && !path.endsWith(".tmp"))) {
       const file = await readSettled(reader, store, path);
       if (file !== undefined) found.push(file);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Backups from every member of a set, and of brokers that do not run. */
 import assert from "node:assert/strict";
-import { cpSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { run } from "../../../src/cli/run.ts";
@@ -78,4 +78,23 @@ test("a dead broker's last messages are backed up once, and a lagging copy never
     await facts("backup", store, backups, "--offline");
     await fails(/its log lacks messages of that backup/, "backup", copy, backups);
     await facts("backup", copy, backups, "--force");
+  }));
+
+test("the backup of a member that was master more than once serves under new controllers", () =>
+  withDirectories(async (_, backups) => {
+    await withSet({}, async ({ members: [one], ...steps }) => {
+      await steps.startAll();
+      for (const id of [2, 1, 2, 1]) {
+        await steps.elect(id);
+        await steps.settled(id, [1, 2]);
+      }
+      await steps.send(one, "kept");
+      await facts("backup", one.member.store, backups);
+    })();
+    await withSet({}, async ({ members: [one], ...steps }) => {
+      await facts("restore", backups, one.member.store);
+      assert.ok(!existsSync(join(one.member.store, "rmq", "member.json.bak")));
+      await steps.startAll();
+      assert.deepEqual(await steps.bodiesAt(one), ["kept"]);
+    })();
   }));
