@@ -31,3 +31,12 @@ test("without a limit the machine's memory counts", () => {
     totalmem(),
   );
 });
+
+test("memory.high, and the limit of a parent that a container can't see, count too", () => {
+  assert.equal(memoryWith("0::/", { "memory.max": "max", "memory.high": "5000" }).totalBytes, 5000);
+  const files = {
+    "memory/memory.limit_in_bytes": "9223372036854771712",
+    "memory/memory.stat": "hierarchical_memory_limit 5000\ntotal_rss 2000",
+  };
+  assert.deepEqual(memoryWith("4:memory:/", files), { totalBytes: 5000, freeBytes: 3000 });
+});
