@@ -147,6 +147,7 @@ services:
     command:
       - broker
       - --set=minInSyncReplicas=2
+      - --set=shutdownForwardTime=35000
       - --set=brokerClusterName=DefaultCluster
       - --set=brokerName=broker-a
       - --set=brokerIP1=broker-a-1
@@ -178,6 +179,7 @@ services:
     command:
       - broker
       - --set=minInSyncReplicas=2
+      - --set=shutdownForwardTime=35000
       - --set=brokerClusterName=DefaultCluster
       - --set=brokerName=broker-a
       - --set=brokerIP1=broker-a-2
@@ -209,6 +211,7 @@ services:
     command:
       - broker
       - --set=minInSyncReplicas=2
+      - --set=shutdownForwardTime=35000
       - --set=brokerClusterName=DefaultCluster
       - --set=brokerName=broker-a
       - --set=brokerIP1=broker-a-3

@@ -110,6 +110,8 @@ spec:
         runAsUser: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -227,6 +229,8 @@ spec:
         runAsUser: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -353,6 +357,8 @@ spec:
         runAsUser: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -367,6 +373,7 @@ spec:
           args:
             - broker
             - --set=minInSyncReplicas=2
+            - --set=shutdownForwardTime=35000
             - --set=brokerClusterName=DefaultCluster
             - --set=brokerName=broker-a
             - --set=brokerIP1=$(POD_IP)

@@ -23,7 +23,7 @@ spec:
   template:
     metadata: { labels: { app: rmq-namesrv } }
     spec:
-      securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532 }
+      securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       containers:
         - name: namesrv
           image: rmq:0.3.0
@@ -94,7 +94,7 @@ spec:
     spec:
       # Allow time to flush during a clean stop.
       terminationGracePeriodSeconds: 60
-      securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532 }
+      securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

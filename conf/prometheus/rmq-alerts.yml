@@ -11,7 +11,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "The broker is down or unreachable. Start it; crash recovery is automatic. Meanwhile, consumers use its slave and producers use the other masters."
       - alert: RmqBrokerRefusesMessages
-        expr: rmq_ready == 0 unless on (job, instance) rmq_obstacle{cause=~"tooFewSlaves|accessLease"}
+        expr: rmq_ready == 0 unless on (job, instance) rmq_obstacle{cause=~"tooFewSlaves|accessLease|notInSync"}
         for: 1m
         labels: { severity: critical }
         annotations:

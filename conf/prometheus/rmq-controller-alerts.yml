@@ -30,6 +30,22 @@ groups:
         annotations:
           summary: "The master of {{ $labels.broker_set }} can't be replaced"
           description: "No slave is in sync. rmq broker set says why; start the slaves or see their logs."
+      - alert: RmqEtcdHasNoSpare
+        expr: max by (controller_group) (rmq_controller_etcd_silent > 0 and rmq_controller_etcd_spare < 1)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "etcd would not survive the loss of one more host"
+          description: "rmq doctor names the member that does not answer. Start it, or run rmq cluster deploy if it has lost its data."
+      - alert: RmqSetHasNoSpare
+        expr: >-
+          label_replace(rmq_member_spare_count == 0, "broker_set", "$1", "node_id", "(.*)")
+          and on (cluster, broker_set) (1 < rmq_controller_set_members_in_sync < rmq_controller_set_members)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.broker_set }} would reject sends after the loss of one more host"
+          description: "Only minInSyncReplicas members are in sync. Bring back the missing member, or add one."
       - alert: RmqSetMemberMissing
         expr: min by (cluster, broker_set) (rmq_controller_set_members - rmq_controller_set_members_in_sync) > 0
         for: 15m

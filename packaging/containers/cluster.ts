@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A cluster with one server in each container. Its settings come from the templates of `rmq cluster init`. */
 import { VERSION } from "../../src/base/version.ts";
-import { descriptionOf } from "../../src/cli/admin/deployment/description.ts";
+import { descriptionOf, ROUTE_POLL_MS } from "../../src/cli/admin/deployment/description.ts";
 import { openSettingsOf, type Settings } from "../../src/cli/admin/deployment/server_settings.ts";
 import { type Server, serversOf } from "../../src/cli/admin/deployment/servers.ts";
 import { hostsSite, nameServerAddresses, type Site } from "../../src/cli/admin/deployment/site.ts";
@@ -44,6 +44,7 @@ export function containersOf(hostOf: (name: string, index: number) => string, vo
       nameServers,
       sets: [{ name: "broker-a", hosts: hostsOf("broker-a"), ...BROKER_PORTS }],
       ports: PORTS,
+      brokerSettings: { shutdownForwardTime: ROUTE_POLL_MS },
       certificatesValidUntil: "2100-01-01",
       ...more,
     }, "the containers");

@@ -137,7 +137,7 @@ function objectsOf(workload: Workload): object[] {
     serviceName: name,
     replicas: 3,
     podManagementPolicy: "Parallel",
-    // Readiness does not show that a slave is in sync, or that all brokers have registered.
+    // Readiness does not show that all brokers have registered.
     minReadySeconds: 35,
     selector: { matchLabels: labels },
     template: { metadata: { labels }, spec: podOf(workload) },
@@ -166,6 +166,7 @@ function podOf({ name, ports, container, files }: Workload): object {
       runAsUser: NONROOT,
       fsGroup: NONROOT,
       fsGroupChangePolicy: "OnRootMismatch",
+      seccompProfile: { type: "RuntimeDefault" },
     },
     affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [apart] } },
     containers: [{

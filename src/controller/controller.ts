@@ -6,7 +6,7 @@ import type { ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
 import type { HandlerTable } from "../remoting/request.ts";
 import { Announcer, type Notifier } from "./announcer.ts";
 import { review } from "./elections.ts";
-import { controllerHandlers, type GroupStatus, type Naming } from "./handlers.ts";
+import { controllerHandlers, type EngineMembers, type GroupStatus, type Naming } from "./handlers.ts";
 import { Heartbeats, TICK_MS } from "./heartbeats.ts";
 import { describe, hasMembers } from "./membership.ts";
 import { PreferredMasters } from "./preferred_masters.ts";
@@ -19,6 +19,7 @@ const TICKS_PER_ROUND = 2;
 
 export interface ControllerOptions extends SetsOptions, Naming {
   readonly notifier: Notifier;
+  readonly engineMembers?: EngineMembers;
   /** Default 0: masters don't return to their preferred members. */
   readonly preferredMasterDelayMs?: number;
 }
@@ -66,7 +67,13 @@ export class Controller {
     this.#sets = new Sets(options, this.#heartbeats, this.#presence, (view, record) => {
       if (!this.#isStopped) this.#announcer.see({ ...view, record }, view.record);
     });
-    this.handlers = controllerHandlers(this.#sets, this.#heartbeats, options, () => this.#status);
+    this.handlers = controllerHandlers(
+      this.#sets,
+      this.#heartbeats,
+      options,
+      () => this.#status,
+      options.engineMembers,
+    );
     this.#tick(0);
   }
 

@@ -25,6 +25,13 @@ export interface Naming {
   readonly isAdvertised?: boolean;
 }
 
+/** The members behind the engine. */
+export interface EngineMembers {
+  readonly silentEndpoints: readonly string[];
+  /** How many more may fail. */
+  readonly spareCount: number;
+}
+
 export interface GroupStatus {
   /** Why the last round failed. */
   readonly problem: string | undefined;
@@ -41,6 +48,7 @@ export function controllerHandlers(
   heartbeats: Heartbeats,
   { address, group, isAdvertised }: Naming,
   status: () => GroupStatus,
+  members: EngineMembers | undefined,
 ): HandlerTable {
   /** Every controller that reaches the engine calls itself the leader. */
   function handleMetadata({ connection }: Request): Response {
@@ -55,6 +63,8 @@ export function controllerHandlers(
       isLeader,
       peers: controllers.map((peer, index) => `n${index}:${peer};`).join(""),
       problem,
+      silentEtcdEndpoints: members?.silentEndpoints.join(";") || undefined,
+      spareEtcdCount: members?.spareCount,
     });
     return { code: ResponseCode.SUCCESS, fields };
   }

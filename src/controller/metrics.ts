@@ -2,6 +2,7 @@
 import { Gauge, Registry } from "prom-client";
 import type { ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
 import type { ControllerStatus } from "./controller.ts";
+import type { EngineMembers } from "./handlers.ts";
 
 type Read<T> = readonly [name: string, help: string, read: (source: T) => number];
 
@@ -12,6 +13,11 @@ const OF_GROUP: readonly Read<ControllerStatus>[] = [
     ({ problem }) => Number(problem === undefined),
   ],
   ["group_size", "Controllers that hold a lease in etcd", ({ controllers }) => controllers.length],
+];
+
+const OF_ETCD: readonly Read<EngineMembers>[] = [
+  ["etcd_silent", "Endpoints of etcd that do not answer", ({ silentEndpoints }) => silentEndpoints.length],
+  ["etcd_spare", "How many more members of etcd may fail", ({ spareCount }) => spareCount],
 ];
 
 const OF_SET: readonly Read<ReplicasInfo>[] = [
@@ -37,7 +43,11 @@ const OF_SET: readonly Read<ReplicasInfo>[] = [
 ];
 
 /** The Prometheus page of a controller. Sets are left out while etcd is unreachable, rather than shown stale. */
-export function controllerMetrics(status: () => ControllerStatus, labels: Record<string, string>) {
+export function controllerMetrics(
+  status: () => ControllerStatus,
+  etcd: EngineMembers,
+  labels: Record<string, string>,
+) {
   const registry = new Registry();
   registry.setDefaultLabels(labels);
   const gauge = (name: string, help: string, labelNames: string[], collect: (gauge: Gauge) => void) =>
@@ -52,6 +62,7 @@ export function controllerMetrics(status: () => ControllerStatus, labels: Record
       },
     });
   for (const [name, help, read] of OF_GROUP) gauge(name, help, [], (gauge) => gauge.set(read(status())));
+  for (const [name, help, read] of OF_ETCD) gauge(name, help, [], (gauge) => gauge.set(read(etcd)));
   for (const [name, help, read] of OF_SET) {
     gauge(name, help, ["cluster", "broker_set"], (gauge) => {
       const { problem, sets } = status();

@@ -58,6 +58,7 @@ export async function startController(
     formatAddress({ host: own.host, port: server.port });
   const controller = new Controller({
     engine: new EtcdEngine(etcd, own.group),
+    engineMembers: etcd,
     clock,
     notifier,
     address,
@@ -76,7 +77,7 @@ export async function startController(
     etcd.close();
     await server.close();
   };
-  const metrics = await listenForMetrics(controller, host, own).catch(async (error) => {
+  const metrics = await listenForMetrics(controller, etcd, host, own).catch(async (error) => {
     await stop();
     throw error;
   });
@@ -94,6 +95,7 @@ function asControllerConfig(handlers: HandlerTable): HandlerTable {
 
 async function listenForMetrics(
   controller: Controller,
+  etcd: EtcdCluster,
   host: string,
   { metricsPort, group }: ControllerSettings,
 ) {
@@ -101,7 +103,7 @@ async function listenForMetrics(
   const { controllerMetrics } = await import("../controller/metrics.ts");
   const { httpApp } = await import("../http/app.ts");
   const { listenHttp } = await import("../http/listen.ts");
-  const metrics = controllerMetrics(() => controller.status, { controller_group: group });
+  const metrics = controllerMetrics(() => controller.status, etcd, { controller_group: group });
   const app = httpApp({ metrics, unreadiness: () => controller.status.problem && "etcd can't be used" });
   return await orProblem(listenHttp(app, host, metricsPort), `${host}:${metricsPort}`);
 }

@@ -7,7 +7,7 @@ import { CLOSED, passwordOf } from "../access/closed_broker.ts";
 import { etcdMissing, etcdTest } from "../failover/etcd.ts";
 import { eventually, until } from "../harness/until.ts";
 import { Client as MqttClient, KEPT } from "../mqtt/client.ts";
-import { fault, problems, visitConsole } from "./catalogue.ts";
+import { doctor, fault, problems, visitConsole } from "./catalogue.ts";
 import { Site, type SiteBroker } from "./site.ts";
 
 const skip = etcdMissing;
@@ -22,6 +22,33 @@ fault("etcd is dead", {
   const { etcd } = await site.controlledSet(2);
   await isHealthy();
   await etcd.kill();
+});
+
+fault("one of three members of etcd is dead", {
+  codes: ["etcdWithoutSpare"],
+  cause: /no answer from http.*the loss of one more host/,
+  remedy: /Start that member/,
+  alert: "RmqEtcdHasNoSpare",
+  skip,
+}, async (site, isHealthy) => {
+  const { etcd } = await site.controlledSetOn(3, 2);
+  await isHealthy();
+  await etcd.kill();
+});
+
+fault("sends need both members that are left", {
+  codes: ["brokerGone"],
+  cause: /broker-a\[3\]: has been gone/,
+  remedy: /`rmq broker forget broker-a 3`/,
+  alert: "RmqSetHasNoSpare",
+  skip,
+}, async (site, isHealthy) => {
+  const { members } = await site.controlledSet(3, "minInSyncReplicas=2");
+  const warns = async () => (await doctor(site)).checks.some(({ code }) => code === "setWithoutSpare");
+  await isHealthy();
+  assert.ok(!await warns());
+  await members[2].stop();
+  await eventually(warns);
 });
 
 fault("one of three members is dead", {

@@ -168,14 +168,21 @@ export class Site {
   }
 
   /** etcd, a name server with a controller, and the set `broker-a`, whose first member is master. */
-  async controlledSet(count: number, ...pairs: string[]) {
-    const { members: [etcd], endpoints } = await etcdMembers(this.directory, [LOCAL]);
-    this.defer(() => etcd.kill());
-    await etcd.start();
+  controlledSet(count: number, ...pairs: string[]) {
+    return this.controlledSetOn(1, count, ...pairs);
+  }
+
+  /** Like `controlledSet`, with several members of etcd. */
+  async controlledSetOn(etcdCount: number, count: number, ...pairs: string[]) {
+    const { members: etcds, endpoints } = await etcdMembers(this.directory, Array(etcdCount).fill(LOCAL));
+    for (const etcd of etcds) {
+      this.defer(() => etcd.kill());
+      await etcd.start();
+    }
     const port = await freePort([0, 1]);
     await this.nameServer(
       "enableControllerInNamesrv=true",
-      `controllerEtcdEndpoints=${endpoints[0]}`,
+      `controllerEtcdEndpoints=${endpoints.join(";")}`,
       `controllerListenPort=${port}`,
       `controllerMetricsPort=${port + 1}`,
     );
@@ -192,7 +199,7 @@ export class Site {
       );
       await this.inSync(members.length);
     }
-    return { etcd, members };
+    return { etcd: etcds[0], members };
   }
 
   /** Waits until the controlled set has a master, and this many members in sync. */

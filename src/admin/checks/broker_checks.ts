@@ -23,6 +23,7 @@ const OBSTACLE_CODES = {
   replaced: "twoMasters",
   accessLease: "accessLeaseLapsed",
   tooFewSlaves: undefined,
+  notInSync: undefined,
 } as const satisfies Record<Obstacle["cause"], ClusterFinding["code"] | undefined>;
 
 export function failureCheck(member: Broker, cause: unknown): ClusterFinding {

@@ -15,7 +15,7 @@ import { haRuntimeInfo } from "../../requests/brokers.ts";
 import { type Broker, memberName } from "../cluster.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 import { byName } from "../names.ts";
-import { controlledSetChecks } from "./set_checks.ts";
+import { controlledSetChecks, spareChecks } from "./set_checks.ts";
 
 /** A slave learns of its master when it next registers, which Apache brokers do every 30 seconds. */
 const CONNECT_GRACE_MS = 40_000;
@@ -64,7 +64,10 @@ async function checksOfSet(name: string, members: Members): Promise<ClusterFindi
     ? master === undefined || explained.length > 0 ? [] : await replicationChecks(master, members)
     : controlledSetChecks(broker, set, controllerCount, explained.map(({ address }) => address));
   const obstacle = master?.health?.obstacle;
-  if (obstacle?.cause !== "tooFewSlaves") return [...masterless, ...ofSet, ...causes];
+  if (obstacle?.cause !== "tooFewSlaves") {
+    const neededCount = Number(master?.health?.setSettings.get("minInSyncReplicas"));
+    return [...masterless, ...ofSet, ...causes, ...set ? spareChecks(broker, set, neededCount) : []];
+  }
   const others = ofSet.filter(({ code }) => code !== "setWithoutStandby" && code !== "setOk");
   const { text: error, slaveProblem } = obstacle;
   const errorZh = slaveProblem === undefined ? error : slaveProblemTexts(slaveProblem)[1];

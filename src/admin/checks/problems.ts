@@ -24,6 +24,7 @@ const OF_A_SET: readonly Code[] = [
   "brokerDiskHangs",
   "slaveDetached",
   "setIncomplete",
+  "setWithoutSpare",
   "slavesConnecting",
 ];
 const OF_A_GROUP = [...Object.keys(CONSUMER_KINDS) as Code[], "groupAtPendingLimit"]

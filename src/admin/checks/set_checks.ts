@@ -25,8 +25,10 @@ export interface Controlled {
 /** Empty for a cluster without controllers. */
 export async function controllerChecks(cluster: Cluster): Promise<Controlled> {
   const addresses = await findControllers(cluster);
-  const findings = await Promise.all(addresses.map((address) => controllerCheck(cluster, address)));
-  const usable = findings.filter(({ state }) => state !== "problem");
+  const checks = await Promise.all(addresses.map((address) => controllerChecksAt(cluster, address)));
+  const usable = checks.map(({ own }) => own).filter(({ state }) => state !== "problem");
+  // All controllers use the same etcd.
+  const findings = [...checks.map(({ own }) => own), ...checks.flatMap(({ etcd }) => etcd ?? []).slice(0, 1)];
   const controllerCount = Math.max(0, ...usable.map(({ values }) => Number(values.count)));
   try {
     const sets = usable.length === 0 ? [] : await allSets(cluster, controllerApi(cluster, addresses));
@@ -37,16 +39,26 @@ export async function controllerChecks(cluster: Cluster): Promise<Controlled> {
   }
 }
 
-async function controllerCheck(cluster: Cluster, address: string): Promise<ClusterFinding> {
+async function controllerChecksAt(
+  cluster: Cluster,
+  address: string,
+): Promise<{ own: ClusterFinding; etcd?: ClusterFinding }> {
   try {
     const metadata = await metadataOf(requesterOf(cluster), address, cluster.at(address).timeoutMs);
     if (!metadata.controllerLeaderAddress) {
       throw new Error(printable(metadata.problem ?? "it knows no leader"));
     }
     const count = (metadata.peers ?? "").split(";").filter(Boolean).length;
-    return clusterFinding(count > 1 ? "controllerOk" : "controllerAlone", { address, count });
+    const own = clusterFinding(count > 1 ? "controllerOk" : "controllerAlone", { address, count });
+    const { silentEtcdEndpoints, spareEtcdCount = 0 } = metadata;
+    if (silentEtcdEndpoints === undefined) return { own };
+    const endpoints = printable(silentEtcdEndpoints);
+    return {
+      own,
+      etcd: clusterFinding(spareEtcdCount > 0 ? "etcdMemberSilent" : "etcdWithoutSpare", { endpoints }),
+    };
   } catch (error) {
-    return clusterFinding("controllerUnusable", { address, error: describeError(error) });
+    return { own: clusterFinding("controllerUnusable", { address, error: describeError(error) }) };
   }
 }
 
@@ -87,4 +99,11 @@ export function controlledSetChecks(
     clusterFinding("setOk", { broker, master: names([master]), epoch, count: replicas.length }),
     ...checks,
   ];
+}
+
+/** Warns if the loss of one more member would leave fewer in sync than sends need. */
+export function spareChecks(broker: string, set: ReplicasInfo, neededCount: number): ClusterFinding[] {
+  const count = set.replicas.filter((replica) => absenceOf(set, replica) === undefined).length;
+  // A master that is alone has a finding of its own.
+  return count > 1 && count === neededCount ? [clusterFinding("setWithoutSpare", { broker, count })] : [];
 }

@@ -9,6 +9,12 @@ const SEE_MEMBERS = [
   "请运行 `rmq broker set {broker}`，启动缺失的成员或查看其日志。永久下线的成员可用 `rmq broker forget {broker} ID` 移除。",
 ] as const;
 
+const ETCD = ["etcd", "etcd"] as const;
+const REPAIR_ETCD = [
+  "Start that member. In a cluster from `rmq cluster init`, `rmq cluster deploy` also brings back one that lost its data.",
+  "请启动该成员。对于用 `rmq cluster init` 创建的集群，`rmq cluster deploy` 还能恢复丢失了数据的成员。",
+] as const;
+
 export const SET_KINDS = {
   controllerOk: {
     state: "ok",
@@ -36,6 +42,21 @@ export const SET_KINDS = {
       "请运行三个，并使用相同的 controllerGroup 和 controllerEtcdEndpoints。",
     ],
   },
+  etcdMemberSilent: {
+    state: "warning",
+    subject: ETCD,
+    finding: ["no answer from {endpoints}", "{endpoints} 没有响应"],
+    advice: REPAIR_ETCD,
+  },
+  etcdWithoutSpare: {
+    state: "problem",
+    subject: ETCD,
+    finding: [
+      "no answer from {endpoints}, so the loss of one more host can stop failover and sends",
+      "{endpoints} 没有响应，再失去一台主机就可能导致无法故障切换和发送",
+    ],
+    advice: REPAIR_ETCD,
+  },
   setOk: {
     state: "ok",
     subject: SET,
@@ -61,6 +82,15 @@ export const SET_KINDS = {
     subject: SET,
     finding: ["no slave is in sync, so the master can't be replaced", "没有已同步的从节点，主节点无法被接替"],
     advice: SEE_MEMBERS,
+  },
+  setWithoutSpare: {
+    state: "warning",
+    subject: SET,
+    finding: [
+      "sends need all {count} members that are in sync (minInSyncReplicas), so the loss of one more host stops them",
+      "发送需要全部 {count} 个已同步的成员（minInSyncReplicas），再失去一台主机就无法发送",
+    ],
+    advice: ["Bring back the missing member, or add one.", "请恢复缺失的成员，或增加一个成员。"],
   },
   setIncomplete: {
     state: "warning",

@@ -62,7 +62,10 @@ export interface HealthParts extends BrokerContext, PositionSources, ObstacleSou
   readonly statistics: Statistics;
   readonly config: LiveConfig;
   readonly registration: Pick<Registration, "nameServers">;
-  readonly replicaSet: Pick<ReplicaRole, "isCopy" | "isFollowing" | "problem" | "otherMasterCount">;
+  readonly replicaSet: Pick<
+    ReplicaRole,
+    "isCopy" | "isFollowing" | "isOutOfSync" | "problem" | "otherMasterCount"
+  >;
 }
 
 export class Health {

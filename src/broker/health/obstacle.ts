@@ -9,10 +9,12 @@ export interface ObstacleSources {
   readonly store: Pick<MessageStore, "trouble" | "refusal" | "hangingSync">;
   readonly durability: Pick<Durability, "slaveProblem">;
   readonly lacksAccessLease: () => boolean;
+  readonly replicaSet: { readonly isOutOfSync: boolean };
 }
 
 /** A broker that is drained or read-only on purpose has no obstacle: its consumers still need it. */
-export function obstacleOf({ store, durability, lacksAccessLease }: ObstacleSources): Obstacle | undefined {
+export function obstacleOf(sources: ObstacleSources): Obstacle | undefined {
+  const { store, durability, lacksAccessLease, replicaSet } = sources;
   const { trouble, hangingSync, refusal } = store;
   if (trouble !== undefined) {
     if (refusal?.reason === "REPLACED") return { cause: "replaced", text: trouble };
@@ -26,6 +28,8 @@ export function obstacleOf({ store, durability, lacksAccessLease }: ObstacleSour
       text: "clients are refused: the access lease has lapsed (accessLeaseTime)",
     };
   }
+  // A supervisor stops the next member once this one is ready.
+  if (replicaSet.isOutOfSync) return { cause: "notInSync", text: "this slave is not in sync with a master" };
   const { slaveProblem } = durability;
   return slaveProblem && { cause: "tooFewSlaves", text: slaveProblemTexts(slaveProblem)[0], slaveProblem };
 }

@@ -90,6 +90,10 @@ export const failoverArea = area("Failover", {
     of: (_, textOf) => isOn(textOf("enableControllerMode")) ? "3000" : "10000",
   }).as("memberTimeoutMs")
     .doc("A controller replaces this broker after this long without a heartbeat."),
+  shutdownForwardTime: key(ms(0), 0).as("shutdownForwardMs")
+    .doc(
+      "Only in rmq. If above 0, a stopping master has a slave elected, and forwards sends to it for this long.",
+    ),
   accessLeaseTime: key(ms(0), {
     words: "30000 in controller mode, else 0",
     of: (_, textOf) => isOn(textOf("enableControllerMode")) ? "30000" : "0",

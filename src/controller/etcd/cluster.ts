@@ -11,7 +11,7 @@ import { type EtcdBody, EtcdError, Gateway, Status } from "./gateway.ts";
 const CALL_TIMEOUT_MS = 2500;
 /** After this long the next member is asked too. The first call goes on, since all members may be slow. */
 const HEDGE_MS = 400;
-/** How often every member is asked which cluster it belongs to. */
+/** How often every member is asked whether it runs, and which cluster it belongs to. */
 const SURVEY_MS = 10_000;
 
 export interface EtcdOptions {
@@ -34,6 +34,7 @@ export class EtcdCluster {
   readonly #clock: Clock;
   readonly #calls = new Set<AbortController>();
   readonly #clusterIds = new ClusterIds();
+  #silentEndpoints: readonly string[] = [];
   #surveyedMs = -Infinity;
   #preferred = 0;
   #token: Promise<string | undefined> | undefined;
@@ -44,6 +45,17 @@ export class EtcdCluster {
     this.#gateways = endpoints.map((origin) => new Gateway(origin, tls));
     this.#user = user;
     this.#clock = clock;
+  }
+
+  /** The endpoints that did not answer the last survey. Calls succeed without them, so nothing else shows them. */
+  get silentEndpoints(): readonly string[] {
+    return this.#silentEndpoints;
+  }
+
+  /** How many more endpoints may fail while a majority is left, if each is one member. */
+  get spareCount(): number {
+    const count = this.#gateways.length;
+    return count - this.#silentEndpoints.length - (Math.floor(count / 2) + 1);
   }
 
   /** Only for calls that may safely take effect twice. */
@@ -90,7 +102,10 @@ export class EtcdCluster {
     const answers = this.#gateways.map((gateway) =>
       this.#post(gateway, "cluster/member/list", {}, token, survey.signal)
     );
-    const done = Promise.allSettled(answers).then(() => {
+    const done = Promise.allSettled(answers).then((outcomes) => {
+      this.#silentEndpoints = this.#gateways.filter((_, index) => outcomes[index].status === "rejected").map((
+        { origin },
+      ) => origin);
       deadline.cancel();
       this.#calls.delete(survey);
     });

@@ -15,6 +15,8 @@ const OBSTACLE_CAUSES = [
   "replaced",
   "tooFewSlaves",
   "accessLease",
+  /** A slave of a controlled set could not take over. */
+  "notInSync",
 ] as const;
 
 /** Why a broker is not ready. */

@@ -64,6 +64,10 @@ export const controllerMetadata = header({
   peers: optional(text),
   /** An rmq extension: why this controller can't decide. */
   problem: optional(text),
+  /** An rmq extension: the endpoints of etcd that do not answer, separated by `;`. */
+  silentEtcdEndpoints: optional(text),
+  /** An rmq extension: how many more members of etcd may fail. */
+  spareEtcdCount: optional(int),
 });
 export type ControllerMetadata = HeaderOf<typeof controllerMetadata>;
 

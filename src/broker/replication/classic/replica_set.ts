@@ -94,6 +94,8 @@ const REMEMBER_MS = 15_000;
 export type ReplicaRole = Omit<ReplicaSet, "answered" | "lostNameServer">;
 
 export class ReplicaSet {
+  /** A classic slave stays ready without its master, because consumers then need it. */
+  readonly isOutOfSync: boolean = false;
   readonly #options: ReplicaSetOptions;
   readonly #slave: Slave | undefined;
   /** Master only. */

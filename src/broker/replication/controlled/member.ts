@@ -122,6 +122,21 @@ export class SetMember {
     if (this.#timer !== undefined && !this.#isStopped) this.#running ??= this.#run();
   }
 
+  /**
+   * Has the in-sync slave with the best disk elected, if this member is master and has one.
+   * @param beforeElection lets the sends in flight complete
+   */
+  async resign(beforeElection: () => Promise<unknown>): Promise<void> {
+    const { inSync, masterEpoch } = this.#role;
+    if (inSync === undefined || inSync.known.members.length === 1) return;
+    const [best] = (await this.#link.inSyncPeers()).sort((a, b) => a.fitness - b.fitness);
+    if (best === undefined) return;
+    await beforeElection();
+    await this.#link.resignTo(best.id, masterEpoch!);
+    this.wake();
+    await this.#running;
+  }
+
   /** The controller elects another master at once, while this broker still answers its last requests. */
   async stop(): Promise<void> {
     this.#isStopped = true;
@@ -133,6 +148,13 @@ export class SetMember {
     await this.#broker?.stop(false);
   }
 
+  /** The slave has caught up, and is ready once it learns that its master has listed it. */
+  get #isJoining(): boolean {
+    const { following, id } = this.#role;
+    return !this.#options.settings.isLearner && following?.hasCaughtUp === true &&
+      !this.#state?.syncStateSet.includes(id!);
+  }
+
   #tick(): void {
     const { clock, settings } = this.#options;
     this.#timer = clock.after(URGENT_MS, () => this.#tick());
@@ -140,7 +162,7 @@ export class SetMember {
     if (broker !== undefined) void this.disk.look(this.#role, () => broker.handOver?.());
     const { inSync, following, note } = this.#role;
     const isSettled = this.#broker !== undefined && this.#problem === undefined && !note.mayLackEnd &&
-      (inSync === undefined ? following?.hearsMaster : inSync.isSettled);
+      (inSync === undefined ? following?.hearsMaster && !this.#isJoining : inSync.isSettled);
     if (!isSettled || clock.monotonicMs() - this.#steppedMs >= settings.memberPollMs) this.wake();
   }
 

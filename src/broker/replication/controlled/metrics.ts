@@ -6,7 +6,12 @@ import { type Family, gauge } from "../../../base/metric_family.ts";
 import type { SetMember } from "./member.ts";
 import type { MemberRole } from "./member_role.ts";
 
-export function memberMetrics(member: SetMember, role: MemberRole, files: Files): Family[] {
+export function memberMetrics(
+  member: SetMember,
+  role: MemberRole,
+  files: Files,
+  minInSyncReplicas: number,
+): Family[] {
   const { store, inSync, following } = role;
   const members = () => inSync?.known.members ?? member.state?.syncStateSet ?? [];
   const directory = cutDirectory(store.directory.path);
@@ -36,6 +41,12 @@ export function memberMetrics(member: SetMember, role: MemberRole, files: Files)
       "Members of the in-sync set, including the master",
       () => members().length,
     ),
+    {
+      name: "rmq_member_spare_count",
+      help: "On the master: how many members can be lost while the set still accepts sends",
+      type: "gauge",
+      samples: () => inSync ? [{ labels: {}, value: members().length - minInSyncReplicas }] : [],
+    },
     gauge(
       "rmq_member_unconfirmed_bytes",
       "Log bytes that are not yet known to be on every in-sync member",

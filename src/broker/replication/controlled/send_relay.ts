@@ -102,6 +102,11 @@ export class SendRelay {
       : Math.floor(clock.monotonicMs() - this.#steppedDownMs);
   }
 
+  /** The master has asked for an election, and holds new sends until then. */
+  onLeaving(): void {
+    this.#enter("leaving", LEAVING_MS);
+  }
+
   /** The broker is about to reopen. */
   onClosing(): void {
     if (this.#masterState !== undefined) this.#steppedDownMs = this.#options.clock.monotonicMs();
@@ -178,9 +183,7 @@ export class SendRelay {
     // The handover waits for the sends in flight, so the election then cuts none off.
     const isHandOver = request.code === RequestCode.EXCHANGE_BROKER_HA_INFO &&
       request.fields?.[HAND_OVER_FIELD] !== undefined;
-    if (isHandOver && request.isAdmitted && this.#masterState !== undefined) {
-      this.#enter("leaving", LEAVING_MS);
-    }
+    if (isHandOver && request.isAdmitted && this.#masterState !== undefined) this.onLeaving();
   }
 
   #hold(request: Request, port: RelayPort): void {

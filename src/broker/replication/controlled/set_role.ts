@@ -164,6 +164,14 @@ export class SetRole implements ReplicaRole {
     return this.#role.following?.isFollowing ?? false;
   }
 
+  /** A learner never joins the in-sync set, so following is enough for it. */
+  get isOutOfSync(): boolean {
+    const { following, id } = this.#role;
+    if (this.isActive) return false;
+    const isListed = this.#parts.settings().isLearner || this.#member.state?.syncStateSet.includes(id!);
+    return !(following?.hasCaughtUp && isListed);
+  }
+
   get problem(): string | undefined {
     return this.#member.problem;
   }

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs a broker in controller mode: a `SetMember` opens it, again for each role. Loaded only in that mode. */
 import { join } from "node:path";
+import { getLogger } from "@logtape/logtape";
 import { atMost } from "../../../base/loop/at_most.ts";
 import { bootId } from "../../../base/os/boot_id.ts";
-import type { Clock } from "../../../base/loop/clock.ts";
+import { type Clock, sleep } from "../../../base/loop/clock.ts";
+import { messageOf } from "../../../base/message_of.ts";
 import { AcceptCounts } from "../../../base/tls/accept_counts.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import { RemotingClient } from "../../../remoting/client.ts";
@@ -25,6 +27,11 @@ import { SendRelay } from "./send_relay.ts";
 import { type SetParts, SetRole } from "./set_role.ts";
 import { SetSettings } from "./set_settings.ts";
 
+const logger = getLogger(["rmq", "member"]);
+
+/** A stopping member has nowhere to forward to after this long without a master. */
+const NO_SUCCESSOR_MS = 5000;
+const LEAVING_LOOK_MS = 100;
 /** How long a start waits for the controller. The broker then runs without a role until one answers. */
 const FIRST_ROLE_MS = 5000;
 /** In a role change, how long connections may take to end. */
@@ -142,12 +149,29 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   await member.start();
   const aborted = new Promise((resolve) => stopping?.addEventListener("abort", resolve));
   await atMost(clock, FIRST_ROLE_MS, Promise.race([member.firstAttempt, aborted]));
+  /** Producers keep sending to a former master until they poll their routes. */
+  const leave = async () => {
+    const forwardMs = options.settings().shutdownForwardMs;
+    if (forwardMs === 0) return;
+    await member.resign(() => {
+      relay.onLeaving();
+      return current!.setRole.handOver();
+    }).catch((error) => logger.warn("stopping without a handover: {error}", { error: messageOf(error) }));
+    let followedMs = clock.monotonicMs();
+    while ((relay.steppedDownAgoMs ?? Infinity) < forwardMs) {
+      if (current!.setRole.isFollowing) followedMs = clock.monotonicMs();
+      else if (clock.monotonicMs() - followedMs > NO_SUCCESSOR_MS) return;
+      await sleep(clock, LEAVING_LOOK_MS);
+    }
+  };
   let stopped: Promise<void> | undefined;
   const stop = () => {
-    stopped ??= current!.setRole.handOver().then(() => member.stop()).finally(async () => {
-      await Promise.all([ports, ...paused].map((server) => server.close()));
-      relayClient.close();
-    });
+    stopped ??= leave().then(() => current!.setRole.handOver()).then(() => member.stop()).finally(
+      async () => {
+        await Promise.all([ports, ...paused].map((server) => server.close()));
+        relayClient.close();
+      },
+    );
     return stopped;
   };
   return new Proxy({ ...current!.broker }, {
@@ -175,7 +199,7 @@ function membershipOf(
     replication: confirmation && { policy: confirmation.policy, replicas: confirmation },
     /** For services that append messages and save their progress. */
     serviceStore: confirmation === undefined ? store : confirmedStore(store, confirmation.log),
-    metrics: memberMetrics(member, role, context.files),
+    metrics: memberMetrics(member, role, context.files, context.settings().minInSyncReplicas),
     openRole(parts: Omit<SetParts, "relay">): SetRole {
       const setRole = new SetRole(member, role, setSettings, { ...parts, relay });
       onOpened(setRole);

@@ -71,7 +71,7 @@ export function openSettingsOf(site: Site, server: Server): Settings {
   const { kind, host, set } = server;
   if (kind === "etcd") return etcdSettings(site, host, "http");
   const own = set ? brokerSettings(site, host, set) : nameServerSettings(site, host);
-  return { ...failoverDefaults(site, server), ...own };
+  return { ...failoverDefaults(site, server), ...set && site.description.brokerSettings, ...own };
 }
 
 /** The description may override these. */
