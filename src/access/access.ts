@@ -2,7 +2,7 @@
 /** Access control as the server of any protocol sees it. */
 import type { Action, ResourceType } from "../protocol/bodies/users.ts";
 import { parseLiteQueue } from "../protocol/lite.ts";
-import { isRetryTopic, RETRY_PREFIX } from "../protocol/message/retry_topic.ts";
+import { DLQ_PREFIX, isDlqTopic, isRetryTopic, RETRY_PREFIX } from "../protocol/message/retry_topic.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import type { HostAddress } from "../remoting/connection.ts";
@@ -17,6 +17,12 @@ export interface Need {
   readonly mqtt?: { readonly topic: string; readonly clientId: string };
   /** See `ANY_TOPIC`. */
   readonly isAnyTopic?: true;
+  /** A rule that allows the action on any resource is enough. */
+  readonly isAnyResource?: true;
+  /** The request passes without this right, and its response shows less; see `gate/sight.ts`. */
+  readonly onlyNarrows?: true;
+  /** The right that decides if no rule matches this one. */
+  readonly otherwise?: Need;
 }
 
 /** The sender of a request, as the request states it. */
@@ -96,8 +102,18 @@ export const OPEN_ACCESS: Access = {
 
 /** A lite topic stands for its parent. A retry topic stands for its group, and sending to it is part of consuming. */
 export function onTopic(name: string, ...actions: Action[]): Need {
+  if (isDlqTopic(name)) return onDeadLetters(name, actions);
   if (!isRetryTopic(name)) return { type: "Topic", name: parseLiteQueue(name)?.parent ?? name, actions };
   return onGroup(name.slice(RETRY_PREFIX.length), ...actions.map((one) => one === "Pub" ? "Sub" : one));
+}
+
+/** Dead letters belong to their group. Reading them is inspecting it, which its consumers may not. */
+function onDeadLetters(name: string, actions: Action[]): Need {
+  const ofGroup = actions.filter((one) => one !== "Pub").map((one) => one === "Sub" ? "Get" : one);
+  const need: Need = { type: "Topic", name, actions };
+  return ofGroup.length === 0
+    ? need
+    : { ...need, otherwise: onGroup(name.slice(DLQ_PREFIX.length), ...ofGroup) };
 }
 
 export function onGroup(name: string, ...actions: Action[]): Need {

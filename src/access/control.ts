@@ -165,7 +165,7 @@ export class AccessControl implements Access {
   ): Refusal | undefined {
     const waived = this.#scheme.waived(caller);
     const needed = () =>
-      waived.authorization ? needsOf().filter((need) => need === ALWAYS_SUPER_USER) : needsOf();
+      needsOf().filter((need) => waived.authorization ? need === ALWAYS_SUPER_USER : !need.onlyNarrows);
     // Rights belong to a user, so a request that needs any is authenticated in spite of a white list.
     if (waived.authentication && needed().length === 0) return undefined;
     return authenticate() ?? this.#authorize(caller, needed());

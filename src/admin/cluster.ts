@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { inParallel } from "../base/loop/in_parallel.ts";
 import { splitAddresses } from "../base/net/addresses.ts";
+import { isPartial } from "../protocol/sight.ts";
 import type { AdminPeer } from "../requests/ask.ts";
 import { BY_SLAVE_FIELD, UNCONFIRMED_SLAVES_FIELD } from "../protocol/headers/member.ts";
 import { NameServerApi } from "../requests/name_server_api.ts";
@@ -68,6 +69,8 @@ const ADDRESS = /^.+:\d+$/;
 export class Cluster {
   readonly failures: Failure[] = [];
   readonly warnings: Warning[] = [];
+  /** Set once a server has listed only what the user's rights cover. */
+  isPartial = false;
   readonly nameServers: readonly string[];
   readonly tls: ClientTls | undefined;
   readonly #client: RemotingClient;
@@ -246,6 +249,7 @@ export class Cluster {
   at(address: string, name = address, isMaster = false): AdminPeer {
     const request: AdminPeer["peer"]["request"] = async (request, timeoutMs) => {
       const answer = await this.#client.request(address, request, timeoutMs);
+      this.isPartial ||= isPartial(answer);
       if (isMaster && answer.fields?.[BY_SLAVE_FIELD] !== undefined) {
         throw new Error(`${address} is no longer the master, so the change will not last; repeat it`);
       }

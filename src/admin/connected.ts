@@ -12,6 +12,7 @@ import {
 import type { Fields } from "../protocol/header.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
 import { askFor } from "../requests/ask.ts";
 import { type BrokerChoice, type Cluster, memberName } from "./cluster.ts";
 import { byName } from "./names.ts";
@@ -47,7 +48,10 @@ export function connectedClients(
   selection: Partial<ClientSelection>,
   { limit, sampleMs = SAMPLE_MS }: { limit: number; sampleMs?: number },
 ): Promise<Clients> {
-  const fields = listClientsRequest.encode({ ...whole(selection), limit, sampleMs });
+  const fields = {
+    ...listClientsRequest.encode({ ...whole(selection), limit, sampleMs }),
+    ...ACCEPTS_PARTIAL,
+  };
   return askAll(cluster, choice, RequestCode.LIST_CLIENTS, fields, sampleMs);
 }
 

@@ -12,6 +12,7 @@ import {
 import { parseJsonObject } from "../protocol/java_json.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
 import { successful } from "../requests/answer.ts";
 import { type AdminPeer, answerTo } from "../requests/ask.ts";
 import { type Answers, type Broker, memberName } from "./cluster.ts";
@@ -28,7 +29,7 @@ export async function quotaUses(broker: AdminPeer): Promise<QuotaUse[]> {
 }
 
 async function askQuotas(broker: AdminPeer, code: number, body?: Uint8Array): Promise<Uint8Array | null> {
-  const response = await answerTo(broker, code, {}, body);
+  const response = await answerTo(broker, code, ACCEPTS_PARTIAL, body);
   if (response.code !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return successful(response).body;
   throw new Error("this broker does not support quotas, which need a current rmq");
 }

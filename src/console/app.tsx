@@ -13,6 +13,7 @@ import type { Gate } from "./login/gate.ts";
 import { addLoginRoutes, tokenOf } from "./login/routes.tsx";
 import { addMessageRoutes } from "./messages/routes.tsx";
 import type { Observer } from "./observe/observer.ts";
+import type { Observers } from "./observe/observers.ts";
 import { addPageRoutes } from "./pages/routes.tsx";
 import { localeOf } from "./text/locale.ts";
 import { masked } from "./text/secrets.ts";
@@ -33,7 +34,9 @@ const PREFERENCES = { language: ["en", "zh"], theme: ["light", "dark"] } as cons
 
 export interface AppOptions {
   readonly site: Site;
+  /** Signs with the console's own account. */
   readonly observer: Observer;
+  readonly observers: Observers;
   readonly gate: Gate;
   readonly stopping: AbortSignal;
   readonly isReadOnly: boolean;
@@ -59,7 +62,7 @@ export function consoleApp(options: AppOptions): App {
   app.get("/api/*", (context) => answerQuery(context, options));
   addChangeRoutes(app, options.isReadOnly);
   addMessageRoutes(app);
-  addPageRoutes(app, options.gate, options.stopping);
+  addPageRoutes(app, options.stopping);
   app.notFound((context) => errorPage(context, new Refusal("There is no such page.", "页面不存在。", 404)));
   app.onError((error, context) => errorPage(context, error));
   return app;
@@ -76,13 +79,15 @@ function addAssetRoutes(app: App): void {
 }
 
 async function buildView(context: RequestContext, options: AppOptions): Promise<View> {
-  const { gate, observer, brokerDefaults, isReadOnly } = options;
+  const { gate, observers, brokerDefaults, isReadOnly } = options;
   const { req } = context;
   const { pathname } = new URL(req.url);
   const path = pathname.replace(/^\/live\//, "/");
   // A page that is merely left open does not count as activity.
   if (path === pathname) gate.sessions.extend(tokenOf(context));
   const reader = await gate.readerOf(tokenOf(context));
+  const observer = reader === undefined ? options.observer : observers.of(reader);
+  if (!observer.hasLooked && observer !== options.observer) await observer.refresh();
   const language = getCookie(context, "rmq-language") ?? req.header("accept-language") ?? "";
   return {
     ...localeOf(/^zh/i.test(language) ? "zh" : "en", getCookie(context, "rmq-zone")),
@@ -99,7 +104,13 @@ async function buildView(context: RequestContext, options: AppOptions): Promise<
       observer.journal.entries.filter(({ change }) =>
         !change || reader?.isSuper || change.user === reader?.credentials?.accessKey
       ),
-    mayChange: !isReadOnly && (reader?.isSuper ?? false),
+    seesCluster: reader?.seesCluster ?? false,
+    async isStillAdmitted() {
+      const now = await gate.readerOf(tokenOf(context));
+      return now !== undefined && observers.of(now) === observer;
+    },
+    mayChange: !isReadOnly && reader !== undefined && (reader.isSuper || !reader.seesCluster),
+    mayAdminister: !isReadOnly && (reader?.isSuper ?? false),
     cluster: () => (reader ?? gate.anonymous).cluster.asking(),
   };
 }

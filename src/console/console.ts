@@ -6,6 +6,7 @@ import { type AppOptions, consoleApp } from "./app.tsx";
 import { Gate } from "./login/gate.ts";
 import type { Connect, Credentials } from "./login/verify.ts";
 import { Observer } from "./observe/observer.ts";
+import { Observers } from "./observe/observers.ts";
 import { NO_USERS, Site, type SiteOptions } from "./web/site.ts";
 
 export interface ConsoleOptions
@@ -32,12 +33,23 @@ export async function startConsole(options: ConsoleOptions): Promise<RunningCons
   const site = new Site(options, hasAccount);
   const observer = new Observer(connect(account), options.roundMs);
   const gate = new Gate({ clock: systemClock, connect, observer, hasAccount, isLocal: site.isLocal });
+  const observers = new Observers({
+    clock: systemClock,
+    connect,
+    whole: observer,
+    roundMs: options.roundMs,
+    isOpen: (reader) => gate.sessions.has(reader),
+  });
   const stopping = new AbortController();
-  const app = consoleApp({ ...options, site, observer, gate, stopping: stopping.signal });
-  const listener = await listenHttp(app, options.bindAddress, options.port, options.tls);
+  const app = consoleApp({ ...options, site, observer, observers, gate, stopping: stopping.signal });
+  const listener = await listenHttp(app, options.bindAddress, options.port, options.tls).catch((error) => {
+    observers.stop();
+    throw error;
+  });
   const url = site.url(listener.port);
   const stop = async () => {
     stopping.abort();
+    observers.stop();
     observer.stop();
     gate.close();
     await listener.stop();

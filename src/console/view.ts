@@ -7,6 +7,7 @@ import type { Locale, Text } from "./text/locale.ts";
 
 /** What a page needs to know about one request and its reader. */
 export interface View extends Locale {
+  /** Holds only what the reader may see. */
   readonly observer: Observer;
   readonly path: string;
   readonly params: Readonly<Record<string, string>>;
@@ -16,8 +17,14 @@ export interface View extends Locale {
   readonly user: string | undefined;
   /** False before login, when pages must not reveal anything about the cluster. */
   readonly isAdmitted: boolean;
-  /** Whether to show buttons. Brokers decide about the requests behind them. */
+  /** For a page that stays open: false once the session has ended, or must use another observer. */
+  isStillAdmitted(): Promise<boolean>;
+  /** Whether the reader has `Get` on the cluster. Otherwise it sees its own topics and groups, and no server. */
+  readonly seesCluster: boolean;
+  /** Whether to show buttons for topics, groups and messages. Brokers decide about the requests behind them. */
   readonly mayChange: boolean;
+  /** Whether to show buttons for brokers, clients, users and quotas. */
+  readonly mayAdminister: boolean;
   /** Asks a broker whether the reader is a super user. True without login. */
   isSuper(): Promise<boolean>;
   /** The journal without the changes of others, unless the reader is a super user: they hold rules and settings. */

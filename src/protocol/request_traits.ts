@@ -228,6 +228,7 @@ const ROWS: Record<RequestName, readonly [BodyKind, SlaveAnswer, Changes, SavedF
   LOCATE_MESSAGES:                          ["none",      "handler",                "nothing", "nothing"],
   LIST_WAITING_MESSAGES:                    ["none",      "handler",                "nothing", "nothing"],
   FIND_JMS_HOLDERS:                         ["json",      "handler",                "nothing", "nothing"],
+  FIND_TRACE_EVENTS:                        ["none",      "handler",                "nothing", "nothing"],
   GET_RETAINED_SEGMENTS:                    ["none",      "handler",                "nothing", "nothing"],
   GET_QUOTAS:                               ["none",      "handler",                "nothing", "nothing"],
   UPDATE_QUOTA:                             ["json",      "handler",                "tables",  "nothing"],

@@ -33,9 +33,12 @@ export function isBrokerGroup(group: string): boolean {
   return group.startsWith(SYSTEM_GROUP_PREFIX);
 }
 
+/** The group under which tools read a queue. Every broker has it. [RMQ MixAll.TOOLS_CONSUMER_GROUP] */
+export const TOOLS_GROUP = "TOOLS_CONSUMER";
+
 const TOOL_GROUPS: ReadonlySet<string> = new Set([
   "DEFAULT_CONSUMER",
-  "TOOLS_CONSUMER",
+  TOOLS_GROUP,
   "SCHEDULE_CONSUMER",
   "FILTERSRV_CONSUMER",
   "__MONITOR_CONSUMER",

@@ -38,6 +38,8 @@ export interface Connection {
   readonly protocol?: string;
   /** Set if the language and version of a remoting header would not tell it. */
   readonly library?: Library | undefined;
+  /** In remoting: the user that its requests name. */
+  readonly introduction?: { readonly username: string | undefined };
   /** Whose quotas its calls count against. In remoting, each request has its own. */
   readonly user?: string | undefined;
   readonly closed: boolean;

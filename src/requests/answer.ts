@@ -13,3 +13,8 @@ export function successful(answer: Command): Command {
 export function refusal({ code, remark }: Pick<Command, "code" | "remark">): ResponseError {
   return new ResponseError(code, remark ?? "");
 }
+
+/** Whether a server has refused a request for lack of a right. */
+export function isDenial(error: unknown): boolean {
+  return error instanceof ResponseError && error.code === ResponseCode.NO_PERMISSION;
+}

@@ -3,16 +3,32 @@
 import { decodeHaRuntimeInfo, type HaRuntimeInfo } from "../protocol/bodies/ha_runtime_info.ts";
 import { decodeKvTable } from "../protocol/bodies/kv_table.ts";
 import { RequestCode } from "../protocol/request_code.ts";
+import { ACCEPTS_PARTIAL, isPartial } from "../protocol/sight.ts";
 import { type AdminPeer, ask } from "./ask.ts";
+import { parseSettings } from "./settings_text.ts";
 
 /** Runtime statistics under their Apache names. */
 export async function runtimeInfo(broker: AdminPeer): Promise<Map<string, string>> {
   return decodeKvTable((await ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO)).body);
 }
 
+/** Like `runtimeInfo`. A user without `Get` on the cluster gets little more than the version. */
+export async function shownRuntimeInfo(
+  broker: AdminPeer,
+): Promise<{ info: Map<string, string>; isPartial: boolean }> {
+  const answer = await ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO, ACCEPTS_PARTIAL);
+  return { info: decodeKvTable(answer.body), isPartial: isPartial(answer) };
+}
+
 /** `key=value` lines, nothing escaped. */
 export async function brokerConfig(broker: AdminPeer): Promise<string> {
   return new TextDecoder().decode((await ask(broker, RequestCode.GET_BROKER_CONFIG)).body ?? undefined);
+}
+
+/** The settings that decide how to send and to reset offsets. They need no right on the cluster. */
+export async function clientSettings(broker: AdminPeer): Promise<ReadonlyMap<string, string>> {
+  const { body } = await ask(broker, RequestCode.GET_BROKER_CONFIG, ACCEPTS_PARTIAL);
+  return parseSettings(new TextDecoder().decode(body ?? undefined));
 }
 
 /** Applies Java properties text. @returns the broker's remark, such as that a key needs a restart */

@@ -17,6 +17,7 @@ import { deleteGroupRequest } from "../protocol/headers/admin_group.ts";
 import { boundTopicOf } from "../protocol/lite.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
 import { type AdminPeer, ask, askFor } from "./ask.ts";
 import { pagedTables } from "./large_tables.ts";
 
@@ -32,8 +33,23 @@ export async function deleteGroup(broker: AdminPeer, groupName: string, cleanOff
   await ask(broker, RequestCode.DELETE_SUBSCRIPTIONGROUP, fields);
 }
 
+/** The groups that the user may see. */
 export async function groupConfigs(broker: AdminPeer): Promise<ReadonlyMap<string, GroupConfig>> {
   return (await pagedTables(broker).groups()).groups;
+}
+
+/**
+ * Undefined if the broker lacks the group. Reads the table, because the request for one group would create it.
+ * @throws ResponseError if the user may not see the group
+ */
+export async function groupConfigOf(broker: AdminPeer, group: string): Promise<GroupConfig | undefined> {
+  let isPartial = false;
+  const { groups } = await pagedTables(broker, () => {
+    isPartial = true;
+  }).groups();
+  // A request that needs the right tells a hidden group from a missing one.
+  if (isPartial && !groups.has(group)) await onlineGroup(broker, group);
+  return groups.get(group);
 }
 
 /** The groups that consume the lite topics of a parent. They have no offsets in the parent itself. */
@@ -57,7 +73,7 @@ export async function onlineGroup(broker: AdminPeer, group: string): Promise<Onl
 
 /** Producer groups with the clients that are connected to this broker. */
 export async function producers(broker: AdminPeer): Promise<Map<string, ProducerInfo[]>> {
-  return decodeProducerTable((await ask(broker, RequestCode.GET_ALL_PRODUCER_INFO)).body);
+  return decodeProducerTable((await ask(broker, RequestCode.GET_ALL_PRODUCER_INFO, ACCEPTS_PARTIAL)).body);
 }
 
 /** Sets pop or pull mode for 5.x clients with `clientRebalance=false`. Not supported by Apache 4.9. */

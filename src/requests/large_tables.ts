@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads a broker's tables with one request if they fit a frame, and in parts otherwise. */
 import { inParallel } from "../base/loop/in_parallel.ts";
+import { ACCEPTS_PARTIAL, isPartial } from "../protocol/sight.ts";
 import { MasterApi } from "./master_api.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { AdminPeer } from "./ask.ts";
@@ -17,16 +18,26 @@ function mayBeTooLarge(error: unknown): boolean {
   return error instanceof RemotingIoError && /^the connection to \S+ was closed/.test(error.message);
 }
 
-/** `MasterApi` falls back to pages after a SYSTEM_ERROR. */
-export function pagedTables({ peer, timeoutMs }: AdminPeer): Pick<MasterApi, "topics" | "groups"> {
+/**
+ * The tables as far as the user's rights cover them. `MasterApi` falls back to pages after a SYSTEM_ERROR.
+ * @param onPartial called if they do not cover all
+ */
+export function pagedTables(
+  { peer, timeoutMs }: AdminPeer,
+  onPartial = () => {},
+): Pick<MasterApi, "topics" | "groups"> {
   return new MasterApi({
-    request: (request, limitMs) =>
-      peer.request(request, limitMs).catch((error) => {
+    async request(request, limitMs) {
+      const fields = { ...request.fields, ...ACCEPTS_PARTIAL };
+      const answer = await peer.request({ ...request, fields }, limitMs).catch((error) => {
         const isWhole = request.fields === undefined;
         throw isWhole && mayBeTooLarge(error)
           ? new ResponseError(ResponseCode.SYSTEM_ERROR, messageOf(error))
           : error;
-      }),
+      });
+      if (isPartial(answer)) onPartial();
+      return answer;
+    },
   }, timeoutMs);
 }
 

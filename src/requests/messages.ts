@@ -6,14 +6,12 @@ import { queryMessageRequest, viewMessageRequest } from "../protocol/headers/que
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { PullSysFlag } from "../protocol/message/sys_flag.ts";
+import { TOOLS_GROUP } from "../protocol/topic_name.ts";
 import { refusal } from "./answer.ts";
 import { expandBatches } from "./inner_batch.ts";
 import { messagesOf, type ReceivedMessage } from "./received_message.ts";
 import { isWanted, subscriptionOf } from "./subscription.ts";
 import { type AdminPeer, answerTo, askFor } from "./ask.ts";
-
-/** A group that exists on every broker. [RMQ MixAll.TOOLS_CONSUMER_GROUP] */
-const TOOLS_GROUP = "TOOLS_CONSUMER";
 
 /** Added to the suspend time of a long poll to get its timeout. */
 const AFTER_SUSPEND_MS = 5000;

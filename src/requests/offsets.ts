@@ -24,6 +24,7 @@ import {
 } from "../protocol/headers/offset.ts";
 import { groupRequest } from "../protocol/headers/admin_group.ts";
 import { RequestCode } from "../protocol/request_code.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
 import { type AdminPeer, ask } from "./ask.ts";
 import { groupConfigs } from "./groups.ts";
 import { wholeOrInParts } from "./large_tables.ts";
@@ -71,7 +72,7 @@ export function allConsumeStats(
 }
 
 async function askAllConsumeStats(broker: AdminPeer): Promise<Pick<ConsumeStatsList, "groups">> {
-  const fields = brokerConsumeStatsRequest.encode({ isOrder: false });
+  const fields = { ...brokerConsumeStatsRequest.encode({ isOrder: false }), ...ACCEPTS_PARTIAL };
   return decodeConsumeStatsList((await ask(broker, RequestCode.GET_BROKER_CONSUME_STATS, fields)).body);
 }
 

@@ -58,7 +58,8 @@ test("every code on both ports is refused without a signature, with a wrong one,
         await assertRefused(request, /username cannot be null\.$/);
         await assertRefused(signed("nobody", request), /User:nobody is not found\.$/);
         await assertRefused(signed("alice", request, "wrong"), /check signature failed\.$/);
-        if (code !== RequestCode.CHECK_CLIENT_CONFIG) {
+        // Traces are checked event by event.
+        if (code !== RequestCode.CHECK_CLIENT_CONFIG && code !== RequestCode.FIND_TRACE_EVENTS) {
           await assertRefused(signed("alice", request), /User:alice has no permission/);
         }
       }

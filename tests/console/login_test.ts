@@ -61,7 +61,7 @@ test(
 
         const ann = new Visitor(url);
         await ann.logIn(ANN);
-        await ann.sees("/topics", /orders/);
+        assert.doesNotMatch((await ann.sees("/", /NO_PERMISSION/)).text, /orders|billing/);
         const bodies = [
           "/topics/orders",
           "/topics/orders/export",
@@ -71,18 +71,20 @@ test(
         ];
         for (const path of bodies) {
           assert.doesNotMatch(
-            (await ann.sees(path, /NO_PERMISSION/)).text,
+            (await ann.sees(path, /NO_PERMISSION|You lack the right/)).text,
             /confidential/,
           );
         }
         await ann.sees("/find?q=k", /None found.*only topics that you may read/);
         await ann.sees("/brokers/broker-a/drain", /Only a super user/);
-        for (const resource of ["Topic:orders", "Group:TOOLS_CONSUMER"]) {
-          await root.change("/users/ann/grant", { resource, actions: "Get, Sub", decision: "Allow" });
-        }
+        await root.change("/users/ann/grant", {
+          resource: "Topic:orders",
+          actions: "Get, Sub",
+          decision: "Allow",
+        });
         for (const path of bodies) await ann.sees(path, /confidential/);
         await root.change("/users/ann/revoke", { resource: "Topic:orders" });
-        await ann.sees("/topics/orders", /NO_PERMISSION/);
+        await ann.sees("/topics/orders", /You lack the right Get on orders/);
         await ann.post("/logout", {});
         assert.equal((await ann.get("/")).status, 303);
 

@@ -11,14 +11,17 @@ import { asArray } from "../../protocol/bodies/json_fields.ts";
 import { decodeLiteChanges } from "../../protocol/bodies/lite_subscription.ts";
 import { decodeLockBatch } from "../../protocol/bodies/lock_batch.ts";
 import { decodeAssignmentRequest } from "../../protocol/bodies/query_assignment.ts";
+import { decodeRequestMode } from "../../protocol/bodies/request_mode.ts";
 import { decodeGroupConfig, decodeGroupConfigList } from "../../protocol/bodies/subscription_group.ts";
 import { topicConfigFromJson } from "../../protocol/bodies/topic_config.ts";
 import type { Action } from "../../protocol/bodies/users.ts";
-import { long } from "../../protocol/header.ts";
+import { type Fields, int, long } from "../../protocol/header.ts";
 import { parseJsonObject } from "../../protocol/java_json.ts";
 import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import { normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
+import { TOOLS_GROUP } from "../../protocol/topic_name.ts";
 import { ALWAYS_SUPER_USER, type Need, onCluster, onGroup, onTopic, SUPER_USER } from "../access.ts";
 import {
   type Consumes,
@@ -29,6 +32,7 @@ import {
   onSending,
   type Stored,
 } from "../copies.ts";
+import { KNOWN_VERSION_FIELD } from "../quotas/copy.ts";
 import { diagnosticsNeeds } from "./diagnostics_needs.ts";
 import {
   alwaysSuperUser,
@@ -39,6 +43,7 @@ import {
   needsTable,
   userNeeds,
 } from "./needs.ts";
+import { listing, narrowing } from "./sight.ts";
 
 /**
  * Reads the message at an offset of the commit log. A record that no queue points to may be an imitation inside
@@ -57,7 +62,7 @@ export function brokerNeeds(
     ...producerNeeds(cluster, consumes),
     ...consumerNeeds(consumes),
     ...storedMessageNeeds(messageAt, consumes),
-    ...topicAndGroupNeeds(),
+    ...topicAndGroupNeeds(cluster),
     ...diagnosticsNeeds(cluster, consumes),
     ...clusterNeeds(cluster),
     ...userNeeds(cluster),
@@ -110,6 +115,11 @@ function producerNeeds(cluster: string, consumes: Consumes): NeedsByName {
   };
 }
 
+/** Tools read a queue under a group that all users share. A pull that commits nothing needs no right on it. */
+function isBrowsing({ consumerGroup, sysFlag }: Partial<Fields>): boolean {
+  return consumerGroup === TOOLS_GROUP && (int.read(sysFlag, "sysFlag") & PullSysFlag.COMMIT_OFFSET) === 0;
+}
+
 function consumerNeeds(consumes: Consumes): NeedsByName {
   const consume = groupAndTopic("consumerGroup", "Sub");
   const read = topic("Sub", "Get");
@@ -129,7 +139,7 @@ function consumerNeeds(consumes: Consumes): NeedsByName {
       decodeHeartbeat(body, 0).consumers.flatMap((one) => consuming(one.groupName, one.subscriptionDataSet)),
     UNREGISTER_CLIENT: ({ consumerGroup }) => consumerGroup ? consuming(consumerGroup, []) : [],
     CHECK_CLIENT_CONFIG: anyUser,
-    PULL_MESSAGE: consume,
+    PULL_MESSAGE: (fields, body) => isBrowsing(fields) ? topic("Sub")(fields, body) : consume(fields, body),
     LITE_PULL_MESSAGE: consume,
     POP_MESSAGE: pop,
     POP_LITE_MESSAGE: consume,
@@ -189,10 +199,12 @@ export function storedMessageNeeds(messageAt: MessageAt, consumes: Consumes): Ne
   };
 }
 
-function topicAndGroupNeeds(): NeedsByName {
+function topicAndGroupNeeds(cluster: string): NeedsByName {
   const inspect = (field: string): NeedsOf => ({ [field]: group = "", topic = "", topicList = "" }) => [
     onGroup(group, "Get"),
-    ...[topic, ...topicList.split(";")].filter(Boolean).map((name) => onTopic(name, "Get")),
+    ...[topic, ...topicList.split(";")].filter(Boolean).map((name) =>
+      onTopic(normalTopicOf(name, group), "Get")
+    ),
   ];
   return {
     UPDATE_AND_CREATE_TOPIC: topic("Create"),
@@ -205,7 +217,7 @@ function topicAndGroupNeeds(): NeedsByName {
       decodeTopicDeletions(body).map((name) => onTopic(name, "Delete")),
     GET_TOPIC_CONFIG: topic("Get"),
     GET_TOPIC_STATS_INFO: topic("Get"),
-    QUERY_TOPIC_CONSUME_BY_WHO: topic("Get"),
+    QUERY_TOPIC_CONSUME_BY_WHO: ({ topic = "" }) => [onTopic(topic, "Get"), narrowing(cluster)],
     CHECK_ROCKSDB_CQ_WRITE_PROGRESS: topic("Get"),
     UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: (_, body) => [onGroup(decodeGroupConfig(body).groupName, "Create")],
     UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST: (_, body) =>
@@ -234,6 +246,11 @@ function topicAndGroupNeeds(): NeedsByName {
     INVOKE_BROKER_TO_RESET_OFFSET: groupAndTopic("group", "Update"),
     UPDATE_AND_GET_GROUP_FORBIDDEN: groupAndTopic("group", "Update"),
     CLONE_GROUP_OFFSET: groupAndTopic("destGroup", "Update"),
+    SET_MESSAGE_REQUEST_MODE(_, body) {
+      const { consumerGroup, topic } = decodeRequestMode(body);
+      const ofOwner = [onGroup(consumerGroup, "Update"), onTopic(topic, "Sub", "Update")];
+      return ofOwner.map((need) => ({ ...need, otherwise: onCluster(cluster, "Update") }));
+    },
   };
 }
 
@@ -242,34 +259,35 @@ const PERMISSION_CHANGE = /^brokerPermission=\d\s*$/;
 
 function clusterNeeds(cluster: string): NeedsByName {
   const get = () => [onCluster(cluster, "Get")];
+  const list = listing(cluster);
   const update = () => [onCluster(cluster, "Update")];
   return {
     UPDATE_BROKER_CONFIG: (_, body) =>
       PERMISSION_CHANGE.test(Buffer.from(body ?? []).toString()) ? update() : [ALWAYS_SUPER_USER],
-    GET_ALL_TOPIC_CONFIG: get,
-    GET_ALL_SUBSCRIPTIONGROUP_CONFIG: get,
+    GET_ALL_TOPIC_CONFIG: list,
+    GET_ALL_SUBSCRIPTIONGROUP_CONFIG: list,
     GET_ALL_CONSUMER_OFFSET: get,
     GET_ALL_DELAY_OFFSET: get,
     GET_ALL_MESSAGE_REQUEST_MODE: get,
-    GET_ALL_PRODUCER_INFO: get,
-    GET_BROKER_CONFIG: get,
+    GET_ALL_PRODUCER_INFO: list,
+    GET_BROKER_CONFIG: list,
     GET_BROKER_LITE_INFO: get,
-    GET_BROKER_RUNTIME_INFO: get,
-    GET_BROKER_CONSUME_STATS: get,
+    GET_BROKER_RUNTIME_INFO: list,
+    GET_BROKER_CONSUME_STATS: list,
     GET_BROKER_HA_STATUS: get,
-    GET_BROKER_HEALTH: get,
+    GET_BROKER_HEALTH: list,
     GET_BROKER_EPOCH_CACHE: get,
     GET_BROKER_CLUSTER_ACL_INFO: get,
     GET_TIMER_CHECK_POINT: get,
     GET_TIMER_METRICS: get,
     GET_RETAINED_SEGMENTS: () => [SUPER_USER],
-    GET_QUOTAS: get,
+    GET_QUOTAS: (fields) => fields[KNOWN_VERSION_FIELD] === undefined ? list(fields) : get(),
     UPDATE_QUOTA: alwaysSuperUser,
     LIST_MQTT_SESSIONS: get,
     KICK_MQTT_SESSION: update,
     // It reads every topic, and admits clients.
     ASK_MQTT_MASTER: () => [SUPER_USER],
-    LIST_CLIENTS: get,
+    LIST_CLIENTS: list,
     DISCONNECT_CLIENTS: update,
     // Brokers send these for their JMS clients, whose rights they have checked.
     COMMIT_JMS_TRANSACTION: () => [SUPER_USER],
@@ -283,7 +301,6 @@ function clusterNeeds(cluster: string): NeedsByName {
     CLEAN_EXPIRED_CONSUMEQUEUE: update,
     CLEAN_UNUSED_TOPIC: update,
     DELETE_EXPIRED_COMMITLOG: update,
-    SET_MESSAGE_REQUEST_MODE: update,
     POP_ROLLBACK: update,
     NOTIFY_MIN_BROKER_ID_CHANGE: update,
     NOTIFY_BROKER_ROLE_CHANGED: update,

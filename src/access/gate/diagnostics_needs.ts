@@ -3,18 +3,24 @@
 import type { Action } from "../../protocol/bodies/users.ts";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import { dlqTopicOf, normalTopicOf } from "../../protocol/message/retry_topic.ts";
-import { onCluster, onGroup, onTopic } from "../access.ts";
+import { ANY_TOPIC, onGroup, onTopic } from "../access.ts";
 import { type Consumes, onMessage, onMessagesOf } from "../copies.ts";
 import type { NeedsByName } from "./needs.ts";
+import { listing } from "./sight.ts";
 
 export function diagnosticsNeeds(cluster: string, consumes: Consumes): NeedsByName {
+  const list = listing(cluster);
   return {
-    GET_GROUP_STATUS: ({ consumerGroup, topic }) =>
-      consumerGroup
-        ? [onGroup(consumerGroup, "Get"), ...topic ? [onTopic(topic, "Get")] : []]
-        : [onCluster(cluster, "Get")],
+    GET_GROUP_STATUS: (fields) => {
+      const { consumerGroup, topic } = fields;
+      if (!consumerGroup) return list(fields);
+      return [
+        onGroup(consumerGroup, "Get"),
+        ...topic ? [onTopic(normalTopicOf(topic, consumerGroup), "Get")] : [],
+      ];
+    },
     FIND_JMS_HOLDERS: ({ consumerGroup = "" }) => [onGroup(consumerGroup, "Get")],
-    GET_TOPIC_EXTRAS: ({ topic }) => [topic ? onTopic(topic, "Get") : onCluster(cluster, "Get")],
+    GET_TOPIC_EXTRAS: (fields) => fields.topic ? [onTopic(fields.topic, "Get")] : list(fields),
     // Like a reset of offsets.
     SKIP_MESSAGE: ({ consumerGroup = "", topic = "" }) => [
       onGroup(consumerGroup, "Update"),
@@ -29,8 +35,9 @@ export function diagnosticsNeeds(cluster: string, consumes: Consumes): NeedsByNa
       const letter = { topic: dlqTopicOf(consumerGroup), properties };
       return [onGroup(consumerGroup, ...actions), ...onMessage(letter, actions, consumes)];
     },
-    // The handler leaves out the messages and groups that the user may not see.
+    // These two handlers leave out the messages and groups that the user may not see.
     LOCATE_MESSAGES: ({ topic }) => topic ? [onMessagesOf(topic, ["Sub", "Get"])] : [],
+    FIND_TRACE_EVENTS: () => [{ ...ANY_TOPIC, actions: ["Sub", "Get"], isAnyResource: true }],
     LIST_WAITING_MESSAGES: ({ topic = "" }) => [onMessagesOf(topic, ["Sub", "Get"])],
   };
 }

@@ -7,6 +7,7 @@ import { QUOTA_USER_FIELD } from "../../protocol/bodies/quotas.ts";
 import type { Action } from "../../protocol/bodies/users.ts";
 import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
+import { PARTIAL_FIELD } from "../../protocol/sight.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import { errorResponse, type Guard } from "../../remoting/dispatch.ts";
@@ -19,6 +20,7 @@ import type { AccessControl } from "../control.ts";
 import { type Consumes, onRecords } from "../copies.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { NeedsTable } from "./needs.ts";
+import { sightOf } from "./sight.ts";
 import { SignedSends } from "./signed_sends.ts";
 
 const CONFIG_CHANGES: readonly number[] = [
@@ -87,6 +89,7 @@ export class Gate implements Guard {
     };
     this.#control.check(caller, needs);
     this.#account(request, this.#control.provenUser(caller));
+    this.#narrow(request, caller, known ?? []);
     if (CONFIG_CHANGES.includes(code)) auditChange(request, "requested a change of the configuration");
     if (code === RequestCode.VIEW_MESSAGE_BY_ID) this.#lookups.add(request);
     // A request that needed no lease leaves nothing behind that a lapse must end.
@@ -102,6 +105,15 @@ export class Gate implements Guard {
       peer.unansweredReads.delete(request);
       return this.#reviewed(request, grant, actions, response);
     });
+  }
+
+  #narrow(request: Request, caller: Admitted, needs: readonly Need[]): void {
+    request.sight = sightOf(this.#control, caller, needs);
+    if (request.sight.isWhole) return;
+    request.reviewResponse((response) => ({
+      ...response,
+      fields: { ...response.fields, [PARTIAL_FIELD]: "true" },
+    }));
   }
 
   /** @throws QuotaExceeded if the connection is one too many. It is closed after the response */

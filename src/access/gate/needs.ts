@@ -4,6 +4,7 @@ import { subjectOf } from "../../protocol/bodies/users.ts";
 import type { Fields } from "../../protocol/header.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ALWAYS_SUPER_USER, type Need, onCluster, onTopic, OWN_ENTRY, SUPER_USER } from "../access.ts";
+import { narrowing } from "./sight.ts";
 
 /** An empty result admits every authenticated user. @throws MalformedError */
 export type NeedsOf = (fields: Partial<Fields>, body: Uint8Array | null) => readonly Need[];
@@ -39,18 +40,19 @@ export function userNeeds(cluster: string): NeedsByName {
 /** A name server serves all clusters, so its rules name `Cluster:*`. */
 export function nameServerNeeds(): NeedsTable {
   const broker = () => [SUPER_USER];
+  const list = () => [narrowing("*")];
   const update = () => [onCluster("*", "Update")];
   return needsTable({
     ...userNeeds("*"),
     GET_ROUTEINFO_BY_TOPIC: anyUser,
     GET_BROKER_CLUSTER_INFO: anyUser,
     GET_BROKER_MEMBER_GROUP: anyUser,
-    GET_ALL_TOPIC_LIST_FROM_NAMESERVER: anyUser,
-    GET_TOPICS_BY_CLUSTER: anyUser,
+    GET_ALL_TOPIC_LIST_FROM_NAMESERVER: list,
+    GET_TOPICS_BY_CLUSTER: list,
     GET_SYSTEM_TOPIC_LIST_FROM_NS: anyUser,
-    GET_UNIT_TOPIC_LIST: anyUser,
-    GET_HAS_UNIT_SUB_TOPIC_LIST: anyUser,
-    GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: anyUser,
+    GET_UNIT_TOPIC_LIST: list,
+    GET_HAS_UNIT_SUB_TOPIC_LIST: list,
+    GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: list,
     GET_KV_CONFIG: anyUser,
     GET_KVLIST_BY_NAMESPACE: anyUser,
     REGISTER_BROKER: broker,

@@ -76,8 +76,19 @@ export class RuleSet {
     return this.#parsed.map(({ rule }) => rule);
   }
 
+  /** Whether a rule allows one of the need's actions on some resource. */
+  allowsSomewhere(need: Need, ip: Uint8Array): boolean {
+    return this.#parsed.some((one) =>
+      one.rule.decision === "Allow" && coversAction(one, need) && coversSource(one, ip)
+    );
+  }
+
   /** @param ip the caller's address; undefined finds the first rule that could match */
   deciding(need: Need, ip: Uint8Array | undefined): Rule | undefined {
+    return this.#firstCovering(need, ip) ?? (need.otherwise && this.deciding(need.otherwise, ip));
+  }
+
+  #firstCovering(need: Need, ip: Uint8Array | undefined): Rule | undefined {
     const covers = (one: ParsedRule) =>
       coversResource(one, need) && coversAction(one, need) && coversSource(one, ip);
     const index = this.#index;

@@ -25,6 +25,7 @@ export function userScheme(users: Users, checks: UserChecks): Scheme {
         return `User:${username} has no permission for request ${request}, which needs a super user.`;
       }
       if (need.isAnyTopic && users.get(username)?.rules.allowsMessages) return undefined;
+      if (need.isAnyResource && users.get(username)?.rules.allowsSomewhere(need, source.ip)) return undefined;
       const rule = users.get(username)?.rules.deciding(need, source.ip);
       if (rule?.decision === "Allow") return undefined;
       const resource = `${need.type}:${shown(need.name)}`;

@@ -4,14 +4,17 @@ import { inParallel } from "../../base/loop/in_parallel.ts";
 import { type BrokerHealth, decodeBrokerHealth } from "../../protocol/bodies/broker_health.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import { ACCEPTS_PARTIAL } from "../../protocol/sight.ts";
 import { successful } from "../../requests/answer.ts";
 import { answerTo } from "../../requests/ask.ts";
-import { runtimeInfo } from "../../requests/brokers.ts";
+import { shownRuntimeInfo } from "../../requests/brokers.ts";
 import type { Broker } from "../cluster.ts";
 
 export interface BrokerReport {
   readonly broker: Broker;
   readonly info: ReadonlyMap<string, string>;
+  /** The user lacks `Get` on the cluster, so the report covers only its own topics and groups. */
+  readonly isPartial?: boolean;
   /** When `info` arrived. */
   readonly askedMs: number;
   /** Undefined for Apache brokers and older versions of rmq. */
@@ -35,14 +38,20 @@ export async function brokerReports(brokers: readonly Broker[]): Promise<Reports
 }
 
 async function reportOf(broker: Broker): Promise<BrokerReport> {
-  const info = await runtimeInfo(broker);
+  const { info, isPartial } = await shownRuntimeInfo(broker);
   const askedMs = Date.now();
-  return { broker, info, askedMs, health: info.has("rmqVersion") ? await healthOf(broker) : undefined };
+  return {
+    broker,
+    info,
+    isPartial,
+    askedMs,
+    health: info.has("rmqVersion") ? await healthOf(broker) : undefined,
+  };
 }
 
 /** With access control, older versions deny the request. It needs the same right as the runtime table. */
 async function healthOf(broker: Broker): Promise<BrokerHealth | undefined> {
-  const answer = await answerTo(broker, RequestCode.GET_BROKER_HEALTH);
+  const answer = await answerTo(broker, RequestCode.GET_BROKER_HEALTH, ACCEPTS_PARTIAL);
   const isOlder = answer.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED ||
     answer.code === ResponseCode.NO_PERMISSION;
   return isOlder ? undefined : decodeBrokerHealth(successful(answer).body);

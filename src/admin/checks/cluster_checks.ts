@@ -41,18 +41,22 @@ async function check(cluster: Cluster, options: CheckOptions, checksGroups: bool
   const { seenLeaving = [] } = options;
   const { findings, absent, builds } = await nameServerChecks(cluster);
   if (!findings.some(({ state }) => state === "ok")) return { findings };
-  const { findings: ofControllers, sets, controllerCount } = await controllerChecks(cluster);
-  findings.push(...ofControllers);
+
   const registered = await cluster.brokers().catch((error) => {
     findings.push(clusterFinding("noBrokers", { error: describeError(error) }));
     return [];
   });
-  const missing = missingOf(registered, absent ?? seenLeaving, sets);
   const reports = await brokerReports(registered);
+  // Only the servers' settings name the controllers.
+  const { findings: ofControllers, sets, controllerCount } = cluster.isPartial
+    ? { findings: [clusterFinding("checksNarrowed", {})], sets: new Map(), controllerCount: 0 }
+    : await controllerChecks(cluster);
+  const missing = missingOf(registered, absent ?? seenLeaving, sets);
   return {
     missing,
     findings: [
       ...findings,
+      ...ofControllers,
       ...await memberChecks({ ...reports, registered, missing, sets, controllerCount }),
       ...reports.failures.map(({ broker, error }) => failureCheck(broker, error)),
       ...reports.answers.flatMap(brokerChecks),

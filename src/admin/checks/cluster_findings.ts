@@ -30,6 +30,14 @@ const KINDS = {
   ...SET_KINDS,
   ...MEMBER_KINDS,
   ...CONSUMER_KINDS,
+  checksNarrowed: {
+    state: "ok",
+    subject: ["your rights", "你的权限"],
+    finding: [
+      "only your topics and groups are checked, and whether brokers serve them; the rest needs Get on the cluster",
+      "仅检查你的主题和消费组，以及 Broker 能否提供服务；其余检查需要集群的 Get 权限",
+    ],
+  },
   nameServerOk: {
     state: "ok",
     subject: NAME_SERVER,

@@ -96,12 +96,18 @@ function withReasons(
 
 /** A broker can't know whether another has the topic. */
 async function withoutKnownTopics(cluster: Cluster, seen: readonly Seen[]): Promise<readonly Seen[]> {
-  if (!seen.some(({ kind }) => kind === "unknownTopic")) return seen;
-  const known = await cluster.askNameServer((nameServer) => nameServer.topics()).then(
-    (all) => new Set(all),
-    () => {},
+  const suspects = new Set(seen.filter(({ kind }) => kind === "unknownTopic").map(({ topic }) => topic));
+  // Routes are open to every user; a list of topics may leave some out.
+  const routeless = await inParallel(
+    [...suspects],
+    (topic) =>
+      cluster.askNameServer((nameServer) => nameServer.topicRoute(topic)).then(
+        (route) => route ? [] : [topic],
+        () => [],
+      ),
   );
-  return seen.filter(({ kind, topic }) => kind !== "unknownTopic" || known?.has(topic) === false);
+  const unknown = new Set(routeless.flat());
+  return seen.filter(({ kind, topic }) => kind !== "unknownTopic" || unknown.has(topic));
 }
 
 function checksOfGroup(seen: readonly Seen[]): ClusterFinding[] {

@@ -103,7 +103,9 @@ function detachedCheck({ broker, health }: BrokerReport): ClusterFinding {
 async function replicationChecks(master: BrokerReport, members: Members): Promise<ClusterFinding[]> {
   const running = members.registered.length - 1;
   // Apache 4.9 lacks the request.
-  const info = running === 0 ? undefined : await haRuntimeInfo(master.broker).catch(() => undefined);
+  const info = running === 0 || master.isPartial
+    ? undefined
+    : await haRuntimeInfo(master.broker).catch(() => undefined);
   const following = info?.isMaster ? info.slaves.length : 0;
   if (info === undefined || following >= running) return [];
   const values = { broker: master.broker.name, following, running };

@@ -11,7 +11,7 @@ import {
 import { changedAttributes, type ConfigChange, type CreateChoice, requireNew } from "../config_change.ts";
 import { type GroupMemberFacts, membershipOf, oneGroup } from "./group_facts.ts";
 import { groupStatus } from "./group_status.ts";
-import { deleteGroup, groupConfigs, putGroup, setRequestMode } from "../../requests/groups.ts";
+import { deleteGroup, groupConfigOf, putGroup, setRequestMode } from "../../requests/groups.ts";
 import { deleteRoutes } from "../topics/topic_changes.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 import { deleteTopic } from "../../requests/topics.ts";
@@ -42,7 +42,7 @@ export async function previewGroupCreate(
   choice: CreateChoice,
 ): Promise<GroupChange> {
   const masters = await cluster.mastersToChange(choice);
-  const known = await cluster.each(masters, async (broker) => (await groupConfigs(broker)).get(group));
+  const known = await cluster.each(masters, (broker) => groupConfigOf(broker, group));
   if (!choice.replace) requireNew("group", group, known);
   const after = withSettings(groupConfig(group), settings);
   return { group, brokers: known.map(([broker, before]) => ({ broker, before, after })) };

@@ -4,7 +4,7 @@ import { nearestName } from "../../base/text/near_name.ts";
 import { printable } from "../../base/text/printable.ts";
 import { mqttGroupOf } from "../../protocol/mqtt_groups.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
-import { groupConfigs, onlineGroup } from "../../requests/groups.ts";
+import { groupConfigOf, groupConfigs, onlineGroup } from "../../requests/groups.ts";
 import type { ClientConnection, OnlineGroup } from "../../protocol/bodies/client_connections.ts";
 import type { ConsumeStats, GroupQueueOffsets } from "../../protocol/bodies/consume_stats.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
@@ -36,19 +36,21 @@ export async function groupFacts(cluster: Cluster, choice: BrokerChoice): Promis
 
 /** @throws Error if no selected broker has the group */
 export async function oneGroup(cluster: Cluster, group: string, choice: BrokerChoice): Promise<GroupFacts> {
-  const all = await groupFacts(cluster, choice);
-  const facts = all.find((one) => one.group === group);
-  if (facts !== undefined) return facts;
-  throw await noSuchGroup(cluster, group, all, choice);
+  const answers = await cluster.each(await cluster.readers(choice), (broker) => groupConfigOf(broker, group));
+  const configs = answers.flatMap(([broker, config]) =>
+    config === undefined ? [] : [[broker, config] as const]
+  );
+  if (configs.length > 0) return { group, isSystem: isSystemGroup(group), configs };
+  throw await noSuchGroup(cluster, group, choice);
 }
 
 /** Suggests a group that exists, or an MQTT session or share, which is in no table of groups. */
 export async function noSuchGroup(
   cluster: Cluster,
   group: string,
-  known: readonly GroupFacts[],
   choice: BrokerChoice,
 ): Promise<Error> {
+  const known = await groupFacts(cluster.asking(), choice).catch(() => []);
   const name = group.replace(/^mqtt_/i, "");
   const brokers = name === group ? [] : await cluster.asking().readers(choice).catch(() => []);
   // The prefix is left out of the comparison, because it would make all short names alike.

@@ -14,9 +14,10 @@ import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
+import { ACCEPTS_PARTIAL } from "../../protocol/sight.ts";
 import { tryJson } from "../../requests/ask.ts";
 import type { Broker, BrokerChoice, Cluster } from "../cluster.ts";
-import { groupFacts, type Lag, lagOf, noSuchGroup } from "./group_facts.ts";
+import { type Lag, lagOf, noSuchGroup } from "./group_facts.ts";
 import { groupConfigs, onlineGroup } from "../../requests/groups.ts";
 import { jmsHolders } from "./jms_holders.ts";
 import { byName } from "../names.ts";
@@ -43,8 +44,7 @@ export async function groupStatus(
 ): Promise<GroupStatus> {
   const [status] = await statusesOn(cluster, await cluster.readers(choice), group, choice.topic);
   if (status !== undefined) return status;
-  const known = await groupFacts(cluster.asking(), choice).catch(() => []);
-  throw await noSuchGroup(cluster, group, known, choice);
+  throw await noSuchGroup(cluster, group, choice);
 }
 
 /**
@@ -96,7 +96,7 @@ async function askStatuses(
   broker: Broker,
   { consumerGroup, topic, protocol }: Partial<HeaderOf<typeof groupStatusRequest>>,
 ): Promise<GroupStatus[] | undefined> {
-  const fields = groupStatusRequest.encode({ consumerGroup, topic, protocol });
+  const fields = { ...groupStatusRequest.encode({ consumerGroup, topic, protocol }), ...ACCEPTS_PARTIAL };
   const list = await tryJson<GroupStatusList>(broker, RequestCode.GET_GROUP_STATUS, fields);
   return list?.groups.map(({ head, ...status }) => {
     return { ...status, head: head && { ...head, broker: broker.name }, isExact: true };

@@ -2,7 +2,7 @@
 /** Resets and copies consumer offsets. A preview changes nothing. */
 import { inParallel } from "../../base/loop/in_parallel.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import { brokerConfig } from "../../requests/brokers.ts";
+import { clientSettings } from "../../requests/brokers.ts";
 import {
   type Answers,
   type Broker,
@@ -23,7 +23,6 @@ import {
   resetOffset,
   writeOffset,
 } from "../../requests/offsets.ts";
-import { parseSettings } from "../../requests/settings_text.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 
 export type Target = { readonly timeMs: number } | { readonly offset: number } | "earliest" | "latest";
@@ -122,7 +121,7 @@ async function resetOn(broker: Broker, reset: OffsetReset): Promise<void> {
     move.broker === broker && (!isRewindOnly || move.to < move.from)
   );
   if (moves.length === 0) return;
-  if (parseSettings(await brokerConfig(broker)).get("useServerSideResetOffset") === "true") {
+  if ((await clientSettings(broker)).get("useServerSideResetOffset") === "true") {
     for (const [index, { queueId, to }] of moves.entries()) {
       // Only with the first queue: later retries may be those of messages that this reset has delivered again.
       const skipsRetries = index === 0 && reset.queueId === undefined && !isRewindOnly;

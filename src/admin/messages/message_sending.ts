@@ -4,8 +4,7 @@ import { Buffer } from "node:buffer";
 import { UsageError } from "../../base/usage_error.ts";
 import { shortVersion } from "../../protocol/version.ts";
 import { parseDuration } from "../../base/text/time_text.ts";
-import { brokerConfig, runtimeInfo } from "../../requests/brokers.ts";
-import { parseSettings } from "../../requests/settings_text.ts";
+import { clientSettings, runtimeInfo } from "../../requests/brokers.ts";
 import { type Broker, Cluster } from "../cluster.ts";
 import { locateMessages } from "./message_locating.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -79,7 +78,7 @@ export async function delayLevelsOf(
   brokerName: string,
 ): Promise<(number | undefined)[] | undefined> {
   const [master] = await cluster.masters({ broker: brokerName });
-  const settings = await brokerConfig(master).then(parseSettings, () => undefined);
+  const settings = await clientSettings(master).catch(() => undefined);
   return settings?.get("messageDelayLevel")?.trim().split(/\s+/).map(parseDuration);
 }
 

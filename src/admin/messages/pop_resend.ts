@@ -9,10 +9,9 @@ import { INNER_PRODUCER } from "../../requests/heartbeats.ts";
 import { newUniqueKey } from "../../client/outgoing_message.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { answerTo } from "../../requests/ask.ts";
-import { brokerConfig } from "../../requests/brokers.ts";
+import { clientSettings } from "../../requests/brokers.ts";
 import type { Broker, Cluster } from "../cluster.ts";
 import { groupConfigs } from "../../requests/groups.ts";
-import { parseSettings } from "../../requests/settings_text.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 import { topicConfigOf } from "../../requests/topics.ts";
 
@@ -39,7 +38,7 @@ export async function popRetryPlaceOf(
 
 /** The V1 name if the master reads it, because a send can't create a topic with a V2 name. @throws Error */
 async function readRetryTopicOf(master: Broker, group: string, topic: string): Promise<string> {
-  const settings = parseSettings(await brokerConfig(master));
+  const settings = await clientSettings(master);
   const isV2Only = settings.get("enableRetryTopicV2") === "true" &&
     settings.get("retrieveMessageFromPopRetryTopicV1") === "false";
   if (!isV2Only) return popRetryTopicV1(topic, group);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a topic holds, and which groups consume it. */
 import { inParallel } from "../../base/loop/in_parallel.ts";
+import { ACCEPTS_PARTIAL } from "../../protocol/sight.ts";
 import { tryJson } from "../../requests/ask.ts";
 import { type Broker, brokersOf, Cluster } from "../cluster.ts";
 import { groupsBoundTo } from "../../requests/groups.ts";
@@ -70,7 +71,7 @@ export async function topicExtras(
   brokers: readonly Broker[],
   topic?: string,
 ): Promise<ClusterExtras> {
-  const fields = topicExtrasRequest.encode({ topic });
+  const fields = { ...topicExtrasRequest.encode({ topic }), ...ACCEPTS_PARTIAL };
   const lists = await inParallel(brokers, (broker) => {
     return cluster.attempt(
       broker,

@@ -9,10 +9,12 @@ import { brokerStatsRequest, queryConsumeQueueRequest } from "../../protocol/hea
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import type { Sight } from "../../protocol/sight.ts";
 import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
+import { GROUPS_AT_PENDING_LIMIT } from "../../requests/master_api.ts";
 import { slicedJson } from "../state/text_parts.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
@@ -46,7 +48,10 @@ export interface AskedSubscription extends SubscriptionData {
 
 export function adminBrokerHandlers(options: AdminBrokerOptions): [number, ReturningHandler][] {
   return [
-    [RequestCode.GET_BROKER_RUNTIME_INFO, () => success(encodeKvTable(options.runtimeInfo()))],
+    [
+      RequestCode.GET_BROKER_RUNTIME_INFO,
+      ({ sight }) => success(encodeKvTable(shownInfo(options.runtimeInfo(), sight))),
+    ],
     [RequestCode.VIEW_BROKER_STATS_DATA, (request) => viewStats(options, request)],
     [RequestCode.CLEAN_UNUSED_TOPIC, (request) => cleanUnusedTopics(options, request)],
     [RequestCode.DELETE_EXPIRED_COMMITLOG, (request) => deleteExpiredLog(options, request)],
@@ -75,6 +80,8 @@ const NO_CONTROLLER: Response = {
   remark: "this request only for controllerMode ",
 };
 
+const VERSION_KEYS = ["rmqVersion", "brokerVersion", "brokerVersionDesc"];
+
 /** Limits one QUERY_CONSUME_QUEUE response. */
 const MAX_QUEUE_ENTRIES = 10_000;
 
@@ -83,6 +90,15 @@ async function allConsumerOffsets(
   request: Request,
 ): Promise<Response> {
   return { code: ResponseCode.SUCCESS, body: await slicedJson(clock, await consumerOffsets(request)) };
+}
+
+/** The figures of a broker sum up all teams. A team learns its version, and which of its own groups are held. */
+function shownInfo(info: ReadonlyMap<string, string>, sight: Sight): ReadonlyMap<string, string> {
+  if (sight.isWhole) return info;
+  const shown = new Map(info.entries().filter(([key]) => VERSION_KEYS.includes(key)));
+  const heldGroups = info.get(GROUPS_AT_PENDING_LIMIT)?.split(";").filter(sight.showsGroup) ?? [];
+  if (heldGroups.length > 0) shown.set(GROUPS_AT_PENDING_LIMIT, heldGroups.join(";"));
+  return shown;
 }
 
 function success(body: Uint8Array): Response {

@@ -47,7 +47,7 @@ export function adminConfigHandlers(options: AdminConfigOptions): [number, Handl
   const blackList = new Set([...ALWAYS_FORBIDDEN, ...options.blackList]);
   return [
     [RequestCode.UPDATE_BROKER_CONFIG, (request) => updateConfig(options, blackList, request)],
-    [RequestCode.GET_BROKER_CONFIG, () => getConfig(options)],
+    [RequestCode.GET_BROKER_CONFIG, (request) => getConfig(options, request)],
   ];
 }
 
@@ -76,8 +76,17 @@ function updateConfig(
 }
 
 /** Sorted, unescaped `key=value` lines, as tools expect. */
-function getConfig({ config }: AdminConfigOptions): Response {
-  const lines = [...config.values()].map(([key, value]) => `${key}=${value}\n`).sort();
+/** A user without `Get` on the cluster sees only these keys, which tell tools how to send and to reset offsets. */
+const CLIENT_KEYS = [
+  "messageDelayLevel",
+  "useServerSideResetOffset",
+  "enableRetryTopicV2",
+  "retrieveMessageFromPopRetryTopicV1",
+];
+
+function getConfig({ config }: AdminConfigOptions, { sight }: Request): Response {
+  const shown = [...config.values()].filter(([key]) => sight.isWhole || CLIENT_KEYS.includes(key));
+  const lines = shown.map(([key, value]) => `${key}=${value}\n`).sort();
   return {
     code: ResponseCode.SUCCESS,
     fields: brokerConfigResponse.encode({ version: stringifyJson(config.version.toJson()) }),

@@ -62,7 +62,7 @@ export function adminClientsHandlers(options: AdminClientsOptions): [number, Han
   return [
     [RequestCode.GET_CONSUMER_CONNECTION_LIST, (request) => consumerConnections(options, request)],
     [RequestCode.GET_PRODUCER_CONNECTION_LIST, (request) => producerConnections(options, request)],
-    [RequestCode.GET_ALL_PRODUCER_INFO, () => allProducers(options)],
+    [RequestCode.GET_ALL_PRODUCER_INFO, (request) => allProducers(options, request)],
     [RequestCode.GET_CONSUMER_RUNNING_INFO, (request) => runningInfo(options, request)],
     [RequestCode.CONSUME_MESSAGE_DIRECTLY, (request) => consumeDirectly(options, request)],
     [RequestCode.INVOKE_BROKER_TO_GET_CONSUMER_STATUS, (request) => consumerStatus(options, request)],
@@ -103,8 +103,13 @@ function producerConnections({ clients }: AdminClientsOptions, request: Request)
   return { code: ResponseCode.SUCCESS, body: encodeProducerConnection(members.map(connectionOf)) };
 }
 
-function allProducers({ clients }: AdminClientsOptions): Response {
-  const groups = [...clients.producerGroups()].map(([group, members]) =>
+function allProducers({ clients }: AdminClientsOptions, { sight }: Request): Response {
+  const isShown = ({ connection }: GroupMember) => sight.showsUser(connection.introduction?.username);
+  const shown = Array.from(
+    clients.producerGroups(),
+    ([group, members]) => [group, members.filter(isShown)] as const,
+  );
+  const groups = shown.filter(([, members]) => members.length > 0).map(([group, members]) =>
     [
       group,
       members.map(({ clientId, connection, language, version, lastHeartbeatMs }) => ({

@@ -35,7 +35,10 @@ export function connectedHandlers(options: ConnectedOptions): [number, Handler][
   return [
     [RequestCode.LIST_CLIENTS, (request) => {
       const wanted = listClientsRequest.decode(request.fields);
-      const own = listConnected(clock, connectedTo(options, request.connection), wanted);
+      const shown = connectedTo(options, request.connection).filter(({ user }) =>
+        request.sight.showsUser(user)
+      );
+      const own = listConnected(clock, shown, wanted);
       return withProxies(options, request, own, wanted.sampleMs);
     }],
     [RequestCode.DISCONNECT_CLIENTS, (request) => {
@@ -93,12 +96,15 @@ async function withProxies(
 async function askProxy(
   id: string,
   proxy: Connection,
-  { code, fields }: Request,
+  { code, fields, sight, user }: Request,
   timeoutMs: number,
 ): Promise<ProxyClients | undefined> {
   const { host } = proxy.remote;
+  // A proxy selects before it counts, so it is asked for the user's own clients.
+  const selection = { ...withoutCredentials(fields), ...!sight.isWhole && { user: user! } };
+  if (fields?.user && !sight.showsUser(fields.user)) return undefined;
   try {
-    const response = await proxy.request({ code, fields: withoutCredentials(fields) }, timeoutMs);
+    const response = await proxy.request({ code, fields: selection }, timeoutMs);
     if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return undefined;
     return { id, host, error: null, ...decodeClientList(successful(response).body) };
   } catch (error) {

@@ -16,6 +16,7 @@ import { parseLiteQueue } from "../../protocol/lite.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import { dlqTopicOf, isRetryTopic, normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
+import type { Sight } from "../../protocol/sight.ts";
 import { messageAt } from "../pop/queue_offset.ts";
 import { letterCounts } from "./dead_letters.ts";
 import { deliveryAt, isFilteredOut, isOfMqtt, lockHolderOf, stateOf } from "./deliveries.ts";
@@ -25,8 +26,9 @@ import { type Position, positionsOf } from "./positions.ts";
 export async function groupStatuses(
   diagnostics: Diagnostics,
   { consumerGroup, topic, protocol }: HeaderOf<typeof groupStatusRequest>,
+  sight: Sight,
 ): Promise<GroupStatusList> {
-  if (protocol === "mqtt") return { groups: await notableOfMqtt(diagnostics) };
+  if (protocol === "mqtt" && !consumerGroup) return { groups: await notableOfMqtt(diagnostics, sight) };
   const { clock, groups, offsets, topics, clients, decisions, delayedCounts } = diagnostics;
   await Promise.all([decisions.update(), delayedCounts.update()]);
   const ofMqtt = consumerGroup && isOfMqtt(diagnostics, consumerGroup)
@@ -35,7 +37,9 @@ export async function groupStatuses(
   if (ofMqtt.length > 0) return { groups: ofMqtt };
   const slices = new Slices(clock);
   const statuses: BrokerGroupStatus[] = [];
-  for (const group of consumerGroup ? [consumerGroup] : [...groups.table.groups.keys()]) {
+  for (
+    const group of consumerGroup ? [consumerGroup] : [...groups.table.groups.keys()].filter(sight.showsGroup)
+  ) {
     const isUsed = clients.consumerGroup(group) !== undefined || offsets.topicsOf(group).length > 0 ||
       topics.has(dlqTopicOf(group));
     if (isUsed || (consumerGroup && groups.has(group))) {
@@ -48,11 +52,13 @@ export async function groupStatuses(
     if (slices.isOver) await slices.pause();
   }
   if (consumerGroup || topic) return { groups: statuses };
-  return { groups: [...statuses, ...await notableOfMqtt(diagnostics)] };
+  return { groups: [...statuses, ...await notableOfMqtt(diagnostics, sight)] };
 }
 
-async function notableOfMqtt(diagnostics: Diagnostics): Promise<BrokerGroupStatus[]> {
-  return (await askMqtt(diagnostics, {})).filter(({ group }) => isOfMqtt(diagnostics, group));
+async function notableOfMqtt(diagnostics: Diagnostics, sight: Sight): Promise<BrokerGroupStatus[]> {
+  return (await askMqtt(diagnostics, {})).filter(({ group }) =>
+    isOfMqtt(diagnostics, group) && sight.showsGroup(group)
+  );
 }
 
 async function askMqtt({ protocols }: Diagnostics, fields: Fields): Promise<BrokerGroupStatus[]> {

@@ -152,10 +152,11 @@ class Locating {
 
   async #mqttFatesOf({ physicalOffset, topic, queueId, queueOffset }: Trace): Promise<GroupFate[]> {
     const { protocols, settings, allows, decisions } = this.#diagnostics;
-    if (!allows(this.#request, [onCluster(settings().clusterName, "Get")])) return [];
+    const seesAll = allows(this.#request, [onCluster(settings().clusterName, "Get")]);
+    const maySee = ({ group }: GroupFate) => seesAll || allows(this.#request, [onGroup(group, "Get", "Sub")]);
     const fields = { physicalOffset: String(physicalOffset) };
     const fates = await protocols.get("mqtt")?.administer?.(RequestCode.LOCATE_MESSAGES, fields) ?? [];
-    return (fates as GroupFate[]).map((fate) => {
+    return (fates as GroupFate[]).filter(maySee).map((fate) => {
       const { group, state } = fate;
       const skip = decisions.of({ topic, group, queueId }).get(queueOffset);
       const isFinished = state === "acknowledged" || state === "passed";

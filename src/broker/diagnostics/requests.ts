@@ -14,6 +14,7 @@ import { groupStatuses } from "./group_status.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 import { locateMessages } from "./locate.ts";
 import { skipMessage } from "./skip.ts";
+import { findTraceEvents } from "./trace_events.ts";
 import { listWaiting, topicExtras } from "./waiting_lists.ts";
 
 export function diagnosticsHandlers(diagnostics: Diagnostics): [number, ReturningHandler][] {
@@ -29,13 +30,20 @@ export function diagnosticsHandlers(diagnostics: Diagnostics): [number, Returnin
       answer(diagnostics, header.decode(request.fields), formatAddress(request.connection.remote), request)
     );
   return [
-    [RequestCode.GET_GROUP_STATUS, serving(groupStatusRequest, groupStatuses)],
+    [
+      RequestCode.GET_GROUP_STATUS,
+      asJson(({ fields, sight }) => groupStatuses(diagnostics, groupStatusRequest.decode(fields), sight)),
+    ],
     [RequestCode.SKIP_MESSAGE, serving(skipRequest, skipMessage)],
     [RequestCode.LIST_SETTLED_LETTERS, serving(settledLettersRequest, settledLetters)],
     [RequestCode.SETTLE_DEAD_LETTERS, serving(settleRequest, settleLetters)],
-    [RequestCode.GET_TOPIC_EXTRAS, serving(topicExtrasRequest, topicExtras)],
+    [
+      RequestCode.GET_TOPIC_EXTRAS,
+      asJson(({ fields, sight }) => topicExtras(diagnostics, topicExtrasRequest.decode(fields), sight)),
+    ],
     [RequestCode.LIST_WAITING_MESSAGES, serving(waitingRequest, listWaiting)],
     [RequestCode.LOCATE_MESSAGES, asJson((request) => locateMessages(diagnostics, request))],
+    [RequestCode.FIND_TRACE_EVENTS, asJson((request) => findTraceEvents(diagnostics, request))],
     [RequestCode.FIND_JMS_HOLDERS, asJson((request) => findJmsHolders(diagnostics, request))],
   ];
 }

@@ -89,11 +89,18 @@ async function allGroupConfig(
   const { groupSeq, dataVersion, maxGroupNum } = allGroupConfigRequest.decode(request.fields);
   const { table } = groups;
   const asked = { from: groupSeq, dataVersion, maxCount: maxGroupNum };
-  const page = metadataPage(table.groups, table.dataVersion, asked, metadataPageCount());
+  const shows = request.sight.isWhole ? undefined : request.sight.showsGroup;
+  const { page, totalCount } = metadataPage(
+    table.groups,
+    table.dataVersion,
+    asked,
+    metadataPageCount(),
+    shows,
+  );
   const forbidden = page === table.groups ? table.forbidden : only(table.forbidden, page);
   return {
     code: ResponseCode.SUCCESS,
-    fields: allGroupConfigResponse.encode({ totalGroupNum: table.groups.size }),
+    fields: allGroupConfigResponse.encode({ totalGroupNum: totalCount }),
     body: await slicedJsonResponse(
       clock,
       groupTableToJson({ dataVersion: table.dataVersion, groups: page, forbidden }),

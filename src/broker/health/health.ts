@@ -11,7 +11,8 @@ import {
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import type { ReturningHandler } from "../../remoting/request.ts";
+import type { Sight } from "../../protocol/sight.ts";
+import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { LiveConfig } from "../admin/admin_config.ts";
 import type { BrokerContext } from "../context.ts";
@@ -134,29 +135,41 @@ export class Health {
   }
 
   handlers(): [number, ReturningHandler][] {
-    const answer = async () => ({ code: ResponseCode.SUCCESS, body: encodeJson(await this.#report()) });
+    const answer = async ({ sight }: Request) => ({
+      code: ResponseCode.SUCCESS,
+      body: encodeJson(await this.#report(sight)),
+    });
     return [[RequestCode.GET_BROKER_HEALTH, answer]];
   }
 
-  async #report(): Promise<BrokerHealth> {
+  async #report(sight: Sight): Promise<Partial<BrokerHealth>> {
     const { replicaSet, acceptCounts: { certificateExpiryMs }, protocols } = this.#parts;
     await this.groups.refresh();
     const byKind = Map.groupBy(
-      byGroup(this.symptoms()).sort((a, b) => b.count - a.count),
+      byGroup(this.symptoms().filter((one) => isShown(one, sight))).sort((a, b) => b.count - a.count),
       ({ kind }) => kind,
     );
-    return {
+    const shown = {
       obstacle: this.obstacle,
+      retentionMs: this.retentionMs,
+      symptoms: [...byKind.values()].flatMap((some) => some.slice(0, MAX_SYMPTOMS_PER_KIND)),
+    };
+    if (!sight.isWhole) return shown;
+    return {
+      ...shown,
       roleProblem: replicaSet.problem,
       otherMasterCount: replicaSet.otherMasterCount,
       certificateExpiryMs: Number.isFinite(certificateExpiryMs) ? certificateExpiryMs : undefined,
       pausedMqttSubscriptions: protocols.get("mqtt")?.pausedSubscriptions?.() ?? 0,
-      retentionMs: this.retentionMs,
       clusterSettings: this.agreedSettings("cluster"),
       setSettings: this.agreedSettings("set"),
-      symptoms: [...byKind.values()].flatMap((some) => some.slice(0, MAX_SYMPTOMS_PER_KIND)),
     };
   }
+}
+
+/** Symptoms of MQTT sessions count those of all teams. */
+function isShown({ kind, group }: GroupSymptom, sight: Sight): boolean {
+  return sight.isWhole || (!kind.startsWith("sessions") && sight.showsGroup(group));
 }
 
 /** Adds up a group's backlogs under the topic of the oldest, so that groups with many topics don't crowd others out. */

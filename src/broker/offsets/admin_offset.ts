@@ -127,7 +127,7 @@ class OffsetAdmin {
       sums.totalDiff += brokerOffset - shownOffset;
       sums.totalInflightDiff += pullOffset - shownOffset;
     };
-    const groups = [...this.#options.groupNames()].map((group) =>
+    const groups = [...this.#options.groupNames()].filter(request.sight.showsGroup).map((group) =>
       [group, this.#consumeStatsByTopic(group, isOrder, add)] as const
     );
     const list = Object.assign(sums, { brokerAddr: this.#options.brokerAddress(), groups });
@@ -146,7 +146,7 @@ class OffsetAdmin {
     const groupList = new Set([
       ...clients.groupsSubscribedTo(topic),
       ...offsets.groupsOf(topic).map(groupOfName),
-    ]);
+    ].filter(request.sight.showsGroup));
     return { code: ResponseCode.SUCCESS, body: encodeJson({ groupList }) };
   }
 

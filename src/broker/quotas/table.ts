@@ -7,11 +7,13 @@ import type { Quotas } from "../../access/quotas/quotas.ts";
 import { messageOf } from "../../base/message_of.ts";
 import {
   changedLimits,
+  DEFAULT_NAME,
   describeQuota,
   type QuotaChange,
   quotaChangeFromJson,
   type QuotaTable,
   quotaTableFromJson,
+  type QuotaUse,
 } from "../../protocol/bodies/quotas.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { encodeJson, type Json, parseJsonObject } from "../../protocol/java_json.ts";
@@ -62,9 +64,13 @@ export class StoredQuotas extends ReplicatedTable<QuotaTable> {
     const code = ResponseCode.SUCCESS;
     const quotas = this.#quotas;
     return [
-      [RequestCode.GET_QUOTAS, ({ fields }) => {
+      [RequestCode.GET_QUOTAS, ({ fields, sight }) => {
         const known = fields?.[KNOWN_VERSION_FIELD];
-        if (known === undefined) return { code, body: encodeJson({ uses: [...quotas.uses()] }) };
+        const isShown = ({ type, name }: QuotaUse) =>
+          name === DEFAULT_NAME || (type === "User" ? sight.showsUser(name) : sight.showsTopic(name));
+        if (known === undefined) {
+          return { code, body: encodeJson({ uses: [...quotas.uses()].filter(isShown) }) };
+        }
         return { code, body: known === quotas.version ? undefined : encodeJson(quotas.table) };
       }],
       [RequestCode.UPDATE_QUOTA, (request) => {

@@ -18,16 +18,21 @@ const sortedNames = new WeakMap<DataVersion, readonly string[]>();
  * Returns the requested page, or the first page if the table has changed since the earlier ones.
  * [RMQ TopicConfigManager.subTopicConfigTable, SubscriptionGroupManager.subGroupTable]
  * @param maxCount the page size limit; undefined always returns the whole table
+ * @param shows leaves out the entries that the caller may not see; undefined if it may see all
+ * @returns the page, and the number of entries on all pages
  */
 export function metadataPage<T>(
   table: ReadonlyMap<string, T>,
   version: DataVersion,
   asked: AskedPage,
   maxCount: number | undefined,
-): ReadonlyMap<string, T> {
+  shows?: (name: string) => boolean,
+): { page: ReadonlyMap<string, T>; totalCount: number } {
+  const shown = shows === undefined ? table : new Map(table.entries().filter(([name]) => shows(name)));
+  const totalCount = shown.size;
   const wantsAll = asked.from === undefined && asked.dataVersion === undefined &&
     asked.maxCount === undefined;
-  if (wantsAll || maxCount === undefined) return table;
+  if (wantsAll || maxCount === undefined) return { page: shown, totalCount };
   const from = isVersion(asked.dataVersion, version) ? Math.max(0, asked.from ?? 0) : 0;
   const count = Math.min(maxCount, Math.max(0, asked.maxCount ?? maxCount));
   let names = sortedNames.get(version);
@@ -35,7 +40,11 @@ export function metadataPage<T>(
     names = [...table.keys()].sort();
     sortedNames.set(version, names);
   }
-  return new Map(names.slice(from, from + count).map((name) => [name, table.get(name)!]));
+  if (shown !== table) names = names.filter((name) => shown.has(name));
+  return {
+    page: new Map(names.slice(from, from + count).map((name) => [name, table.get(name)!])),
+    totalCount,
+  };
 }
 
 function isVersion(json: string | undefined, version: DataVersion): boolean {

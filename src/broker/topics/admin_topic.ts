@@ -208,13 +208,21 @@ async function allTopicConfig(options: AdminTopicOptions, request: Request): Pro
   const { clock, topics, metadataPageCount, deletedTopics } = options;
   const { topicSeq, dataVersion, maxTopicNum } = allTopicConfigRequest.decode(request.fields);
   const asked = { from: topicSeq, dataVersion, maxCount: maxTopicNum };
-  const page = metadataPage(topics.table, topics.dataVersion, asked, metadataPageCount());
+  const { isWhole, showsTopic } = request.sight;
+  const shows = isWhole ? undefined : showsTopic;
+  const { page, totalCount } = metadataPage(
+    topics.table,
+    topics.dataVersion,
+    asked,
+    metadataPageCount(),
+    shows,
+  );
   return {
     code: ResponseCode.SUCCESS,
-    fields: allTopicConfigResponse.encode({ totalTopicNum: topics.table.size }),
+    fields: allTopicConfigResponse.encode({ totalTopicNum: totalCount }),
     body: await slicedJsonResponse(clock, {
       dataVersion: topics.dataVersion.toJson(),
-      deletedTopics: deletedTopics(),
+      deletedTopics: isWhole ? deletedTopics() : undefined,
       mappingDataVersion: topics.mappings.dataVersion.toJson(),
       topicConfigTable: topicConfigTableToJson(page),
       topicQueueMappingDetailMap: topics.mappings.toJson((topic) => page.has(topic)),

@@ -47,6 +47,7 @@ const list = adminCommand({
   ],
   json: `{${CLIENTS_JSON},
   "unlisted", "unsupported": [names], "failures"}`,
+  isListing: true,
   async run({ cluster, given, operands: [contains], out }) {
     const limit = numberOption("--limit", given.limit, 100, { min: 1, max: MAX_LISTED_CLIENTS });
     const { clients, unlistedCount, unsupported } = await connectedClients(cluster, given, {

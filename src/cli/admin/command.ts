@@ -62,6 +62,8 @@ export interface CommandSpec<O extends Options> {
   readonly examples: readonly (readonly [line: string, effect: string])[];
   /** The shape of the `--json` output, whose keys are stable. Absent if the command has no `--json`. */
   readonly json?: string;
+  /** The command lists things, of which a user without `Get` on the cluster sees only a part. */
+  readonly isListing?: true;
   /** The command does not connect to a cluster. */
   readonly isLocal?: true;
   /** @returns the exit status; by default 0, or 1 if `cluster.failures` is not empty */

@@ -20,6 +20,7 @@ const list = adminCommand({
   examples: [["producer list", "List all producers by group"]],
   json: `{"producers": [{"group", "clientId", "isProxy", "address", "language", "version", "lastHeartbeatMs",
   "brokers": [names]}], "failures"}`,
+  isListing: true,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const found = new Map<string, ReturnType<typeof described>>();

@@ -76,6 +76,7 @@ export async function runCommand(
     if (connection?.context !== undefined) surroundings = promptingAs(connection.context, surroundings);
     const out = new Output(surroundings, given.json ?? false);
     const status = await command.run({ given, operands, cluster, out, surroundings }) ?? 0;
+    if (command.isListing && cluster.isPartial) complain("note: this shows only what your rights cover\n");
     reportFailures(cluster.failures, path, surroundings);
     return status === 0 && cluster.failures.length > 0 ? 1 : status;
   } catch (error) {

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides who a request comes from. */
+import type { Cluster } from "../../admin/cluster.ts";
 import type { Clock } from "../../base/loop/clock.ts";
+import { isDenial } from "../../requests/answer.ts";
+import { shownRuntimeInfo } from "../../requests/brokers.ts";
 import { readersOf } from "../observe/brokers.ts";
 import type { Observer } from "../observe/observer.ts";
 import { Refusal } from "../view.ts";
@@ -35,6 +38,7 @@ export class Gate {
       credentials: undefined,
       cluster: options.connect(undefined),
       isSuper: true,
+      seesCluster: true,
       verifiedMs: 0,
     };
   }
@@ -85,10 +89,12 @@ export class Gate {
     const verdict = credentials.accessKey && credentials.secretKey && await verifier.verify(credentials);
     if (!verdict) throw new Refusal("Wrong user or password.", "用户名或密码错误。", 401);
     this.#attempts.succeeded(guesser);
+    const cluster = connect(credentials);
     return this.sessions.open({
       credentials,
-      cluster: connect(credentials),
+      cluster,
       ...verdict,
+      seesCluster: verdict.isSuper || (await this.#seesCluster(cluster) ?? false),
       verifiedMs: clock.monotonicMs(),
     });
   }
@@ -109,7 +115,23 @@ export class Gate {
     if (isRejected === undefined) return;
     if (isRejected || reader.isSuper && await verifier?.isNormalUser(reader.credentials)) {
       this.sessions.close(token);
+    } else if (!reader.isSuper) {
+      reader.seesCluster = await this.#seesCluster(reader.cluster) ?? reader.seesCluster;
     }
+  }
+
+  /** Asks one broker of each cluster. Undefined if one of them does not respond. */
+  async #seesCluster(cluster: Cluster): Promise<boolean | undefined> {
+    const byCluster = Map.groupBy(readersOf(this.#options.observer.brokers), (broker) => broker.cluster);
+    const answers = await Promise.all(
+      Array.from(byCluster.values(), ([{ address }]) =>
+        shownRuntimeInfo(cluster.at(address)).then(
+          ({ isPartial }) => !isPartial,
+          (error) => isDenial(error) ? false : undefined,
+        )),
+    );
+    if (answers.includes(false)) return false;
+    return answers.length === 0 || answers.includes(undefined) ? undefined : true;
   }
 
   /** Asks again, because a user may have been demoted since the login. */

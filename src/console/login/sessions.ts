@@ -41,6 +41,10 @@ export class Sessions {
     return session && this.#clock.monotonicMs() - session.usedMs < IDLE_MS ? session.reader : undefined;
   }
 
+  has(reader: Reader): boolean {
+    return this.#open.keys().some((token) => this.peek(token) === reader);
+  }
+
   extend(token: string): void {
     const reader = this.peek(token);
     if (reader === undefined) return this.close(token);

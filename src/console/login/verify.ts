@@ -19,6 +19,8 @@ export interface Reader {
   readonly credentials: Credentials | undefined;
   readonly cluster: Cluster;
   readonly isSuper: boolean;
+  /** Whether it has `Get` on every cluster, and so may see what the console's own account collects. */
+  seesCluster: boolean;
   verifiedMs: number;
 }
 

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { inParallel } from "../../base/loop/in_parallel.ts";
 import { type BrokerState, brokerState, versionWithCommit } from "../../admin/brokers/broker_state.ts";
-import { runtimeInfo } from "../../requests/brokers.ts";
+import { isDenial } from "../../requests/answer.ts";
+import { shownRuntimeInfo } from "../../requests/brokers.ts";
 import { type Broker, type Cluster, memberName } from "../../admin/cluster.ts";
 import { byName } from "../../admin/names.ts";
 import { describeError } from "../../admin/checks/sentences.ts";
@@ -21,6 +22,8 @@ export interface SeenBroker {
   /** The longest time that storing a message took. */
   readonly slowestWriteMs?: number;
   readonly error?: string;
+  /** The error is a missing right. */
+  readonly isRefused?: boolean;
   /** It should be registered, and is not. */
   readonly isGone?: true;
   /** When it was last registered, as far as that is known. */
@@ -90,7 +93,7 @@ export function withMissing(
 
 async function look(broker: Broker): Promise<SeenBroker> {
   try {
-    const info = await runtimeInfo(broker);
+    const { info } = await shownRuntimeInfo(broker);
     return {
       broker,
       state: brokerState(info),
@@ -99,7 +102,7 @@ async function look(broker: Broker): Promise<SeenBroker> {
       seenMs: Date.now(),
     };
   } catch (error) {
-    return { broker, error: describeError(error), seenMs: Date.now() };
+    return { broker, error: describeError(error), isRefused: isDenial(error), seenMs: Date.now() };
   }
 }
 

@@ -47,18 +47,22 @@ export function bounded([english, chinese]: Text, details: readonly string[], an
 /** Recent events: those observed in the cluster, and the changes made in this console. */
 export class Journal {
   readonly #observed: Entry[] = [];
-  readonly #made: Entry[] = [];
-  #nextId = 1;
+  /** All journals of a console share the changes that were made, and the sequence of ids. */
+  readonly #shared: { readonly made: Entry[]; nextId: number };
+
+  constructor(other?: Journal) {
+    this.#shared = other === undefined ? { made: [], nextId: 1 } : other.#shared;
+  }
 
   add(event: Omit<Entry, "id" | "atMs">): Entry {
-    const entry = { ...event, id: this.#nextId++, atMs: Date.now() };
-    const entries = entry.change ? this.#made : this.#observed;
+    const entry = { ...event, id: this.#shared.nextId++, atMs: Date.now() };
+    const entries = entry.change ? this.#shared.made : this.#observed;
     if (entries.push(entry) > MAX_ENTRIES) entries.shift();
     return entry;
   }
 
   /** Newest first. */
   get entries(): Entry[] {
-    return [...this.#observed, ...this.#made].sort((a, b) => b.id - a.id);
+    return [...this.#observed, ...this.#shared.made].sort((a, b) => b.id - a.id);
   }
 }

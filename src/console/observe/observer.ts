@@ -35,7 +35,7 @@ const REFRESH_WAIT_MS = 3000;
 export type SeenFinding = ClusterFinding & { readonly sinceMs: number };
 
 export class Observer {
-  readonly journal = new Journal();
+  readonly journal: Journal;
   readonly startedMs = Date.now();
   brokers = new Map<string, SeenBroker>();
   topics: ReadonlyMap<string, TopicState> = new Map();
@@ -73,7 +73,8 @@ export class Observer {
   #readerAddresses = "";
   #checkedStates = "";
 
-  constructor(cluster: Cluster, roundMs = ROUND_MS) {
+  constructor(cluster: Cluster, roundMs = ROUND_MS, journal = new Journal()) {
+    this.journal = journal;
     this.#cluster = cluster;
     this.#roundMs = roundMs;
   }
@@ -178,7 +179,15 @@ export class Observer {
   /** @returns false if no broker responds; the old figures then stay */
   async #readFigures(cluster: Cluster): Promise<boolean> {
     const readers = readersOf(this.brokers);
-    if (readers.length === 0) return false;
+    if (readers.length === 0) {
+      // A user who has lost all rights keeps no figures.
+      if (this.brokers.values().some(({ isRefused }) => isRefused)) {
+        this.topics = new Map();
+        this.groups = new Map();
+        this.listedGroups = new Map();
+      }
+      return false;
+    }
     const addresses = readers.map(({ address }) => address).join();
     const isComparable = addresses === this.#readerAddresses && this.failures.length === 0;
     const note: Round["note"] = (what, href) => {

@@ -16,7 +16,7 @@ import type { View } from "../view.ts";
 import { href, withQuery } from "../web/href.ts";
 
 /** The members of each set that controllers lead. If no controller answers, the page's findings say so. */
-export async function brokerSets({ t, w, ago, mayChange }: View, cluster: Cluster) {
+export async function brokerSets({ t, w, ago, mayAdminister }: View, cluster: Cluster) {
   const addresses = await findControllers(cluster);
   const sets = addresses.length === 0
     ? []
@@ -45,7 +45,7 @@ export async function brokerSets({ t, w, ago, mayChange }: View, cluster: Cluste
           )],
           [w.status, status],
           [w.address, ({ brokerAddress }) => brokerAddress, "n dim spare"],
-          ...mayChange ? [[t("Action", "操作"), elect, "n"] satisfies Column<Replica>] : [],
+          ...mayAdminister ? [[t("Action", "操作"), elect, "n"] satisfies Column<Replica>] : [],
         ];
         return (
           <Section title={t(`Broker set ${name}`, `副本组 ${name}`)}>

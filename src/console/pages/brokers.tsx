@@ -131,7 +131,7 @@ function head(view: View, seen: SeenBroker) {
   ];
   return (
     <>
-      <Title text={name} actions={<Actions view={view} links={links} />}>
+      <Title text={name} actions={view.mayAdminister && <Actions view={view} links={links} />}>
         <span class="badge">{roleOf(view, seen)}</span>
         {[broker.cluster, broker.address, version].filter(Boolean).join(" · ")}
       </Title>
@@ -242,7 +242,7 @@ async function configuration(view: View, cluster: Cluster, { broker: { address }
   });
   const edit = (key: string) => withQuery(`${view.path}/settings`, { settings: `${key}=` });
   const columns: Column<typeof rows[number]>[] = [
-    [w.setting, ({ key }) => view.mayChange ? <a href={edit(key)}>{key}</a> : key],
+    [w.setting, ({ key }) => view.mayAdminister ? <a href={edit(key)}>{key}</a> : key],
     [w.value, ({ key, value }) => masked(key, value), "wrap"],
     [t("Default", "默认值"), ({ fallback }) => fallback ?? UNKNOWN, "wrap spare dim"],
     [

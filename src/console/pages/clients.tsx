@@ -87,7 +87,7 @@ async function clientTable(view: View, cluster: Cluster, sampleMs: number) {
   );
 }
 
-function columnsOf({ t, w, duration, mayChange }: View): Column<Client>[] {
+function columnsOf({ t, w, duration, mayAdminister }: View): Column<Client>[] {
   const bytes = (perSecond: number | null) => perSecond === null ? UNKNOWN : size(perSecond);
   const tlsWords = { yes: w.yes, no: w.no, partly: t("partly", "部分") };
   const disconnect = (client: Client) => (
@@ -116,6 +116,6 @@ function columnsOf({ t, w, duration, mayChange }: View): Column<Client>[] {
     [t("Out/s", "下行/秒"), ({ outBytesPerSecond }) => bytes(outBytesPerSecond), "n spare"],
     [t("Connected", "连接时长"), ({ connectedMs }) => duration(Date.now() - connectedMs), "n spare"],
     [t("Servers", "服务端"), (client) => serversOf(client).join(", "), "spare wrap dim"],
-    ...mayChange ? [[t("Action", "操作"), disconnect] as const] : [],
+    ...mayAdminister ? [[t("Action", "操作"), disconnect] as const] : [],
   ];
 }

@@ -18,6 +18,7 @@ import { nameFilter, PAGE_ROWS, Table } from "../ui/table.tsx";
 import { moment, type View, wholeNumber } from "../view.ts";
 import { href, withQuery } from "../web/href.ts";
 import { byRate, groupColumns, topicColumns } from "./lists.tsx";
+import { unseen } from "./subjects.ts";
 
 const MAX_NAMES = 10;
 const TOPICS_PER_SEARCH = 200;
@@ -117,6 +118,7 @@ async function messages(view: View, cluster: Cluster, key: string) {
     (kind !== "system" || query.topic) && matches(name)
   )
     .sort((a, b) => byRate(a, b) || b.lastMessageMs - a.lastMessageMs);
+  if (query.topic && candidates.length === 0 && !view.seesCluster) throw unseen(query.topic);
   const from = wholeNumber("from", query.from) ?? 0;
   const named = query.topic ? candidates.find(({ name }) => name === query.topic) : undefined;
   const isLocated = (!query.topic || named !== undefined) && await canLocate(cluster);

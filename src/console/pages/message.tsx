@@ -5,7 +5,7 @@ import type { Cluster } from "../../admin/cluster.ts";
 import { locatedOf } from "../../admin/messages/message_locating.ts";
 import type { Found } from "../../admin/messages/message_search.ts";
 import { NoTraceTopicError, TRACE_TOPIC, traceOf } from "../../admin/messages/message_trace.ts";
-import type { TraceEvent } from "../../admin/messages/trace_data.ts";
+import type { TraceEvent } from "../../protocol/message/trace_data.ts";
 import { isWaitingTopic } from "../../protocol/topic_rules.ts";
 import { MessageDetail, messageHref, shownTopicOf } from "../messages/row.tsx";
 import { wantedMessage } from "../messages/wanted.ts";

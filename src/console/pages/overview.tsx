@@ -25,7 +25,7 @@ export function overviewScreen(view: View): Screen {
       live(() => hasTopics() ? charts(view) : observer.isCurrent && firstSteps(view)),
       live(() => hasTopics() && leaders(view)),
       live(() =>
-        observer.brokers.size > 0 && (
+        view.seesCluster && observer.brokers.size > 0 && (
           <Section title={w.brokers}>
             <BrokerTable view={view} />
           </Section>

@@ -33,7 +33,7 @@ export function quotasScreen(view: View): Screen {
   ] as const;
   const head = (
     <>
-      <Title text={w.quotas} actions={<Actions view={view} links={links} />}>
+      <Title text={w.quotas} actions={view.mayAdminister && <Actions view={view} links={links} />}>
         {t("Each broker applies them to its own traffic.", "每个 Broker 单独计算各自的流量。")}
       </Title>
       <Filter view={view} />
@@ -42,7 +42,7 @@ export function quotasScreen(view: View): Screen {
   return { title: w.quotas, blocks: [once(() => head), once(table)] };
 }
 
-function quotaColumns({ t, w, mayChange }: View, brokerCount: number): Column<ClusterQuota>[] {
+function quotaColumns({ t, w, mayAdminister }: View, brokerCount: number): Column<ClusterQuota>[] {
   const amount = ({ quota }: ClusterQuota, value: number | undefined) =>
     value === undefined ? UNKNOWN : countsBytes(quota) ? size(value) : count(value);
   const change: Column<ClusterQuota> = [
@@ -65,6 +65,6 @@ function quotaColumns({ t, w, mayChange }: View, brokerCount: number): Column<Cl
       ({ brokers }) => brokers.length === brokerCount ? w.all : brokers.join(", "),
       "spare wrap dim",
     ],
-    ...mayChange ? [change] : [],
+    ...mayAdminister ? [change] : [],
   ];
 }

@@ -2,13 +2,11 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
-import type { Gate } from "../login/gate.ts";
-import { tokenOf } from "../login/routes.tsx";
 import { readersOf } from "../observe/brokers.ts";
 import { Notice } from "../ui/elements.tsx";
 import { pageResponse } from "../ui/layout.tsx";
 import { live, renderBlock, type Screen } from "../ui/screen.tsx";
-import type { View } from "../view.ts";
+import { Refusal, type View } from "../view.ts";
 import { type App, viewOf } from "../web/context.ts";
 import { streamScreen } from "../web/live.ts";
 import { type EventStream, eventStream } from "../web/responses.ts";
@@ -30,7 +28,17 @@ import { scheduledScreen, undecidedScreen } from "./waiting.tsx";
 
 const MAX_STREAMS = 100;
 
-const SCREENS: Readonly<Record<string, (view: View) => Screen | Promise<Screen>>> = {
+type ScreenOf = (view: View) => Screen | Promise<Screen>;
+
+/** Brokers give their figures only to users with `Get` on the cluster. Others would see zeros. */
+function ofCluster(screenOf: ScreenOf): ScreenOf {
+  return (view) => {
+    if (view.seesCluster) return screenOf(view);
+    throw new Refusal("This page needs the right Get on the cluster.", "此页面需要集群的 Get 权限。", 403);
+  };
+}
+
+const SCREENS: Readonly<Record<string, ScreenOf>> = {
   "/": overviewScreen,
   "/topics": topicsScreen,
   "/topics/:topic": topicScreen,
@@ -45,8 +53,8 @@ const SCREENS: Readonly<Record<string, (view: View) => Screen | Promise<Screen>>
   "/dead-letters": deadLettersScreen,
   "/dead-letters/:group": groupLettersScreen,
   "/clients": clientsScreen,
-  "/brokers": brokersScreen,
-  "/brokers/:broker": brokerScreen,
+  "/brokers": ofCluster(brokersScreen),
+  "/brokers/:broker": ofCluster(brokerScreen),
   "/changes": changesScreen,
   "/changes/:id": changeScreen,
   "/users": usersScreen,
@@ -57,7 +65,7 @@ const SCREENS: Readonly<Record<string, (view: View) => Screen | Promise<Screen>>
 };
 
 /** Serves each screen as a page, and under `/live` as a stream of updates. */
-export function addPageRoutes(app: App, gate: Gate, stopping: AbortSignal): void {
+export function addPageRoutes(app: App, stopping: AbortSignal): void {
   const streams = new Set<EventStream>();
   stopping.addEventListener("abort", () => streams.forEach((stream) => stream.close()));
   for (const [path, screenOf] of Object.entries(SCREENS)) {
@@ -87,7 +95,7 @@ export function addPageRoutes(app: App, gate: Gate, stopping: AbortSignal): void
         stream.close();
       };
       // After an error the page says that its figures are old, and reconnects.
-      streamScreen(view, screen, stream, async () => await gate.readerOf(tokenOf(context)) !== undefined)
+      streamScreen(view, screen, stream, view.isStillAdmitted)
         .then(end, end);
       return stream.response;
     });

@@ -11,10 +11,20 @@ export function markShown<T extends Polled>(item: T): T {
   return item;
 }
 
+/** For a reader who sees only a part of the cluster. */
+export function unseen(name: string): Refusal {
+  return new Refusal(
+    `You lack the right Get on ${name}, or no responding broker has it.`,
+    `你没有 ${name} 的 Get 权限，或在线的 Broker 上没有它。`,
+    404,
+  );
+}
+
 /** @throws Refusal */
-export function topicOf({ observer, params: { topic } }: View): TopicState {
+export function topicOf({ observer, seesCluster, params: { topic } }: View): TopicState {
   const state = observer.topics.get(topic);
   if (state) return markShown(state);
+  if (!seesCluster) throw unseen(topic);
   throw new Refusal(
     `No responding broker has the topic ${topic}.`,
     `在线的 Broker 上没有主题 ${topic}。`,
@@ -23,9 +33,10 @@ export function topicOf({ observer, params: { topic } }: View): TopicState {
 }
 
 /** @throws Refusal */
-export function groupOf({ observer, params: { group } }: View): GroupState {
+export function groupOf({ observer, seesCluster, params: { group } }: View): GroupState {
   const state = observer.groups.get(group);
   if (state) return markShown(state);
+  if (!seesCluster) throw unseen(group);
   throw new Refusal(
     `No responding broker has the group ${group}.`,
     `在线的 Broker 上没有消费组 ${group}。`,

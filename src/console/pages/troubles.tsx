@@ -97,7 +97,7 @@ function troubleOf(view: View, { state, findings }: Problem<SeenFinding>): Troub
   };
 }
 
-function lineOf({ observer, t, language }: View, finding: SeenFinding): Line {
+function lineOf({ observer, t, language, seesCluster }: View, finding: SeenFinding): Line {
   const { subject, finding: what, advice } = describeClusterFinding(finding, language);
   const { code, values } = finding;
   if (isOfGroup(finding) && code !== "groupAtPendingLimit") {
@@ -110,7 +110,7 @@ function lineOf({ observer, t, language }: View, finding: SeenFinding): Line {
     };
   }
   const broker = String(values.broker);
-  const link = observer.brokers.has(broker) ? href("brokers", broker) : undefined;
+  const link = seesCluster && observer.brokers.has(broker) ? href("brokers", broker) : undefined;
   const name = finding.check === `broker ${broker}` ? broker : subject;
   return { subject: name + t(":", "："), href: link, what, advice };
 }

@@ -62,7 +62,9 @@ export function usersScreen(view: View): Screen {
     <>
       <Title
         text={w.users}
-        actions={<Actions view={view} links={[[t("New user", "新建用户"), "/new/user"]]} />}
+        actions={view.mayAdminister && (
+          <Actions view={view} links={[[t("New user", "新建用户"), "/new/user"]]} />
+        )}
       >
         {user !== undefined && <a href={href("users", user)}>{t("Your own rules", "我的权限")}</a>}
       </Title>
@@ -100,13 +102,13 @@ export function userScreen(view: View): Screen {
   return {
     title: name,
     blocks: [
-      once(() => <Title text={name} actions={<Actions view={view} links={links} />} />),
+      once(() => <Title text={name} actions={view.mayAdminister && <Actions view={view} links={links} />} />),
       once(content),
     ],
   };
 }
 
-function ruleColumns({ t, w, path, mayChange }: View): Column<Rule>[] {
+function ruleColumns({ t, w, path, mayAdminister }: View): Column<Rule>[] {
   const remove: Column<Rule> = [
     w.delete,
     ({ resource, policyType }) => (
@@ -119,6 +121,6 @@ function ruleColumns({ t, w, path, mayChange }: View): Column<Rule>[] {
     [t("Actions", "操作"), ({ decision, actions }) => `${decision} ${actions.join(", ")}`, "wrap"],
     [w.address, ({ sourceIps }) => sourceIps.join(", ") || w.all, "wrap"],
     [w.type, ({ policyType }) => policyType, "spare dim"],
-    ...mayChange ? [remove] : [],
+    ...mayAdminister ? [remove] : [],
   ];
 }

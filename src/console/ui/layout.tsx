@@ -59,7 +59,9 @@ function Document({ view, page }: { view: View; page: Page }) {
           {isAdmitted && (
             <>
               <a href="/producers">{w.producers}</a>
-              <a href="/name-servers">{w.nameServers}</a>
+              {view.seesCluster
+                ? <a href="/name-servers">{w.nameServers}</a>
+                : <span>{t("You see only what your rights cover.", "仅显示你有权限查看的内容。")}</span>}
             </>
           )}
           <span>{t(`Times in ${view.zone}`, `时区：${view.zone}`)}</span>
@@ -73,16 +75,16 @@ function Icon({ children }: PropsWithChildren) {
   return <svg viewBox="0 0 20 20" aria-hidden="true">{children}</svg>;
 }
 
-function Navigation({ view: { w, path, user } }: { view: View }) {
+function Navigation({ view: { w, path, user, seesCluster } }: { view: View }) {
   const places = [
     [w.overview, ""],
     [w.topics, "topics"],
     [w.groups, "groups"],
     [w.deadLetters, "dead-letters"],
     [w.clients, "clients"],
-    [w.brokers, "brokers"],
+    ...seesCluster ? [[w.brokers, "brokers"]] : [],
     [w.changes, "changes"],
-    ...user === undefined ? [] : [[w.users, "users"]],
+    ...user === undefined || !seesCluster ? [] : [[w.users, "users"]],
     [w.quotas, "quotas"],
   ];
   const here = path.split("/")[1];

@@ -26,15 +26,15 @@ export function topicHandlers(
   changes: ChangeQueue,
   settings: () => TopicListSettings,
 ): HandlerTable {
-  function handleAllTopics(): Response {
+  function handleAllTopics(request: Request): Response {
     if (!settings().allTopicList) throw disabled();
-    return listOf(routes.topics());
+    return shownOf(routes.topics(), request);
   }
 
   function handleTopicsByCluster(request: Request): Response {
     if (!settings().topicLists) throw disabled();
     const { cluster } = topicsByClusterRequest.decode(request.fields);
-    return listOf(routes.topicsOfCluster(cluster));
+    return shownOf(routes.topicsOfCluster(cluster), request);
   }
 
   /** Returns the reserved topic names, and a broker that can list more. */
@@ -46,9 +46,9 @@ export function topicHandlers(
   }
 
   function handleTopicsByFlags(predicate: (topicSysFlag: number) => boolean): Handler {
-    return () => {
+    return (request) => {
       if (!settings().topicLists) throw disabled();
-      return listOf(routes.topicsByFlags(predicate));
+      return shownOf(routes.topicsByFlags(predicate), request);
     };
   }
 
@@ -78,6 +78,10 @@ export function topicHandlers(
     [RequestCode.REGISTER_TOPIC_IN_NAMESRV, changes.inOrder(handleRegisterTopic)],
     [RequestCode.DELETE_TOPIC_IN_NAMESRV, changes.inOrder(handleDeleteTopic)],
   ]);
+}
+
+function shownOf(topics: Iterable<string>, { sight }: Request): Response {
+  return listOf([...topics].filter(sight.showsTopic));
 }
 
 function listOf(topicList: Iterable<string>, brokerAddr?: string): Response {

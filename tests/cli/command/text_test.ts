@@ -11,7 +11,7 @@ import { byName, latestRate, matcher } from "../../../src/admin/names.ts";
 import { formatAge, formatDuration, formatRate } from "../../../src/cli/command/text.ts";
 import { kindOfTopic } from "../../../src/admin/topics/topic_facts.ts";
 import { addLag, behindMs, lagOf, NO_LAG } from "../../../src/admin/groups/group_facts.ts";
-import { parseTrace } from "../../../src/admin/messages/trace_data.ts";
+import { parseTrace } from "../../../src/protocol/message/trace_data.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 
 test("rates, durations and ages are short", () => {

@@ -50,6 +50,7 @@ const list = adminCommand({
   examples: [["quota list", "List all quotas"]],
   json: `{"quotas": [{"type", "name", "quota", "limit", "used", "delayed", "rejected", "brokers": [names]}],
  ${FAILURES}}`,
+  isListing: true,
   async run({ cluster, given, out }) {
     const key = (given.user ?? given.topic) === undefined ? undefined : givenKey(given);
     const answers = await cluster.each(await cluster.brokers(given), quotaUses);

@@ -57,7 +57,10 @@ export const doctorCommand = adminCommand({
 });
 
 async function remoteChecks(cluster: Cluster): Promise<Check[]> {
-  const [{ findings }, security] = await Promise.all([clusterHealth(cluster), clusterSecurity(cluster)]);
+  const { findings } = await clusterHealth(cluster);
+  const security = findings.some(({ code }) => code === "checksNarrowed")
+    ? []
+    : await clusterSecurity(cluster);
   // The security checks say more about a certificate that they have seen in a handshake.
   const isRepeat = ({ code, values: { broker } }: ClusterFinding) =>
     code.startsWith("brokerCertificate") &&

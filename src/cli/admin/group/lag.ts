@@ -51,6 +51,7 @@ with GROUP:
  "queues": [{"topic", "broker", "queueId", "brokerOffset", "consumerOffset", "lag",
   "inFlight", "lastConsumedMs"}], "masterless": [names], "failures"}
 STATUS: ${STATUS_JSON}`,
+  isListing: true,
   async run(context) {
     const { given, operands } = context;
     if (given.topic !== undefined && operands.length === 0) {

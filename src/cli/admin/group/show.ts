@@ -38,6 +38,7 @@ const list = adminCommand({
   json: `{"groups": [{"group", "isSystem", "members", "consumeType": push|pull|pop|null, "messageModel",
   "brokers": [${CONFIG_JSON}]}],
  "failures"}`,
+  isListing: true,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);
     const groups = (await groupFacts(cluster, given))

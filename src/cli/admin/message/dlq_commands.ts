@@ -42,6 +42,7 @@ const list = adminCommand({
     ["dlq show billing", "List the dead letters of one group"],
   ],
   json: `{"groups": [{"group", "topic", "messages", "lastMessageMs"}], "failures"}`,
+  isListing: true,
   async run({ cluster, given, operands, out }) {
     const groups = await deadLetterGroups(cluster, { ...given, pattern: operands[0] });
     if (out.isJson) return await out.json({ groups, failures: cluster.failures });

@@ -26,6 +26,7 @@ export const messageTraceCommand = adminCommand({
  "messages": [${MESSAGE_JSON}],
  "failures"}
 ${WHEREABOUTS_JSON}`,
+  isListing: true,
   async run({ cluster, given, operands, out }) {
     const [id] = operands;
     const topic = given["trace-topic"] ?? TRACE_TOPIC;

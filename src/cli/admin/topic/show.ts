@@ -19,6 +19,7 @@ const show = adminCommand({
   json: `{"topic", "kind", "messageType", "groups": [names], "mqttSessions", "scheduled", "undecided",
  "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "order", "attributes": {name: text}}],
  "failures"}`,
+  isListing: true,
   async run(context) {
     const { cluster, given, operands, out } = context;
     const facts = await oneTopic(cluster, operands[0], given);

@@ -1,5 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Parses the records that clients write to the trace topic. [RMQ TraceDataEncoder] */
+import { header, int, long, text } from "../header.ts";
+
+/** FIND_TRACE_EVENTS, only in rmq: the events of one message in the system's trace topic. */
+export const traceEventsRequest = header({ messageId: text, maxCount: int, fromMs: long, toMs: long });
+
+export interface TraceEventList {
+  readonly events: readonly TraceEvent[];
+  /** Whether the caller's rights hide an event. */
+  readonly isPartial: boolean;
+}
 
 /** Something that happened to a message. */
 export interface TraceEvent {
@@ -41,11 +51,12 @@ export function parseTrace(text: string): TraceEvent[] {
   return text.split(EVENT_END).flatMap((part) => {
     const fields = part.split(FIELD_END);
     const event = Object.hasOwn(READERS, fields[0]) ? READERS[fields[0]](fields) : undefined;
-    return event === undefined ? [] : [{ ...NOTHING, ...event }];
+    return event === undefined ? [] : [{ ...NO_DETAILS, ...event }];
   });
 }
 
-const NOTHING = {
+/** JSON leaves these out. */
+export const NO_DETAILS = {
   group: null,
   topic: null,
   clientHost: null,
