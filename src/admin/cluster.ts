@@ -4,6 +4,7 @@ import { splitAddresses } from "../base/net/addresses.ts";
 import { isPartial } from "../protocol/sight.ts";
 import type { AdminPeer } from "../requests/ask.ts";
 import { BY_SLAVE_FIELD, UNCONFIRMED_SLAVES_FIELD } from "../protocol/headers/member.ts";
+import { absentBrokers } from "../requests/brokers.ts";
 import { NameServerApi } from "../requests/name_server_api.ts";
 import type { ClusterInfo } from "../protocol/bodies/cluster_info.ts";
 import { MASTER_ID } from "../protocol/bodies/topic_route.ts";
@@ -14,6 +15,15 @@ import { RemotingIoError } from "../remoting/errors.ts";
 import type { ClientTls } from "../base/tls/connect.ts";
 import type { Credentials } from "../remoting/signature.ts";
 import { UsageError } from "../base/usage_error.ts";
+import { printable } from "../base/text/printable.ts";
+import {
+  type AbsentSet,
+  absentSetsOf,
+  leftOutText,
+  registeredIn,
+  type Registry,
+  unchangedText,
+} from "./absent_sets.ts";
 import { describeError } from "./checks/sentences.ts";
 import { byName } from "./names.ts";
 
@@ -32,7 +42,7 @@ export interface BrokerChoice {
   readonly broker?: string | undefined;
 }
 
-/** A server that was unreachable or rejected a request. */
+/** A server that was unreachable, rejected a request, or has left the routes. */
 export interface Failure {
   /** `broker-a` or, for a name server, its address. */
   readonly peer: string;
@@ -65,6 +75,9 @@ const ADDRESS = /^.+:\d+$/;
 /**
  * A command's view of a cluster. A failing broker does not abort the command: it is recorded in `failures`,
  * and the results of the other brokers are used.
+ *
+ * Selecting brokers also records each set whose master has left the routes. For a query that is only an
+ * *absence*: the answer stands, and names its gap. `willChange` makes it an error.
  */
 export class Cluster {
   readonly failures: Failure[] = [];
@@ -78,7 +91,11 @@ export class Cluster {
   /** Index of the name server in use, modulo their count. */
   #current = 0;
   readonly #timeoutMs: number;
-  #info: Promise<ClusterInfo> | undefined;
+  #registry: Promise<Registry> | undefined;
+  /** The entries of `failures` that are absences. */
+  readonly #absences = new WeakSet<Failure>();
+  /** The names of the sets that a change misses. */
+  readonly #unchanged = new Set<string>();
   readonly #options: ClusterOptions;
   readonly #isView: boolean;
 
@@ -133,14 +150,80 @@ export class Cluster {
   }
 
   /** The registered clusters and brokers, cached. */
-  info(): Promise<ClusterInfo> {
-    this.#info ??= this.askNameServer((nameServer) => nameServer.clusterInfo());
-    return this.#info;
+  async info(): Promise<ClusterInfo> {
+    return (await this.#currentRegistry()).info;
   }
 
   /** Clears the cache of `info`. */
   forget(): void {
-    this.#info = undefined;
+    this.#registry = undefined;
+  }
+
+  #currentRegistry(): Promise<Registry> {
+    this.#registry ??= this.askNameServer((nameServer, address) => this.#registryAt(nameServer, address));
+    return this.#registry;
+  }
+
+  async #registryAt(nameServer: NameServerApi, address: string): Promise<Registry> {
+    // Both requests go out together, so that a broker that leaves or returns is in one of the answers.
+    const [info, absent = []] = await Promise.all([
+      nameServer.clusterInfo(),
+      absentBrokers(this.at(address)),
+    ]);
+    return { info, absent };
+  }
+
+  /** The entries of `failures` for sets that a query has left out, or has read from a slave. */
+  get absences(): Failure[] {
+    return this.failures.filter((failure) => this.#absences.has(failure));
+  }
+
+  /** The entries of `failures` that make a command fail. */
+  get errors(): Failure[] {
+    return this.failures.filter((failure) => !this.#absences.has(failure));
+  }
+
+  /** Records the absences among the selected sets. For queries that select no brokers. @returns those sets */
+  async noteAbsences(choice: BrokerChoice = {}): Promise<AbsentSet[]> {
+    const sets = absentSetsOf(await this.#currentRegistry()).filter((set) => isSetChosen(set, choice));
+    for (const set of sets.filter(({ name }) => !this.#unchanged.has(name))) {
+      const absence = { peer: set.name, address: set.address, error: leftOutText(set) };
+      this.#absences.add(absence);
+      this.fail(absence);
+    }
+    return sets;
+  }
+
+  /**
+   * Records an error for each selected set that a change will miss. Every change of more than one set calls this.
+   * @param remedy what to do once that set is back
+   */
+  async willChange(choice: BrokerChoice, remedy = (_set: string) => "repeat the command"): Promise<void> {
+    if (ADDRESS.test(choice.broker ?? "")) return;
+    const registry = await this.#currentRegistry();
+    // The name server in use may have started after a set left.
+    const view = this.asking();
+    const all = this.nameServers.length === 1
+      ? []
+      : await view.eachNameServer((nameServer, address) => view.#registryAt(nameServer, address));
+    const sets = absentSetsOf(registry, all.map(([, one]) => one));
+    for (const set of sets.filter((one) => isSetChosen(one, choice) && !this.#unchanged.has(one.name))) {
+      const absence = this.absences.find(({ peer }) => peer === set.name);
+      if (absence !== undefined) this.failures.splice(this.failures.indexOf(absence), 1);
+      this.#unchanged.add(set.name);
+      this.fail({ peer: set.name, address: set.address, error: unchangedText(set, remedy(set.name)) });
+    }
+  }
+
+  /**
+   * Words an empty result, which is certain only if every server has answered.
+   * @param certain such as "billing has no dead letters."
+   * @param question such as "billing has dead letters"
+   */
+  nothing(certain: string, question: string): string {
+    if (this.failures.length === 0) return certain;
+    const peers = printable([...new Set(this.failures.map(({ peer }) => peer))].join(", "));
+    return `${peers} could not be asked, so it is unknown whether ${question}.`;
   }
 
   /**
@@ -150,26 +233,33 @@ export class Cluster {
    */
   async brokers(choice: BrokerChoice = {}): Promise<Broker[]> {
     const { broker: address = "", cluster } = choice;
-    if (cluster !== undefined || !ADDRESS.test(address)) return await this.#registered(choice);
+    if (cluster !== undefined || !ADDRESS.test(address)) {
+      await this.noteAbsences(choice);
+      return await this.#registered(choice);
+    }
     const known = await this.#registered({}).catch(() => []);
     const chosen = known.filter((broker) => isChosen(broker, choice));
-    return chosen.length > 0 ? chosen : [{ ...this.at(address), cluster: "", name: address, id: MASTER_ID }];
+    if (chosen.length === 0) return [{ ...this.at(address), cluster: "", name: address, id: MASTER_ID }];
+    await this.noteAbsences(choice);
+    return chosen;
   }
 
   async #registered(choice: BrokerChoice): Promise<Broker[]> {
-    const { brokerAddrTable } = await this.info();
-    const brokers: Broker[] = [];
-    for (const [name, { cluster, brokerAddrs }] of brokerAddrTable) {
-      for (const [id, address] of brokerAddrs) {
-        brokers.push({ ...this.at(address, name, id === MASTER_ID), cluster, name, id });
-      }
-    }
+    const registry = await this.#currentRegistry();
+    const brokers = registeredIn(registry.info).map((one): Broker => ({
+      ...this.at(one.address, one.name, one.id === MASTER_ID),
+      ...one,
+    }));
     if (brokers.length === 0) {
       const addresses = this.nameServers.join(", ");
       throw new Error(`no broker is registered at ${addresses}. Start one with this namesrvAddr (-n).`);
     }
     const chosen = brokers.filter((broker) => isChosen(broker, choice));
-    if (chosen.length === 0) throw new Error(nothingChosen(brokers, choice));
+    if (chosen.length === 0) {
+      const isAbsent = absentSetsOf(registry).some((set) => isSetChosen(set, choice));
+      const name = choice.broker ?? choice.cluster;
+      throw new Error(isAbsent ? `${name} is offline. See \`rmq doctor\`.` : nothingChosen(brokers, choice));
+    }
     return chosen.sort((a, b) => byName(a.cluster, b.cluster) || byName(a.name, b.name) || a.id - b.id);
   }
 
@@ -191,17 +281,16 @@ export class Cluster {
   async masterless(choice: BrokerChoice = {}): Promise<string[]> {
     const chosen = await this.readers(choice);
     if (chosen.every(({ id }) => id === MASTER_ID)) return [];
-    const { brokerAddrTable } = await this.info();
-    return chosen.map(({ name }) => name).filter((name) =>
-      !brokerAddrTable.get(name)?.brokerAddrs.has(MASTER_ID)
+    return (await this.noteAbsences(choice)).filter(({ slaves }) => slaves.length > 0).map(({ name }) =>
+      name
     );
   }
 
   /**
-   * The masters to apply a change to. Broker groups without a master are recorded in `failures`.
+   * The masters to apply a change to. The parameters are those of `willChange`.
    * @throws Error if there are several clusters and none is selected
    */
-  async mastersToChange(choice: BrokerChoice): Promise<Broker[]> {
+  async mastersToChange(choice: BrokerChoice, remedy?: (set: string) => string): Promise<Broker[]> {
     if (choice.cluster === undefined && choice.broker === undefined) {
       const { clusterAddrTable } = await this.info();
       const names = [...clusterAddrTable.keys()].sort(byName);
@@ -210,10 +299,7 @@ export class Cluster {
       }
     }
     const masters = await this.masters(choice);
-    for (const { name, id, address } of await this.readers(choice)) {
-      const error = "the master is offline; repeat the command when it is back";
-      if (id !== MASTER_ID) this.fail({ peer: name, address, error });
-    }
+    await this.willChange(choice, remedy);
     return masters;
   }
 
@@ -334,6 +420,11 @@ function isChosen({ cluster, name, address }: Broker, choice: BrokerChoice): boo
     (choice.broker === undefined || choice.broker === name || choice.broker === address);
 }
 
+function isSetChosen({ cluster, name, slaves }: AbsentSet, choice: BrokerChoice): boolean {
+  return (choice.cluster === undefined || choice.cluster === cluster) &&
+    (choice.broker === undefined || choice.broker === name || slaves.includes(choice.broker));
+}
+
 function nothingChosen(brokers: readonly Broker[], { cluster, broker }: BrokerChoice): string {
   const clusters = [...new Set(brokers.map((one) => one.cluster))].sort(byName);
   if (cluster !== undefined && !clusters.includes(cluster)) {
@@ -347,6 +438,9 @@ function nothingChosen(brokers: readonly Broker[], { cluster, broker }: BrokerCh
 function isSame(a: Failure, b: Failure): boolean {
   return a.peer === b.peer && a.address === b.address && a.error === b.error;
 }
+
+/** The remedy for a change that the other sets must not get twice; see `Cluster.willChange`. */
+export const repeatOnlyThere = (set: string) => `repeat the command with --broker ${printable(set)}`;
 
 /** The brokers in a list of per-broker results. */
 export function brokersOf(results: readonly (readonly [Broker, unknown])[]): Broker[] {
@@ -375,4 +469,19 @@ export function requireMasters(brokers: readonly Broker[], { isClusterWide = fal
   const others = slaves.length < brokers.length ? " Use --broker to change the others." : "";
   const advice = isClusterWide ? " Try again when it is back." : others;
   throw new Error(`cannot change ${names.join(", ")}: the master is offline.${advice}`);
+}
+
+/**
+ * The one broker that a queue's number can refer to. A set that is offline has queues of the same numbers.
+ * @param brokers those that have the queue @throws UsageError unless it is certain which is meant
+ */
+export function onlyBroker(cluster: Cluster, brokers: readonly Broker[], subject: string): Broker {
+  const names = new Set([...brokers.map(({ name }) => name), ...cluster.absences.map(({ peer }) => peer)]);
+  if (names.size === 1) return brokers[0];
+  const verb = names.size === brokers.length ? "is" : "may be";
+  throw new UsageError(
+    `${subject} ${verb} on several brokers (${
+      [...names].sort(byName).join(", ")
+    }); select one with --broker.`,
+  );
 }

@@ -1,24 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The brokers that should be there and are not, as name servers and controllers remember them. */
-import {
-  ABSENT_FIELD,
-  decodeKnownBrokers,
-  forgetBrokerRequest,
-  type KnownBroker,
-} from "../protocol/bodies/absent_brokers.ts";
+import { forgetBrokerRequest, type KnownBroker } from "../protocol/bodies/absent_brokers.ts";
 import type { ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ask } from "../requests/ask.ts";
-import type { BrokerChoice, Cluster } from "./cluster.ts";
+import { absentBrokers } from "../requests/brokers.ts";
+import type { Cluster } from "./cluster.ts";
 import { byName } from "./names.ts";
-
-/** What one name server remembers; undefined for Apache's, which remember nothing. */
-export async function absentAt(cluster: Cluster, nameServer: string): Promise<KnownBroker[] | undefined> {
-  const answer = await ask(cluster.at(nameServer), RequestCode.GET_BROKER_CLUSTER_INFO, {
-    [ABSENT_FIELD]: "true",
-  });
-  return decodeKnownBrokers(answer.body);
-}
 
 /**
  * @param remembered what name servers, or a long-running tool, have seen leave
@@ -50,21 +38,9 @@ export function missingOf(
   return missing.sort((a, b) => byName(a.name, b.name) || a.id - b.id);
 }
 
-/** The names of the selected broker sets of which no member is left. Figures of the cluster lack their queues. */
-export async function vanishedSets(cluster: Cluster, choice: BrokerChoice): Promise<string[]> {
-  if (choice.broker !== undefined) return [];
-  const { brokerAddrTable } = await cluster.info();
-  const absent = await cluster.askNameServer((_, address) => absentAt(cluster, address)).catch(() => []) ??
-    [];
-  const vanished = absent.filter((one) =>
-    !brokerAddrTable.has(one.name) && (choice.cluster ?? one.cluster) === one.cluster
-  );
-  return [...new Set(vanished.map(({ name }) => name))].sort(byName);
-}
-
 /** What any name server remembers of a broker set. Name servers that fail are in `cluster.failures`. */
 export async function absentMembers(cluster: Cluster, brokerName: string): Promise<KnownBroker[]> {
-  const answers = await cluster.eachNameServer((_, address) => absentAt(cluster, address));
+  const answers = await cluster.eachNameServer((_, address) => absentBrokers(cluster.at(address)));
   return missingOf(
     [],
     answers.flatMap(([, absent = []]) => absent).filter(({ name }) => name === brokerName),
@@ -78,7 +54,7 @@ export async function forgetBroker(
 ): Promise<void> {
   const fields = forgetBrokerRequest.encode({ brokerName, brokerAddr });
   await cluster.eachNameServer(async (_, address) => {
-    const remembers = await absentAt(cluster, address) !== undefined;
+    const remembers = await absentBrokers(cluster.at(address)) !== undefined;
     if (remembers) await ask(cluster.at(address), RequestCode.FORGET_BROKER, fields);
   });
 }

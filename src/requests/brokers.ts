@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests about a broker itself. */
+import { ABSENT_FIELD, decodeKnownBrokers, type KnownBroker } from "../protocol/bodies/absent_brokers.ts";
 import { decodeHaRuntimeInfo, type HaRuntimeInfo } from "../protocol/bodies/ha_runtime_info.ts";
 import { decodeKvTable } from "../protocol/bodies/kv_table.ts";
 import { RequestCode } from "../protocol/request_code.ts";
@@ -56,4 +57,10 @@ export async function cleanExpiredQueues(broker: AdminPeer): Promise<void> {
 /** Replication status. Not supported by Apache 4.9. */
 export async function haRuntimeInfo(broker: AdminPeer): Promise<HaRuntimeInfo> {
   return decodeHaRuntimeInfo((await ask(broker, RequestCode.GET_BROKER_HA_STATUS)).body);
+}
+
+/** The brokers that a name server has seen leave; undefined for Apache's, which remember none. */
+export async function absentBrokers(nameServer: AdminPeer): Promise<KnownBroker[] | undefined> {
+  const { body } = await ask(nameServer, RequestCode.GET_BROKER_CLUSTER_INFO, { [ABSENT_FIELD]: "true" });
+  return decodeKnownBrokers(body);
 }

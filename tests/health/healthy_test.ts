@@ -167,7 +167,7 @@ test("a dead master keeps its lag in the console and is named by commands, until
     await visitor.sees("/groups", /billing 6 /);
     assert.match(
       (await site.rmq.run(["group", "lag"])).err,
-      /broker-b is gone; figures leave out its queues/,
+      /broker-b: offline, so its topics, groups and messages are left out/,
     );
 
     await site.rmq.ok("broker", "forget", "broker-b", "0", "--yes");

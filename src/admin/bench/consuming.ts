@@ -73,7 +73,7 @@ export class Consuming {
       keepsOffsets: false,
     };
     await applyGroupDelete(cluster, deletion).catch((error) => {
-      if (cluster.failures.length === 0) throw error;
+      if (cluster.errors.length === 0) throw error;
     });
   }
 }

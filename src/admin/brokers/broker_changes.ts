@@ -95,7 +95,9 @@ export async function previewClean(cluster: Cluster, what: string, choice: Broke
   if (!Object.hasOwn(CLEANERS, what)) {
     throw new UsageError(`expected log, queues or topics, got "${what}".`);
   }
-  return { what: what as Cleaning["what"], brokers: await cluster.brokers(choice) };
+  const brokers = await cluster.brokers(choice);
+  await cluster.willChange(choice);
+  return { what: what as Cleaning["what"], brokers };
 }
 
 export function applyClean(cluster: Cluster, { what, brokers }: Cleaning): Promise<Answers<Broker, void>> {

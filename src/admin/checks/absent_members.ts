@@ -24,12 +24,10 @@ export async function reportAbsentMembers(
   const registered = new Set((await cluster.brokers(choice)).map(({ address }) => address));
   const controlled = answering.find(({ isControlled }) => isControlled)?.broker;
   const members = controlled === undefined ? [] : await controlledMembers(cluster, choice, controlled);
-  const masterless = await cluster.masterless(choice);
+  await cluster.willChange(choice);
   for (const { broker, isControlled } of answering) {
-    const { name: peer, id, address } = broker;
-    if (isControlled) continue;
-    if (masterless.includes(peer)) cluster.fail({ peer, address, error: `the master is offline; ${REPEAT}` });
-    if (id !== MASTER_ID) continue;
+    const { name: peer, id } = broker;
+    if (isControlled || id !== MASTER_ID) continue;
     const info = await cluster.attempt(broker, () => runtimeInfo(broker));
     for (const slave of splitAddresses(info?.get(KNOWN_SLAVES) ?? "")) {
       members.push({ peer, address: slave, error: `this slave is offline and was not changed; ${REPEAT}` });

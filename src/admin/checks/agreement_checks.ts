@@ -34,9 +34,13 @@ export function* definitionChecks(
   for (const some of Map.groupBy(tables, ([{ cluster }]) => cluster).values()) {
     for (const group of new Set(some.flatMap(([, table]) => [...table.keys()]))) {
       if (isSystemGroup(group)) continue;
+      const attributeNames = some.flatMap(([, table]) => [...table.get(group)?.attributes.keys() ?? []]);
       const definitions = some.map(([broker, table]) => {
         const config = table.get(group);
-        return [broker, config && agreedDefinition(config)] as const;
+        const attributes = attributeNames.map((name) =>
+          [name, config?.attributes.get(name) ?? "unset"] as const
+        );
+        return [broker, config && new Map([...attributes, ...agreedDefinition(config)])] as const;
       });
       const values = Array.from(differences(definitions), ([key, text]) => `${key} ${text}`).join("; ");
       if (values !== "") yield clusterFinding("groupDefinitionsDiffer", { group: printable(group), values });

@@ -2,6 +2,7 @@
 /** Checks the health of a cluster: the one set of facts behind `rmq doctor`, `rmq top` and the console. */
 import type { KnownBroker } from "../../protocol/bodies/absent_brokers.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
+import { absentBrokers } from "../../requests/brokers.ts";
 import { agreementChecks } from "./agreement_checks.ts";
 import { brokerChecks, failureCheck } from "./broker_checks.ts";
 import { drainedBrokers } from "../brokers/broker_drain.ts";
@@ -10,7 +11,7 @@ import { AllFailedError, type Broker, type Cluster } from "../cluster.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 import { consumerChecks } from "./consumer_checks.ts";
 import { memberChecks } from "./member_checks.ts";
-import { absentAt, missingOf } from "../missing_brokers.ts";
+import { missingOf } from "../missing_brokers.ts";
 import { byName } from "../names.ts";
 import { describeError } from "./sentences.ts";
 import { controllerChecks } from "./set_checks.ts";
@@ -78,7 +79,7 @@ async function nameServerChecks(cluster: Cluster) {
       [...brokerAddrs].map(([id, at]) => `${name}[${id}]=${at}`)
     );
     const [absent, build] = await Promise.all([
-      absentAt(cluster, address),
+      absentBrokers(cluster.at(address)),
       nameServerBuild(cluster, address),
     ]);
     return { tookMs, names: names.sort(byName), absent, build };

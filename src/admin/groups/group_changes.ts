@@ -6,6 +6,7 @@ import {
   type BrokerChoice,
   brokersOf,
   Cluster,
+  repeatOnlyThere,
   requireMasters,
 } from "../cluster.ts";
 import { changedAttributes, type ConfigChange, type CreateChoice, requireNew } from "../config_change.ts";
@@ -41,7 +42,7 @@ export async function previewGroupCreate(
   settings: GroupSettings,
   choice: CreateChoice,
 ): Promise<GroupChange> {
-  const masters = await cluster.mastersToChange(choice);
+  const masters = await cluster.mastersToChange(choice, choice.replace ? undefined : repeatOnlyThere);
   const known = await cluster.each(masters, (broker) => groupConfigOf(broker, group));
   if (!choice.replace) requireNew("group", group, known);
   const after = withSettings(groupConfig(group), settings);
@@ -56,6 +57,7 @@ export async function previewGroupUpdate(
 ): Promise<GroupChange> {
   const { configs } = await oneGroup(cluster, group, choice);
   requireMasters(brokersOf(configs));
+  await cluster.willChange(choice);
   return {
     group,
     brokers: configs.map(([broker, before]) => ({ broker, before, after: withSettings(before, settings) })),
@@ -114,6 +116,7 @@ export async function previewGroupDelete(
 ): Promise<GroupDeletion> {
   const brokers = brokersOf((await oneGroup(cluster, group, { cluster: options.cluster })).configs);
   requireMasters(brokers, { isClusterWide: true });
+  await cluster.willChange({ cluster: options.cluster });
   const { members } = await membershipOf(cluster, brokers, group);
   const topics = [retryTopicOf(group), ...options.deletesDeadLetters ? [dlqTopicOf(group)] : []];
   return { group, brokers, members, topics, keepsOffsets: options.keepsOffsets ?? false };
@@ -144,6 +147,7 @@ export async function previewGroupMode(
   await oneGroup(cluster, mode.consumerGroup, choice);
   const brokers = brokersOf((await oneTopic(cluster, mode.topic, choice)).configs);
   requireMasters(brokers);
+  await cluster.willChange(choice);
   return { mode, brokers };
 }
 

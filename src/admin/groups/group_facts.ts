@@ -58,7 +58,8 @@ export async function noSuchGroup(
   if (near !== undefined && mqttGroupOf(near) !== group) {
     return new Error(`group ${group} does not exist; did you mean ${printable(mqttGroupOf(near))}?`);
   }
-  return new Error(`${doesNotExist("group", group, known.map((one) => one.group))} See \`rmq group list\`.`);
+  const none = `${doesNotExist("group", group, known.map((one) => one.group))} See \`rmq group list\`.`;
+  return new Error(cluster.nothing(none, `the group ${group} exists`));
 }
 
 /** A consumer and the brokers it is connected to. */

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Skips one message for one group. */
 import { printable } from "../../base/text/printable.ts";
-import { UsageError } from "../../base/usage_error.ts";
 import { skipRequest, type SkipResult } from "../../protocol/bodies/decisions.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { askJson } from "../../requests/ask.ts";
-import { type Broker, type BrokerChoice, type Cluster, requireMasters } from "../cluster.ts";
+import { type Broker, type BrokerChoice, type Cluster, onlyBroker, requireMasters } from "../cluster.ts";
 import type { Texts } from "../checks/findings.ts";
 import { holdupOf } from "./group_holdup.ts";
 import { groupStatus } from "./group_status.ts";
@@ -38,11 +37,12 @@ export async function previewSkip(
   const message = status.mode === "mqtt" ? status.head : named;
   const chosen = place ?? message;
   if (chosen === undefined) throw new Error(`no message of ${group} is known to hold it up. ${sentence}`);
-  const brokers = await cluster.readers(place === undefined ? { broker: message!.broker } : choice);
-  if (brokers.length > 1) throw new UsageError("there are several brokers; select one with --broker.");
-  requireMasters(brokers);
+  const broker = place === undefined
+    ? (await cluster.readers({ broker: message!.broker }))[0]
+    : onlyBroker(cluster, await cluster.readers(choice), "that queue");
+  requireMasters([broker]);
   const { topic, queueId, offset } = chosen;
-  const skip = { group, broker: brokers[0], topic, queueId, offset, isDeadLetter: choice.isDeadLetter };
+  const skip = { group, broker, topic, queueId, offset, isDeadLetter: choice.isDeadLetter };
   return { ...skip, ...await askSkip(skip, true) };
 }
 

@@ -9,6 +9,7 @@ import {
   type BrokerChoice,
   brokersOf,
   Cluster,
+  repeatOnlyThere,
   requireMasters,
 } from "../cluster.ts";
 import { membershipOf, oneGroup } from "./group_facts.ts";
@@ -67,6 +68,7 @@ export async function previewOffsetReset(
   if (queues.length === 0) {
     throw new UsageError(`${topic} has no readable queue${wanted === undefined ? "" : ` ${wanted}`}.`);
   }
+  await cluster.willChange(choice, repeatOnlyThere);
   const moves = await movesOf(cluster, request, queues);
   const replayed = moves.reduce((sum, { from, to }) => sum + Math.max(0, from - to), 0);
   const skipped = moves.reduce((sum, { from, to }) => sum + Math.max(0, to - from), 0);
@@ -174,6 +176,7 @@ export async function previewOffsetClone(
   const { configs } = await oneGroup(cluster, from, choice);
   const masters = brokersOf(configs);
   requireMasters(masters);
+  await cluster.willChange(choice, repeatOnlyThere);
   const { members } = await membershipOf(cluster, masters, to);
   if (members.length > 0) {
     const clients = members.map(({ clientId }) => clientId).join(",");

@@ -16,6 +16,7 @@ import {
   type Letter,
   type LetterChoice,
   type LetterOutcome,
+  requireLetters,
   requireSettleable,
   selectLetters,
   settleBatch,
@@ -52,7 +53,7 @@ interface Sent extends LetterOutcome {
 export async function previewResend(cluster: Cluster, request: ResendRequest): Promise<Resend> {
   const { group, isToTopic = false } = request;
   const letters = await selectLetters(cluster, request);
-  if (letters.length === 0) throw new Error(`${group} has no matching dead letters.`);
+  await requireLetters(cluster, request, letters);
   const tracked = letters.filter(({ isTracked }) => isTracked);
   const targets = await requireSettleable(group, tracked, isToTopic ? "mark" : "resend");
   const sentFromHere = letters.filter(({ isTracked }) => isToTopic || !isTracked);

@@ -103,9 +103,9 @@ export interface LetterChoice {
 export async function selectLetters(cluster: Cluster, choice: LetterChoice): Promise<Letter[]> {
   const { group, ids = [], fromMs = 0, toMs = Infinity, maxCount = Infinity, maxBytes = Infinity } = choice;
   const wanted = new Set(ids);
-  const isSelected = ({ messageId, properties, storeTimestampMs }: ReceivedMessage) =>
-    (wanted.size === 0 || wanted.has(messageId) || wanted.has(properties.get(Property.ORIGIN_MESSAGE_ID)!)) &&
-    storeTimestampMs >= fromMs && storeTimestampMs < toMs;
+  const isSelected = (message: ReceivedMessage) =>
+    (wanted.size === 0 || idsOf(message).some((id) => wanted.has(id))) &&
+    message.storeTimestampMs >= fromMs && message.storeTimestampMs < toMs;
   const letters: Letter[] = [];
   let bytes = 0;
   for (const [broker, queueCount] of await letterQueues(cluster, group)) {
@@ -131,6 +131,25 @@ export async function selectLetters(cluster: Cluster, choice: LetterChoice): Pro
   return (choice.includesSettled ? letters : withoutSuperseded(letters)).slice(0, maxCount);
 }
 
+export function noMatchingLetters(cluster: Cluster, group: string): string {
+  return cluster.nothing(`${group} has no matching dead letters.`, `${group} has such dead letters`);
+}
+
+/** For a resend or drop, which misses the letters of an absent set. @throws Error if no letter was found */
+export async function requireLetters(
+  cluster: Cluster,
+  { group, ids = [] }: LetterChoice,
+  found: readonly Letter[],
+): Promise<void> {
+  if (found.length === 0) throw new Error(noMatchingLetters(cluster, group));
+  const foundIds = new Set(found.flatMap(({ message }) => idsOf(message)));
+  if (ids.length === 0 || !ids.every((id) => foundIds.has(id))) await cluster.willChange({});
+}
+
+function idsOf({ messageId, properties }: ReceivedMessage): string[] {
+  return [messageId, properties.get(Property.ORIGIN_MESSAGE_ID) ?? messageId];
+}
+
 /** A message that dies again after a resend has several letters with one id. */
 function withoutSuperseded(letters: readonly Letter[]): Letter[] {
   const chosen = new Map<string, Letter>();
@@ -146,7 +165,7 @@ function withoutSuperseded(letters: readonly Letter[]): Letter[] {
 async function letterQueues(cluster: Cluster, group: string): Promise<[Broker, number][]> {
   const { configs } = await oneTopic(cluster, dlqTopicOf(group), {}).catch((error) => {
     if (!(error instanceof UnknownTopicError)) throw error;
-    throw new Error(`${group} has no dead letters.`);
+    throw new Error(cluster.nothing(`${group} has no dead letters.`, `${group} has dead letters`));
   });
   return configs.map(([broker, { readQueueNums }]) => [broker, readQueueNums]);
 }
@@ -239,7 +258,7 @@ export interface Drop {
 export async function previewDrop(cluster: Cluster, choice: LetterChoice): Promise<Drop> {
   const { group } = choice;
   const letters = (await selectLetters(cluster, choice)).filter(({ settled }) => settled === undefined);
-  if (letters.length === 0) throw new Error(`${group} has no matching dead letters.`);
+  await requireLetters(cluster, choice, letters);
   const apache = letters.find(({ isTracked }) => !isTracked)?.broker;
   if (apache !== undefined) {
     throw new Error(`${apache.name} is Apache's or an older rmq, and keeps dead letters until they expire.`);

@@ -1,7 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds messages in a cluster by ID, key or queue offset. */
-import { UsageError } from "../../base/usage_error.ts";
-import { type Broker, type BrokerChoice, brokersOf, Cluster, NoNameServerError } from "../cluster.ts";
+import {
+  type Broker,
+  type BrokerChoice,
+  brokersOf,
+  Cluster,
+  NoNameServerError,
+  onlyBroker,
+} from "../cluster.ts";
 import { ALL_TIME, findMessages, pull, viewMessage } from "../../requests/messages.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
@@ -78,12 +84,7 @@ export async function messageAt(
   { topic, queueId, offset }: { topic: string; queueId: number; offset: number },
   choice: BrokerChoice,
 ): Promise<Found> {
-  const brokers = await brokersWith(cluster, topic, choice);
-  if (brokers.length > 1) {
-    const names = brokers.map(({ name }) => name).join(", ");
-    throw new UsageError(`${topic} is on several brokers (${names}); select one with --broker.`);
-  }
-  const [broker] = brokers;
+  const broker = onlyBroker(cluster, await brokersWith(cluster, topic, choice), topic);
   const pulled = await pull(broker, { topic, queueId, offset, maxCount: 1 });
   // A light queue points to records that carry the offsets of their own topics.
   const message = pulled.messages.find(({ queueOffset }) => queueOffset === offset || isLightName(topic));

@@ -19,8 +19,8 @@ export async function previewSend<M extends Omit<OutgoingMessage, "body">>(
   cluster: Cluster,
   message: M,
 ): Promise<M> {
-  // Fails early, with a clearer error than a send, if the cluster is unreachable.
-  const masters = await cluster.masters({ broker: message.brokerName });
+  // Fails early, with a clearer error than a send, if the cluster is unreachable. A send needs only one set.
+  const masters = await cluster.asking().masters({ broker: message.brokerName });
   await requireRoute(cluster, message);
   if (message.delayMs !== undefined || message.deliverAtMs !== undefined) {
     await requireTimers(cluster, masters);
@@ -44,7 +44,8 @@ async function requireRoute(
 ): Promise<void> {
   const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));
   if (route === undefined) {
-    throw new Error(`${await noSuchTopic(cluster, topic)} Create it with \`rmq topic create\`.`);
+    await cluster.noteAbsences();
+    throw new Error(await noSuchTopic(cluster, topic, "Create it with `rmq topic create`."));
   }
   const { queueDatas, brokerDatas } = route;
   const masters = brokerDatas.filter(({ brokerAddrs }) => brokerAddrs.has(MASTER_ID));
@@ -103,9 +104,8 @@ export async function previewRecallById(cluster: Cluster, key: string, topic?: s
   }
   if (scheduled.length === 0) {
     const state = messages.at(-1)?.whereabouts.state.replace("-", " ");
-    throw new Error(
-      state ? `${key} is not scheduled, but ${state}.` : `no scheduled message ${key} was found.`,
-    );
+    const none = cluster.nothing(`no scheduled message ${key} was found.`, `${key} is scheduled`);
+    throw new Error(state ? `${key} is not scheduled, but ${state}.` : none);
   }
   const [{ broker, whereabouts }] = scheduled;
   if (whereabouts.recallHandle === undefined) {

@@ -30,7 +30,10 @@ export async function traceOf(
   const events = await eventsIn(cluster, topic, id, options).catch((error) => {
     if (!(error instanceof UnknownTopicError)) throw error;
     throw new NoTraceTopicError(
-      `trace topic ${topic} does not exist. Set traceTopicEnable=true on the brokers.`,
+      cluster.nothing(
+        `trace topic ${topic} does not exist. Set traceTopicEnable=true on the brokers.`,
+        `${id} has a trace`,
+      ),
     );
   });
   return joinConsumptions(events).sort((a, b) => a.timeMs - b.timeMs);

@@ -79,6 +79,7 @@ export async function finishMoves(cluster: Cluster, topic: string): Promise<Fini
 
 async function hostsOf(cluster: Cluster, topic: string): Promise<Map<string, Host>> {
   const hosts = new Map<string, Host>();
+  await cluster.willChange({});
   for (const broker of await cluster.masters()) {
     const { TOPIC_NOT_EXIST } = ResponseCode;
     const answer = await askFor(broker, TOPIC_NOT_EXIST, RequestCode.GET_TOPIC_CONFIG, { topic, lo: "true" });

@@ -8,6 +8,7 @@ import {
   brokerNames,
   brokersOf,
   Cluster,
+  repeatOnlyThere,
   requireMasters,
 } from "../cluster.ts";
 import { attributeChanges, type ConfigChange, type CreateChoice, requireNew } from "../config_change.ts";
@@ -49,7 +50,7 @@ export async function previewTopicCreate(
   choice: CreateChoice,
 ): Promise<TopicChange> {
   const known = await cluster.each(
-    await cluster.mastersToChange(choice),
+    await cluster.mastersToChange(choice, repeatOnlyThere),
     (broker) => topicConfigOf(broker, topic),
   );
   if (!choice.replace) requireNew("topic", topic, known);
@@ -70,6 +71,7 @@ export async function previewTopicUpdate(
 ): Promise<TopicChange> {
   const { configs } = await oneTopic(cluster, topic, choice);
   requireMasters(brokersOf(configs));
+  await cluster.willChange(choice);
   const brokers = configs.map(([broker, before]) => ({
     broker,
     before,
@@ -176,6 +178,7 @@ export async function previewTopicDelete(
   const facts = await oneTopic(cluster, topic, { cluster: choice.cluster });
   const brokers = brokersOf(facts.configs);
   requireMasters(brokers, { isClusterWide: true });
+  await cluster.willChange({ cluster: choice.cluster });
   const { messages } = await topicQueues(cluster, facts);
   return { topic, cluster: choice.cluster, brokers, messages, groups: await topicGroups(cluster, facts) };
 }

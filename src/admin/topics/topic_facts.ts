@@ -66,15 +66,15 @@ export async function oneTopic(cluster: Cluster, topic: string, choice: BrokerCh
     return config === undefined ? [] : [[broker, config] as const];
   });
   if (configs.length > 0) return factsOf(topic, configs, await reservedNames(cluster));
-  throw new UnknownTopicError(`${await noSuchTopic(cluster, topic)} See \`rmq topic list\`.`);
+  throw new UnknownTopicError(await noSuchTopic(cluster, topic, "See `rmq topic list`."));
 }
 
 /** Says that a topic does not exist, and suggests one that does. */
-export async function noSuchTopic(cluster: Cluster, topic: string): Promise<string> {
+export async function noSuchTopic(cluster: Cluster, topic: string, advice: string): Promise<string> {
   // Commands also look for the dead-letter and trace topics, whose names nobody has typed.
   const isTyped = kindOfTopic(topic, new Set()) === "user";
   const known = isTyped ? await cluster.askNameServer((server) => server.topics()).catch(() => []) : [];
-  return doesNotExist("topic", topic, known);
+  return cluster.nothing(`${doesNotExist("topic", topic, known)} ${advice}`, `the topic ${topic} exists`);
 }
 
 function factsOf(topic: string, configs: TopicFacts["configs"], reserved: ReadonlySet<string>): TopicFacts {

@@ -63,8 +63,9 @@ const list = adminCommand({
         failures,
       });
     }
-    if (clients.length === 0) await out.line("No matching client is connected.");
-    else await out.table(tableOf(clients));
+    if (clients.length === 0) {
+      await out.line(cluster.nothing("No matching client is connected.", "such a client is connected"));
+    } else await out.table(tableOf(clients));
     if (unlistedCount > 0) {
       await out.line(`${counted(unlistedCount, "more connection")}; pass TEXT or --limit to see others.`);
     }

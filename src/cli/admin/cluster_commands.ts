@@ -7,7 +7,6 @@ import type { Broker, Cluster } from "../../admin/cluster.ts";
 import { adminCommand } from "./command.ts";
 import { byName } from "../../admin/names.ts";
 import { formatPercent, formatRate } from "../command/text.ts";
-import { noteMasterless } from "./masterless.ts";
 import { deployCommand, restartCommand, upgradeCommand } from "./deployment/deploy.ts";
 import { initCommand } from "./deployment/init.ts";
 import { upCommand } from "./deployment/up.ts";
@@ -23,7 +22,7 @@ const list = adminCommand({
   "inPerSecond", "outPerSecond", "inToday", "outToday", "fullestDisk"}], "masterless": [names], "failures"}`,
   async run(context) {
     const { cluster, out } = context;
-    const masterless = await noteMasterless(context);
+    const masterless = await cluster.masterless();
     const brokers = await cluster.brokers();
     const names = [...new Set(brokers.map((broker) => broker.cluster))].sort(byName);
     const topicCounts = new Map<string, number | null>();

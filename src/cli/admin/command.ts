@@ -66,11 +66,11 @@ export interface CommandSpec<O extends Options> {
   readonly isListing?: true;
   /** The command does not connect to a cluster. */
   readonly isLocal?: true;
-  /** @returns the exit status; by default 0, or 1 if `cluster.failures` is not empty */
+  /** @returns the exit status; by default 0, or 1 if `cluster.errors` is not empty */
   run(context: Context<O>): Promise<number | void>;
 }
 
-/** The shape of `failures` in JSON output: the servers on which a request failed. */
+/** The shape of `failures` in JSON output: the servers that failed, or could not be asked. */
 export const FAILURES = '"failures": [{"peer", "address", "error"}]';
 
 /** A `CommandSpec` with the common options added and the option types erased. */

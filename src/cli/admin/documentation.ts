@@ -48,7 +48,7 @@ const CONVENTIONS = `## Conventions
 
 **Other names.** \`ls\`, \`rm\`, \`add\`, \`edit\` and \`describe\` work for \`list\`, \`delete\`, \`create\`, \`update\` and \`show\`.
 
-**Without a master**, figures come from a slave and may be old. Commands that show lag or throughput warn on standard error, or list those brokers under \`masterless\` in JSON. Name servers forget a stopped broker that has no slave, so its queues are left out.
+**Offline sets.** Every answer names the broker sets whose master has left the routes: on standard error, or under \`failures\` in JSON. A query leaves such a set out, or reads its slave and lists it under \`masterless\`; it still exits with status 0, but never claims that something does not exist. A change reaches the other sets, says what to do for this one, and exits with status 1. Name servers expect a set for a week, or until \`rmq broker forget\`. Apache's name servers forget a set at once.
 
 **Large brokers.** Topics and groups that exceed one response (16 MiB) are read in pages, which requires \`enableSplitMetadata=true\`, the default. Consumer offsets are then read by group, and those of a very large group by topic.
 

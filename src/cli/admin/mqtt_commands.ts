@@ -48,7 +48,7 @@ const sessions = adminCommand({
     )
       .sort((a, b) => byName(a.clientId, b.clientId));
     if (out.isJson) return await out.json({ total, sessions: all, failures: cluster.failures });
-    if (total === 0) return await out.line("No MQTT session matches.");
+    if (total === 0) return await out.line(cluster.nothing("No MQTT session matches.", "a session matches"));
     const nowMs = Date.now();
     await out.table({
       columns: [
@@ -110,12 +110,15 @@ const kick = adminCommand({
       );
     }
     const masters = await cluster.masters(given);
+    // An offline master has no connections, but keeps its sessions.
+    if (discard) await cluster.willChange(given);
     const answers = served(
       await cluster.each(masters, (broker) => kickMqttSession(broker, { clientId, discard })),
     );
     const brokers = answers.filter(([, { found }]) => found).map(([{ name }]) => name);
     if (brokers.length === 0) {
-      throw new Error(`the client ${clientId} ${discard ? "has no session" : "is not connected"}.`);
+      const none = `the client ${clientId} ${discard ? "has no session" : "is not connected"}.`;
+      throw new Error(cluster.nothing(none, `the client ${clientId} has a session`));
     }
     if (out.isJson) return await out.json({ brokers, failures: cluster.failures });
     await out.line(

@@ -42,7 +42,11 @@ const list = adminCommand({
       byName(a.group, b.group) || byName(a.clientId, b.clientId)
     );
     if (out.isJson) return await out.json({ producers: list, failures: cluster.failures });
-    if (list.length === 0) return await out.line("No matching producer is connected.");
+    if (list.length === 0) {
+      return await out.line(
+        cluster.nothing("No matching producer is connected.", "such a producer is connected"),
+      );
+    }
     const nowMs = Date.now();
     await out.table({
       columns: [

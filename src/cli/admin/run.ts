@@ -6,7 +6,7 @@ import { UsageError } from "../../base/usage_error.ts";
 import type { Surroundings } from "../command/command.ts";
 import { printHelp, printUsage } from "../command/help_text.ts";
 import { splitLeadingOptions } from "../command/leading_options.ts";
-import { AllFailedError, Cluster, type Failure } from "../../admin/cluster.ts";
+import { AllFailedError, Cluster } from "../../admin/cluster.ts";
 import { clusterOptionsOf, DEFAULT_TIMEOUT_MS } from "./cluster_options.ts";
 import type { AdminCommand, Family } from "./command.ts";
 import { commandHelp, familyHelp } from "./help.ts";
@@ -77,16 +77,18 @@ export async function runCommand(
     const out = new Output(surroundings, given.json ?? false);
     const status = await command.run({ given, operands, cluster, out, surroundings }) ?? 0;
     if (command.isListing && cluster.isPartial) complain("note: this shows only what your rights cover\n");
-    reportFailures(cluster.failures, path, surroundings);
-    return status === 0 && cluster.failures.length > 0 ? 1 : status;
+    const hasListedThem = out.isJson && command.json!.includes('"failures"');
+    if (!hasListedThem) reportAbsences(cluster, surroundings);
+    reportErrors(cluster, path, surroundings);
+    return status === 0 && cluster.errors.length > 0 ? 1 : status;
   } catch (error) {
     if (error instanceof OutputClosedError) return 0;
-    if (error instanceof AllFailedError) {
-      reportFailures(cluster!.failures, path, surroundings);
-      return 1;
-    }
     if (error instanceof UsageError) return reportUsageError(path, error, surroundings);
-    complain(`rmq ${path}: ${describeError(error)}\n`);
+    if (cluster !== undefined) {
+      reportAbsences(cluster, surroundings);
+      reportErrors(cluster, path, surroundings);
+    }
+    if (!(error instanceof AllFailedError)) complain(`rmq ${path}: ${describeError(error)}\n`);
     return 1;
   } finally {
     for (const { peer, remark } of cluster?.warnings ?? []) complain(`warning: ${peer}: ${remark}\n`);
@@ -100,8 +102,12 @@ function promptingAs(context: string, surroundings: Surroundings): Surroundings 
   return { ...surroundings, ask: ask && ((question) => ask(`[${context}] ${question}`)) };
 }
 
-function reportFailures(failures: readonly Failure[], path: string, { complain }: Surroundings): void {
-  for (const { peer, address, error } of failures) {
+function reportAbsences({ absences }: Cluster, { complain }: Surroundings): void {
+  for (const { peer, error } of absences) complain(`warning: ${peer}: ${error}.\n`);
+}
+
+function reportErrors({ errors }: Cluster, path: string, { complain }: Surroundings): void {
+  for (const { peer, address, error } of errors) {
     const who = peer === address ? peer : `${peer} (${address})`;
     complain(`rmq ${path}: ${who}: ${error}\n`);
   }

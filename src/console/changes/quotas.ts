@@ -63,7 +63,7 @@ function setQuota(view: View, type: QuotaType): Change {
         read: (broker) => limitsAt(broker, change),
         after: (before) => ({ ...before, ...texts }),
         write: (broker) => changeQuota(broker, change),
-      });
+      }, (cluster, choice) => cluster.brokers(choice));
       return { ...plan, next: "/quotas" };
     },
   };

@@ -150,7 +150,7 @@ class Step {
       differences.map(([name, before, after]) =>
         before === UNKNOWN ? `${name}: ${after}` : `${name}: ${before} → ${after}`
       ),
-      [...this.#cluster.failures, ...done],
+      [...this.#cluster.errors, ...done],
     );
     const { warnings } = this.#cluster;
     const address = addressOf(this.#context);

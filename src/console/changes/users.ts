@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Broker, Cluster } from "../../admin/cluster.ts";
+import { userServers } from "../../admin/user_servers.ts";
 import {
   createUser,
   deleteRules,
@@ -53,13 +54,18 @@ interface UserChange {
   write(broker: Broker): Promise<void>;
 }
 
-/** Each broker keeps its own users and quotas, so a change goes to all of them, slaves included. */
+/**
+ * Each broker keeps its own users and quotas, so a change goes to all of them, slaves included.
+ * @param serversOf by default the servers that have users, which name servers may be too
+ */
 export async function planOf(
   input: Input,
   cluster: Cluster,
   { effect, read, after, write }: UserChange,
+  serversOf = userServers,
 ): Promise<Plan> {
-  const states = await cluster.each(await cluster.brokers(input.choice), read);
+  await cluster.willChange(input.choice);
+  const states = await cluster.each(await serversOf(cluster, input.choice), read);
   const brokers = states.map(([broker]) => broker);
   return {
     effect: [`${effect[0]} on ${namesOf(brokers)}`, `在 ${namesOf(brokers)} 上${effect[1]}`],

@@ -8,6 +8,7 @@ import type { ClusterFinding } from "../../admin/checks/cluster_findings.ts";
 import { byName } from "../../admin/names.ts";
 import { type Problem, problemsOf } from "../../admin/checks/problems.ts";
 import { describeError } from "../../admin/checks/sentences.ts";
+import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import { goneOf, observeBrokers, readersOf, type SeenBroker, withMissing } from "./brokers.ts";
 import {
   type GroupState,
@@ -92,6 +93,15 @@ export class Observer {
     return this.#hasRead && Date.now() - this.takenMs < OLD_MS;
   }
 
+  /** The sets whose master was not read in the latest round, so that "none" is not certain. */
+  get unasked(): string[] {
+    const masters = readersOf(this.brokers).filter(({ id }) => id === MASTER_ID).map(({ name }) => name);
+    const others = this.brokers.values().map(({ broker }) => broker.name).filter((name) =>
+      !masters.includes(name)
+    );
+    return [...new Set([...others, ...this.failures.map(({ peer }) => peer)])];
+  }
+
   get hasLooked(): boolean {
     return this.times.latest !== undefined;
   }
@@ -160,7 +170,8 @@ export class Observer {
     const cluster = this.#cluster.asking();
     let startMs: number | undefined;
     try {
-      this.brokers = await observeBrokers(cluster, this.brokers, this.journal);
+      // Absent sets show among the brokers, and are no failure of the round.
+      this.brokers = await observeBrokers(cluster.asking(), this.brokers, this.journal);
       startMs = performance.now();
       this.#hasRead = await this.#readFigures(cluster);
       this.error = undefined;

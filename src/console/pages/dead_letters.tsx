@@ -12,7 +12,7 @@ import { messageRow } from "../messages/row.tsx";
 import type { TopicState } from "../observe/topics.ts";
 import { count, plural } from "../text/numbers.ts";
 import { Actions, Empty, Link, Title } from "../ui/elements.tsx";
-import { live, once, type Screen } from "../ui/screen.tsx";
+import { live, once, type Screen, unaskedText } from "../ui/screen.tsx";
 import { type Column, Filter, nameFilter, PagedTable } from "../ui/table.tsx";
 import type { View } from "../view.ts";
 import { href, withQuery } from "../web/href.ts";
@@ -38,7 +38,9 @@ export function deadLettersScreen(view: View): Screen {
         columns={columns}
         rows={rows}
         keyOf={nameOf}
-        empty={t("No group has dead letters.", "没有死信。")}
+        empty={observer.unasked.length > 0
+          ? unaskedText(view, observer.unasked)
+          : t("No group has dead letters.", "没有死信。")}
       />
     );
   };

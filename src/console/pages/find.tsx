@@ -13,7 +13,7 @@ import type { TopicState } from "../observe/topics.ts";
 import { visible } from "../text/body.ts";
 import { count, plural } from "../text/numbers.ts";
 import { Empty, Link, Section, Title } from "../ui/elements.tsx";
-import { once, type Screen } from "../ui/screen.tsx";
+import { once, type Screen, unaskedText } from "../ui/screen.tsx";
 import { nameFilter, PAGE_ROWS, Table } from "../ui/table.tsx";
 import { moment, type View, wholeNumber } from "../view.ts";
 import { href, withQuery } from "../web/href.ts";
@@ -126,6 +126,7 @@ async function messages(view: View, cluster: Cluster, key: string) {
   const { rows, isCut } = isLocated
     ? await askBrokers(view, cluster, named?.name, key)
     : await askIndexes(view, cluster, topics, key);
+  const unasked = cluster.failures.map(({ peer }) => peer);
   const asked = `${count(topics.length)} / ${count(candidates.length)}`;
   return (
     <Section
@@ -135,7 +136,8 @@ async function messages(view: View, cluster: Cluster, key: string) {
     >
       {rows.length > 0 && <MessageHeads view={view} second={w.topic} />}
       {rows}
-      {rows.length === 0 && nothingFound(view, topics, key)}
+      {rows.length === 0 &&
+        (unasked.length > 0 ? <Empty>{unaskedText(view, unasked)}</Empty> : nothingFound(view, topics, key))}
       <p class="pages">
         <span hidden={isLocated || candidates.length === 0}>
           {t(

@@ -56,11 +56,17 @@ export function Failures({ cluster }: { cluster: Cluster }) {
   const byPeer = [...Map.groupBy(cluster.failures, ({ peer }) => peer)];
   return (
     <>
-      {byPeer.map(([peer, [{ error }]]) => (
-        <Notice level="bad">
-          <b>{peer}</b> {error}
+      {byPeer.map(([peer, [failure]]) => (
+        <Notice level={cluster.absences.includes(failure) ? "warn" : "bad"}>
+          <b>{peer}</b> {failure.error}
         </Notice>
       ))}
     </>
   );
+}
+
+/** Takes the place of "none" while some servers have not answered. */
+export function unaskedText({ t }: View, peers: readonly string[]): string {
+  const names = [...new Set(peers)].join(", ");
+  return t(`${names} could not be asked, and may have some.`, `无法查询 ${names}，其中可能存在结果。`);
 }

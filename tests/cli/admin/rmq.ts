@@ -78,8 +78,9 @@ export class Rmq {
   }
 }
 
-/** Objects whose keys are data. */
+/** Objects whose keys are data, or are documented once for all commands. */
 const OPEN = new Set([
+  "failures",
   "attributes",
   "addresses",
   "properties",

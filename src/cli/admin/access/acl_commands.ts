@@ -47,7 +47,7 @@ const list = adminCommand({
       return acls.flatMap(({ username, rules }) => rules.map((rule) => ({ username, ...rule })));
     });
     if (out.isJson) return await out.json({ rules, failures: cluster.failures });
-    if (rules.length === 0) return await out.line("No rules.");
+    if (rules.length === 0) return await out.line(cluster.nothing("No rules.", "there are rules"));
     await out.table({
       columns: ["USER", "RULE", "SERVERS"].map((head) => ({ head })),
       rows: rules.map((rule) => [rule.username, describeRule(rule), where(rule.servers)]),
@@ -118,7 +118,8 @@ const remove = adminCommand({
       resource === undefined || (rule.resource === resource && rule.policyType === policyType);
     const chosen = async (server: AdminPeer) => (await rulesOf(server, username)).filter(isChosen);
     if ((await readEverywhere(context, chosen)).items.length === 0) {
-      throw new Error(`${username} has no such rule; see rmq acl list ${username}.`);
+      const none = `${username} has no such rule; see rmq acl list ${username}.`;
+      throw new Error(context.cluster.nothing(none, `${username} has such a rule`));
     }
     const what = `${resource === undefined ? "all rules" : `the rule for ${resource}`} of ${username}`;
     await confirm(surroundings, given.yes, `Delete ${what}`);

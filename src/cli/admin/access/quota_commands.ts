@@ -56,7 +56,7 @@ const list = adminCommand({
     const answers = await cluster.each(await cluster.brokers(given), quotaUses);
     const quotas = mergeQuotaUses(answers).filter((one) => key === undefined || isSame(one, key));
     if (out.isJson) return await out.json({ quotas, failures: cluster.failures });
-    if (quotas.length === 0) return await out.line("No quotas.");
+    if (quotas.length === 0) return await out.line(cluster.nothing("No quotas.", "there are quotas"));
     await out.table({
       columns: ["TYPE", "NAME", "QUOTA", "LIMIT", "USED", "DELAYED", "REJECTED", "BROKERS"].map((head) => ({
         head,
@@ -104,7 +104,8 @@ const remove = adminCommand({
     const key = givenKey(given);
     const answers = await cluster.each(await cluster.brokers(given), quotaUses);
     if (!answers.some(([, uses]) => uses.some((use) => isSame(use, key)))) {
-      throw new Error(`${describeQuota(key)} is not set; see rmq quota list.`);
+      const quota = describeQuota(key);
+      throw new Error(cluster.nothing(`${quota} is not set; see rmq quota list.`, `${quota} is set`));
     }
     await confirm(surroundings, given.yes, `Delete ${describeQuota(key)}`);
     const limits = Object.fromEntries(limitsOf(key.type).map((limit) => [limit, null]));

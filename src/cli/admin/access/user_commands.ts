@@ -5,12 +5,13 @@ import { passwordWeakness } from "../../../access/passwords.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import type { AdminPeer } from "../../../requests/ask.ts";
 import { readUsers, writeUsers } from "../../../admin/user_copy.ts";
+import { userServers } from "../../../admin/user_servers.ts";
 import { createUser, deleteUser, getUser, listUsers, updateUser } from "../../../admin/users.ts";
 import { findWord, USER_STATUSES, USER_TYPES, type UserInfo } from "../../../protocol/bodies/users.ts";
 import type { Surroundings } from "../../command/command.ts";
 import { confirm } from "../../command/confirm.ts";
 import { adminCommand, brokerOptions, FAILURES, yesOption } from "../command.ts";
-import { CHANGED_JSON, changeEverywhere, readEverywhere, userOperand, userServers } from "./user_servers.ts";
+import { CHANGED_JSON, changeEverywhere, readEverywhere, userOperand } from "./user_servers.ts";
 
 const GENERATED_PASSWORD_BYTES = 16;
 
@@ -34,7 +35,7 @@ const list = adminCommand({
       (await listUsers(server)).map(({ password: _, ...user }) => user);
     const { items: users, where } = await readEverywhere(context, read);
     if (out.isJson) return await out.json({ users, failures: cluster.failures });
-    if (users.length === 0) return await out.line("No users.");
+    if (users.length === 0) return await out.line(cluster.nothing("No users.", "there are users"));
     await out.table({
       columns: ["USER", "TYPE", "STATUS", "SERVERS"].map((head) => ({ head })),
       rows: users.map((
@@ -63,6 +64,7 @@ const create = adminCommand({
       `Created user ${username}`,
       { username, ...generated },
       (server) => createUser(server, { ...user, ...generated }),
+      (set) => `run \`rmq user copy SOURCE --broker ${set}\``,
     );
     if (!out.isJson && generated.password !== undefined) await out.line(`Password: ${generated.password}`);
   },
@@ -99,8 +101,13 @@ const remove = adminCommand({
   json: `{"username", ${CHANGED_JSON}}`,
   async run(context) {
     const { cluster, given, operands: [username], surroundings } = context;
-    const found = await cluster.each(await userServers(context), (server) => getUser(server, username));
-    if (found.every(([, user]) => user === undefined)) throw new Error(`unknown user ${username}.`);
+    const found = await cluster.each(
+      await userServers(cluster, given),
+      (server) => getUser(server, username),
+    );
+    if (found.every(([, user]) => user === undefined)) {
+      throw new Error(cluster.nothing(`unknown user ${username}.`, `the user ${username} exists`));
+    }
     await confirm(surroundings, given.yes, `Delete user ${username} and its rules`);
     await changeEverywhere(
       context,

@@ -15,7 +15,6 @@ import {
 } from "../../../admin/brokers/broker_state.ts";
 import { type Broker, identityOf } from "../../../admin/cluster.ts";
 import { adminCommand, brokerOptions } from "../command.ts";
-import { noteMasterless } from "../masterless.ts";
 
 const list = adminCommand({
   name: "list",
@@ -31,7 +30,7 @@ const list = adminCommand({
  "masterless": [names], "failures"}`,
   async run(context) {
     const { cluster, given, out } = context;
-    const masterless = await noteMasterless(context, given);
+    const masterless = await cluster.masterless(given);
     const brokers = await cluster.brokers(given);
     const infos = await cluster.each(brokers, runtimeInfo);
     const states = infos.map(([broker, info]) => [broker, brokerState(info), versionText(info)] as const);

@@ -222,29 +222,33 @@ const forget = adminCommand({
   name: "forget",
   summary: "Stop expecting brokers that are gone for good",
   help:
-    "Name servers remember a broker that has left for a week, and rmq doctor reports it. In a set with automatic " +
+    "Name servers remember a broker that has left for a week: rmq doctor reports it, and changes that miss its " +
+    "whole set fail. Without ID, forgets every member of a set that is offline. In a set with automatic " +
     "failover, this also removes the member, and its id is never used again. To bring a removed member back, delete " +
     "brokerIdentity in its store. " +
     "Removing all members retires the set: the next broker of that name becomes master, whatever it has.",
-  operands: [brokerOperand, { name: "ID", isRepeated: true }],
+  operands: [brokerOperand, { name: "ID", isOptional: true, isRepeated: true }],
   options: { ...controllerOption, ...yesOption },
   examples: [
     ["broker forget broker-a 3", "Remove a member whose machine is gone for good"],
-    ["broker forget broker-b 0 1", "Forget a retired master and its slave"],
+    ["broker forget broker-b", "Forget a retired set"],
   ],
   async run(context) {
     const { cluster, given, operands: [brokerName, ...idTexts], out } = context;
-    const ids = [...new Set(idTexts.map((text) => numberOption("ID", text, 0, { min: 0 })))];
+    const named = [...new Set(idTexts.map((text) => numberOption("ID", text, 0, { min: 0 })))];
     const addresses = given.controller === undefined
       ? await findControllers(cluster)
       : splitAddresses(given.controller);
     const api = addresses.length === 0 ? undefined : controllerApi(cluster, addresses);
-    const set = (await api?.replicas([brokerName]))?.get(brokerName);
+    const known = (await api?.replicas([brokerName]))?.get(brokerName);
+    // A name server that was down may still miss a set that the controllers have retired.
+    const set = known?.replicas.length ? known : undefined;
+    const ids = named.length > 0 ? named : await idsOfOfflineSet(cluster, brokerName, set);
     const gone = set === undefined
       ? await confirmAbsent(context, brokerName, ids)
       : await removeMembers(context, api!, set, brokerName, ids);
     // With --controller, there may be no name server to tell.
-    const view = set === undefined ? cluster : cluster.asking();
+    const view = set === undefined || given.controller === undefined ? cluster : cluster.asking();
     for (const { address } of gone) {
       await forgetBroker(view, { name: brokerName, address }).catch((error) => set ?? Promise.reject(error));
     }
@@ -257,6 +261,22 @@ type Forgotten = readonly { id: number; address: string }[];
 
 const membersText = (members: Forgotten) =>
   members.map(({ id, address }) => `${id} (${printable(address)})`).join(", ");
+
+/** @param set what the controllers know of it @throws Error if a member runs, or none is known */
+async function idsOfOfflineSet(
+  cluster: Cluster,
+  name: string,
+  set: ReplicasInfo | undefined,
+): Promise<number[]> {
+  const isRunning = set === undefined
+    ? (await cluster.info()).brokerAddrTable.has(name)
+    : set.replicas.some(({ alive }) => alive);
+  if (isRunning) throw new Error(`${name} is running. Name the ID of each member that is gone for good.`);
+  const ids = set?.replicas.map(({ brokerId }) => brokerId) ??
+    (await absentMembers(cluster, name)).map(({ id }) => id);
+  if (ids.length === 0) throw new Error(`no controller knows ${name}, and no name server misses it.`);
+  return ids;
+}
 
 async function confirmAbsent({ cluster, given, surroundings }: Forgetting, name: string, ids: number[]) {
   const absent = await absentMembers(cluster, name);

@@ -7,6 +7,7 @@ import { adminCommand } from "../command.ts";
 import { clusterHealth } from "../../../admin/checks/cluster_checks.ts";
 import { describeError } from "../../../admin/checks/sentences.ts";
 import { type ClusterFinding, describeClusterFinding } from "../../../admin/checks/cluster_findings.ts";
+import { definitionFindings, describeDefinitionFinding } from "./definitions.ts";
 import { describeMachineFinding, machineFinding } from "./findings.ts";
 import { type Check, checksOf, printChecks } from "./report.ts";
 import { runningBrokerPairs } from "./running.ts";
@@ -43,7 +44,10 @@ export const doctorCommand = adminCommand({
   json:
     `{"checks": [{"check", "state": ok|warning|problem, "finding", "advice", "code", "values": {name: value}}],
  "problems", "warnings"}`,
-  async run({ cluster, given, out, surroundings }) {
+  async run(context) {
+    const { given, out, surroundings } = context;
+    // Servers that fail or are absent are findings, and are not reported a second time.
+    const cluster = context.cluster.asking();
     if (given.local && given.probe) throw new UsageError("--probe needs the cluster; leave out --local.");
     const local = await localChecks(given.configFile, given.local ? undefined : cluster);
     const checks = [
@@ -58,15 +62,16 @@ export const doctorCommand = adminCommand({
 
 async function remoteChecks(cluster: Cluster): Promise<Check[]> {
   const { findings } = await clusterHealth(cluster);
-  const security = findings.some(({ code }) => code === "checksNarrowed")
-    ? []
-    : await clusterSecurity(cluster);
+  const [definitions, security] = findings.some(({ code }) => code === "checksNarrowed")
+    ? [[], []]
+    : await Promise.all([definitionFindings(cluster), clusterSecurity(cluster)]);
   // The security checks say more about a certificate that they have seen in a handshake.
   const isRepeat = ({ code, values: { broker } }: ClusterFinding) =>
     code.startsWith("brokerCertificate") &&
     security.some(({ code, values }) => code.startsWith("certificateExpir") && values.server === broker);
   return [
     ...checksOf(findings.filter((finding) => !isRepeat(finding)), describeClusterFinding),
+    ...checksOf(definitions, describeDefinitionFinding),
     ...checksOf(security, describeSecurityFinding),
   ];
 }

@@ -16,7 +16,6 @@ import {
 } from "../../../admin/groups/group_status.ts";
 import { oldestText, showStatus, STATUS_JSON, statusJson } from "./status_text.ts";
 import { UsageError } from "../../../base/usage_error.ts";
-import { noteMasterless } from "../masterless.ts";
 
 const options = {
   ...brokerOptions,
@@ -57,7 +56,7 @@ STATUS: ${STATUS_JSON}`,
     if (given.topic !== undefined && operands.length === 0) {
       throw new UsageError("a topic can be selected only with a group.");
     }
-    const masterless = await noteMasterless(context, given);
+    const masterless = await context.cluster.masterless(given);
     await (operands.length === 0 ? allGroups : oneGroupOnly)(context, masterless);
   },
 });
@@ -100,7 +99,8 @@ async function allGroups(
     return await out.json({ groups, lag: total, masterless, failures: cluster.failures });
   }
   if (rows.length === 0) {
-    return await out.line(lags.length === 0 ? "No group has consumed anything yet." : "No group is behind.");
+    const none = lags.length === 0 ? "No group has consumed anything yet." : "No group is behind.";
+    return await out.line(cluster.nothing(none, "a group is behind"));
   }
   await out.table({
     columns: [

@@ -7,7 +7,6 @@ import { offsetResetCommand } from "./offset_reset.ts";
 import { listed } from "../../command/text.ts";
 import { groupProgress } from "../../../admin/groups/group_progress.ts";
 import { applyOffsetClone, previewOffsetClone } from "../../../admin/groups/offset_changes.ts";
-import { noteMasterless } from "../masterless.ts";
 
 const show = adminCommand({
   name: "show",
@@ -23,7 +22,7 @@ const show = adminCommand({
   "lastConsumedMs"}], "masterless": [names], "failures"}`,
   async run(context) {
     const { cluster, given, operands, out } = context;
-    const masterless = await noteMasterless(context, given);
+    const masterless = await cluster.masterless(given);
     const [group, topic] = operands;
     const { queues } = await groupProgress(cluster, group, { ...given, topic });
     if (out.isJson) {

@@ -39,7 +39,11 @@ export const groupPendingCommand = adminCommand({
       }));
       return await out.json({ group, count, messages: listed, failures: cluster.failures });
     }
-    if (count === 0) return await out.line(`${group} has no pending messages.`);
+    if (count === 0) {
+      return await out.line(
+        cluster.nothing(`${group} has no pending messages.`, `${group} has pending messages`),
+      );
+    }
     const nowMs = Date.now();
     const hasMembers = messages.some(({ member }) => member !== undefined);
     const hasClients = messages.some(({ client }) => client !== undefined);

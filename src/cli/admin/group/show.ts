@@ -61,7 +61,8 @@ const list = adminCommand({
       return await out.json({ groups: json, failures: cluster.failures });
     }
     if (rows.length === 0) {
-      return await out.line(operands.length === 0 ? "No groups." : "No matching groups.");
+      const which = operands.length === 0 ? "groups" : "matching groups";
+      return await out.line(cluster.nothing(`No ${which}.`, `there are ${which}`));
     }
     await out.table({
       columns: [
@@ -226,7 +227,9 @@ const members = adminCommand({
     }
     if (online === undefined) {
       await oneGroup(cluster, group, given);
-      return await out.line(`No consumer of ${group} is connected.`);
+      return await out.line(
+        cluster.nothing(`No consumer of ${group} is connected.`, `${group} has consumers`),
+      );
     }
     await out.facts([
       ["Consumes", consumesText(online, popping.has(group))],

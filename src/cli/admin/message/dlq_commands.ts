@@ -7,6 +7,7 @@ import {
   deadLetterGroups,
   type Letter,
   type LetterChoice,
+  noMatchingLetters,
   previewDrop,
   selectLetters,
 } from "../../../admin/messages/dead_letters.ts";
@@ -46,7 +47,9 @@ const list = adminCommand({
   async run({ cluster, given, operands, out }) {
     const groups = await deadLetterGroups(cluster, { ...given, pattern: operands[0] });
     if (out.isJson) return await out.json({ groups, failures: cluster.failures });
-    if (groups.length === 0) return await out.line("No group has dead letters.");
+    if (groups.length === 0) {
+      return await out.line(cluster.nothing("No group has dead letters.", "a group has dead letters"));
+    }
     const nowMs = Date.now();
     await out.table({
       columns: [
@@ -89,7 +92,7 @@ const show = adminCommand({
       const json = letters.map((letter) => letterJson(group, letter));
       return await out.json({ group, letters: json, isCut, failures: cluster.failures });
     }
-    if (letters.length === 0) return await out.line(`${group} has no matching dead letters.`);
+    if (letters.length === 0) return await out.line(noMatchingLetters(cluster, group));
     await showLetters(out, group, letters);
     if (isCut) await out.line(`These are the first ${limit}; see --limit and --from.`);
   },

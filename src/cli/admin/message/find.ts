@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { UsageError } from "../../../base/usage_error.ts";
+import type { Cluster } from "../../../admin/cluster.ts";
 import { BODY_ENCODINGS, plainBody } from "../../../admin/messages/message_body.ts";
 import {
   type Located,
@@ -22,6 +23,8 @@ const bodyOptions = {
   as: { value: "gbk|hex", help: "Show the body as GBK text, or as a hex dump" },
 } as const;
 
+const ONE_MESSAGE_JSON = `${MESSAGE_JSON}\nwith "failures"\n${WHEREABOUTS_JSON}`;
+
 const get = adminCommand({
   name: "get",
   summary: "Show a message, and what has become of it",
@@ -39,14 +42,14 @@ const get = adminCommand({
     ["message get AC11000200012A139A5C8E3B7F8C0000", "Look up a message ID from a producer's log"],
     ["message get AC11000200012A139A5C8E3B7F8C0000 --body > body", "Save the body to a file"],
   ],
-  json: `${MESSAGE_JSON}\n${WHEREABOUTS_JSON}`,
+  json: ONE_MESSAGE_JSON,
   async run(context) {
     const { cluster, given, operands: [key], surroundings } = context;
     const messages = preferringId(
       (await locateMessages(cluster, { key, topic: given.topic }, given)).messages,
       key,
     );
-    if (messages.length === 0) throw new Error(whyNotFound(key, given.topic));
+    if (messages.length === 0) throw new Error(whyNotFound(cluster, key, given.topic));
     // On Apache brokers, retries and dead letters are found beside their original.
     const originals = messages.filter(({ message }) => !isCopyTopic(message.topic));
     const candidates = originals.length > 0 ? originals : messages;
@@ -61,12 +64,12 @@ const get = adminCommand({
   },
 });
 
-async function show({ given, out }: Context<typeof bodyOptions>, located: Located): Promise<void> {
+async function show({ cluster, given, out }: Context<typeof bodyOptions>, located: Located): Promise<void> {
   const encoding = BODY_ENCODINGS.find((name) => name === given.as?.toLowerCase());
   if (given.as !== undefined && encoding === undefined) {
     throw new UsageError(`--as takes gbk or hex, not ${given.as}.`);
   }
-  if (out.isJson) await out.json(locatedJson(located));
+  if (out.isJson) await out.json({ ...locatedJson(located), failures: cluster.failures });
   else await showMessage(out, located, encoding);
 }
 
@@ -76,9 +79,12 @@ async function writeBody(message: ReceivedMessage, out: Context["out"]): Promise
   await out.write(body);
 }
 
-export function whyNotFound(key: string, topic: string | undefined): string {
+function whyNotFound(cluster: Cluster, key: string, topic: string | undefined): string {
   const where = topic === undefined ? "no topic that you may read has a" : `${topic} has no`;
-  return `${where} message with the key or ID ${key}; it was never stored, or has expired.`;
+  return cluster.nothing(
+    `${where} message with the key or ID ${key}; it was never stored, or has expired.`,
+    `there is a message with the key or ID ${key}`,
+  );
 }
 
 export const searchOptions = {
@@ -120,7 +126,7 @@ ${WHEREABOUTS_JSON}`,
       }
       if (isCut) await out.line("There may be more; narrow the search with TOPIC, --from or --to.");
     }
-    if (messages.length === 0) throw new Error(whyNotFound(key, topic));
+    if (messages.length === 0) throw new Error(whyNotFound(cluster, key, topic));
   },
 });
 
@@ -130,7 +136,7 @@ const at = adminCommand({
   operands: [topicOperand, { name: "QUEUE" }, { name: "OFFSET" }],
   options: { ...brokerOptions, ...bodyOptions },
   examples: [["message at orders 3 1207 -b broker-a", "Show the message at offset 1207 of queue 3"]],
-  json: `${MESSAGE_JSON}\n${WHEREABOUTS_JSON}`,
+  json: ONE_MESSAGE_JSON,
   async run(context) {
     const { cluster, given, operands, out } = context;
     const [topic] = operands;

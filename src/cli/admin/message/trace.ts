@@ -54,14 +54,19 @@ ${WHEREABOUTS_JSON}`,
     }
     if (trace.length + messages.length === 0) {
       throw new Error(
-        `no message ${id}, and no trace of it in ${topic}: it was never stored, or has expired.`,
+        cluster.nothing(
+          `no message ${id}, and no trace of it in ${topic}: it was never stored, or has expired.`,
+          `there is a message ${id}`,
+        ),
       );
     }
     for (const one of messages) {
       await showWhereabouts(out, one);
       await out.line();
     }
-    if (trace.length === 0) return await out.line(`No client has recorded a trace in ${topic}.`);
+    if (trace.length === 0) {
+      return await out.line(cluster.nothing(`No client has recorded a trace in ${topic}.`, "it has a trace"));
+    }
     await out.table({
       columns: [
         { head: "TIME" },

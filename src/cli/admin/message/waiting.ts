@@ -47,7 +47,11 @@ ${WHEREABOUTS_JSON}`,
       if (out.isJson) {
         return await out.json({ messages: messages.map(locatedJson), isCut, failures: cluster.failures });
       }
-      if (messages.length === 0 && !isCut) return await out.line(`${topic} has no ${state} messages.`);
+      if (messages.length === 0 && !isCut) {
+        return await out.line(
+          cluster.nothing(`${topic} has no ${state} messages.`, `${topic} has ${state} messages`),
+        );
+      }
       const nowMs = Date.now();
       await out.table({
         columns: [

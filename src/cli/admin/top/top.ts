@@ -8,7 +8,6 @@ import { adminCommand, brokerOptions, type Context } from "../command.ts";
 import { describeError } from "../../../admin/checks/sentences.ts";
 import { TopScreen, type View } from "./screen.ts";
 import { type Snapshot, takeSnapshot, type TopRates, topRates } from "../../../admin/checks/snapshot.ts";
-import { noteMasterless } from "../masterless.ts";
 import { type TopProblem, topProblems } from "./problems.ts";
 
 const DEFAULT_INTERVAL_MS = 2000;
@@ -72,7 +71,7 @@ async function once(context: Context<typeof options>, intervalMs: number): Promi
   const before = await sample(context);
   await setTimeout(intervalMs);
   const rates = topRates(before, await sample(context));
-  const masterless = await noteMasterless(context, context.given);
+  const masterless = await cluster.masterless(context.given);
   const problems = await topProblems(cluster);
   if (out.isJson) return await out.json({ ...rates, problems, masterless, failures: cluster.failures });
   const screen = new TopScreen(out);
@@ -129,7 +128,8 @@ async function live(context: Context<typeof options>, intervalMs: number): Promi
   };
   const draw = async () => {
     const { columns, rows } = surroundings.terminal!;
-    const failures = cluster.failures.map(({ peer, error }) => `${peer}: ${error}`);
+    // The problems name the absent sets.
+    const failures = cluster.errors.map(({ peer, error }) => `${peer}: ${error}`);
     const notes = [
       ...problem === undefined ? [] : [problem],
       ...brokerNotes(first, samples.at(-1)!, problems),

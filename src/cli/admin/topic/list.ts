@@ -46,7 +46,8 @@ export const topicListCommand = adminCommand({
     if (given.quiet) return await out.write(topics.map(({ topic }) => `${topic}\n`).join(""));
     if (topics.length === 0) {
       const hint = given.all ? "" : " Use --all to include system topics.";
-      return await out.line(`No ${operands.length === 0 ? "" : "matching "}topics.${hint}`);
+      const which = operands.length === 0 ? "topics" : "matching topics";
+      return await out.line(cluster.nothing(`No ${which}.${hint}`, `there are ${which}`));
     }
     const nowMs = Date.now();
     await out.table({

@@ -81,11 +81,16 @@ const route = adminCommand({
   operands: [topicOperand],
   examples: [["topic route orders", "Query the first name server that responds"]],
   json: `{"topic", "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm",
-  "addresses": {id: address}}], "orderConfig"}`,
+  "addresses": {id: address}}], "orderConfig", "failures"}`,
   async run({ cluster, operands, out }) {
     const [topic] = operands;
     const route = await cluster.askNameServer((nameServer) => nameServer.topicRoute(topic));
-    if (route === undefined) throw new Error(`no route for topic ${topic}. See \`rmq topic list\`.`);
+    await cluster.noteAbsences();
+    if (route === undefined) {
+      throw new Error(
+        cluster.nothing(`no route for topic ${topic}. See \`rmq topic list\`.`, `the topic ${topic} exists`),
+      );
+    }
     const brokers = route.queueDatas.map((queues) => {
       const data = route.brokerDatas.find(({ brokerName }) => brokerName === queues.brokerName);
       return {
@@ -97,7 +102,14 @@ const route = adminCommand({
         addresses: Object.fromEntries(data?.brokerAddrs ?? []),
       };
     }).sort((a, b) => byName(a.broker, b.broker));
-    if (out.isJson) return await out.json({ topic, brokers, orderConfig: route.orderTopicConf ?? null });
+    if (out.isJson) {
+      return await out.json({
+        topic,
+        brokers,
+        orderConfig: route.orderTopicConf ?? null,
+        failures: cluster.failures,
+      });
+    }
     await out.table({
       columns: [
         { head: "CLUSTER", isFlexible: true, isOptional: true },

@@ -306,9 +306,18 @@ test("with the master offline, queries go to the slave and changes are rejected"
   while ("0" in (await rmq.json("topic", "route", "ghost")).brokers[0].addresses) await setTimeout(2);
   try {
     const ofSlave = ["-b", "broker-s"];
-    assert.match(await rmq.ok("topic", "list", ...ofSlave), /^kept +NORMAL +8 +RW +broker-s$/m);
-    assert.match(await rmq.ok("group", "list", ...ofSlave), /^keepers +0 /m);
-    assert.match(await rmq.ok("broker", "clean", "log", "--yes", ...ofSlave), /^broker-s\[1\]: asked/);
+    const fromSlave = async (...args: string[]) => {
+      const { status, out, err } = await rmq.run(args);
+      assert.equal(status, 0);
+      assert.match(err, /^warning: broker-s: no master is registered/);
+      return out;
+    };
+    assert.match(await fromSlave("topic", "list", ...ofSlave), /^kept +NORMAL +8 +RW +broker-s$/m);
+    assert.match(await fromSlave("group", "list", ...ofSlave), /^keepers +0 /m);
+    assert.match(
+      (await rmq.run(["broker", "clean", "log", "--yes", ...ofSlave])).out,
+      /^broker-s\[1\]: asked/,
+    );
     const sentence = /cannot change broker-s: the master is offline\./;
     assert.match(await rmq.fails("topic", "update", "kept", "--perm", "r", ...ofSlave), sentence);
     assert.match(await rmq.fails("topic", "delete", "kept", "--yes"), sentence);
@@ -321,11 +330,14 @@ test("with the master offline, queries go to the slave and changes are rejected"
       await rmq.fails("message", "send", "ghost", "x"),
       /topic ghost has no writable queue/,
     );
-    assert.equal(await rmq.ok("topic", "list", "ghost", "-q"), "");
+    assert.equal(await fromSlave("topic", "list", "ghost", "-q"), "");
     for (const family of ["topic", "group"]) {
       const { status, out, err } = await rmq.run([family, "create", "partly"]);
       assert.match(out, /^Created partly .*on broker-a\.$/m);
-      assert.match(err, /broker-s .*: the master is offline; repeat the command when it is back\n$/);
+      assert.match(
+        err,
+        /broker-s .*: the master is offline; repeat the command with --broker broker-s when it is back\n$/,
+      );
       assert.equal(status, 1);
     }
     assert.match(await rmq.fails("topic", "create", "new", ...ofSlave), /broker-s: no master is registered/);
