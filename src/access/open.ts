@@ -31,7 +31,7 @@ export interface AccessOptions {
   /** Counts the connections of users. */
   readonly quotas?: Quotas;
   readonly isSlave?: boolean;
-  /** Of a member of a broker set. It applies to `users`. */
+  /** Set on a member of a broker set. The lease applies to `users`. */
   readonly lease?: AccessLease | undefined;
   /** Decides in place of `users`. */
   readonly plain?: PlainAcl | undefined;

@@ -62,9 +62,9 @@ export type Answers<P, T> = [peer: P, answer: T][];
 export interface ClusterOptions {
   /** Addresses separated by `;`. */
   readonly nameServers: string;
-  /** Per request. */
+  /** The timeout of each request. */
   readonly timeoutMs: number;
-  /** For clusters with access control. */
+  /** Needed if the cluster has access control. */
   readonly credentials?: Credentials | undefined;
   readonly tls?: ClientTls | undefined;
 }

@@ -118,7 +118,7 @@ export function libraryName(library: Library | null): string | undefined {
   return library === null ? undefined : `${library.name} ${library.version ?? ""}`.trim();
 }
 
-/** Of idle clients, those with an id come first: the others are mostly tools and brokers. */
+/** Among idle clients, those with an id come first: the others are mostly tools and brokers. */
 function busiestFirst(a: Client, b: Client): number {
   return rateOf(b) - rateOf(a) || Number(a.clientId === null) - Number(b.clientId === null) ||
     byName(nameOf(a), nameOf(b));

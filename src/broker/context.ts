@@ -35,7 +35,7 @@ export interface ProtocolReport extends PortReport {
   readonly families: readonly Family[];
   /** Subscriptions that get nothing, because their topic or the broker is not readable. */
   pausedSubscriptions?(): number;
-  /** Of subscribers that are in no consumer group. */
+  /** The backlogs of subscribers that are in no consumer group. */
   backlogs?(limits: BacklogLimits): Promise<SubscriberBacklog[]>;
   /** Called before log files are deleted. @returns a function that tells afterwards what such subscribers have lost */
   beforeDeletion?(): Promise<() => SubscriberLoss[]>;
@@ -59,14 +59,14 @@ export interface BrokerContext {
   readonly storeHost: HostAddress & { port: number };
   /** The `host:port` that clients are given. */
   readonly address: () => string;
-  /** For requests to name servers and other brokers. */
+  /** Sends requests to name servers and other brokers. */
   readonly client: RemotingClient;
   /** Filled as they open. */
   readonly remotingPorts: { readonly connections?: Iterable<SocketConnection> }[];
   readonly grpc: GrpcReport;
   /** Answers the MQTT servers of other masters. Also set if this master has no MQTT port. */
   readonly mqttMaster: { answer?: Handler };
-  /** By name in lower case. */
+  /** The open ports, by protocol name in lower case. */
   readonly protocols: Map<string, ProtocolReport>;
   /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
   readonly onStop: (step: () => unknown) => void;

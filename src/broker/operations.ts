@@ -84,7 +84,7 @@ interface BrokerView extends
   > {
   /** The operations authorize nothing; their caller does. */
   readonly access: Access;
-  /** At least as strict as `access`. */
+  /** The gRPC port's access control, which is at least as strict as `access`. */
   readonly grpcAccess: Access;
   readonly topics: Pick<BrokerParts["topics"], "get">;
   readonly deletedTopics: Pick<BrokerParts["deletedTopics"], "ends">;

@@ -73,7 +73,7 @@ export interface ConsumerOptions {
    * throws, the batch is retried later, one message per call.
    */
   onMessages: (messages: ReceivedMessage[]) => void | Promise<void>;
-  /** For clusters with access control. */
+  /** Needed if the cluster has access control. */
   credentials?: Credentials;
   /** Connect to name servers and brokers with TLS. */
   tls?: ClientTls | undefined;
@@ -104,7 +104,7 @@ interface OwnedQueue extends RoutedQueue {
   subscription: SubscriptionData;
   nextOffset: number;
   readonly dropping: AbortController;
-  /** Its previous owner may still be at work, so `nextOffset` is not to be committed. */
+  /** The queue's previous owner may still be at work, so `nextOffset` is not to be committed. */
   isAwaited: boolean;
   /** The handler call in progress, or the last. */
   handling?: Promise<void>;

@@ -53,7 +53,7 @@ export interface PopConsumerOptions {
   retryDelaysMs?: readonly number[];
   /** If it throws, the whole batch is retried, one message per call. */
   onMessages: (messages: ReceivedMessage[]) => void | Promise<void>;
-  /** For clusters with access control. */
+  /** Needed if the cluster has access control. */
   credentials?: Credentials;
   /** Connect to name servers and brokers with TLS. */
   tls?: ClientTls | undefined;
@@ -84,7 +84,7 @@ export class PopConsumer extends EventSource {
   #api: PopApi;
   #receiver: Receiver = { clientId: newClientId() };
   #subscription: SubscriptionData;
-  /** By `loopKey`. */
+  /** The running loops, by `loopKey`. */
   #loops = new Map<string, { address: string; ended: Promise<void> }>();
   /** Handler calls in progress. */
   #handling = new Set<Promise<void>>();

@@ -59,7 +59,7 @@ export interface ProducerOptions {
   injectTraceContext?: ((carrier: Record<string, string>) => void) | undefined;
   /** Answers transaction checks. Without it, the answer is UNKNOWN and the broker checks again. */
   decide?: Decide;
-  /** For clusters with access control. */
+  /** Needed if the cluster has access control. */
   credentials?: Credentials | undefined;
   /** Connect to name servers and brokers with TLS. */
   tls?: ClientTls | undefined;

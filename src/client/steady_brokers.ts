@@ -12,7 +12,7 @@ interface Known {
 
 export class SteadyBrokers {
   readonly #keepMs: number;
-  /** By topic and broker name. */
+  /** The known brokers, by topic and broker name. */
   readonly #topics = new Map<string, Map<string, Known>>();
 
   constructor(keepMs: number) {

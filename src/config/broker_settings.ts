@@ -28,7 +28,7 @@ import { haProtection, haProtectionArea, tlsArea, tlsSettings } from "./keys/tls
 import { topicArea } from "./keys/topics.ts";
 import { transactionArea } from "./keys/transactions.ts";
 
-/** In the order of the documentation and of `-p`. */
+/** The areas in the order of the documentation and of `-p`. */
 export const brokerAreas = [
   identityArea,
   networkArea,

@@ -32,7 +32,7 @@ export interface GrpcSecurity {
 
 export interface LoadedWithProxy extends Loaded<BrokerSettings> {
   readonly grpcSecurity?: GrpcSecurity;
-  /** In addition to those of `configuration`. */
+  /** Warnings in addition to those of `configuration`. */
   readonly proxyWarnings?: readonly string[];
 }
 

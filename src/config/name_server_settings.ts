@@ -11,7 +11,7 @@ import {
 import { nameServerAccessArea } from "./keys/security.ts";
 import { tlsArea, tlsSettings } from "./keys/tls.ts";
 
-/** In the order of the documentation and of `-p`. */
+/** The areas in the order of the documentation and of `-p`. */
 export const nameServerAreas = [
   nameServerNetworkArea,
   nameServerArea,

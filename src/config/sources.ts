@@ -16,7 +16,7 @@ export interface Source {
   readonly entries: readonly SourceEntry[];
   /** The entries come from a file, or will be saved to one. */
   readonly isInFile?: boolean;
-  /** The same file as Java reads it. */
+  /** The file's entries as Java reads them. */
   readonly javaEntries?: Source["entries"];
 }
 

@@ -77,7 +77,7 @@ export class Controller {
     this.#tick(0);
   }
 
-  /** As of the last round. */
+  /** The status at the last round. */
   get status(): ControllerStatus {
     return this.#status;
   }

@@ -179,7 +179,7 @@ function designate(view: KnownView, id: number, isUnclean: boolean): Decision {
   return elected(view, id, "ordered, outside the in-sync set");
 }
 
-/** For a set whose master is absent or not alive. */
+/** Explains why a set's master is absent or not alive. */
 export function whyNoMaster(view: KnownView): string {
   const { record, brokerName } = view;
   if (record.phase === "new") return `${brokerName} waits for its first broker`;

@@ -38,7 +38,7 @@ interface Broker {
   readonly identity: Identity;
   heartbeat: MemberHeartbeat;
   connection: Connection;
-  /** On the clock of `awakeMs`. */
+  /** A time on the clock of `awakeMs`. */
   heardMs: number;
   freshSinceMs: number;
   doubtedUntilMs: number;

@@ -21,7 +21,7 @@ export interface LastHeartbeat {
   readonly waitsForWholeSet: boolean;
   /** False once half of the broker's timeout has passed, or if it has just failed to answer. */
   readonly isFresh: boolean;
-  /** It has been fresh without interruption for half of its timeout. */
+  /** The heartbeat has been fresh without interruption for half of its timeout. */
   readonly isSteady: boolean;
 }
 

@@ -44,7 +44,7 @@ export interface Backend extends Shared {
   /** Undefined in a proxy. */
   readonly local: Operations | undefined;
   readonly routes: TopicRoutes;
-  /** For requests to other brokers that are made for a client. */
+  /** Sends the requests to other brokers that are made for a client. */
   readonly forwarder: Pick<RemotingClient, "request">;
   /** See `Lending.onWaived`. */
   readonly onWaived?: () => void;

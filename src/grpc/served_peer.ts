@@ -63,7 +63,7 @@ export class ServedPeer implements Peer, ConnectionListener {
   #callBytes = 0;
   readonly #socket: Socket;
   readonly #connectedMs: number;
-  /** Of the last admitted call. */
+  /** The head of the last admitted call. */
   #head: RequestHead | undefined;
   #user: string | undefined;
 
@@ -99,7 +99,7 @@ export class ServedPeer implements Peer, ConnectionListener {
     return this.connection.queuedBytes;
   }
 
-  /** Its clients. A load balancer may carry several, each with a stream of its own. */
+  /** The peer's clients. A load balancer may carry several, each with a stream of its own. */
   connected(streams: readonly GrpcCall[] = []): Connected[] {
     const idOf = (head: RequestHead | undefined) => head?.get("x-mq-client-id");
     const byId = new Map(streams.map(({ head }) => [idOf(head), head]));

@@ -38,7 +38,7 @@ export interface RoutePolicy extends RefreshPolicy {
 export interface RoutedTopic {
   /** Sorted by name: the broker of a message group is chosen by its position. */
   readonly masters: readonly Master[];
-  /** Its write queues are those of all `masters`, numbered in their order. See `RoutePolicy.needsConfig`. */
+  /** The topic's write queues are those of all `masters`, numbered in their order. See `RoutePolicy.needsConfig`. */
   readonly config?: TopicConfig;
 }
 

@@ -4,7 +4,7 @@
 export interface Http2Limits {
   /** Further streams are refused. High, because every long poll holds a stream. */
   readonly maxConcurrentStreams: number;
-  /** Of one request, compressed as well as decoded. */
+  /** The limit on the headers of one request, compressed as well as decoded. */
   readonly maxHeaderBytes: number;
   /** While more response data waits for the client, new streams are refused. */
   readonly busyQueuedBytes: number;

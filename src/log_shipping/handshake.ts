@@ -17,7 +17,7 @@ export const HELLO = Buffer.alloc(8, 0xff);
 const MAGIC = Buffer.from("rmq-ha-1");
 const NONCE_BYTES = 32;
 const PROOF_BYTES = 32;
-/** By the byte in the greeting. */
+/** What a peer requires, by the byte in its greeting. */
 const REQUIREMENTS = ["nothing", "haSecretFile", "haTlsEnable", "haSecretFile and haTlsEnable"];
 
 export interface Requirements {

@@ -60,7 +60,7 @@ export interface ReplicationSlaveOptions {
    */
   hasOtherLog?: boolean | undefined;
   network?: Network | undefined;
-  /** By default the classic stream. */
+  /** The default is the classic stream. */
   stream?: SlaveStream | undefined;
 }
 

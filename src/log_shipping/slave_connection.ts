@@ -43,7 +43,7 @@ export interface TransferOptions {
   startAtLastFile: boolean;
   /** No sender waits longer than this for slaves. */
   longestWaitMs: number;
-  /** By default the classic stream. */
+  /** The default is the classic stream. */
   stream?: MasterStream | undefined;
 }
 

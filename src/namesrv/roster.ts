@@ -24,12 +24,12 @@ const SAVE_DELAY_MS = 2000;
 const MAX_ABSENT = 1000;
 
 interface Entry extends KnownBroker {
-  /** It was registered when the name server last ran, and may be about to return. */
+  /** The broker was registered when the name server last ran, and may be about to return. */
   readonly isAwaited?: boolean;
 }
 
 export class Roster {
-  /** By address. */
+  /** The brokers, by address. */
   readonly #entries = new Map<string, Entry>();
   readonly #clock: Clock;
   readonly #path: string | undefined;

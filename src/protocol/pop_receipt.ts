@@ -56,7 +56,7 @@ export function isOfCursor(reviveQueueId: number): boolean {
 export interface PopReceipt {
   /** The offset at which the read started; part of the checkpoint's key. */
   startOffset: number;
-  /** By the broker's clock. */
+  /** A time of the broker's clock. */
   popTimeMs: number;
   invisibleMs: number;
   /** Queue of the revive topic that has the checkpoint. */

@@ -30,7 +30,7 @@ export class BrokerGateway {
   readonly #client: RemotingClient;
   readonly #lending: Lending;
   readonly #polls: Upstream["polls"] = new Set();
-  /** Only for a member of a controlled set. */
+  /** Only a member of a controlled set has these views. */
   readonly #views: MemberViews | undefined;
   /** The broker's latest opening, whose name servers and address are those of every other. */
   #operations: Operations;

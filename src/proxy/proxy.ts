@@ -21,7 +21,7 @@ import { Registrations } from "./registrations.ts";
 import { endPolls, type Upstream } from "./remote_queues.ts";
 import { RemotingPort } from "./remoting/port.ts";
 
-/** Of the memory budget, for the sends of gRPC clients. A proxy needs none of a broker's shares for consumers. */
+/** The share of the memory budget for gRPC sends. A proxy needs none of a broker's shares for consumers. */
 const SENDS_SHARE = 1 / 4;
 
 export interface RunningProxy {

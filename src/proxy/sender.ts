@@ -48,7 +48,7 @@ export class ProxySender {
   readonly #ownMaster: OwnMaster;
   /** By topic: the pause of the sends that wait for a master. They go on in the order in which they joined it. */
   readonly #pauses = new Map<string, Promise<unknown>>();
-  /** By address. */
+  /** Until when a broker is avoided, by address. */
   readonly #avoidedUntilMs = new Map<string, number>();
   /** Sends beyond this are rejected, so that a slow broker can't fill the proxy's memory. */
   readonly #maxInFlightBytes: number;

@@ -19,7 +19,7 @@ export interface RemotingClientOptions {
   clock?: Clock;
   connectTimeoutMs?: number;
   limits?: Partial<ConnectionLimits>;
-  /** For peers with access control. */
+  /** Needed if the peer has access control. */
   credentials?: Credentials | undefined;
   /** While it returns false, requests are sent unsigned. */
   maySign?: () => boolean;

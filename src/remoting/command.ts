@@ -40,7 +40,7 @@ export interface OutgoingRequest {
   code: number;
   fields?: Fields | undefined;
   body?: Uint8Array | undefined;
-  /** Of a request that is relayed for a client. Brokers choose formats and features by it. */
+  /** The client for which a request is relayed. Brokers choose formats and features by it. */
   author?: Author | undefined;
 }
 

@@ -4,7 +4,7 @@ import { clientBuffers } from "../base/memory/client_buffers.ts";
 import type { Command, OutgoingRequest, Response } from "./command.ts";
 
 export const MANY_UNSENT_BYTES = 33_554_432;
-/** The same while the memory for all clients is short. */
+/** Replaces `MANY_UNSENT_BYTES` while the memory for all clients is short. */
 const FEW_UNSENT_BYTES = 65_536;
 
 /**

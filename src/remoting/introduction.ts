@@ -21,7 +21,7 @@ export function remarkOf({ version }: Library): string {
 export class Introduction {
   /** Set if the peer is rmq. */
   ownLibrary: Library | undefined;
-  /** As named by the last admitted request. */
+  /** The user that the last admitted request named. */
   username: string | undefined;
   #language = -1;
   #version = 0;

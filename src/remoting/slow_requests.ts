@@ -87,7 +87,7 @@ export class SlowRequests {
     return this.#options.clock.monotonicMs() - this.#timeOf(tick + 1);
   }
 
-  /** Logs a slow request. Of its contents, only the topic and group names reach the log. */
+  /** Logs a slow request. Only its topic and group names reach the log. */
   tell({ requestCode, fields, peer, responseCode, ms }: SlowRequest): void {
     const more = this.#throttle(requestCode);
     if (more === undefined) return;

@@ -121,7 +121,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
   readonly #held: { requests: Holding; responses: Holding } | undefined;
   readonly #calls = new Map<number, Call>();
   readonly #frames: FrameBudget | undefined;
-  /** For the incomplete frame. */
+  /** The state of the memory reservation for the incomplete frame. */
   #reservation: "none" | "awaited" | "held" = "none";
   /** No request has passed access control yet. */
   #isStranger = true;

@@ -146,7 +146,7 @@ export class MasterApi {
     return await this.#object(RequestCode.GET_ALL_MESSAGE_REQUEST_MODE);
   }
 
-  /** In the format of the `timermetrics` file. */
+  /** The response has the format of the `timermetrics` file. */
   async timerMetrics(): Promise<JsonObject> {
     return await this.#object(RequestCode.GET_TIMER_METRICS);
   }

@@ -64,7 +64,7 @@ export interface Popped {
   readonly earlierCount: number;
 }
 
-/** The same delays as the Java client. */
+/** The delays that the Java client uses. */
 export const RETRY_DELAYS_MS: readonly number[] = [
   10,
   30,

@@ -214,7 +214,7 @@ export class StoreParts {
     });
   }
 
-  /** For a store without tiered storage. */
+  /** Opens the local tier of a store without tiered storage. */
   async openLocalTier(): Promise<Tiers> {
     if (this.tiers !== undefined) return this.tiers;
     const open = await localTierOf(this.options);

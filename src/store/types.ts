@@ -66,7 +66,7 @@ export interface Appended {
 /** The records of a batch, which have consecutive queue offsets. */
 export interface AppendedBatch {
   physicalOffsets: number[];
-  /** That of the first message. */
+  /** The queue offset of the first message. */
   queueOffset: number;
   endOffset: number;
 }

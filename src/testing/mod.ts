@@ -48,7 +48,7 @@ const PRESETS = {
   maxIndexNum: 200_000,
   cleanFileForciblyEnable: false,
 };
-/** In the sources and in the npm package. */
+/** This path holds in the sources and in the npm package. */
 const PROGRAM = new URL(`../main${extname(import.meta.url)}`, import.meta.url).href;
 const QUEUE_COUNT = 4;
 const ROUTE_POLL_MS = 5;
@@ -123,7 +123,7 @@ async function createTopics(
   }
 }
 
-/** Also removed if the process exits without `stop`. */
+/** The directory is also removed if the process exits without `stop`. */
 function temporaryStore() {
   const directory = mkdtempSync(join(tmpdir(), "rmq-test-"));
   const remove = () => {

@@ -50,7 +50,7 @@ export class SignedSends {
   readonly #cache: (CachedHeader | undefined)[] = new Array(SLOTS).fill(undefined);
   /** Misses since the last hit, per slot. */
   readonly #missCounts = new Uint32Array(SLOTS);
-  /** By secret. */
+  /** One verifier for each secret. */
   readonly #verifiers = new Map<string, FrameVerifier>();
 
   constructor(control: AccessControl) {

@@ -21,7 +21,7 @@ const MIN_KEY_LENGTH = 7;
 const REWRITTEN_BY_4X = /^(0[0-7]+|0x[\da-f]+|\d+(_\d+)+|\d+\.\d*0|[\d.]+e\d+|\d{4}-\d\d-\d\d)$/i;
 
 export interface Account extends Identity {
-  /** As written in the file. */
+  /** The account as it is written in the file. */
   readonly config: ReturnType<typeof configOf>;
   readonly isWhite: AddressTest;
   /** By resource, such as `Topic:orders`. */

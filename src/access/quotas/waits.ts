@@ -13,13 +13,13 @@ export interface Waiter {
 
 interface Tick {
   readonly timer: Timer;
-  /** By the function that ends the wait. */
+  /** The waiters, by the function that ends the wait. */
   readonly waits: Map<() => void, Waiter | undefined>;
 }
 
 export class Waits {
   readonly #clock: Clock;
-  /** By their monotonic time. */
+  /** The ticks, by their monotonic time. */
   readonly #ticks = new Map<number, Tick>();
   #count = 0;
   #sweptAtCount = MIN_SWEPT_WAITS;

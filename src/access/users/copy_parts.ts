@@ -25,7 +25,7 @@ export const MAX_IDS = FAN_OUT;
  */
 export type Part = "summary" | "leaves" | "users" | "deletions";
 
-/** Of the users in one response, unless a single leaf has more. */
+/** The size of the users in one response, unless a single leaf has more. */
 const PAGE_BYTES = 256 << 10;
 
 /** @throws ResponseError */

@@ -44,13 +44,13 @@ const MAX_SHARED_RULES = 32;
 export class RuleSet {
   /** `list` as JSON; equal for equal rules, on any server. */
   readonly text: string;
-  /** In order of precedence. */
+  /** The rules in order of precedence. */
   readonly #parsed: readonly ParsedRule[];
   readonly #index: RuleIndex | undefined;
   /** Whether any rule lets the user send or consume. */
   readonly allowsMessages: boolean;
 
-  /** Of rules with the same policy type and resource, the last is kept. @throws ResponseError if one is invalid */
+  /** Among rules with the same policy type and resource, the last is kept. @throws ResponseError if one is invalid */
   constructor(rules: readonly Rule[] = []) {
     const unique = new Map(rules.map(parseRule).map((one) => [one.rule.policyType + one.rule.resource, one]));
     this.#parsed = [...unique.values()].sort(byPrecedence);
@@ -71,7 +71,7 @@ export class RuleSet {
     return set;
   }
 
-  /** In order of precedence. */
+  /** The rules in order of precedence. */
   get list(): Rule[] {
     return this.#parsed.map(({ rule }) => rule);
   }

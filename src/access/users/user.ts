@@ -27,7 +27,7 @@ export function userOf(
   return { username, secret: password, isSuper, isDisabled, rules: RuleSet.shared(rules) };
 }
 
-/** Without the password. */
+/** Describes a user without the password. */
 export function infoOf({ username, isSuper, isDisabled }: User): UserInfo {
   return { userStatus: isDisabled ? "disable" : "enable", userType: isSuper ? "Super" : "Normal", username };
 }

@@ -28,7 +28,7 @@ import { bytesOf, parseSecretJson, type User } from "./user.ts";
 const RECORD_START = 0x1e;
 const RECORD_END = 0x0a;
 const CHECKSUM_DIGITS = 8;
-/** Of the users in one record of a rewrite, which takes a turn of the event loop. */
+/** The size of the users in one record of a rewrite, which takes a turn of the event loop. */
 const BATCH_BYTES = 256 << 10;
 const REMOVAL_BYTES = 128;
 

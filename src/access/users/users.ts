@@ -26,7 +26,7 @@ export const NO_CHANGE: UserChange = { users: [], removed: [], deleted: [], isEd
 
 /** Every change is durable before it takes effect. */
 export class Users {
-  /** Only this class changes them. */
+  /** Only this class changes the tree. */
   readonly tree = new UserTree();
   readonly deletions: Deletions;
   /** See `UserTable`. */
@@ -75,7 +75,7 @@ export class Users {
     return this.tree.get(username);
   }
 
-  /** Those that are enabled. */
+  /** The super users that are enabled. */
   get superUsers(): User[] {
     return [...this.#superUsers.values()];
   }

@@ -18,7 +18,7 @@ export interface Latency {
 export interface Throughput {
   readonly messages: number;
   readonly messagesPerSecond: number;
-  /** Of bodies. */
+  /** The rate counts bodies only. */
   readonly bytesPerSecond: number;
   readonly latencyMs: Latency | null;
 }

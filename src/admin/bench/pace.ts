@@ -15,7 +15,7 @@ export class Pace {
   readonly #clock: Clock;
   readonly #perSecond: number;
   readonly #maxCount: number;
-  /** In the order of their time. */
+  /** The waiting senders, earliest first. */
   readonly #waiting: { dueMs: number; wake(): void }[] = [];
   #startMs: number | undefined;
   #takenCount = 0;

@@ -23,9 +23,9 @@ const NAME_OF_CODE = new Map(Object.entries(ResponseCode).map(([name, code]) => 
 export interface SendLoad {
   readonly bodyBytes: number;
   readonly batchCount: number;
-  /** To each master. */
+  /** The connections to each master. */
   readonly connectionCount: number;
-  /** On each connection. */
+  /** The requests in flight on each connection. */
   readonly inFlightCount: number;
 }
 

@@ -40,7 +40,7 @@ const SHARED: readonly Code[] = [
 const ORDER: readonly string[] = ["noBrokers", ...OF_A_SET, ...OF_A_GROUP];
 
 export interface Problem<F extends ClusterFinding = ClusterFinding> {
-  /** The same for as long as the problem lasts. */
+  /** The key stays the same for as long as the problem lasts. */
   readonly key: string;
   readonly state: "problem" | "warning";
   /** The headline first. */

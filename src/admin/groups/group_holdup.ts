@@ -9,15 +9,15 @@ import { type GroupStatus, unfinishedCount } from "./group_status.ts";
 import { holderTexts } from "./holder_texts.ts";
 
 export type HoldupCode =
-  /** It has finished all messages. */
+  /** The group has finished all messages. */
   | "idle"
-  /** It has messages, and nothing points to a fault. */
+  /** The group has messages, and nothing points to a fault. */
   | "moving"
-  /** Its brokers can't tell: they are Apache's, or its clients keep their own offsets. */
+  /** The brokers can't tell: they are Apache's, or the group's clients keep their own offsets. */
   | "unknown"
   | "paused"
   | "no-consumer"
-  /** It has too many unacknowledged messages to get new ones. */
+  /** The group has too many unacknowledged messages to get new ones. */
   | "at-limit"
   /** Later messages wait for one that keeps failing or is not acknowledged. */
   | "blocked"

@@ -18,7 +18,7 @@ const LINE = v.object({
   failures: v.optional(v.unknown()),
 });
 
-/** These tie a message to the topic, group or transaction that it was exported from. */
+/** Properties that tie a message to the topic, group or transaction that it was exported from. */
 const OF_THE_SOURCE: readonly string[] = [
   Property.RETRY_TOPIC,
   Property.ORIGIN_GROUP,

@@ -50,7 +50,7 @@ export async function brokersWith(cluster: Cluster, topic: string, choice: Broke
 }
 
 export interface SearchLimits {
-  /** Per broker. */
+  /** The limit for each broker. */
   readonly maxCount?: number | undefined;
   readonly fromMs?: number | undefined;
   readonly toMs?: number | undefined;

@@ -92,7 +92,7 @@ async function hostsOf(cluster: Cluster, topic: string): Promise<Map<string, Hos
   return hosts;
 }
 
-/** Of each logical queue, the history with the latest move. A former leader never learns the new offset. */
+/** For each logical queue, the history with the latest move. A former leader never learns the new offset. */
 function newestHistories(hosts: readonly Host[]): Map<number, readonly MappingItem[]> {
   const histories = new Map<number, readonly MappingItem[]>();
   for (const [id, items] of hosts.flatMap(({ mapping }) => [...mapping.hostedQueues])) {

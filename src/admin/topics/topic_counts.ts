@@ -18,7 +18,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 
 export interface TopicCounts {
   readonly messages: number;
-  /** As reported by brokers; Apache 4.9 does not report it. */
+  /** The rate that brokers report; Apache 4.9 reports none. */
   readonly inPerSecond: number;
   /** 0 if there are no messages. */
   readonly lastMessageMs: number;

@@ -102,7 +102,7 @@ export class AmqpCluster {
     throw new AmqpError(Condition.INTERNAL, `can't get the route of ${topic}: ${problem}`);
   }
 
-  /** For a topic that a broker has reported as missing. */
+  /** Drops the route of a topic that a broker has reported as missing. */
   forget(name: string): void {
     this.#routes.forget(name);
   }

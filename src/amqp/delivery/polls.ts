@@ -17,7 +17,7 @@ export interface PollTarget {
   /** Follows a failover. */
   master: Master;
   readonly queueId: number;
-  /** The same for every feed of the topic. */
+  /** Every feed of a topic has the same key. */
   readonly key: string;
 }
 

@@ -91,7 +91,7 @@ export class Tail {
     return { queue: key, fromOffset: offset, nextOffset, messages };
   }
 
-  /** Of the follower that has the most. */
+  /** The room of the follower that has the most. */
   #room(): number {
     let most = 0;
     for (const { room } of this.#followers) {

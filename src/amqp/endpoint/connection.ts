@@ -76,7 +76,7 @@ export class Connection implements OwningConnection {
   readonly #endpoints: Endpoints;
   readonly #id: number;
   readonly #startMs: number;
-  /** By the peer's channel. */
+  /** The sessions, by the peer's channel. */
   readonly #sessions = new Map<number, Session>();
   /** Sessions that the peer has ended, until their work is done. */
   readonly #ending = new Set<Session>();

@@ -25,7 +25,7 @@ const NAME_END = "|";
 /** A compiled selector can take a hundred times the memory of its text. */
 const MAX_TOTAL_SELECTOR_LENGTH = 4 << 20;
 
-/** Of all consumers in this worker. */
+/** The length of the selectors of all consumers in this worker. */
 let totalSelectorLength = 0;
 
 export class ConsumerLink extends Link implements Consumer, DeliveringLink {

@@ -36,10 +36,10 @@ interface Blocked {
 
 export class Session implements OwningSession {
   readonly sender: SessionSender;
-  /** By the peer's handle. */
+  /** The links, by the peer's handle. */
   readonly #links = new Map<number, Link>();
   readonly #handles = new Numbers();
-  /** By delivery id. */
+  /** The unsettled messages, by delivery id. */
   readonly #unsettled = new Map<number, { link: DeliveringLink; held: UnsettledMessage }>();
   /** Sends and acknowledgements that are being stored, and links that are being closed. */
   readonly #work = new Work();

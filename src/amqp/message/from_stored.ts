@@ -37,7 +37,7 @@ export interface Envelope {
   /** The fields of the properties section, by position. */
   readonly fields: readonly (Typed | undefined)[];
   readonly application: ReadonlyMap<string, Typed>;
-  /** Its keys and values. */
+  /** The footer's keys and values. */
   readonly footer: readonly Typed[];
   /** False for a message of another protocol, whose properties are all text. */
   readonly hasTypes: boolean;

@@ -55,7 +55,7 @@ interface Client {
   readonly remote: HostAddress;
   readonly isSecure: boolean;
   readonly connectedMs: number;
-  /** From its open frame. */
+  /** What the client's open frame says about it. */
   named?: Pick<Connected, "clientId" | "library">;
   readonly quotas: ClientQuotas;
   readonly requests: Holding;

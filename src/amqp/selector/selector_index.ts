@@ -59,7 +59,7 @@ export class SelectorIndex<Owner> {
     if (byKey?.size === 0) this.#byName.delete(requirement.name);
   }
 
-  /** At least those whose selectors match any of the messages. */
+  /** Includes every owner whose selector matches any of the messages. */
   candidatesFor(messages: readonly ReceivedMessage[]): Set<Owner> {
     const found = new Set(messages.length === 0 ? [] : this.#others);
     for (const message of messages) {

@@ -17,7 +17,7 @@ export interface DeliveryState {
   readonly isUndeliverableHere?: boolean;
   /** The error that came with a rejection. */
   readonly rejection?: string;
-  /** In hexadecimal. */
+  /** The transaction's id in hexadecimal. */
   readonly transactionId?: string;
 }
 

@@ -45,7 +45,7 @@ export class ChurnMap<K, V> {
     this.#deletionCount = 0;
   }
 
-  /** In insertion order. */
+  /** The keys in insertion order. */
   keys(): MapIterator<K> {
     return this.#map.keys();
   }

@@ -29,7 +29,7 @@ interface HoldingSocket {
 }
 
 export interface HoldingOwner {
-  /** Its socket is destroyed. Thousands may be before the first "close" event, so memory can't wait for that. */
+  /** Called when the owner's socket is destroyed. Memory can't wait for the "close" event: thousands may come first. */
   dropInput(): void;
 }
 
@@ -89,7 +89,7 @@ export class ClientBuffers {
     this.#storingWaiters.add(waiter);
   }
 
-  /** For `Holding`. */
+  /** Only `Holding` calls this. */
   onChange(holding: Holding, moreBytes: number): void {
     this.heldBytes[holding.use] += moreBytes;
     if (holding.bytes === 0) this.#holdings.delete(holding);
@@ -132,7 +132,7 @@ export class ClientBuffers {
   }
 }
 
-/** Those of this thread. */
+/** The buffers of this thread. */
 export const clientBuffers = new ClientBuffers(memoryBudget());
 
 /** What one connection holds in one direction. Its owner sets it to 0 when the socket has closed. */

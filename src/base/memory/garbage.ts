@@ -12,7 +12,7 @@ import { collectAll } from "../runtime/collection.ts";
 const QUIET_SHARE = 1 / 2;
 /** The growth from one collection to the next, as a share of the room that the first has left. */
 const STEP_SHARE = 1 / 5;
-/** The same at least, as a share of the budget: a process that is beyond it must not collect without pause. */
+/** The least growth, as a share of the budget: a process that is beyond it must not collect without pause. */
 const MIN_STEP_SHARE = 1 / 32;
 /** Traffic makes at most about this many times its size in garbage. */
 const GARBAGE_PER_BYTE = 16;
@@ -59,5 +59,5 @@ export class Garbage {
   }
 }
 
-/** That of this thread. */
+/** The collector of this thread. */
 export const garbage = new Garbage(memoryBudget());

@@ -9,7 +9,7 @@ import { brokersInProcess } from "./process_share.ts";
 /** What a broker takes before any client has come. */
 const BASE_BYTES = 134_217_728;
 
-/** Of the memory beyond that. */
+/** The shares of the memory beyond `BASE_BYTES`. */
 const SHARES = {
   /** Incomplete requests and unsent responses of all ports: `clientBuffers`. */
   buffers: 1 / 8,

@@ -62,7 +62,7 @@ const VIRTUAL_HOSTS_ONLY = [
   /^cos(-internal)?\.[\w-]+\.(myqcloud\.com|tencentcos\.cn)$/,
 ];
 
-/** Without a final slash. */
+/** The URL has no final slash. */
 export function bucketUrl(bucket: string, access: Pick<S3Access, "endpoint" | "isPathStyle">): string {
   const { protocol, host, hostname, pathname } = new URL(access.endpoint);
   const path = pathname.replace(/\/$/, "");

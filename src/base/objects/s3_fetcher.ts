@@ -25,7 +25,7 @@ export interface Incoming {
 }
 
 export class Fetcher {
-  /** By origin. */
+  /** One agent for each origin. */
   readonly #agents = new Map<string, Agent>();
 
   /** Follows no redirect, which would send the request to a host that the operator did not name. */

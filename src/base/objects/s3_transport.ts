@@ -11,7 +11,7 @@ const BACKOFF = { firstMs: 100, maxMs: 20_000 };
 const FIRST_SILENCE_MS = 10_000;
 /** `fetch` does not show the progress of an upload, so it gets the time for its bytes at this rate. */
 const SLOWEST_BYTES_PER_MS = 100;
-/** For the calls that clean up after an interruption. */
+/** The timeout of the calls that clean up after an interruption. */
 const HURRIED_TIMEOUT_MS = 2000;
 const MAX_ERROR_BYTES = 64 << 10;
 

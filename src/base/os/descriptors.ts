@@ -8,7 +8,7 @@ import { type MemoryBudget, memoryBudget } from "../memory/memory_budget.ts";
 import { brokersInProcess } from "../memory/process_share.ts";
 import { readSystemFile } from "./system_file.ts";
 
-/** For the connections of all client ports together. */
+/** The share of descriptors for the connections of all client ports together. */
 export const CLIENT_SHARE = 0.75;
 /** gRPC, MQTT and AMQP stop earlier, which keeps room for brokers and operators on the remoting ports. */
 export const PROTOCOL_SHARE = 0.6;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What all of RocksDB's files share: varints, checksums and the kinds of changes. */
 
-/** A write to one key. Of several, the highest sequence number counts. */
+/** A write to one key. Among several, the highest sequence number counts. */
 export interface Change {
   readonly key: Buffer;
   readonly sequence: bigint;

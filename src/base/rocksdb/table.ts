@@ -29,7 +29,7 @@ export class Table {
   readonly #path: string;
   readonly #sizeBytes: number;
   readonly #lz4: UnpackLz4 | undefined;
-  /** At the handle of the index. */
+  /** A cursor at the handle of the index. */
   readonly #footer: Cursor;
 
   /** @throws Error for the features that would give wrong results if they were overlooked */

@@ -67,9 +67,9 @@ export interface OnlineGroup {
   readonly isBroadcast: boolean;
   /** True for pull consumers, false for push consumers. */
   readonly isActive: boolean;
-  /** The same array until the membership changes, so it can key a cache. */
+  /** The array stays the same until the membership changes, so it can key a cache. */
   readonly members: readonly GroupMember[];
-  /** By topic. */
+  /** The subscriptions, by topic. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   subscription(topic: string): Subscription | undefined;
   hasConnection(connectionId: number): boolean;

@@ -92,7 +92,7 @@ function* serveHeartbeat(
   return { code: ResponseCode.SUCCESS, fields };
 }
 
-/** At least one. */
+/** Splits a heartbeat into one or more parts. */
 function* partsOf(heartbeat: Heartbeat): Generator<Heartbeat> {
   let consumers: ConsumerData[] = [];
   let entryCount = 0;

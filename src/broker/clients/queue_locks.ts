@@ -31,7 +31,7 @@ const MAX_NAME_LENGTH = 1024;
 
 interface Lock {
   clientId: string;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   refreshedMs: number;
 }
 

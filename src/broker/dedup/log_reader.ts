@@ -12,7 +12,7 @@ export type ReadLog = Pick<
   "minPhysicalOffset" | "writtenOffset" | "nextLogFileOffset" | "readLog" | "recordBefore"
 >;
 
-/** Its records take about a millisecond. */
+/** The records of one block take about a millisecond to read. */
 const BLOCK_BYTES = 512 << 10;
 const MAGIC_AT = 4;
 

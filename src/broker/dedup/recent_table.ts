@@ -20,7 +20,7 @@ const NEWEST = 0;
 /** May keep the bits of entries that are gone. */
 const FILTER = 1;
 
-/** These bound the work of one send, whatever producers have sent before. */
+/** Limits on the work of one send, whatever producers have sent before. */
 const MAX_CHAIN_STEPS = 64;
 const MAX_CANDIDATES = 8;
 

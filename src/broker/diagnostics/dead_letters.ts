@@ -31,7 +31,7 @@ const ACTIONS = new Map<string, SettledLetters["action"]>([
   ["drop", "dropped"],
 ]);
 
-/** As of the last update of the decisions. */
+/** Counts dead letters as of the last update of the decisions. */
 export function letterCounts(
   { store, decisions }: Diagnostics,
   group: string,

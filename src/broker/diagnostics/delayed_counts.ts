@@ -34,7 +34,7 @@ interface Span {
 
 export class DelayedCounts {
   readonly #options: DelayedCountsOptions;
-  /** By queue id. */
+  /** The spans, by queue id. */
   readonly #spans = new Map<number, Span[]>();
   readonly #counts = new Map<string, number>();
   #updating: Promise<void> | undefined;

@@ -32,7 +32,7 @@ export interface Position extends GroupQueue {
   readonly cursor: Cursor | undefined;
 }
 
-/** That of a broadcasting group is its slowest member's. */
+/** The position of a broadcasting group is that of its slowest member. */
 export function positionOf({ store, offsets, clients, pop }: PositionSources, queue: GroupQueue): Position {
   const { topic, group, queueId } = queue;
   const name = pop.members.slowestIn(topic, group, queueId);

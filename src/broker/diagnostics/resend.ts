@@ -11,7 +11,7 @@ import { draftOfRecord } from "../../store/record_draft.ts";
 import { ensureTopic } from "../send/send_back.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 
-/** These describe the earlier attempts. */
+/** Properties that describe the earlier attempts. */
 const DROPPED_PROPERTIES = [
   DEAD_LETTER_CAUSE,
   Property.FIRST_POP_TIME,

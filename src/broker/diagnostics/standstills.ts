@@ -15,7 +15,7 @@ export interface StandstillsOptions extends PositionSources {
   readonly clock: Clock;
 }
 
-/** Its times are by the monotonic clock, and begin anew when a paused group resumes. */
+/** A standstill's times are by the monotonic clock, and begin anew when a paused group resumes. */
 export interface Standstill {
   readonly floor: number;
   /** Since when the floor has been the same while consumers were connected. */

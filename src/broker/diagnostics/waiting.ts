@@ -13,7 +13,7 @@ export function isRecall({ topic, propertyMap }: Trace): boolean {
   return topic === TIMER_TOPIC && propertyMap.has(Property.TIMER_DEL_UNIQKEY);
 }
 
-/** Of a record in the schedule topic or the timer topic. */
+/** When a record in the schedule topic or the timer topic is due. */
 export function dueMsOf({ store, settings }: Diagnostics, trace: Trace): number {
   const { topic, queueId, queueOffset, propertyMap, storedMs } = trace;
   const { delayLevelsMs, timerPrecisionMs } = settings();

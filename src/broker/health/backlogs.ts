@@ -6,7 +6,7 @@ import { lagOf, type Position } from "../diagnostics/positions.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { type GroupTopic, reportedTopic } from "./group_queues.ts";
 
-/** Of one queue, or of all of a topic. */
+/** The backlog of one queue, or of all queues of a topic. */
 export interface Backlog extends GroupTopic {
   readonly lag: number;
   /** The age of the oldest unfinished message. */

@@ -51,12 +51,12 @@ export interface GroupWatchOptions extends PositionSources {
 }
 
 export interface GroupScan {
-  /** Only those that are not empty. */
+  /** The backlogs that are not empty. */
   readonly backlogs: readonly Backlog[];
   readonly symptoms: readonly GroupSymptom[];
 }
 
-/** Of a look in progress. */
+/** What a scan in progress has found. */
 interface Findings {
   readonly backlogs: Backlog[];
   readonly symptoms: GroupSymptom[];
@@ -76,7 +76,7 @@ export class GroupWatch {
   /** By dead-letter topic. Kept, because reading the time may need the disk. */
   readonly #lastDeaths = new WeakMap<TopicConfig, { end: number; latestMs: number }>();
   #looking: Promise<void> | undefined;
-  /** Of the quicker of the last two looks, so that one stall does not blind the broker for minutes. */
+  /** The time of the quicker of the last two scans, so that one stall does not blind the broker for minutes. */
   #workMs = 0;
   #lastWorkMs = 0;
   #timer: Timer;

@@ -27,10 +27,10 @@ import { GroupWatch } from "./group_watch.ts";
 import { obstacleOf, type ObstacleSources } from "./obstacle.ts";
 
 const HOUR_MS = 3_600_000;
-/** Of each kind, a response holds the symptoms with the most messages. */
+/** For each kind, a response holds the symptoms with the most messages. */
 const MAX_SYMPTOMS_PER_KIND = 1000;
 
-/** These differ between a group's topics only in count and age. */
+/** Symptoms that differ between a group's topics only in count and age. */
 const OF_BACKLOGS: readonly SymptomKind[] = [
   "paused",
   "unattended",
@@ -122,7 +122,7 @@ export class Health {
     return Number.isFinite(ms) ? ms : undefined;
   }
 
-  /** As of the last look. */
+  /** The symptoms that the last scan found. */
   symptoms(): GroupSymptom[] {
     return [...this.groups.latest.symptoms, ...this.deleted.symptoms()];
   }

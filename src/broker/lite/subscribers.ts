@@ -19,7 +19,7 @@ export class Subscriber implements Line {
   readonly queues = new Map<string, number>();
   /** Whose quota its subscriptions count against. */
   user: string | undefined;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   renewedMs = 0;
   polledMs = -1;
   consumedMs = -1;
@@ -54,7 +54,7 @@ export function lineKeyOf(group: string, clientId: string): string {
 }
 
 export class Subscribers {
-  /** Only groups that have clients. */
+  /** The groups that have clients. */
   readonly #groups = new Map<string, LiteGroup>();
   readonly #byParent = new Map<string, Set<LiteGroup>>();
   /** Pairs of client and lite topic. */

@@ -65,7 +65,7 @@ export interface MetricsOptions {
 }
 
 export interface ShownMetrics {
-  /** Only the Prometheus exporter has one. */
+  /** Only the Prometheus exporter has a port. */
   readonly port?: number;
   stop(): Promise<void> | void;
 }

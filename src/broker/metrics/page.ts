@@ -9,7 +9,7 @@ const logger = getLogger(["rmq", "broker"]);
 export interface PageOptions {
   /** Iterated for each scrape. */
   families: Iterable<Family>;
-  /** On every sample. */
+  /** The labels of every sample. */
   labels: Labels;
   /** Limit per family. Without it, names chosen by clients could exhaust the collector's memory. */
   maxSamples: number;

@@ -45,7 +45,7 @@ export interface AdminOffsetOptions {
   brokerAddress: () => string;
   topics: {
     get(topic: string): TopicConfig | undefined;
-    /** Of static topics. */
+    /** The queue mappings of static topics. */
     readonly mappings?: { isContinuation(topic: string, queueId: number): boolean };
   };
   groups?: { get(group: string): GroupConfig | undefined };

@@ -67,7 +67,7 @@ const COMMITS_PER_VERSION = 500;
 const NO_CONNECTION = 0;
 
 export class ConsumerOffsets {
-  /** For the copies between master and slave. */
+  /** Reports changed rows to the copies between master and slave. */
   readonly watchers = new RowWatchers();
   /** Called when a group is reset, moved back or removed. */
   onRewind: ((group: string) => void) | undefined;

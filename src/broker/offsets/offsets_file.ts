@@ -29,7 +29,7 @@ const COMPACT_PAUSE = 100;
 
 /** The table in memory. */
 export interface OffsetsContent {
-  /** For tests. */
+  /** Tests lower this limit. */
   readonly maxPlainBytes?: number | undefined;
   current(): StoredOffsets;
   toJson(): Record<string, unknown>;
@@ -41,7 +41,7 @@ export class OffsetsFile {
   readonly #file: JsonFile;
   readonly #journal: TableJournal;
   readonly #content: OffsetsContent;
-  /** Since the last flush began. */
+  /** The rows that have changed since the last flush began. */
   readonly #changed = new ChangedRows();
   #isVersionChanged = false;
   /** The journal may be incomplete, or `#changed` is. */

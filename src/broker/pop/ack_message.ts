@@ -194,7 +194,7 @@ function finishCurrent(
   return true;
 }
 
-/** As after a reset, or a failover that has lost the lease. */
+/** Whether a message without a lease is still to be delivered, as after a reset, or a failover that lost the lease. */
 function isUnfinished(
   { pop }: PopAckOptions,
   { topic, group, queueId }: PoppedBatch,

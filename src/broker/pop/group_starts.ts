@@ -52,7 +52,7 @@ interface Inquiry {
   readonly config: TopicConfig;
   readonly group: string;
   readonly timeMs: number;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   readonly giveUpMs: number;
   /** Where each queue would have started at that time. */
   readonly offsets: readonly number[];
@@ -63,7 +63,7 @@ interface Inquiry {
 
 export class GroupStarts {
   readonly #options: GroupStartsOptions;
-  /** By `topic@group`. */
+  /** The inquiries, by `topic@group`. */
   readonly #inquiries = new Map<string, Inquiry>();
 
   constructor(options: GroupStartsOptions) {

@@ -19,7 +19,7 @@ export interface HeldPop {
   readonly queueId: number;
   readonly connection: Connection;
   readonly filter: MessageFilter | undefined;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   readonly deadlineMs: number;
   /** Serves the request again. */
   wake(): void;

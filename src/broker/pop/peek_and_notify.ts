@@ -73,7 +73,7 @@ class Notification implements HeldPop {
   filter: MessageFilter | undefined;
   #options: PopLookOptions;
   #header: NotificationRequest;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   #sentMs: number;
   /** The member that asks, if the group broadcasts. */
   #member: string | undefined;

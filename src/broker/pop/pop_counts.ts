@@ -18,11 +18,11 @@ interface Counter {
 
 /** Counts for one group and topic. */
 interface GroupCounts {
-  /** By `kind@status`. */
+  /** The counters, by `kind@status`. */
   readonly put: Map<string, Counter>;
-  /** By `kind@queueId`. */
+  /** The counters, by `kind@queueId`. */
   readonly got: Map<string, Counter>;
-  /** By status. */
+  /** The counters, by status. */
   readonly revived: Map<string, Counter>;
 }
 

@@ -129,7 +129,7 @@ class Pop implements HeldPop {
   #call: Call<PopResult>;
   #options: PopOptions;
   #header: PopRequest;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   #sentMs: number;
   readonly deadlineMs: number;
   #filter: MessageFilter | undefined;

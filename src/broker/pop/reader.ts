@@ -61,7 +61,7 @@ export interface PopReaderSettings {
   readonly popShowsRetryTopic: boolean;
   /** Per group and queue; Infinity for no limit. */
   readonly maxPopsInFlight: number;
-  /** Of all groups. */
+  /** The limit on the pending messages of all groups together. */
   readonly maxPendingMessages: number;
 }
 
@@ -72,7 +72,7 @@ export interface PopQuery {
   /** Or the name of a member of a broadcasting group. */
   readonly group: string;
   readonly maxCount: number;
-  /** From `leaseMsOf`. */
+  /** The result of `leaseMsOf`. */
   readonly invisibleMs: number;
   readonly order: PopOrder;
   readonly attemptId: string | undefined;

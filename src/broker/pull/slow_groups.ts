@@ -68,7 +68,7 @@ function disableIfSlow(options: SlowGroupsOptions, group: string, topic: string)
   }
 }
 
-/** From the next message that the group will read to the end of the log. */
+/** The distance from the next message that the group will read to the end of the log. */
 function bytesBehind(
   { store, offsets }: SlowGroupsParts,
   group: string,

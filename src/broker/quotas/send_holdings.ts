@@ -34,7 +34,7 @@ interface LiteTopic {
 
 export class SendHoldings {
   readonly #options: SendHoldingsOptions;
-  /** By queue. */
+  /** The lite topics, by queue. */
   readonly #liteTopics = new Map<string, LiteTopic>();
   #sweptMs = -Infinity;
 

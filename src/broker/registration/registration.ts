@@ -34,7 +34,7 @@ import { slicedJson } from "../state/text_parts.ts";
 export interface RegisteredTopics {
   readonly dataVersion: DataVersion;
   readonly table: ReadonlyMap<string, TopicConfig>;
-  /** Of static topics. */
+  /** The queue mappings of static topics. */
   readonly mappings?: { get(topic: string): TopicQueueMapping | undefined };
 }
 
@@ -208,7 +208,7 @@ export class Registration {
     await Promise.all(links.map((link) => link.stop()));
   }
 
-  /** Of two masters, name servers keep the one with the higher state version. */
+  /** Between two masters, name servers keep the one with the higher state version. */
   get #dataVersion(): DataVersion {
     const { topics: { dataVersion }, masterEpoch } = this.#options;
     const { timestampMs, counter } = dataVersion;

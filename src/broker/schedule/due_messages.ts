@@ -65,7 +65,7 @@ interface FailingQueue {
   readonly sinceMs: number;
   triedMs: number;
   reason: QueueRefusedError;
-  /** Its messages are being deferred, so it no longer blocks other queues. */
+  /** The queue's messages are being deferred, so it does not block other queues. */
   isDeferred: boolean;
   /** Whether the blockage has been logged. */
   isLogged: boolean;

@@ -60,7 +60,7 @@ interface Arrival {
   readonly physicalOffset: number;
   readonly messageBytes: number;
   readonly realTopic: string;
-  /** Its TIMER_OUT_MS. */
+  /** The message's TIMER_OUT_MS. */
   readonly slotMs: number;
   readonly bornMs: number;
   readonly isRecall?: boolean;

@@ -24,7 +24,7 @@ export class TimerMetrics extends TopicCounts {
     super(file, clock, "timingCount");
   }
 
-  /** By topic. */
+  /** The totals, by topic. */
   get totals(): ReadonlyMap<string, Readonly<TimerTotals>> {
     return this.#totals;
   }

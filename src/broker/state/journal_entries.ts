@@ -51,7 +51,7 @@ export class EntryWriter {
   }
 }
 
-/** Its methods throw MalformedError. */
+/** Reads what `EntryWriter` wrote. Every method may throw MalformedError. */
 export class EntryReader {
   readonly #bytes: Buffer;
   #at = 0;

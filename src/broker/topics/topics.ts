@@ -59,7 +59,7 @@ export type TopicsListener = (changed: readonly TopicConfig[]) => void;
 const MAX_AUTO_CREATED = 100_000;
 
 export class Topics {
-  /** Of static topics. */
+  /** The queue mappings of static topics. */
   readonly mappings: Mappings;
   readonly #file: TopicsFile;
   readonly #clock: Clock;

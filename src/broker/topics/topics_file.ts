@@ -26,7 +26,7 @@ export const TOPICS_FORMAT: TableFormat<TopicConfig> = {
 
 export interface TopicsFileOptions extends TablePlace {
   readonly current: () => VersionedTable<TopicConfig>;
-  /** For tests. */
+  /** Tests lower this limit. */
   readonly maxPlainTopics?: number | undefined;
 }
 

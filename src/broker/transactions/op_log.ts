@@ -96,7 +96,7 @@ export class OpLog {
     this.#timer?.cancel();
   }
 
-  /** As many offsets as one message may hold. */
+  /** The next offsets, as many as one message may hold. */
   #next(): number[] {
     const { opMessageMaxBytes, opBatchIntervalMs } = this.#options.settings();
     let count = 0;

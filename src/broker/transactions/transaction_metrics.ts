@@ -27,7 +27,7 @@ export class TransactionMetrics extends TopicCounts {
     this.#clock = clock;
   }
 
-  /** By topic. */
+  /** The totals, by topic. */
   get totals(): ReadonlyMap<string, Readonly<TransactionTotals>> {
     return this.#totals;
   }

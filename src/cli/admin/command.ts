@@ -34,7 +34,7 @@ export const attributeOptions = {
   "delete-attribute": { value: "NAME", multiple: true, help: "Delete an attribute; may be repeated" },
 } as const satisfies Options;
 
-/** For destructive commands. */
+/** Every destructive command has this option. */
 export const yesOption = {
   yes: { short: "y", help: "Skip the confirmation prompt" },
 } as const satisfies Options;

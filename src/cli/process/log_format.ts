@@ -4,7 +4,7 @@ import { getJsonLinesFormatter, getTextFormatter, type TextFormatter } from "@lo
 import { printable, printableLines } from "../../base/text/printable.ts";
 
 const MAX_FRAMES = 8;
-/** Also ends a cycle. */
+/** The depth limit also ends a cycle. */
 const MAX_DEPTH = 4;
 
 let brokerLabel: string | undefined;

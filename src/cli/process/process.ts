@@ -107,7 +107,7 @@ class OutputStream {
   }
 }
 
-/** For terminals that report no size. */
+/** The width of a terminal that reports no size. */
 const DEFAULT_COLUMNS = 80;
 const DEFAULT_ROWS = 24;
 

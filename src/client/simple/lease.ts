@@ -22,7 +22,7 @@ export class Lease {
   endMs: number;
   /** The application has called one of the three methods for this attempt. */
   isDecided = false;
-  /** Its last request is on its way, or it is lost. It is not renewed from then on. */
+  /** The lease's last request is on its way, or the lease is lost. It is not renewed from then on. */
   isEnding = false;
   #receipt: PopReceipt;
   /** Never rejects. */

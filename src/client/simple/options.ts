@@ -34,7 +34,7 @@ export interface SimpleConsumerOptions {
   failoverTimeoutMs?: number | undefined;
   /** Stops the consumer. */
   signal?: AbortSignal | undefined;
-  /** For clusters with access control. */
+  /** Needed if the cluster has access control. */
   credentials?: Credentials | undefined;
   /** Connect to name servers and brokers with TLS. */
   tls?: ClientTls | undefined;

@@ -10,7 +10,7 @@ import { Lease } from "./lease.ts";
 import type { Source } from "./source.ts";
 
 const MAX_COUNT = 32;
-/** Also bounds how long a frozen master goes unnoticed. */
+/** The poll time also bounds how long a frozen master goes unnoticed. */
 const POLL_MS = 8000;
 /** A broker whose clock is ahead answers every poll at once. */
 const MIN_EMPTY_POLL_MS = 200;

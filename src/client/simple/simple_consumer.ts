@@ -51,7 +51,7 @@ export class SimpleConsumer extends EventSource {
   /** Polls of a broker that has left keep the route fresh, so that its return is noticed at once. */
   readonly #steady: SteadyBrokers;
   readonly #subscriptions: SubscriptionData[];
-  /** By name. */
+  /** The sources, by name. */
   #sources = new Map<string, Source>();
   /** The masters that are to have a heartbeat. */
   #masters = new Set<string>();

@@ -58,7 +58,7 @@ export interface Change {
   plan(input: Input, cluster: Cluster): Promise<Plan>;
 }
 
-/** By path. */
+/** The changes, by path. */
 export type Changes = Readonly<Record<string, (view: View) => Change>>;
 
 /** A submitted form. Empty fields are undefined; invalid ones throw a Refusal that names their label. */
@@ -93,7 +93,7 @@ export class Input {
     return new Refusal(`${this.#label(name)}: ${english}`, `${this.#label(name)}：${chinese}`);
   }
 
-  /** As typed. Browsers send line breaks as CR LF. */
+  /** The text as it was typed. Browsers send line breaks as CR LF. */
   exact(name: string): string {
     return this.#form.getAll(name).join("\n").replaceAll("\r\n", "\n");
   }

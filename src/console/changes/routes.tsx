@@ -32,7 +32,7 @@ import { USER_CHANGES } from "./users.ts";
 
 const logger = getLogger(["rmq", "console", "changes"]);
 
-/** Of the details that stay in memory; the log has all. */
+/** The length of the details that stay in memory; the log has all. */
 const MAX_DETAILS_LENGTH = 65_536;
 
 export const CHANGES = {

@@ -26,7 +26,7 @@ export class Gate {
   readonly sessions: Sessions;
   readonly #options: GateOptions;
   readonly #attempts: Attempts;
-  /** Its requests are unsigned: the console never lends its own account to a reader. */
+  /** This reader's requests are unsigned: the console never lends its own account to a reader. */
   readonly anonymous: Reader;
   #openness: { askedMs: number; isOpen: Promise<boolean> } | undefined;
 

@@ -29,7 +29,7 @@ function stateName({ t }: View, { state }: GroupFate) {
   return <b class={state === "dead" ? "red" : undefined}>{t(...FATE_NAMES[state])}</b>;
 }
 
-/** For a message's page. */
+/** The section of a message's page that tells where the message is. */
 export function whereaboutsSection(view: View, located: Located) {
   const { t, w, dateTime } = view;
   const { broker, message, whereabouts } = located;

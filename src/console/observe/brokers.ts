@@ -24,7 +24,7 @@ export interface SeenBroker {
   readonly error?: string;
   /** The error is a missing right. */
   readonly isRefused?: boolean;
-  /** It should be registered, and is not. */
+  /** The broker should be registered, and is not. */
   readonly isGone?: true;
   /** When it was last registered, as far as that is known. */
   readonly seenMs: number;
@@ -67,7 +67,7 @@ export async function observeBrokers(
   return new Map([...brokers].sort(([a], [b]) => byName(a, b)));
 }
 
-/** Those that the console has seen leave, for name servers that don't remember them. */
+/** The brokers that the console has seen leave, for name servers that don't remember them. */
 export function goneOf(brokers: ReadonlyMap<string, SeenBroker>): KnownBroker[] {
   return [...brokers.values()].filter(({ isGone, seenMs }) => isGone && Date.now() - seenMs <= REMEMBER_MS)
     .map(({ broker, seenMs }) => ({ ...broker, leftMs: seenMs }));

@@ -111,7 +111,7 @@ export async function observeGroups(
   return groups;
 }
 
-/** By the name of a broker set. */
+/** The statuses of MQTT groups, by the name of a broker set. */
 export type MqttStatuses = ReadonlyMap<string, readonly GroupStatus[]>;
 
 /** Only a master serves MQTT. While it does not respond, its last figures stay. */

@@ -41,7 +41,7 @@ export class TopicState implements Polled {
     this.kind = kind;
   }
 
-  /** Of a dead-letter topic: the letters that were neither resent nor dropped. Undefined until it was polled. */
+  /** The letters of a dead-letter topic that were neither resent nor dropped. Undefined until it was polled. */
   get letterCount(): number | undefined {
     return this.stored && Math.max(0, this.stored - this.extras.settled);
   }

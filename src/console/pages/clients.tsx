@@ -21,7 +21,7 @@ import { type Column, Filter, PagedTable } from "../ui/table.tsx";
 import type { View } from "../view.ts";
 import { withQuery } from "../web/href.ts";
 
-/** Per server. */
+/** The connections that are listed for each server. */
 const MAX_CONNECTIONS = 1000;
 const PROTOCOL_NAMES: Record<ClientProtocol, string> = {
   remoting: "Remoting",

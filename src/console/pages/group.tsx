@@ -23,7 +23,7 @@ import { groupTrouble, TroubleNotice } from "./troubles.tsx";
 import { DLQ_RESERVE_TIME, retentionText } from "../../protocol/retention.ts";
 
 const MAX_GUESSES = 5;
-/** These act on the queues of the parent, which a lite group does not read. */
+/** Changes that act on the queues of the parent, which a lite group does not read. */
 const NOT_FOR_LITE_GROUPS = ["move", "clone", "mode"];
 const FINDINGS_OF_HOLDUPS = [
   "groupAbsent",

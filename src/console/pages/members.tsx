@@ -29,7 +29,7 @@ import { groupOf, observed } from "./subjects.ts";
 
 type Report = { info: ConsumerRunningInfo; error?: never } | { info?: never; error: unknown };
 
-/** By client id. */
+/** The clients' reports, by client id. */
 export type Reports = ReadonlyMap<string, Report>;
 
 export const queueKey = ({ topic, brokerName, queueId }: MessageQueue) => `${topic}/${brokerName}/${queueId}`;

@@ -13,7 +13,7 @@ import { type Column, Filter, nameFilter, PagedTable } from "../ui/table.tsx";
 import { Refusal, type View } from "../view.ts";
 import { href, withQuery } from "../web/href.ts";
 
-/** Of a fleet, no further pages are read from a broker. */
+/** After this many users, no further pages are read from a broker. */
 const MAX_LISTED = 100_000;
 
 export function usersScreen(view: View): Screen {

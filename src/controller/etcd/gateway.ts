@@ -21,7 +21,7 @@ export interface EtcdBody {
   readonly token?: string;
   readonly succeeded?: boolean;
   readonly responses?: readonly { response_range?: { kvs?: Record<string, string>[] } }[];
-  /** Of a lease. */
+  /** The id of a lease. */
   readonly ID?: string;
   readonly TTL?: string;
 }

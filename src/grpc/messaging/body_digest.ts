@@ -62,7 +62,7 @@ function writeMd5(writer: Writer, body: Uint8Array): void {
   writer.bytes(DigestField.CHECKSUM, text);
 }
 
-/** Without leading zeros. */
+/** Writes the checksum without leading zeros. */
 function writeCrc32(writer: Writer, body: Uint8Array): void {
   let rest = crc32(body) | 0;
   let start = text.length;

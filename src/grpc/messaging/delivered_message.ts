@@ -30,7 +30,7 @@ const TIMED = Known.TIMER_DELIVER_MS | Known.TIMER_OUT_MS;
 export class DeliveredMessage {
   readonly frame: RecordFrame;
   readonly properties: StoredProperties;
-  /** As stored, until `decompress`. */
+  /** The body as it is stored, until `decompress`. */
   body: Uint8Array;
   /** 1 for the first delivery. */
   attempt: number;

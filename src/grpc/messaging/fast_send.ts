@@ -193,7 +193,7 @@ export class FastGrpcSends implements EncodedSend {
     return true;
   }
 
-  /** In the order of `storedProperties`. */
+  /** Writes the system properties in the order of `storedProperties`. */
   #writeSystem(): boolean {
     const tag = this.#tag;
     for (let at = tag.start; at < tag.end; at++) if (this.body[at] === BAR) return false;

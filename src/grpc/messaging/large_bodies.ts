@@ -2,7 +2,7 @@
 /** A few stored kilobytes can expand to megabytes, which must neither hold the event loop nor pile up. */
 import type { DeliveredMessage } from "./delivered_message.ts";
 
-/** Of one receive: the default `maxMessageSize`. */
+/** The bytes that one receive decompresses at once: the default `maxMessageSize`. */
 const MAX_BYTES_AT_ONCE = 4 << 20;
 /** Each holds what it has popped and decompressed. */
 const MAX_IN_LINE = 4;

@@ -77,7 +77,7 @@ function serveCommand(
   return loading ? loading.then(configure) : configure();
 }
 
-/** Also validates the settings. */
+/** The rights that the settings need. Also validates the settings. */
 function needsOf({ pubSub }: Settings): Need[] {
   if (pubSub.case === undefined) {
     throw new StatusError(Code.BAD_REQUEST, "the settings have neither publishing nor subscription");

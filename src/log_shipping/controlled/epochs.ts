@@ -31,7 +31,7 @@ export function epochAt(epochs: readonly Epoch[], offset: number): Epoch | undef
   return undefined;
 }
 
-/** How far a log goes. Of two logs, the later has every confirmed message of the earlier. */
+/** How far a log goes. The later of two logs has every confirmed message of the earlier. */
 export interface LogEnd {
   /** -1 if the log has none. */
   readonly epoch: number;
@@ -70,7 +70,7 @@ export function isOrdered(epochs: readonly Epoch[]): boolean {
   );
 }
 
-/** As in the epoch file: `1-0, 2-4096`. */
+/** Formats epochs like the epoch file: `1-0, 2-4096`. */
 export function describeEpochs(epochs: readonly Epoch[]): string {
   return epochs.map(({ epoch, startOffset }) => `${epoch}-${startOffset}`).join(", ") || "none";
 }

@@ -124,7 +124,7 @@ export class SetMasterStream implements MasterStream {
     };
   }
 
-  /** Of two connections with one id, the newer counts: the older may be of a machine that is gone. */
+  /** The newer of two connections with one id counts: the older may belong to a machine that is gone. */
   #link(hello: Hello, transfer: Transfer): Link {
     const { memberId } = hello;
     const copied = "If both are running, one has a copy of the other's brokerIdentity file";

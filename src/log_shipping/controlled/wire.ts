@@ -29,9 +29,9 @@ const COPIES_TABLES = 2;
 
 export interface Hello {
   readonly memberId: number;
-  /** It never joins the in-sync set. */
+  /** The slave never joins the in-sync set. */
   readonly isLearner: boolean;
-  /** It tells its master which topics, groups and users it has; rmq only. */
+  /** The slave tells its master which topics, groups and users it has; rmq only. */
   readonly copiesTables: boolean;
 }
 

@@ -39,7 +39,7 @@ const SYMPTOM_KINDS = [
   /** The group moves, but its backlog is large and old. */
   "late",
   "nearExpiry",
-  /** Of MQTT sessions that are offline. It names the one with the oldest message, and counts the sessions. */
+  /** Offline MQTT sessions. The symptom names the one with the oldest message, and counts the sessions. */
   "sessionsNearExpiry",
   "expired",
   "deletedForSpace",
@@ -56,7 +56,7 @@ const SYMPTOM_KINDS = [
 /** A group is late by size and age of its backlog. Judged by growth, the warning would flicker with the load. */
 export const LATE_MESSAGES = 1000;
 
-/** Of symptoms whose ages differ by less, the first is named, so that a finding does not change with each check. */
+/** Among symptoms whose ages differ by less, the first is named, so that a finding does not change with each check. */
 export const SIMILAR_MS = 15_000;
 
 export type SymptomKind = typeof SYMPTOM_KINDS[number];
@@ -73,7 +73,7 @@ export interface GroupSymptom {
   readonly ageMs: number;
   /** The filter, or the subscriptions that differ. */
   readonly detail?: string | undefined;
-  /** Of a backlog that is about to expire: its topic's retention. */
+  /** The retention of the topic whose backlog is about to expire. */
   readonly retentionMs?: number | undefined;
 }
 

@@ -61,7 +61,7 @@ export interface ClientList {
 }
 
 export interface ProxyClients extends ClientList {
-  /** The same at every broker. */
+  /** A proxy has the same id at every broker. */
   readonly id: string;
   readonly host: string;
   /** Set if the proxy did not give its list. */

@@ -9,7 +9,7 @@ export interface ConsumerRunningInfo {
   readonly properties: ReadonlyMap<string, string>;
   /** The assigned queues and their progress. */
   readonly queues: readonly (readonly [MessageQueue, ProcessQueueInfo])[];
-  /** By topic. */
+  /** The statuses, by topic. */
   readonly statuses: ReadonlyMap<string, ConsumeStatus>;
   /** The filter expression by topic. */
   readonly subscriptions: ReadonlyMap<string, string>;
@@ -34,7 +34,7 @@ export interface ConsumeStatus {
   readonly pulledPerSecond: number;
   readonly consumedPerSecond: number;
   readonly failedPerSecond: number;
-  /** Within the last hour. */
+  /** The failures within the last hour. */
   readonly failed: number;
 }
 

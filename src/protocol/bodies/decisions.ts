@@ -63,6 +63,6 @@ export interface SettledLetters {
 }
 
 export interface SettledLetterList {
-  /** In the order of their queues and offsets. */
+  /** The ranges in the order of their queues and offsets. */
   readonly ranges: readonly SettledLetters[];
 }

@@ -37,7 +37,7 @@ export interface HeadMessage {
   readonly state: "ready" | "unacknowledged" | "retrying";
   /** Since when it has been the first, at least. */
   readonly sinceMs: number;
-  /** Its deliveries so far; absent if only the consumer counts them. */
+  /** The message's deliveries so far; absent if only the consumer counts them. */
   readonly attempts?: number | undefined;
   /** The client that has it: its id, or else its address. */
   readonly client?: string | undefined;
@@ -64,7 +64,7 @@ export interface BrokerGroupStatus extends Readonly<GroupCounts> {
   readonly mode?: "pull" | "pop" | "broadcast" | "mqtt" | undefined;
   /** Every member pops every message. The counts and the head are those of each queue's slowest member. */
   readonly isBroadcast?: boolean | undefined;
-  /** Of such a group, if it was asked for by name. */
+  /** The members of a broadcasting group, if it was asked for by name. */
   readonly members?: readonly MemberStatus[] | undefined;
   readonly isOrdered: boolean;
   readonly isPaused: boolean;
@@ -73,7 +73,7 @@ export interface BrokerGroupStatus extends Readonly<GroupCounts> {
   readonly memberCount: number;
   /** The store time of the oldest unacknowledged message. */
   readonly oldestUnacknowledgedMs?: number | undefined;
-  /** Of the queue that is most likely to hold the group up. */
+  /** The first message of the queue that is most likely to hold the group up. */
   readonly head?: HeadMessage | undefined;
 }
 

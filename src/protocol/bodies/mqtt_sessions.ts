@@ -3,7 +3,7 @@
 import { bool, header, type HeaderOf, int, optional, text, withDefault } from "../header.ts";
 
 export const sessionsRequest = header({
-  /** Of the client ids. */
+  /** The prefix of the client ids. */
   prefix: withDefault(text, ""),
   /** "online" or "offline". */
   only: optional(text),
@@ -39,7 +39,7 @@ export interface MqttSessionInfo {
 export interface MqttSessionList {
   /** The matching sessions, including those beyond the limit. */
   readonly total: number;
-  /** As requested. Older brokers ignore the topic, and leave this out. */
+  /** The topic of the request. Older brokers ignore it, and leave this out. */
   readonly topic?: string | undefined;
   readonly sessions: readonly MqttSessionInfo[];
 }

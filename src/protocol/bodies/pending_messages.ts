@@ -27,7 +27,7 @@ export interface PendingMessage {
 }
 
 export interface PendingMessages {
-  /** Of all, also those that are not listed. */
+  /** The number of all pending messages, also those that are not listed. */
   readonly count: number;
   readonly messages: readonly PendingMessage[];
 }

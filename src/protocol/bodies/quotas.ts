@@ -7,7 +7,7 @@ import { ResponseError } from "../response_error.ts";
 import { asArray, asInteger, asObject, asText } from "./json_fields.ts";
 
 export const QUOTA_TYPES = ["User", "Topic"] as const;
-/** Per second. */
+/** The limits that count per second. */
 export const RATES = ["sendMessages", "sendBytes", "consumeMessages", "consumeBytes"] as const;
 /** What a user holds at one time. */
 export const HOLDINGS = [
@@ -68,7 +68,7 @@ export interface QuotaTable {
 export interface QuotaUse extends QuotaKey {
   readonly quota: Limit;
   readonly limit: number;
-  /** Of a rate, the total. Otherwise what the user holds now, which is undefined for a default. */
+  /** For a rate, the total so far. Otherwise what the user holds now, which is undefined for a default. */
   readonly used: number | undefined;
   readonly delayed: number;
   readonly rejected: number;
@@ -104,7 +104,7 @@ export function describeQuota({ type, name }: QuotaKey): string {
   return name === DEFAULT_NAME ? `the default ${word} quota` : `the quota of the ${word} ${name}`;
 }
 
-/** In the order of `LIMITS`. */
+/** The result has the order of `LIMITS`. */
 export function changedLimits(limits: Quota["limits"], change: QuotaChange["limits"]): Quota["limits"] {
   const merged = { ...limits, ...change };
   return Object.fromEntries(

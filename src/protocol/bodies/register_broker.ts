@@ -43,7 +43,7 @@ export interface RegisterBrokerBody {
   readonly topicConfigTable: ReadonlyMap<string, TopicConfig>;
   /** If absent, the registered list is kept; an empty list clears it. */
   readonly filterServerList?: readonly string[] | undefined;
-  /** For static topics. */
+  /** The queue mappings of static topics. */
   readonly topicQueueMappingInfoMap: ReadonlyMap<string, TopicQueueMappingInfo>;
 }
 

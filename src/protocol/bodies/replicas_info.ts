@@ -27,7 +27,7 @@ export interface ReplicasInfo {
   readonly syncStateSetEpoch: number;
   /** Sorted by id. */
   readonly replicas: readonly Replica[];
-  /** Only from rmq. */
+  /** Only rmq sends the cluster's name. */
   readonly clusterName?: string | undefined;
   /** The change that began `masterEpoch`. Only from rmq. */
   readonly election?: Election | undefined;

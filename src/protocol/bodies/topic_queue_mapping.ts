@@ -61,7 +61,7 @@ export interface MappingItem {
   /** The logical offset of the physical `startOffset`; -1 until the previous broker has stopped taking messages. */
   readonly logicOffset: number;
   readonly startOffset: number;
-  /** These three are reserved by Apache, and always -1. */
+  /** Apache reserves this field and the next two, which are always -1. */
   readonly endOffset: number;
   readonly timeOfStart: number;
   readonly timeOfEnd: number;

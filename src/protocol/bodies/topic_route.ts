@@ -53,7 +53,7 @@ export interface RouteMaster extends QueueData {
   readonly address: string;
 }
 
-/** In the order of the route's queues. */
+/** The masters in the order of the route's queues. */
 export function mastersOf({ queueDatas, brokerDatas }: TopicRouteData): RouteMaster[] {
   const groups = new Map(brokerDatas.map((group) => [group.brokerName, group]));
   return queueDatas.flatMap((queues) => {

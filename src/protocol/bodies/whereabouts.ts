@@ -44,18 +44,18 @@ export interface Whereabouts {
   /** The topic that it was sent to. */
   readonly topic: string;
   readonly state: MessageState;
-  /** Of the record that `state` is about. */
+  /** The place of the record that `state` is about. */
   readonly place: RecordPlace;
   /** The copy that the request has named, by its offset or topic. */
   readonly named?: RecordPlace | undefined;
   /** The end of its time to live. */
   readonly expiresMs?: number | undefined;
-  /** Of a scheduled or recalled message. */
+  /** When a scheduled or recalled message is due. */
   readonly dueMs?: number | undefined;
   readonly recalledMs?: number | undefined;
   /** Absent at a delay level, where no message can be recalled. */
   readonly recallHandle?: string | undefined;
-  /** Of a transaction. */
+  /** The producer group of a transaction. */
   readonly producerGroup?: string | undefined;
   readonly checkCount?: number | undefined;
   readonly groups: readonly GroupFate[];
@@ -75,7 +75,7 @@ export type FateState =
   | "resent"
   | "dropped"
   | "skipped"
-  /** Its time to live ended before the group got it. */
+  /** The message's time to live ended before the group got it. */
   | "expired"
   /** The group broadcasts. */
   | "unknown";
@@ -89,7 +89,7 @@ export interface GroupFate {
   /** The expression that filters it out. */
   readonly filter?: string | undefined;
   readonly client?: string | undefined;
-  /** Its deliveries so far, if the broker counts them. */
+  /** The message's deliveries so far, if the broker counts them. */
   readonly attempts?: number | undefined;
   /** The end of its invisible time, or the time of its retry. */
   readonly untilMs?: number | undefined;
@@ -99,7 +99,7 @@ export interface GroupFate {
   readonly cause?: string | undefined;
   /** When an earlier dead letter of it was resent. */
   readonly resentMs?: number | undefined;
-  /** Of the retry or dead letter that `state` is about. */
+  /** The place of the retry or dead letter that `state` is about. */
   readonly place?: RecordPlace | undefined;
   /** Set by the tools if `place` is on another broker than the original. */
   readonly broker?: string;

@@ -120,7 +120,7 @@ export const memberHeartbeat = header({
 /** How well a member's disk suits a master. Lower is better. */
 export const Fitness = {
   FIT: 0,
-  /** It can write, but has deleted messages before they expired, or is about to. */
+  /** The member can write, but has deleted messages before they expired, or is about to. */
   SHORT_OF_SPACE: 1,
   CANNOT_WRITE: 2,
 } as const;

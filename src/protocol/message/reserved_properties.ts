@@ -13,13 +13,13 @@ export const MqttProperty = {
   /** RocketMQ's clients can't handle an empty body, so it is stored as one zero byte. */
   IS_EMPTY: "IS_EMPTY_MSG",
   RETAIN: "mqttRetain",
-  /** On QoS 2 messages of kept sessions. */
+  /** Set on QoS 2 messages of kept sessions. */
   PACKET_ID: "mqttPacketId",
   EXPIRY_SECONDS: "mqttExpirySeconds",
   PAYLOAD_FORMAT: "mqttPayloadFormat",
   CONTENT_TYPE: "mqttContentType",
   RESPONSE_TOPIC: "mqttResponseTopic",
-  /** In base64. */
+  /** The value is in base64. */
   CORRELATION_DATA: "mqttCorrelationData",
   /** All forwarded properties as MQTT encodes them, in base64, if the other properties can't express them. */
   ENCODED: "mqttProperties",

@@ -55,7 +55,7 @@ export class Membership {
   readonly #clock: Clock;
   readonly #directory: Directory;
   readonly #links: Links;
-  /** By broker name. */
+  /** The counts of unanswered requests, by broker name. */
   readonly #unanswered = new Map<string, number>();
   /** Accepted by a broker, or not refused yet. Its signature covers its body, so it can only be repeated whole. */
   #last: Beat | undefined;

@@ -17,7 +17,7 @@ export interface DiskCheck {
   cleanNow: boolean;
   cleanForcibly: boolean;
   isFull: boolean;
-  /** For the operator. */
+  /** The text for the operator. */
   message: string;
 }
 

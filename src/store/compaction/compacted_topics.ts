@@ -142,7 +142,7 @@ export class CompactedTopics {
     return this.#find(copy, ({ baseOffset }) => baseOffset < queueOffset)?.storeTimestampMs;
   }
 
-  /** For a time at which the messages have expired from the CommitLog. */
+  /** Finds the offset for a time at which the messages have expired from the CommitLog. */
   offsetByTime(
     topic: string,
     queueId: number,

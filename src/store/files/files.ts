@@ -56,7 +56,7 @@ export interface StoreFile {
   sizeBytes(): number;
   /** Reads into `target` from `position`; returns how many bytes there were (fewer only at the end of the file). */
   readAt(target: Uint8Array, position: number): number;
-  /** For data that may not be in the page cache. */
+  /** Reads data that may not be in the page cache. */
   readAtAsync(target: Uint8Array, position: number): Promise<number>;
   /** Like `readAt`, but stops at the first byte that is not known to be in the page cache, or at an error. */
   readCachedAt?(target: Uint8Array, position: number): number;

@@ -6,7 +6,7 @@ import type { Files, StoreFile } from "./files.ts";
 export class OpenFiles {
   #files: Files;
   #limit: number;
-  /** In order of last use. */
+  /** The open files in order of last use. */
   #open = new ChurnMap<string, StoreFile>();
   #pins = new ChurnMap<string, number>();
   /** Files being created asynchronously. `isTaken` means that the file is already in use. */

@@ -40,7 +40,7 @@ export interface IndexPlace {
 
 export interface StoreLayout {
   readonly directory: string;
-  /** Its `directory` is the first of `logDirectories`. */
+  /** The log's `directory` is the first of `logDirectories`. */
   readonly log: SegmentSequence;
   readonly logDirectories: readonly string[];
   /** Batch queues come last. */

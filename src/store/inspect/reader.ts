@@ -21,7 +21,7 @@ const MAX_OPEN = 200;
 
 /** The disk, opened for reading only. */
 export function diskReader(): StoreReader {
-  /** In order of last use. */
+  /** The open files in order of last use. */
   const open = new Map<string, number>();
 
   function descriptor(path: string): number {

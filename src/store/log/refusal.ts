@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type RefusalReason, StoreRefusedError } from "../types.ts";
 
-/** Of several reasons, the most severe is reported. */
+/** When several reasons apply, the most severe is reported. */
 const WEIGHT: Record<RefusalReason, number> = {
   IS_COPY: 0,
   DISK_FULL: 1,

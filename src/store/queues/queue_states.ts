@@ -24,7 +24,7 @@ const NUMBERS = 4;
 
 /** Compact states of one topic's queues. */
 export class QueueStates {
-  /** As in the file. */
+  /** The states in the layout of the file. */
   readonly flat: number[];
 
   constructor(flat: number[]) {

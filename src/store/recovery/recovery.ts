@@ -78,7 +78,7 @@ export interface RecoveryOptions {
   /** Called when queues legitimately differ from the marks. */
   forgetMarks: () => void;
   checkpoint: Checkpoint;
-  /** For progress logging. */
+  /** The clock for logging progress. */
   monotonicMs: () => number;
   /** Called before rebuilding queues that the checkpoint claims are durable. */
   onBehind: () => void;

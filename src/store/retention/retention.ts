@@ -42,7 +42,7 @@ interface RetentionStart {
   offset: number;
   /** The listener knows of the messages before this offset. */
   reportedOffset: number | undefined;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   searchedMs: number;
 }
 
@@ -55,7 +55,7 @@ export class Retention {
   readonly #queues: StoredQueues;
   readonly #clock: Clock;
   readonly #openedMs: number;
-  /** By topic and queue id. */
+  /** The first unexpired offsets, by topic and queue id. */
   readonly #floors = new Map<string, Map<number, RetentionStart>>();
 
   constructor(queues: StoredQueues, clock: Clock) {

@@ -176,7 +176,7 @@ export class Archive {
     return this.catalog.segments.map(offered);
   }
 
-  /** Those of another replica's segments that precede the log, and are not here or lack topics; newest first. */
+  /** The segments of another replica that precede the log, and are not here or lack topics; newest first. */
   async lacking(offer: readonly Offered[]): Promise<SegmentName[]> {
     const here = new Map((await this.offer()).map((own) => [own.name, own]));
     const { minOffset } = this.#options.log;

@@ -24,7 +24,7 @@ interface Entry {
 export class BlockCache {
   readonly #get: (key: string, range: ByteRange) => Promise<Buffer>;
   readonly #maxBytes: number;
-  /** In order of last use. */
+  /** The blocks in order of last use. */
   readonly #entries = new Map<string, Entry>();
   #bytes = 0;
   #fetchCount = 0;

@@ -119,7 +119,7 @@ export function dataObjectsOf(name: string, { parts, indexCrc, buckets, queues }
   return [...all, ...queues.length > 0 ? [index] : []].filter(({ bytes }) => bytes > 0);
 }
 
-/** Of an object, per request between replicas. */
+/** How much of an object one request between replicas carries. */
 export const MAX_TRANSFER_BYTES = 4 << 20;
 
 /** Whether text from a peer is a key of this kind, and so no other path. */

@@ -70,7 +70,7 @@ export interface KeyQuery {
   readonly topic: string;
   readonly key: string;
   readonly maxCount: number;
-  /** Those of the topic in the segment. The objects of other topics may be gone. */
+  /** The topic's spans in the segment. The objects of other topics may be gone. */
   readonly spans: readonly Span[];
   /** Whether a message with the key belongs in the result. */
   isWanted(frame: RecordFrame): boolean;

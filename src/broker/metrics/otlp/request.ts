@@ -11,7 +11,7 @@ const SCOPE = "broker-meter";
 const UNIT_SUFFIX = /^(rocketmq_.+)_(milliseconds|seconds|bytes)$/;
 
 export interface RequestOptions {
-  /** On every point. */
+  /** The labels of every point. */
   readonly labels: Labels;
   readonly nowMs: number;
   readonly inDelta: boolean;

@@ -157,9 +157,9 @@ export class Revive {
 
 interface Pending {
   readonly checkPoint: CheckPoint;
-  /** Its offset in the revive queue. */
+  /** The checkpoint's offset in the revive queue. */
   readonly reviveOffset: number;
-  /** Its end in the log. Until that is flushed, a power failure can cause `reviveOffset` to be reused. */
+  /** The checkpoint's end in the log. Until that is flushed, a power failure can cause `reviveOffset` to be reused. */
   readonly endOffset: number;
 }
 

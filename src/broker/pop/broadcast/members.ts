@@ -64,7 +64,7 @@ export interface BroadcastMember {
 
 export class Members {
   readonly #options: MembersOptions;
-  /** By group and client id. */
+  /** The members, by group and client id. */
   readonly #groups = new Map<string, Map<string, BroadcastMember>>();
   readonly #clientIds = new WeakMap<Clients, ReadonlySet<string>>();
   #count = 0;

@@ -85,7 +85,7 @@ export class Cursor implements GroupQueue {
   isOrdered = false;
   /** The cursor was replaced or removed, and work that began with it must end. */
   isDropped = false;
-  /** Since the last snapshot. */
+  /** Whether the cursor has changed since the last snapshot. */
   isChanged = true;
   /** The time of the first snapshot after the last change, by the monotonic clock. */
   idleSinceMs = 0;

@@ -15,7 +15,7 @@ export class PendingOffsetCommits {
   readonly #store: { readonly flushedOffset: number };
   readonly #offsets: Pick<ConsumerOffsets, "query" | "commitFloor">;
   readonly #changed = new Set<Cursor>();
-  /** In log order. */
+  /** The steps in log order. */
   #steps: Step[] = [];
 
   constructor(

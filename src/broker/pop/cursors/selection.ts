@@ -22,7 +22,7 @@ export interface SelectionRules {
   readonly isInPlace: boolean;
   /** False at a limit of pending messages. */
   readonly takesNew: boolean;
-  /** By the monotonic clock. */
+  /** A time of the monotonic clock. */
   readonly nowMs: number;
 }
 

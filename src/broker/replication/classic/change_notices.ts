@@ -33,9 +33,9 @@ interface Listener {
   /** Undefined for a slave that does not state it. */
   address: string | undefined;
   copiedCount: number;
-  /** It could not save everything up to `copiedCount`. */
+  /** The slave could not save everything up to `copiedCount`. */
   hasFailed: boolean;
-  /** It missed a deadline, and is not waited for until it asks again. */
+  /** The slave missed a deadline, and is not waited for until it asks again. */
   isLate: boolean;
   /** Settles at its next request, or when it is gone. */
   next: PromiseWithResolvers<void>;

@@ -220,7 +220,7 @@ export class ReplicaSet {
     return this.#others?.count ?? 0;
   }
 
-  /** Of a master: the request addresses of its slaves, also of one that is offline. */
+  /** The request addresses of a master's slaves, also of one that is offline. */
   get knownSlaves(): readonly string[] {
     return this.#options.knownSlaves?.addresses ?? [];
   }

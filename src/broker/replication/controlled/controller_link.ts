@@ -42,7 +42,7 @@ export class ControllerLink implements OtherMembers, Peers {
   /** The broker's `host:port`; set before the first request. */
   address = "";
   readonly heartbeats: Heartbeats;
-  /** For requests that change the record. */
+  /** Sends the requests that change the record. */
   readonly changing: ControllerApi;
   readonly #reading: ControllerApi;
   readonly #options: LinkOptions;

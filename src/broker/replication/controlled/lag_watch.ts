@@ -24,7 +24,7 @@ export interface Progress {
 export class LagWatch {
   /** The table version that it has copied; -1 before its first copy. Infinity if it doesn't tell. */
   tableVersion = -1;
-  /** Its last report came after this monotonic time. */
+  /** The slave's last report came after this monotonic time. */
   heardMs = -Infinity;
   readonly #limits: LagLimits;
   #last = { offset: -1, reportCount: 0 };

@@ -66,7 +66,7 @@ class Front extends Dispatch implements RelayPort {
   forwarding: Dispatch | undefined;
   readonly #relay: SendRelay;
   readonly #producers = new WeakSet<Connection>();
-  /** Those that have sent a request to the current opening. */
+  /** The connections that have sent a request to the current opening. */
   #connections = new Set<Connection>();
 
   constructor(relay: SendRelay) {

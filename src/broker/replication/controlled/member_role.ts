@@ -16,7 +16,7 @@ import { Following, type PeerClient } from "./following.ts";
 import { InSyncSet } from "./in_sync_set.ts";
 import { MemberNote } from "./member_note.ts";
 
-/** The same for all openings. */
+/** What stays the same when a member opens its broker again. */
 export interface MemberContext {
   readonly settings: BrokerSettings;
   readonly clock: Clock;

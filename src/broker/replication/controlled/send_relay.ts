@@ -80,7 +80,7 @@ export class SendRelay {
   #phase: "steady" | "leaving" | "closing" | "settling" = "closing";
   #phaseEndMs = Infinity;
   #steppedDownMs: number | undefined;
-  /** In the order of their arrival. */
+  /** The held sends in the order of their arrival. */
   #held: Held[] = [];
   #heldBytes = 0;
   #timer: Timer | undefined;

@@ -197,7 +197,7 @@ function membershipOf(
     stream: role.stream,
     masterEpoch: role.masterEpoch,
     replication: confirmation && { policy: confirmation.policy, replicas: confirmation },
-    /** For services that append messages and save their progress. */
+    /** The store of the services that append messages and save their progress. */
     serviceStore: confirmation === undefined ? store : confirmedStore(store, confirmation.log),
     metrics: memberMetrics(member, role, context.files, context.settings().minInSyncReplicas),
     openRole(parts: Omit<SetParts, "relay">): SetRole {

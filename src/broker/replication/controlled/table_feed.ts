@@ -97,7 +97,7 @@ export class TableFeed {
     });
   }
 
-  /** For changes that no client waits for. */
+  /** Announces a change that no client waits for. */
   changeSoon(): void {
     if (!this.#isStopped) this.#soon ??= this.#options.clock.after(SOON_MS, () => this.#change(false));
   }

@@ -17,7 +17,7 @@ export interface PeerOffsets {
 }
 
 type Peer = Pick<MasterApi, "consumerOffsets">;
-/** By `topic@group`. */
+/** Committed offsets, by `topic@group`. */
 type Rows = Map<string, CommittedOffset[]>;
 
 /** The peer's table as the reader holds it; valid until the next read. */

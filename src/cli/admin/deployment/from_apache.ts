@@ -20,7 +20,7 @@ export interface BrokerFile {
 const REPLACED =
   /^(brokerId|brokerRole|brokerElectionPriority|controllerAddr|enableControllerMode|haMasterAddress|preferredLeaderId)$|DLeger|^dLeger|^storePath/;
 
-/** These mean something else to a set with failover, or would leave acknowledged messages on one host. */
+/** Keys that mean something else to a set with failover, or would leave acknowledged messages on one host. */
 const OF_CLASSIC_SETS =
   /^(totalReplicas|(min|enableAuto)InSyncReplicas|inSyncReplicas|enableSlaveActingMaster|enableRemoteEscape)$/;
 

@@ -18,7 +18,7 @@ export interface HostPlan {
   readonly restarts: readonly Server[];
   /** The servers that were never installed here. */
   readonly added: readonly Server[];
-  /** Those that an interrupted deployment has added, but not given the cluster's users. */
+  /** The servers that an interrupted deployment has added, but not given the cluster's users. */
   readonly lackingUsers: readonly Server[];
   readonly withLog: readonly Server[];
   /** The brokers whose stores are given to the account. */

@@ -21,7 +21,7 @@ export interface Program {
   readonly name: "rmq" | "etcd";
   readonly file: string;
   readonly digest: string;
-  /** Its place on a host. */
+  /** The program's path on a host. */
   readonly path: string;
 }
 

@@ -22,7 +22,7 @@ export function readIfPresent(path: string): string | undefined {
 
 /** Reads secrets and makes missing ones, but writes nothing. */
 export class Secrets {
-  /** By their paths in the folder. */
+  /** The new secrets, by their paths in the folder. */
   readonly made = new Map<string, string>();
   readonly #folder: string;
   readonly #isNewCluster: boolean;

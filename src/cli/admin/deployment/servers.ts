@@ -12,7 +12,7 @@ export interface Server {
   readonly set?: BrokerSet;
 }
 
-/** In the order in which they start. */
+/** The servers in the order in which they start. */
 export function serversOf({ description }: Site): Server[] {
   const { nameServers, sets } = description;
   const each = (kind: "etcd" | "namesrv") => nameServers.map((host): Server => ({ kind, name: kind, host }));

@@ -7,7 +7,7 @@ import type { Site } from "./site.ts";
 export const EXECUTABLE = "/usr/local/bin/rmq";
 export const ACCOUNT = "rmq";
 
-/** As in conf/systemd. */
+/** The hardening of the units in conf/systemd. */
 const HARDENING = `NoNewPrivileges=yes
 ProtectSystem=strict
 PrivateTmp=yes

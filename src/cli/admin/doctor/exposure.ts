@@ -5,10 +5,10 @@ import { printable } from "../../../base/text/printable.ts";
 import { type SecurityFinding, securityFinding } from "./security_findings.ts";
 
 export interface ServerConfig {
-  /** Its name in findings. */
+  /** The server's name in findings. */
   readonly server: string;
   readonly isBroker: boolean;
-  /** As the server reports them. Apache's servers report no `tls.*` keys. */
+  /** The entries that the server reports. Apache's servers report no `tls.*` keys. */
   readonly entries: ReadonlyMap<string, string>;
 }
 

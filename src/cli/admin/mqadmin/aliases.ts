@@ -74,7 +74,7 @@ function attributeArgs(text: string | undefined): string[] {
   });
 }
 
-/** In the order in which `rmq admin --help` shows them. */
+/** The aliases in the order in which `rmq admin --help` shows them. */
 export const ALIASES: readonly Alias[] = [
   {
     name: "updateTopic",

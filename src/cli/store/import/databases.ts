@@ -6,7 +6,7 @@ import { unpackLz4Block } from "../../../protocol/lz4_frame.ts";
 import { importablePaths } from "../../../store/checkpoint/store_contents.ts";
 import type { Files } from "../../../store/files/files.ts";
 
-/** By path relative to the store. */
+/** The databases, by path relative to the store. */
 export type Databases = ReadonlyMap<string, RocksDb>;
 
 /** Opens the databases that stop a broker from starting. @throws Error if one is damaged */

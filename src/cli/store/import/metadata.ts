@@ -22,7 +22,7 @@ export interface ImportedTable {
   readonly name: TableName;
   /** The database. */
   readonly from: string;
-  /** Its name in `config`. */
+  /** The table's file name in `config`. */
   readonly file: string;
   /** Other files that would hide it. */
   readonly outdated: readonly string[];

@@ -15,7 +15,7 @@ import type { QueueToBuild } from "../../../store/inspect/rebuild.ts";
 import { isDirectoryName } from "../../../store/queues/queue_files.ts";
 import type { Databases } from "./databases.ts";
 
-/** Its "max" entry is the log offset up to which the database is complete. */
+/** This topic's "max" entry is the log offset up to which the database is complete. */
 const CHECKPOINT_TOPIC = "CHECKPOINT_TOPIC";
 
 export class QueueSurvey {

@@ -36,7 +36,7 @@ interface Timer {
 export class TimerSurvey {
   /** The engine has read the timer topic up to here; 0 if it never ran. */
   #queueOffset: number;
-  /** In log order. */
+  /** The timers in log order. */
   readonly #timers: Timer[] = [];
   #next = 0;
 

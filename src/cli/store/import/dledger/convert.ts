@@ -46,7 +46,7 @@ export function requireTarget(files: Files, target: string, sources: readonly st
   }
 }
 
-/** Also of a path that does not exist yet. */
+/** Also resolves a path that does not exist yet. */
 function realPath(path: string): string {
   return existsSync(path) ? realpathSync(path) : join(realPath(dirname(path)), basename(path));
 }

@@ -19,11 +19,11 @@ const MAGIC = 1;
 const PADDING_MAGIC = -1;
 const PADDING_BYTES = 8;
 const BLOCK_BYTES = 4 << 20;
-/** Of a record, where its magic number is. */
+/** The position of the magic number in a record. */
 const RECORD_MAGIC_AT = 4;
 
 export interface EntryHeader {
-  /** Of the header in the log. */
+  /** The header's offset in the log. */
   readonly offset: number;
   readonly size: number;
   readonly index: number;

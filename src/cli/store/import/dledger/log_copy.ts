@@ -25,7 +25,7 @@ import { orderedTimeMs, type Survey } from "./survey.ts";
 
 const BUFFER_BYTES = 4 << 20;
 const PHYSICAL_OFFSET_AT = 28;
-/** By the kind of the born host. */
+/** The position of the store time depends on the kind of the born host. */
 const STORE_TIME_AT = { v4: 56, v6: 68 };
 /** How far before the body a record has the offset of its half message. */
 const HALF_OFFSET_BEFORE_BODY = 12;
@@ -119,7 +119,7 @@ class RecordWriter {
   readonly #file: StoreFile;
   readonly #start: number;
   readonly #translate: (offset: number) => number;
-  /** Of the last record. */
+  /** The store time of the last record. */
   #timeMs: number;
   #buffer = Buffer.allocUnsafe(BUFFER_BYTES);
   #bufferedBytes = 0;

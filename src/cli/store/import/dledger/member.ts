@@ -27,7 +27,7 @@ export interface MemberTables {
 }
 
 export interface DledgerMember extends MemberTables {
-  /** Its `dLegerSelfId`. */
+  /** The member's `dLegerSelfId`. */
   readonly id: string;
   readonly layout: StoreLayout;
   readonly fileBytes: number;
@@ -96,7 +96,7 @@ export async function requireStopped(directory: string): Promise<void> {
   }
 }
 
-/** These refer to offsets of the log, which the conversion changes. */
+/** Rejects files that refer to offsets of the log, which the conversion changes. */
 function requireConvertible(files: Files, directory: string): void {
   const [database] = importablePaths(files, directory);
   if (database !== undefined) {
