@@ -22,18 +22,22 @@ import { type Need, onGroup, onTopic, SUPER_USER } from "./access.ts";
 import { isInternalTopic } from "./scheme.ts";
 
 /** Whether a group consumes a topic. */
-export type Consumes = (group: string, topic: string) => boolean;
+export type ConsumesTopic = (group: string, topic: string) => boolean;
 
 /** For a server that does not know the consumer offsets. It asks for more rights, never for fewer. */
-export const MAY_CONSUME: Consumes = () => true;
+export const MAY_CONSUME: ConsumesTopic = () => true;
 
-export type Stored = Pick<MessageRecord, "topic" | "properties">;
+export type StoredMessage = Pick<MessageRecord, "topic" | "properties">;
 
 /** A longer name is no topic, so splitting it further would only cost time. */
 const MAX_RETRY_TOPIC_LENGTH = 255;
 
 /** The rights on a stored message, wherever it lies. */
-export function onMessage({ topic, properties }: Stored, actions: Action[], consumes: Consumes): Need[] {
+export function onMessage(
+  { topic, properties }: StoredMessage,
+  actions: Action[],
+  consumes: ConsumesTopic,
+): Need[] {
   if (isPrivateQueueName(topic)) return [SUPER_USER];
   const realTopic = isWaitingTopic(topic) ? parseProperties(properties).get(Property.REAL_TOPIC) : undefined;
   const own = realTopic ?? topic;
@@ -42,7 +46,11 @@ export function onMessage({ topic, properties }: Stored, actions: Action[], cons
 }
 
 /** The rights to read records from a retry or dead-letter topic. @throws CorruptRecordError */
-export function onRecords(records: readonly Uint8Array[], actions: Action[], consumes: Consumes): Need[] {
+export function onRecords(
+  records: readonly Uint8Array[],
+  actions: Action[],
+  consumes: ConsumesTopic,
+): Need[] {
   return mapRecords(records, (bytes, at) => onMessage(requireRecord(bytes, at, false), actions, consumes))
     .flat();
 }
@@ -56,7 +64,7 @@ export function onMessagesOf(topic: string, actions: Action[]): Need {
 }
 
 /** The rights to send a message. Consumers send to retry topics, so `Sub` on the message's own topic is enough. */
-export function onSending(message: Stored, consumes: Consumes): Need[] {
+export function onSending(message: StoredMessage, consumes: ConsumesTopic): Need[] {
   const { topic } = message;
   if (!isCopyTopic(topic)) {
     const mqttTopic = new PropertyText(message.properties).get(Property.INNER_MQTT_TOPIC);
@@ -72,7 +80,7 @@ export function onMqttTopic(topic: string): Need {
 }
 
 /** The rights on every topic whose popped messages are retried in `topic`. */
-export function onPoppedFrom(topic: string, actions: Action[], consumes: Consumes): Need[] {
+export function onPoppedFrom(topic: string, actions: Action[], consumes: ConsumesTopic): Need[] {
   if (!isRetryTopic(topic)) return [];
   const name = topic.slice(RETRY_PREFIX.length, MAX_RETRY_TOPIC_LENGTH);
   return Array.from(name.matchAll(/[_+]/g), ({ index }) => [name.slice(0, index), name.slice(index + 1)])
@@ -80,7 +88,7 @@ export function onPoppedFrom(topic: string, actions: Action[], consumes: Consume
     .map(([, popped]) => onMessagesOf(popped, actions));
 }
 
-function onCopy({ topic, properties }: Stored, actions: Action[], consumes: Consumes): Need[] {
+function onCopy({ topic, properties }: StoredMessage, actions: Action[], consumes: ConsumesTopic): Need[] {
   const propertyMap = parseProperties(properties);
   const popGroup = propertyMap.get(Property.ORIGIN_GROUP);
   const popped = popGroup === undefined ? topic : normalTopicOf(topic, popGroup);
@@ -96,7 +104,7 @@ function onCopy({ topic, properties }: Stored, actions: Action[], consumes: Cons
 }
 
 /** Java's orderly consumer names the topic of a retry without the namespace that it shares with the group. */
-function withNamespace(topic: string, group: string, consumes: Consumes): string {
+function withNamespace(topic: string, group: string, consumes: ConsumesTopic): string {
   const namespace = /^[^%]+%/.exec(group)?.[0] ?? "";
   return !topic.includes("%") && consumes(group, namespace + topic) ? namespace + topic : topic;
 }

@@ -7,7 +7,7 @@ import type { Dispatch } from "../remoting/dispatch.ts";
 import type { Request } from "../remoting/request.ts";
 import { Refusals } from "./audit.ts";
 import { AccessControl } from "./control.ts";
-import { type Consumes, MAY_CONSUME } from "./copies.ts";
+import { type ConsumesTopic, MAY_CONSUME } from "./copies.ts";
 import { callerOf, Gate } from "./gate/gate.ts";
 import type { NeedsTable } from "./gate/needs.ts";
 import type { AccessLease } from "./lease.ts";
@@ -26,7 +26,7 @@ export interface AccessOptions {
   readonly users: Users;
   readonly checks: UserChecks;
   readonly needs: NeedsTable;
-  readonly consumes?: Consumes;
+  readonly consumes?: ConsumesTopic;
   readonly isDryRun: () => boolean;
   /** Counts the connections of users. */
   readonly quotas?: Quotas;

@@ -68,7 +68,7 @@ export interface Login {
 }
 
 /** A message on its way from or to a client. */
-export interface Passage {
+export interface MeteredMessage {
   readonly id: number;
   readonly user: string | undefined;
   readonly direction: Direction;
@@ -77,7 +77,7 @@ export interface Passage {
 }
 
 /** "unmetered": no rate applies. "lost": the connection has ended while the message had to wait. */
-export type Pacing = "unmetered" | "passed" | "lost";
+export type RateOutcome = "unmetered" | "passed" | "lost";
 
 /** The questions that the worker can ask. None fails. */
 export interface Services {
@@ -87,7 +87,7 @@ export interface Services {
   /** @returns the reason for a refusal */
   authorize(question: { id: number; login?: Login | undefined; needs: readonly Need[] }): string | undefined;
   /** Counts a message against rates, and is answered when they allow more. */
-  pace(passage: Passage): Pacing;
+  pace(passage: MeteredMessage): RateOutcome;
   /** Counts what a connection takes or gives back. @returns the user of its quotas */
   hold(
     question: { id: number; holding: Holding; change: number },
@@ -99,7 +99,7 @@ type Question = {
   [K in keyof Services]: { service: K; question: Parameters<Services[K]>[0] };
 }[keyof Services];
 
-export type Ask = <K extends keyof Services>(
+export type ServiceCall = <K extends keyof Services>(
   service: K,
   question: Parameters<Services[K]>[0],
 ) => Promise<ReturnType<Services[K]>>;

@@ -4,10 +4,10 @@ import { parentPort } from "node:worker_threads";
 import { garbage } from "../base/memory/garbage.ts";
 import { systemClock } from "../base/loop/system_clock.ts";
 import {
-  type Ask,
   batching,
   type LocalResponse,
   movedBuffers,
+  type ServiceCall,
   type ToBroker,
   type ToWorker,
   type WorkerSettings,
@@ -37,7 +37,7 @@ export function runAmqpWorker(): void {
   let untakenBytes = 0;
   let current: WorkerSettings;
   const settings = () => current;
-  const ask: Ask = (service, question) =>
+  const ask: ServiceCall = (service, question) =>
     new Promise((resolve) => {
       lastCall++;
       // The broker answers each service with that service's type.

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { type Need, OPEN_ACCESS } from "../access/access.ts";
 import { AccessControl } from "../access/control.ts";
-import type { Consumes } from "../access/copies.ts";
+import type { ConsumesTopic } from "../access/copies.ts";
 import { brokerNeeds, type MessageAt } from "../access/gate/broker_needs.ts";
 import { AccessLease } from "../access/lease.ts";
 import { openAccess } from "../access/open.ts";
@@ -69,7 +69,7 @@ export async function openBrokerAccess(
     ? openLease(context, currentAsOfMs)
     : undefined;
   // A JMS queue has its group before the first consumer comes.
-  const consumes: Consumes = (group, topic) =>
+  const consumes: ConsumesTopic = (group, topic) =>
     offsets.query(group, topic, 0) !== NO_OFFSET ||
     (group === `JMS_${topic}` && topics.get(topic) !== undefined);
   const quotas: Quotas = new Quotas(

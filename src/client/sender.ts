@@ -23,7 +23,7 @@ import { producerHeartbeat } from "../requests/heartbeats.ts";
 import type { OutgoingMessage, SendResult } from "./outgoing_message.ts";
 import { backOff, isUnavailable, NoMasterError } from "./reconnect_backoff.ts";
 import type { RoutedQueue, Routes } from "../requests/routes.ts";
-import { SteadyBrokers } from "./steady_brokers.ts";
+import { RememberedBrokers } from "./remembered_brokers.ts";
 
 export interface SenderOptions {
   readonly group: string;
@@ -61,7 +61,7 @@ export class Sender {
   readonly #client: RemotingClient;
   readonly #routes: Routes;
   readonly #options: SenderOptions;
-  readonly #steady: SteadyBrokers;
+  readonly #steady: RememberedBrokers;
   #next = Math.floor(Math.random() * 1000);
   /** The first heartbeat to each broker, by address. */
   readonly #brokers = new Map<string, Promise<void>>();
@@ -72,7 +72,7 @@ export class Sender {
     this.#client = client;
     this.#routes = routes;
     this.#options = options;
-    this.#steady = new SteadyBrokers(options.failoverTimeoutMs);
+    this.#steady = new RememberedBrokers(options.failoverTimeoutMs);
   }
 
   /**

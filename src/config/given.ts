@@ -5,7 +5,7 @@ import type { Machine } from "./machine.ts";
 import { placeOf, type Source } from "./sources.ts";
 import { trimBlanks } from "./typed_value.ts";
 
-export interface Given {
+export interface GivenValues {
   value: string;
   /** What Java reads for this key: untrimmed ISO-8859-1. Undefined if Java would not find the key. */
   javaValue: string | undefined;
@@ -19,8 +19,8 @@ export interface Given {
 }
 
 /** Later sources win over earlier ones, later lines over earlier ones. */
-export function winners(sources: readonly Source[]): Map<string, Given> {
-  const given = new Map<string, Given>();
+export function winners(sources: readonly Source[]): Map<string, GivenValues> {
+  const given = new Map<string, GivenValues>();
   const javaEntries = sources.flatMap((source) => source.javaEntries ?? source.entries);
   const javaValues = new Map(javaEntries.map(({ key, value }) => [key, value]));
   let position = 0;
@@ -44,7 +44,7 @@ export function winners(sources: readonly Source[]): Map<string, Given> {
   return given;
 }
 
-export function textFinder(keys: KeyTable, given: ReadonlyMap<string, Given>, machine: Machine) {
+export function textFinder(keys: KeyTable, given: ReadonlyMap<string, GivenValues>, machine: Machine) {
   return function textOf(name: string): string | undefined {
     const fallback = keys[name]?.fallback;
     return given.get(name)?.value ?? (typeof fallback === "object" ? fallback.of(machine, textOf) : fallback);
@@ -53,7 +53,7 @@ export function textFinder(keys: KeyTable, given: ReadonlyMap<string, Given>, ma
 
 export function textsOf(
   keys: KeyTable,
-  given: ReadonlyMap<string, Given>,
+  given: ReadonlyMap<string, GivenValues>,
   machine: Machine,
 ): Map<string, string> {
   const textOf = textFinder(keys, given, machine);

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { printable } from "../base/text/printable.ts";
 import { ConfigError, type ConfigProblem } from "./config_error.ts";
-import { type Given, textFinder, textsOf, winners } from "./given.ts";
+import { type GivenValues, textFinder, textsOf, winners } from "./given.ts";
 import type { Key, KeyTable, ValuesOf } from "./key.ts";
 import type { Machine } from "./machine.ts";
 import type { Role } from "./role.ts";
@@ -69,7 +69,7 @@ export function textOfKey(
 function checkedValues<K extends KeyTable>(
   { keys, contradiction }: Role<K>,
   texts: ReadonlyMap<string, string>,
-  given: ReadonlyMap<string, Given>,
+  given: ReadonlyMap<string, GivenValues>,
 ) {
   const problems: ConfigProblem[] = [];
   const complain = (name: string, what: string) => {
@@ -102,7 +102,7 @@ function checkedValues<K extends KeyTable>(
 function securityTypo(
   { keys, foreign }: Role<KeyTable>,
   key: string,
-  given: Given,
+  given: GivenValues,
 ): ConfigProblem | undefined {
   if (Object.hasOwn(foreign.keys, key) || /^false$/i.test(given.value)) return undefined;
   if (!resemblesSecurityKey(key, [...Object.keys(keys), ...Object.keys(foreign.keys)])) return undefined;
@@ -115,7 +115,7 @@ function securityTypo(
 /** A server must not start empty beside its data, neither now nor after a rejected path is corrected. */
 function abandonedData(
   { keys, dataKeys }: Role<KeyTable>,
-  given: ReadonlyMap<string, Given>,
+  given: ReadonlyMap<string, GivenValues>,
   problems: readonly ConfigProblem[],
   machine: Machine,
 ): ConfigProblem[] {

@@ -3,7 +3,7 @@
 import { resolve } from "node:path";
 import * as v from "valibot";
 import { printable } from "../base/text/printable.ts";
-import { type Given, textFinder, textsOf } from "./given.ts";
+import { type GivenValues, textFinder, textsOf } from "./given.ts";
 import type { KeyTable } from "./key.ts";
 import type { Machine } from "./machine.ts";
 import { nearestName } from "../base/text/near_name.ts";
@@ -24,7 +24,10 @@ const VARIABLE = /\$\{[^}]+\}|^\$\w+/;
 const PATH_VARIABLE = /^~(?=\/|$)|\$\w+|\$\{[^}/]+\}/;
 
 /** Warns about entries that are valid but probably mistakes. */
-export function misleading({ keys, fileKey }: Role<KeyTable>, given: ReadonlyMap<string, Given>): string[] {
+export function misleading(
+  { keys, fileKey }: Role<KeyTable>,
+  given: ReadonlyMap<string, GivenValues>,
+): string[] {
   return [...given].flatMap(([name, { value, javaValue, place, hiddenLine }]) => {
     const warnings = [];
     if (hiddenLine !== undefined) {
@@ -55,7 +58,7 @@ export function misleading({ keys, fileKey }: Role<KeyTable>, given: ReadonlyMap
 /** `~` is $HOME here and the account's home in Java. They differ under sudo and in containers. */
 export function inOtherHome(
   role: Role<KeyTable>,
-  given: ReadonlyMap<string, Given>,
+  given: ReadonlyMap<string, GivenValues>,
   machine: Machine,
 ): string[] {
   const [name] = role.dataKeys;
@@ -94,7 +97,7 @@ export function withoutEffect(
   keys: KeyTable,
   values: Readonly<Record<string, unknown>>,
   texts: ReadonlyMap<string, string>,
-  given: ReadonlyMap<string, Given>,
+  given: ReadonlyMap<string, GivenValues>,
   machine: Machine,
 ): string[] {
   const defaults = textsOf(keys, new Map(), machine);

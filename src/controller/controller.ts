@@ -11,7 +11,7 @@ import { Heartbeats, TICK_MS } from "./heartbeats.ts";
 import { describe, hasMembers } from "./membership.ts";
 import { PreferredMasters } from "./preferred_masters.ts";
 import { Presence } from "./presence.ts";
-import { Sets, type SetsOptions, type Snapshot } from "./sets.ts";
+import { SetRecords, type SetsOptions, type Snapshot } from "./sets.ts";
 
 const logger = getLogger(["rmq", "controller"]);
 
@@ -39,7 +39,7 @@ export class Controller {
   readonly #options: ControllerOptions;
   readonly #heartbeats: Heartbeats;
   readonly #presence: Presence;
-  readonly #sets: Sets;
+  readonly #sets: SetRecords;
   readonly #announcer: Announcer;
   readonly #preferred: PreferredMasters;
   /** The error last logged for each set. */
@@ -64,7 +64,7 @@ export class Controller {
     this.#presence = new Presence(engine, clock, this.#heartbeats, address);
     this.#announcer = new Announcer(notifier);
     this.#preferred = new PreferredMasters(clock, options.preferredMasterDelayMs ?? 0);
-    this.#sets = new Sets(options, this.#heartbeats, this.#presence, (view, record) => {
+    this.#sets = new SetRecords(options, this.#heartbeats, this.#presence, (view, record) => {
       if (!this.#isStopped) this.#announcer.see({ ...view, record }, view.record);
     });
     this.handlers = controllerHandlers(

@@ -9,12 +9,12 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import type { Response } from "../remoting/command.ts";
 import { memberOf, newRecord, type SetRecord, stateOf, withMember } from "./record.ts";
 import {
+  type BrokerLiveness,
   CONNECTION_ENDED,
   type Decision,
   isAlive,
   type KnownView,
   refuse,
-  type Sighting,
   sightingOf,
   type View,
 } from "./view.ts";
@@ -126,7 +126,7 @@ export function outdated(
   };
 }
 
-function adopting(record: SetRecord, { id, address, cluster }: Sighting): SetRecord {
+function adopting(record: SetRecord, { id, address, cluster }: BrokerLiveness): SetRecord {
   const isKnown = memberOf(record, id) !== undefined || record.forgotten.includes(id);
   if (isKnown || cluster !== record.cluster || record.members.length >= MAX_MEMBERS) return record;
   return withMember(record, { id, address, checkCode: "" });

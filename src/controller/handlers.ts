@@ -15,7 +15,7 @@ import type { Handler, HandlerTable, Request } from "../remoting/request.ts";
 import { elect } from "./elections.ts";
 import { echoes, type Heartbeats } from "./heartbeats.ts";
 import * as membership from "./membership.ts";
-import type { Sets } from "./sets.ts";
+import type { SetRecords } from "./sets.ts";
 import type { Decision, View } from "./view.ts";
 
 export interface Naming {
@@ -44,7 +44,7 @@ const MAX_NAME_BYTES = 127;
 const MAX_NUMBER = 2_000_000_000;
 
 export function controllerHandlers(
-  sets: Sets,
+  sets: SetRecords,
   heartbeats: Heartbeats,
   { address, group, isAdvertised }: Naming,
   status: () => GroupStatus,

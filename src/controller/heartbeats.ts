@@ -30,7 +30,7 @@ export function echoes(connection: Connection, timeoutMs: number): Promise<boole
 }
 
 /** A broker that this controller hears, or has lost for the reason `loss`. */
-export interface Report extends Identity {
+export interface BrokerPresence extends Identity {
   readonly loss?: string | undefined;
 }
 
@@ -111,7 +111,7 @@ export class Heartbeats {
     }
   }
 
-  reports(): Report[] {
+  reports(): BrokerPresence[] {
     return [...this.#brokers.values()].map(({ identity, loss }) => ({ ...identity, loss }));
   }
 

@@ -3,8 +3,8 @@
 import * as v from "valibot";
 import type { Clock } from "../base/loop/clock.ts";
 import type { Engine, Entry } from "./engine.ts";
-import { type Heartbeats, keyOf, type Report } from "./heartbeats.ts";
-import type { Sighting } from "./view.ts";
+import { type BrokerPresence, type Heartbeats, keyOf } from "./heartbeats.ts";
+import type { BrokerLiveness } from "./view.ts";
 
 export const CONTROLLERS = "controllers/";
 export const LEASE_SECONDS = 3;
@@ -21,9 +21,9 @@ const schema = v.object({
 });
 
 /** One controller and the brokers that it has met. */
-export interface Witness {
+export interface ControllerPresence {
   readonly address: string;
-  readonly brokers: readonly Report[];
+  readonly brokers: readonly BrokerPresence[];
 }
 
 export class Presence {
@@ -63,14 +63,14 @@ export class Presence {
   }
 
   /** All controllers, this one first and with its latest knowledge. */
-  witnesses(entries: readonly Entry[]): Witness[] {
+  witnesses(entries: readonly Entry[]): ControllerPresence[] {
     const others = entries.filter(({ key }) => key.startsWith(CONTROLLERS) && !this.#isOwn(key));
     return [this.#own(), ...others.flatMap(({ value }) => parseWitness(value))];
   }
 
   /** Merges the reports of all controllers, by broker name. */
-  sightings(witnesses: readonly Witness[]): Map<string, Sighting[]> {
-    const merged = new Map<string, Sighting>();
+  sightings(witnesses: readonly ControllerPresence[]): Map<string, BrokerLiveness[]> {
+    const merged = new Map<string, BrokerLiveness>();
     for (const witness of witnesses) {
       for (const { loss, ...identity } of witness.brokers) {
         const key = keyOf(identity);
@@ -106,7 +106,7 @@ export class Presence {
     return id;
   }
 
-  #own(): Witness {
+  #own(): ControllerPresence {
     return { address: this.#address, brokers: this.#heartbeats.reports() };
   }
 
@@ -116,7 +116,7 @@ export class Presence {
 }
 
 /** An unreadable key counts as a controller that hears nothing. */
-function parseWitness(value: string): Witness[] {
+function parseWitness(value: string): ControllerPresence[] {
   try {
     return [v.parse(schema, JSON.parse(value))];
   } catch {

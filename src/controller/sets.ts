@@ -4,9 +4,9 @@ import type { Response } from "../remoting/command.ts";
 import { repair } from "./elections.ts";
 import { ABSENT, type Engine, type Entry } from "./engine.ts";
 import type { Heartbeats } from "./heartbeats.ts";
-import { CONTROLLERS, type Presence, type Witness } from "./presence.ts";
+import { type ControllerPresence, CONTROLLERS, type Presence } from "./presence.ts";
 import { parseRecord, type SetRecord } from "./record.ts";
-import { type Claims, type Decision, sightingOf, type View } from "./view.ts";
+import { type ClaimedEpochs, type Decision, sightingOf, type View } from "./view.ts";
 
 const SETS = "sets/";
 /** Apache's brokers look for controllers every 3 s. */
@@ -21,13 +21,13 @@ export interface SetsOptions {
   /** `host:port` of this controller. */
   readonly address: string;
   /** The broker that is registered as master with the name server. It lets a lost record be rebuilt. */
-  readonly registeredMaster?: (brokerName: string) => Claims["master"];
+  readonly registeredMaster?: (brokerName: string) => ClaimedEpochs["master"];
 }
 
 /** One consistent read of the engine. */
 export interface Snapshot {
   readonly entries: readonly Entry[];
-  readonly witnesses: readonly Witness[];
+  readonly witnesses: readonly ControllerPresence[];
   /** The sets that have a record or a broker that is heard here. */
   readonly brokerNames: readonly string[];
   /** @throws Error if the record is unreadable */
@@ -37,7 +37,7 @@ export interface Snapshot {
 export type StoredView = View & { readonly revision: string };
 
 /** Reads records together with what is known of their brokers, and changes them by compare-and-swap. */
-export class Sets {
+export class SetRecords {
   readonly #options: SetsOptions;
   readonly #heartbeats: Heartbeats;
   readonly #presence: Presence;

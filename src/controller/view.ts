@@ -29,7 +29,7 @@ export interface LastHeartbeat {
 export const CONNECTION_ENDED = "connection ended";
 
 /** What all controllers know of one broker. A controller that has not met it lately is in neither list. */
-export interface Sighting extends Identity {
+export interface BrokerLiveness extends Identity {
   readonly heardBy: string[];
   /** One reason from each controller that has stopped hearing it. */
   readonly losses: string[];
@@ -38,7 +38,7 @@ export interface Sighting extends Identity {
 }
 
 /** What brokers had claimed before the record was read. A record with lower epochs is therefore outdated. */
-export interface Claims {
+export interface ClaimedEpochs {
   readonly epoch: number;
   readonly setEpoch: number;
   /** The broker that is registered as master with the name server. */
@@ -48,8 +48,8 @@ export interface Claims {
 export interface View {
   readonly brokerName: string;
   readonly record: SetRecord | undefined;
-  readonly sightings: readonly Sighting[];
-  readonly claims: Claims;
+  readonly sightings: readonly BrokerLiveness[];
+  readonly claims: ClaimedEpochs;
   /** This controller's lease is old enough for all other controllers to have reported. */
   readonly isSettled: boolean;
   /** This controller has run long enough for every living broker to have connected. */
@@ -72,7 +72,10 @@ export function refuse(code: number, remark: string): Decision {
   return { response: { code, remark } };
 }
 
-export function sightingOf({ record, sightings }: KnownView, id: number | undefined): Sighting | undefined {
+export function sightingOf(
+  { record, sightings }: KnownView,
+  id: number | undefined,
+): BrokerLiveness | undefined {
   const address = memberOf(record, id)?.address;
   return sightings.find((one) => one.id === id && one.address === address && one.cluster === record.cluster);
 }
@@ -81,6 +84,6 @@ export function sightingOf({ record, sightings }: KnownView, id: number | undefi
  * A broker is alive unless most controllers that met it have lost it. So one controller with a bad link starts
  * no election, and one that died together with the master delays none.
  */
-export function isAlive(sighting: Sighting | undefined): boolean {
+export function isAlive(sighting: BrokerLiveness | undefined): boolean {
   return sighting !== undefined && sighting.heardBy.length >= Math.max(1, sighting.losses.length);
 }

@@ -2,7 +2,7 @@
 /** One gRPC call on an HTTP/2 stream. */
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { Closing } from "../access/quotas/quotas.ts";
+import type { ClosableConnection } from "../access/quotas/quotas.ts";
 import { encodeHeaders } from "../http2/hpack_encoder.ts";
 import type { RequestHead } from "../http2/request_head.ts";
 import type { Http2Stream, StreamListener } from "../http2/stream.ts";
@@ -46,7 +46,7 @@ export interface Peer extends RequestBudget {
   /** Called whenever a call of the messaging service is admitted. @param user undefined without access control */
   onAdmitted(call: GrpcCall, user: string | undefined): void;
   /** The connection, for quotas. */
-  readonly closing: Closing;
+  readonly closing: ClosableConnection;
 }
 
 const MAX_REQUEST_BYTES = 1 << 20;

@@ -9,7 +9,7 @@ import type { Http2Stream } from "../http2/stream.ts";
 import type { Connected } from "../remoting/connected.ts";
 import { hostAddress } from "../remoting/host_address.ts";
 import { errorTrailers, GrpcCall, type Peer } from "./call.ts";
-import type { Served } from "./forwarding.ts";
+import type { ServedBackend } from "./forwarding.ts";
 import { GrpcError } from "./grpc_error.ts";
 import { healthMethods } from "./health.ts";
 import { openMessaging } from "./messaging/service.ts";
@@ -32,7 +32,7 @@ export class Connections {
   /** Set while closing. */
   #onDrained: (() => void) | undefined;
 
-  constructor(broker: Served) {
+  constructor(broker: ServedBackend) {
     this.#methods = new SwitchedMethods(broker.clock);
     this.#shared = {
       broker,
@@ -48,7 +48,7 @@ export class Connections {
   }
 
   /** Serves the broker's new opening on the same connections. */
-  attach(broker: Served): void {
+  attach(broker: ServedBackend): void {
     this.#shared.broker = broker;
     this.#messaging = openMessaging(broker);
     this.#methods.use([...this.#messaging.methods, ...healthMethods(broker), ...reflectionMethods()]);

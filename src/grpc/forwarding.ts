@@ -12,7 +12,7 @@ export interface Forwarding {
 }
 
 /** What a gRPC port serves. */
-export interface Served extends Backend {
+export interface ServedBackend extends Backend {
   readonly forwarding?: Forwarding | undefined;
 }
 

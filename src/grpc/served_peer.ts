@@ -2,8 +2,8 @@
 /** One connection of the gRPC port, and its share of the memory for incomplete requests. */
 import type { Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
-import type { Closing } from "../access/quotas/quotas.ts";
-import { clientBuffers, Holding } from "../base/memory/client_buffers.ts";
+import type { ClosableConnection } from "../access/quotas/quotas.ts";
+import { BufferUsage, clientBuffers } from "../base/memory/client_buffers.ts";
 import { type ConnectionListener, Http2Connection } from "../http2/connection.ts";
 import type { RequestHead } from "../http2/request_head.ts";
 import type { Http2Stream } from "../http2/stream.ts";
@@ -55,11 +55,11 @@ export class ServedPeer implements Peer, ConnectionListener {
   isClosed = false;
   lastHeartbeatMs = 0;
   readonly #closeListeners: (() => void)[] = [];
-  readonly closing: Closing = {
+  readonly closing: ClosableConnection = {
     onClose: (listener) => this.isClosed ? listener() : this.#closeListeners.push(listener),
   };
   readonly #port: PeerShared;
-  readonly #requests: Holding;
+  readonly #requests: BufferUsage;
   #callBytes = 0;
   readonly #socket: Socket;
   readonly #connectedMs: number;
@@ -69,7 +69,7 @@ export class ServedPeer implements Peer, ConnectionListener {
 
   constructor(port: PeerShared, socket: Socket, readonly remote: HostAddress, readonly isSecure: boolean) {
     this.#port = port;
-    this.#requests = new Holding("requests", socket);
+    this.#requests = new BufferUsage("requests", socket);
     this.#socket = socket;
     this.#connectedMs = port.broker.clock.nowMs();
     this.freeBytes = port.connectionBytes;

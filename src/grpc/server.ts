@@ -4,14 +4,14 @@ import { getLogger } from "@logtape/logtape";
 import { formatAddress } from "../remoting/connection.ts";
 import { openProtocolPort } from "../remoting/protocol_port.ts";
 import type { Connections } from "./connections.ts";
-import type { Served } from "./forwarding.ts";
+import type { ServedBackend } from "./forwarding.ts";
 
 const logger = getLogger(["rmq", "grpc"]);
 
 /** Detects dead clients that hold a stream open. */
 const KEEP_ALIVE_MS = 60_000;
 
-export async function listenGrpc(first: Served, wantedPort: number, tls = first.settings().tls) {
+export async function listenGrpc(first: ServedBackend, wantedPort: number, tls = first.settings().tls) {
   let broker = first;
   let isAttached = true;
   const { advertisedHost, grpcAdvertisedHost, grpcAdvertisedPort, bindAddress } = broker.settings();
@@ -54,7 +54,7 @@ export async function listenGrpc(first: Served, wantedPort: number, tls = first.
       isAttached = false;
       connections?.detach();
     },
-    attach(next: Served) {
+    attach(next: ServedBackend) {
       broker = next;
       Object.assign(broker.grpc, report);
       isAttached = true;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Buffer } from "node:buffer";
 import type { Duplex } from "node:stream";
-import { Holding } from "../base/memory/client_buffers.ts";
+import { BufferUsage } from "../base/memory/client_buffers.ts";
 import type { Clock, Timer } from "../base/loop/clock.ts";
 import { garbage } from "../base/memory/garbage.ts";
 import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
@@ -63,8 +63,8 @@ export class Http2Connection implements ControlSink {
   #unserved: Buffer[] | undefined;
   /** Some input is gone, so what follows can't be cut into frames. */
   #isDropped = false;
-  readonly #requests: Holding;
-  readonly #responses: Holding;
+  readonly #requests: BufferUsage;
+  readonly #responses: BufferUsage;
   #idleMs = 0;
   #lastIdAtCheck = 0;
 
@@ -80,8 +80,8 @@ export class Http2Connection implements ControlSink {
     this.#limits = { ...DEFAULT_LIMITS, ...limits };
     this.#clock = clock;
     this.#guard = new FloodGuard(this.#limits);
-    this.#requests = new Holding("requests", socket, this);
-    this.#responses = new Holding("responses", socket);
+    this.#requests = new BufferUsage("requests", socket, this);
+    this.#responses = new BufferUsage("responses", socket);
     this.#writer = new FrameWriter(socket, this);
     this.#streams = new StreamTable(listener, this.#writer, this.#guard, this.#limits);
     const hpack = new HpackDecoder(this.#limits.maxHeaderBytes, listener.unreadHeaders);

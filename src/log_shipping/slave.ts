@@ -13,7 +13,7 @@ import type { Clock, Timer } from "../base/loop/clock.ts";
 import { compareWithMaster } from "./comparison.ts";
 import type { BytePipe, Network } from "./pipe.ts";
 import { RateLimit } from "./rate_limit.ts";
-import type { Opening, SlaveStream } from "./slave_stream.ts";
+import type { SlaveStream, StreamOpening } from "./slave_stream.ts";
 import { tcpNetwork } from "./tcp.ts";
 import type { FollowerState, MasterProbe, ReplicaLog, SlavePhase } from "./types.ts";
 import { encodeReport, FrameReader } from "./wire.ts";
@@ -200,7 +200,7 @@ export class ReplicationSlave {
     const check = () => {
       if (isOver()) throw new Error("cancelled");
     };
-    const compared: Opening = await (stream?.open({ probe, connect, check }) ??
+    const compared: StreamOpening = await (stream?.open({ probe, connect, check }) ??
       compareWithMaster({ store, probe, startAtLastFile, wasRefused }));
     if (isOver()) return compared.pipe?.close();
     if (!compared.fits) return this.#refuse(compared.problem);

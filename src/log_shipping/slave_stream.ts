@@ -15,13 +15,13 @@ export interface Attempt {
 }
 
 /** `pipe` is set if the comparison needed the connection. */
-export type Opening = Comparison & { readonly pipe?: BytePipe };
+export type StreamOpening = Comparison & { readonly pipe?: BytePipe };
 
 export interface SlaveStream {
   readonly head: HeadLayout;
   encodeReport(offset: number): Buffer;
   /** Compares the logs. Rejects if the master is unreachable. */
-  open(attempt: Attempt): Promise<Opening>;
+  open(attempt: Attempt): Promise<StreamOpening>;
   /** Called before a frame's body is appended. Throw to reject it. */
   onHead(head: Buffer, endOffset: number): void;
   /** Called after the bytes of one read were written. */

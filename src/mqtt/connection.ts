@@ -3,7 +3,7 @@
 import type { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
-import { Holding } from "../base/memory/client_buffers.ts";
+import { BufferUsage } from "../base/memory/client_buffers.ts";
 import { garbage } from "../base/memory/garbage.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { Connected as Listed } from "../remoting/connected.ts";
@@ -91,7 +91,7 @@ export class MqttConnection implements InboxConnection {
   #isStopping = false;
   #heardMs: number;
   #strangerBytes = 0;
-  #packets: Holding | undefined;
+  #packets: BufferUsage | undefined;
 
   constructor(host: ConnectionHost, socket: Socket, remote: HostAddress, isSecure: boolean) {
     this.#host = host;
@@ -250,7 +250,7 @@ export class MqttConnection implements InboxConnection {
   }
 
   #hold(bytes: number): void {
-    if (bytes > 0) this.#packets ??= new Holding("requests", this.#socket, this);
+    if (bytes > 0) this.#packets ??= new BufferUsage("requests", this.#socket, this);
     this.#packets?.set(bytes);
     // A CONNECT that waits for its time slice may be complete.
     const strangerBytes = this.#isStranger && !this.#isResting ? bytes : 0;

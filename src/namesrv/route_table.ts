@@ -44,7 +44,7 @@ export interface Registration {
 }
 
 /** The master's addresses, returned to a slave. Empty if the master is offline. */
-export interface Registered {
+export interface RegistrationResult {
   readonly masterAddr?: string | undefined;
   readonly haServerAddr?: string | undefined;
 }
@@ -152,7 +152,7 @@ export class RouteTable {
    * @returns undefined if rejected. A new member must list all its topics; a single topic looks like an
    * incremental update that overtook the full registration.
    */
-  register(registration: Registration, connection: Connection): Registered | undefined {
+  register(registration: Registration, connection: Connection): RegistrationResult | undefined {
     const { cluster, brokerName, brokerId, address, haServerAddr, body } = registration;
     const known = this.#groups.get(brokerName);
     const holder = known?.brokerAddrs.get(brokerId);
@@ -543,7 +543,7 @@ export class RouteTable {
     }
   }
 
-  #masterOf(group: Group, cluster: string): Registered {
+  #masterOf(group: Group, cluster: string): RegistrationResult {
     const masterAddr = group.brokerAddrs.get(MASTER_ID);
     const master = masterAddr === undefined ? undefined : this.#live.get(group.brokerName, masterAddr);
     return master?.cluster === cluster ? { masterAddr, haServerAddr: master.haServerAddr } : {};

@@ -4,7 +4,7 @@ import { Lending } from "../access/lending.ts";
 import { sleep } from "../base/loop/clock.ts";
 import type { Operations } from "../broker/operations.ts";
 import { type Backend, brokerBackend } from "../grpc/backend.ts";
-import type { Forwarding, Served } from "../grpc/forwarding.ts";
+import type { Forwarding, ServedBackend } from "../grpc/forwarding.ts";
 import { mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import { RemotingClient } from "../remoting/client.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
@@ -53,7 +53,7 @@ export class BrokerGateway {
   }
 
   /** What the port serves for this opening of the broker. */
-  attach(operations: Operations): Served {
+  attach(operations: Operations): ServedBackend {
     const { onWaived } = this.#lending;
     const own = {
       ...brokerBackend({ ...operations, access: operations.grpcAccess }, this.#client),

@@ -6,7 +6,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { readBinaryHeader, writeBinaryHeader } from "./binary_header.ts";
 import { ByteWriter } from "./byte_writer.ts";
 import {
-  type Author,
+  type ClientVersion,
   type Command,
   FLAG_ONEWAY,
   FLAG_RESPONSE,
@@ -94,7 +94,7 @@ function writeFrame(
   remark?: string | null,
   fields?: Record<string, string> | null,
   body?: Uint8Array | readonly Uint8Array[],
-  author?: Author,
+  author?: ClientVersion,
 ): number {
   writer.beginFrame();
   writer.reserve(FRAME_PREFIX_BYTES);

@@ -41,7 +41,7 @@ export interface OutgoingRequest {
   fields?: Fields | undefined;
   body?: Uint8Array | undefined;
   /** The client for which a request is relayed. Brokers choose formats and features by it. */
-  author?: Author | undefined;
+  author?: ClientVersion | undefined;
 }
 
-export type Author = Pick<Command, "language" | "version">;
+export type ClientVersion = Pick<Command, "language" | "version">;

@@ -18,7 +18,7 @@ import { jsonExcess } from "../protocol/json_bounds.ts";
 import { LANGUAGES } from "../protocol/language.ts";
 import { CURRENT_VERSION } from "../protocol/version.ts";
 import type { ByteWriter } from "./byte_writer.ts";
-import { type Author, type Command, SerializeType } from "./command.ts";
+import { type ClientVersion, type Command, SerializeType } from "./command.ts";
 import { FrameError } from "./errors.ts";
 import { MAX_HEADER_VALUES } from "./request_bounds.ts";
 
@@ -64,7 +64,7 @@ export function writeJsonHeader(
   opaque: number,
   remark: string | null | undefined,
   fields: Fields | null | undefined,
-  author?: Author,
+  author?: ClientVersion,
 ): void {
   writer.raw(START);
   writer.decimal(code);

@@ -144,7 +144,7 @@ export class Request {
 }
 
 /** The outcome of a request. */
-export interface Served {
+export interface ServedRequest {
   requestCode: number;
   responseCode: number;
   isOneway: boolean;
@@ -153,4 +153,4 @@ export interface Served {
   ms: number;
 }
 
-export type RequestObserver = (served: Served) => void;
+export type RequestObserver = (served: ServedRequest) => void;

@@ -11,7 +11,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers";
 import { runUrgentTasks } from "../base/loop/urgent_tasks.ts";
-import { clientBuffers, Holding, type HoldingOwner } from "../base/memory/client_buffers.ts";
+import { type BufferOwner, BufferUsage, clientBuffers } from "../base/memory/client_buffers.ts";
 import type { Clock, Timer } from "../base/loop/clock.ts";
 import { garbage } from "../base/memory/garbage.ts";
 import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
@@ -30,7 +30,7 @@ import { FrameCutter } from "./frame.ts";
 import { type FrameBudget, type FrameReader, UNRESERVED_BYTES } from "./frame_budget.ts";
 import { hostAddress } from "./host_address.ts";
 import { Introduction } from "./introduction.ts";
-import { QuietTurn } from "./quiet_turn.ts";
+import { ResponseDelay } from "./response_delay.ts";
 import { FrameError, RemotingIoError } from "./errors.ts";
 import { Request } from "./request.ts";
 import type { Signer } from "./signature.ts";
@@ -100,7 +100,7 @@ interface Call {
 
 let lastId = 0;
 
-export class SocketConnection implements FastPeer, FrameReader, OutputListener, HoldingOwner {
+export class SocketConnection implements FastPeer, FrameReader, OutputListener, BufferOwner {
   readonly id = ++lastId;
   readonly remote: HostAddress;
   readonly local: HostAddress;
@@ -118,7 +118,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
   readonly #output: SocketOutput;
   readonly #writer: ByteWriter;
   /** Only a server's connections draw from the clients' buffers. */
-  readonly #held: { requests: Holding; responses: Holding } | undefined;
+  readonly #held: { requests: BufferUsage; responses: BufferUsage } | undefined;
   readonly #calls = new Map<number, Call>();
   readonly #frames: FrameBudget | undefined;
   /** The state of the memory reservation for the incomplete frame. */
@@ -152,7 +152,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
   #isRestDue = false;
   #isFlushPending = false;
   /** Set for Go clients, whose responses are delayed. */
-  #quietTurn: QuietTurn | undefined;
+  #quietTurn: ResponseDelay | undefined;
   #isResumePending = false;
   /** Queued `inTurn` calls. */
   #waitingSends: (() => void)[] = [];
@@ -177,7 +177,10 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
     this.#output = new SocketOutput(socket, this);
     this.#writer = this.#output.writer;
     this.#held = options.frames &&
-      { requests: new Holding("requests", socket, this), responses: new Holding("responses", socket) };
+      {
+        requests: new BufferUsage("requests", socket, this),
+        responses: new BufferUsage("responses", socket),
+      };
     this.#activeAtMs = options.clock.monotonicMs();
     // A socket that has already closed has no addresses.
     const { host = socket.remoteAddress, port = socket.remotePort } = options.remote ?? {};
@@ -490,7 +493,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
       return;
     }
     if (this.#isFinishing) return;
-    if (command.language === GO) this.#quietTurn ??= new QuietTurn(this.#clock);
+    if (command.language === GO) this.#quietTurn ??= new ResponseDelay(this.#clock);
     this.#onBegun(command.body?.length ?? 0);
     const request = new Request(command, this, this.#onAnswered);
     this.#dispatch.handle(request);
@@ -576,7 +579,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
   /** Serves the input buffered during a pause. */
   #serveWaiting(): void {
     this.#isPaused = false;
-    // `QuietTurn` must see this as new input.
+    // `ResponseDelay` must see this as new input.
     this.#receivedChunks++;
     this.#serveFrames();
     while (!this.#isPaused && !this.#closed && this.#waitingChunks.length > 0) {

@@ -13,7 +13,7 @@ import type { ArrivalListener, BitMapOf } from "./dispatch/dispatcher.ts";
 import type { LightQueueProblem } from "./dispatch/light_queues.ts";
 import type { LossListener } from "./log/log_failures.ts";
 import { recordBefore } from "./log/record_before.ts";
-import type { RefusalNow } from "./log/refusal.ts";
+import type { CurrentRefusal } from "./log/refusal.ts";
 import type { QueueTableOptions } from "./queues/queue_table.ts";
 import type { LogCut } from "./recovery/log_cut.ts";
 import { reopenQueues } from "./recovery/reopen_queues.ts";
@@ -146,7 +146,7 @@ export class MessageStore extends StoreReads {
   // Appending
 
   /** Why appends are rejected; undefined while they are accepted. */
-  get refusal(): RefusalNow | undefined {
+  get refusal(): CurrentRefusal | undefined {
     return this.#parts.refusal.now;
   }
 

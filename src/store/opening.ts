@@ -12,10 +12,10 @@ import { MessageIndex } from "./index/message_index.ts";
 import type { AnyQueue } from "./queues/any_queue.ts";
 import { QueueTable, type QueueTableOptions } from "./queues/queue_table.ts";
 import { RebuildNote } from "./queues/rebuild_note.ts";
-import { recover, type Recovered } from "./recovery/recovery.ts";
+import { recover, type RecoveryResult } from "./recovery/recovery.ts";
 import type { StoreOptions } from "./store_options.ts";
 
-export interface Opening {
+export interface StoreOpening {
   options: StoreOptions;
   directory: StoreDirectory;
   isBatched: QueueTableOptions["isBatched"];
@@ -37,11 +37,11 @@ export interface OpenedFiles {
   checkpoint: Checkpoint;
   markFile: DurableMarkFile;
   rebuildNote: RebuildNote;
-  recovered: Recovered;
+  recovered: RecoveryResult;
 }
 
 /** @throws StoreCorruptError, or an error meant for the operator; nothing is left open then */
-export function openFiles(opening: Opening): OpenedFiles {
+export function openFiles(opening: StoreOpening): OpenedFiles {
   const { options, directory, dirtyQueues } = opening;
   const rebuildNote = new RebuildNote(options.files, directory.path);
   const open = new OpenFiles(options.files, options.maxOpenFiles);
@@ -68,7 +68,7 @@ export function openFiles(opening: Opening): OpenedFiles {
   }
 }
 
-function openLog({ options, directory }: Opening, open: OpenFiles): SegmentFiles {
+function openLog({ options, directory }: StoreOpening, open: OpenFiles): SegmentFiles {
   return SegmentFiles.load({
     directory: options.commitLogDirectory,
     fileBytes: options.commitLogFileBytes,
@@ -81,7 +81,7 @@ function openLog({ options, directory }: Opening, open: OpenFiles): SegmentFiles
 }
 
 function openQueues(
-  { options, directory, isBatched }: Opening,
+  { options, directory, isBatched }: StoreOpening,
   open: OpenFiles,
   deleted: DeletedFiles,
 ): QueueTable {
@@ -106,7 +106,7 @@ function openQueues(
 }
 
 function openIndex(
-  { options, directory, flushLog, logSyncOver }: Opening,
+  { options, directory, flushLog, logSyncOver }: StoreOpening,
   checkpoint: Checkpoint,
 ): MessageIndex {
   return MessageIndex.open({
@@ -128,12 +128,12 @@ function openIndex(
 }
 
 function recoverAll(
-  { options, directory, dirtyQueues }: Opening,
+  { options, directory, dirtyQueues }: StoreOpening,
   { segments, queues, index, checkpoint, markFile, rebuildNote }: Omit<
     OpenedFiles,
     "open" | "deletedFiles" | "recovered"
   >,
-): Recovered {
+): RecoveryResult {
   const { files, clock } = options;
   const isClean = directory.wasStoppedCleanly;
   const lastStop = readCleanStop(files, directory.cleanStop);

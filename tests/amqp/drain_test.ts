@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectAsync } from "mqtt";
-import type { Ask, WorkerSettings } from "../../src/amqp/channel.ts";
+import type { ServiceCall, WorkerSettings } from "../../src/amqp/channel.ts";
 import { AmqpCluster } from "../../src/amqp/cluster/cluster.ts";
 import { adminPeer } from "../../src/requests/ask.ts";
 import { maxOffset } from "../../src/requests/offsets.ts";
@@ -60,7 +60,7 @@ test("a producer that was idle waits for a new route, but not for a silent name 
   const clock = new ManualClock();
   const routeWith = (writeQueueCount: number) => Promise.resolve({ masters: [{ writeQueueCount }] });
   let route = routeWith(1);
-  const cluster = new AmqpCluster(clock, (() => route) as Ask, () => ({}) as WorkerSettings);
+  const cluster = new AmqpCluster(clock, (() => route) as ServiceCall, () => ({}) as WorkerSettings);
   const writeQueueCount = async () => (await cluster.require("q")).masters[0].writeQueueCount;
   assert.equal(await writeQueueCount(), 1);
   route = routeWith(0);

@@ -2,7 +2,7 @@
 /** The feeds of an AMQP worker and a broker in memory, on one manual clock. Consumers stand in for links. */
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { type Ask, postable, type TopicInfo } from "../../src/amqp/channel.ts";
+import { postable, type ServiceCall, type TopicInfo } from "../../src/amqp/channel.ts";
 import { AmqpCluster } from "../../src/amqp/cluster/cluster.ts";
 import { SessionSender } from "../../src/amqp/cluster/sender.ts";
 import type { Context } from "../../src/amqp/context.ts";
@@ -57,7 +57,7 @@ export async function startFeedWorld(
   };
   const ask =
     (async (service: string, question: OutgoingRequest) =>
-      service === "request" ? await request(question) : INFO) as Ask;
+      service === "request" ? await request(question) : INFO) as ServiceCall;
   const workerSettings = () => ({ ...settings, address: ADDRESS, clientTls: undefined });
   const cluster = new AmqpCluster(clock, ask, workerSettings);
   const context: Context = { clock, settings: workerSettings, cluster, counts: noCounts(), log() {} };

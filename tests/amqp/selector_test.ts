@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { likeMatcher } from "../../src/amqp/selector/like.ts";
-import { type Operand, Untyped } from "../../src/amqp/selector/operators.ts";
+import { type Operand, UntypedValue } from "../../src/amqp/selector/operators.ts";
 import { parseSelector } from "../../src/amqp/selector/parser.ts";
 import { AmqpError } from "../../src/amqp/wire/errors.ts";
 import fc from "../harness/fast_check.ts";
@@ -17,8 +17,8 @@ const VALUES: Record<string, Operand> = {
   urgent: true,
   größe: 1n,
   "a-b": 1n,
-  plain: new Untyped("12"),
-  flag: new Untyped("true"),
+  plain: new UntypedValue("12"),
+  flag: new UntypedValue("true"),
 };
 
 /** "unknown" if neither the selector nor its negation matches. */

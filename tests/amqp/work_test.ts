@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { Work } from "../../src/amqp/endpoint/work.ts";
+import { PendingWork } from "../../src/amqp/endpoint/pending_work.ts";
 
 test("each wait covers all earlier work, and adds no listener to work that another wait covers", async () => {
-  const work = new Work();
+  const work = new PendingWork();
   const { promise, reject } = Promise.withResolvers<void>();
   let listenerCount = 0;
   const then = promise.then.bind(promise);

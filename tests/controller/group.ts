@@ -5,7 +5,7 @@ import { ControllerApi, heartbeatRequest } from "../../src/requests/controller_a
 import { Controller } from "../../src/controller/controller.ts";
 import type { Engine } from "../../src/controller/engine.ts";
 import { parseRecord, type SetRecord } from "../../src/controller/record.ts";
-import type { Claims } from "../../src/controller/view.ts";
+import type { ClaimedEpochs } from "../../src/controller/view.ts";
 import { decodeSetState, type SetState } from "../../src/protocol/bodies/sync_state.ts";
 import type { MemberHeartbeat } from "../../src/protocol/headers/controller.ts";
 import type { Command } from "../../src/remoting/command.ts";
@@ -24,7 +24,7 @@ export class Group {
   fate: (controller: number, operation: keyof Engine) => Fate = () => ({});
   /** They answer no request of a controller. */
   areBrokersDeaf = false;
-  registeredMaster: Claims["master"];
+  registeredMaster: ClaimedEpochs["master"];
 
   constructor(count = 3, readonly preferredMasterDelayMs = 0) {
     this.controllers = Array.from({ length: count }, (_, index) => this.open(index));

@@ -24,13 +24,13 @@ import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
 import { TOOLS_GROUP } from "../../protocol/topic_name.ts";
 import { ALWAYS_SUPER_USER, type Need, onCluster, onGroup, onTopic, SUPER_USER } from "../access.ts";
 import {
-  type Consumes,
+  type ConsumesTopic,
   MAY_CONSUME,
   onMessage,
   onMessagesOf,
   onPoppedFrom,
   onSending,
-  type Stored,
+  type StoredMessage,
 } from "../copies.ts";
 import { KNOWN_VERSION_FIELD } from "../quotas/copy.ts";
 import { diagnosticsNeeds } from "./diagnostics_needs.ts";
@@ -51,12 +51,12 @@ import { listing, narrowing } from "./sight.ts";
  */
 export type MessageAt = (
   physicalOffset: number,
-) => Stored | "UNQUEUED" | undefined;
+) => StoredMessage | "UNQUEUED" | undefined;
 
 export function brokerNeeds(
   cluster: string,
   messageAt: MessageAt,
-  consumes: Consumes = MAY_CONSUME,
+  consumes: ConsumesTopic = MAY_CONSUME,
 ): NeedsTable {
   return needsTable({
     ...producerNeeds(cluster, consumes),
@@ -97,7 +97,7 @@ function onLightQueues(properties: string): Need[] {
   return others?.split(",").map((name) => onTopic(name, "Pub")) ?? [];
 }
 
-function producerNeeds(cluster: string, consumes: Consumes): NeedsByName {
+function producerNeeds(cluster: string, consumes: ConsumesTopic): NeedsByName {
   const sending = (
     topic = "",
     properties = "",
@@ -120,7 +120,7 @@ function isBrowsing({ consumerGroup, sysFlag }: Partial<Fields>): boolean {
   return consumerGroup === TOOLS_GROUP && (int.read(sysFlag, "sysFlag") & PullSysFlag.COMMIT_OFFSET) === 0;
 }
 
-function consumerNeeds(consumes: Consumes): NeedsByName {
+function consumerNeeds(consumes: ConsumesTopic): NeedsByName {
   const consume = groupAndTopic("consumerGroup", "Sub");
   const read = topic("Sub", "Get");
   // An expired lease writes a copy to the retry topic that was popped, where other groups would receive it.
@@ -172,7 +172,7 @@ function consumerNeeds(consumes: Consumes): NeedsByName {
 }
 
 /** These requests name a place in the log. The topic stored there counts, not the one that they state. */
-export function storedMessageNeeds(messageAt: MessageAt, consumes: Consumes): NeedsByName {
+export function storedMessageNeeds(messageAt: MessageAt, consumes: ConsumesTopic): NeedsByName {
   const offsetOf = (msgId = "") => parseOffsetMessageId(msgId)?.physicalOffset;
   const onMessageAt = (offset: number | undefined, ...actions: Action[]) => {
     const message = offset === undefined ? undefined : messageAt(offset);

@@ -4,11 +4,11 @@ import type { Action } from "../../protocol/bodies/users.ts";
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import { dlqTopicOf, normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { ANY_TOPIC, onGroup, onTopic } from "../access.ts";
-import { type Consumes, onMessage, onMessagesOf } from "../copies.ts";
+import { type ConsumesTopic, onMessage, onMessagesOf } from "../copies.ts";
 import type { NeedsByName } from "./needs.ts";
 import { listing } from "./sight.ts";
 
-export function diagnosticsNeeds(cluster: string, consumes: Consumes): NeedsByName {
+export function diagnosticsNeeds(cluster: string, consumes: ConsumesTopic): NeedsByName {
   const list = listing(cluster);
   return {
     GET_GROUP_STATUS: (fields) => {

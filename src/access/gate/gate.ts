@@ -17,7 +17,7 @@ import { isSignedWith } from "../../remoting/signature.ts";
 import { type Admitted, ALWAYS_SUPER_USER, type Caller, type Need, onTopic } from "../access.ts";
 import { auditChange } from "../audit.ts";
 import type { AccessControl } from "../control.ts";
-import { type Consumes, onRecords } from "../copies.ts";
+import { type ConsumesTopic, onRecords } from "../copies.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { NeedsTable } from "./needs.ts";
 import { sightOf } from "./sight.ts";
@@ -59,7 +59,7 @@ export class Gate implements Guard {
   readonly #control: AccessControl;
   readonly #needs: NeedsTable;
   readonly #clock: Clock;
-  readonly #consumes: Consumes;
+  readonly #consumes: ConsumesTopic;
   readonly #sends: SignedSends;
   readonly #quotas: Quotas | undefined;
   readonly #peers = new Map<Connection, Peer>();
@@ -69,7 +69,13 @@ export class Gate implements Guard {
     if (!this.#control.isDryRun()) await eachSliced(this.#clock, this.#reviews(), (review) => review());
   });
 
-  constructor(control: AccessControl, needs: NeedsTable, clock: Clock, consumes: Consumes, quotas?: Quotas) {
+  constructor(
+    control: AccessControl,
+    needs: NeedsTable,
+    clock: Clock,
+    consumes: ConsumesTopic,
+    quotas?: Quotas,
+  ) {
     this.#quotas = quotas;
     this.#control = control;
     this.#needs = needs;

@@ -22,7 +22,7 @@ import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import { isInternalTopic } from "../../protocol/topic_rules.ts";
 import { Allowance, type QuotaExceeded } from "./allowance.ts";
 import { type Account, Meter } from "./meter.ts";
-import { type Waiter, Waits } from "./waits.ts";
+import { RateWaits, type Waiter } from "./waits.ts";
 
 export type Direction = "send" | "consume";
 
@@ -34,7 +34,7 @@ const RATES_OF: Record<Direction, readonly [messages: Rate, bytes: Rate]> = {
 type Allowances = Partial<Record<Limit, Allowance>>;
 
 /** A connection of any protocol. */
-export interface Closing {
+export interface ClosableConnection {
   onClose(listener: () => void): void;
 }
 
@@ -48,8 +48,8 @@ export class Quotas {
   #allowances = noAllowances();
   /** Counted also without a quota, so that a new one applies to what a user already holds. */
   readonly #held = new Map(HOLDINGS.map((holding) => [holding, new Map<string, number>()]));
-  readonly #connected = new WeakMap<Closing, string[]>();
-  readonly #waits: Waits;
+  readonly #connected = new WeakMap<ClosableConnection, string[]>();
+  readonly #waits: RateWaits;
   readonly #listeners: (() => void)[] = [];
   #isStopped = false;
 
@@ -57,7 +57,7 @@ export class Quotas {
   constructor(clock: Clock, isSuper: (user: string) => boolean = () => false) {
     this.#clock = clock;
     this.#isSuper = isSuper;
-    this.#waits = new Waits(clock);
+    this.#waits = new RateWaits(clock);
   }
 
   /** Immutable: a change replaces the object. */
@@ -120,7 +120,7 @@ export class Quotas {
 
   /**
    * Calls `resume` after `waitMs`, or as soon as a quota changes or the server stops.
-   * @param connection see `Waits.add`
+   * @param connection see `RateWaits.add`
    * @returns a function that calls `resume` at once
    */
   delay({ tightest }: Meter, waitMs: number, resume: () => void, connection?: Waiter): () => void {
@@ -156,7 +156,7 @@ export class Quotas {
   }
 
   /** Counts a connection once for each user that it has, until it closes. @returns the refusal instead */
-  connect(user: string, connection: Closing): QuotaExceeded | undefined {
+  connect(user: string, connection: ClosableConnection): QuotaExceeded | undefined {
     const users = this.#connected.get(connection);
     if (users?.includes(user)) return undefined;
     const refusal = this.refusal(user, "connections");

@@ -17,7 +17,7 @@ interface Tick {
   readonly waits: Map<() => void, Waiter | undefined>;
 }
 
-export class Waits {
+export class RateWaits {
   readonly #clock: Clock;
   /** The ticks, by their monotonic time. */
   readonly #ticks = new Map<number, Tick>();

@@ -8,11 +8,11 @@ import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { readableQueueCount, writableQueueCount } from "../../protocol/topic_rules.ts";
 import type { Broker, Cluster } from "../cluster.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
-import { type ConsumeLoad, Consuming } from "./consuming.ts";
+import { BenchConsumers, type ConsumeLoad } from "./consuming.ts";
 import { type BrokerCost, costsOf, takeReadings } from "./costs.ts";
 import { Meter, type Throughput } from "./meter.ts";
 import { Pace } from "./pace.ts";
-import { Sending, type SendLoad } from "./sending.ts";
+import { BenchSenders, type SendLoad } from "./sending.ts";
 import { readStamp } from "./stamp.ts";
 
 const PROGRESS_MS = 250;
@@ -89,7 +89,10 @@ export class Bench {
     }
   }
 
-  async #measure(sending: Sending | undefined, consuming: Consuming | undefined): Promise<BenchResult> {
+  async #measure(
+    sending: BenchSenders | undefined,
+    consuming: BenchConsumers | undefined,
+  ): Promise<BenchResult> {
     const { masters, warmUpMs, durationMs, stopRequested } = this.#plan;
     const brokers = (await this.#cluster.brokers()).filter(({ name }) =>
       masters.some(([master]) => master.name === name)
@@ -154,14 +157,14 @@ export class Bench {
     return setTimeout(Math.min(ms, MAX_TIMER_MS), undefined, { signal: this.#timers.signal }).catch(() => {});
   }
 
-  #newSending(): Sending | undefined {
+  #newSending(): BenchSenders | undefined {
     const { send, topic } = this.#plan;
     if (send === undefined) return undefined;
     const masters = this.#mastersWith(
       (queues) => writableQueueCount(queues),
       "written",
     );
-    return new Sending({
+    return new BenchSenders({
       ...send,
       ...this.#cluster.producerOptions,
       topic,
@@ -173,9 +176,9 @@ export class Bench {
     });
   }
 
-  #newConsuming(): Consuming | undefined {
+  #newConsuming(): BenchConsumers | undefined {
     const { consume, topic } = this.#plan;
-    return consume && new Consuming({
+    return consume && new BenchConsumers({
       ...consume,
       cluster: this.#cluster,
       topic,
@@ -195,6 +198,6 @@ export class Bench {
   }
 }
 
-function errorsOf({ failures }: Sending): { error: string; messages: number }[] {
+function errorsOf({ failures }: BenchSenders): { error: string; messages: number }[] {
   return Array.from(failures, ([error, messages]) => ({ error, messages }));
 }

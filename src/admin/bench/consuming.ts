@@ -24,7 +24,7 @@ export interface ConsumingOptions extends ConsumeLoad {
   onMessages(messages: ReceivedMessage[]): Promise<void>;
 }
 
-export class Consuming {
+export class BenchConsumers {
   readonly #options: ConsumingOptions;
   readonly #consumers: (Consumer | PopConsumer)[];
   readonly #withGroup: Broker[] = [];

@@ -38,7 +38,7 @@ export interface SendingOptions extends SendLoad, Pick<RemotingClientOptions, "c
   readonly meter: Meter;
 }
 
-export class Sending {
+export class BenchSenders {
   /** Messages that were not confirmed, by reason. */
   readonly failures = new Map<string, number>();
   readonly #options: SendingOptions;

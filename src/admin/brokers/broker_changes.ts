@@ -86,20 +86,20 @@ async function settingsWith(broker: Broker, keys: readonly string[]): Promise<Ma
 
 const CLEANERS = { log: deleteExpiredLog, queues: cleanExpiredQueues, topics: cleanUnusedTopics } as const;
 
-export interface Cleaning {
+export interface CleanPlan {
   readonly what: keyof typeof CLEANERS;
   readonly brokers: readonly Broker[];
 }
 
-export async function previewClean(cluster: Cluster, what: string, choice: BrokerChoice): Promise<Cleaning> {
+export async function previewClean(cluster: Cluster, what: string, choice: BrokerChoice): Promise<CleanPlan> {
   if (!Object.hasOwn(CLEANERS, what)) {
     throw new UsageError(`expected log, queues or topics, got "${what}".`);
   }
   const brokers = await cluster.brokers(choice);
   await cluster.willChange(choice);
-  return { what: what as Cleaning["what"], brokers };
+  return { what: what as CleanPlan["what"], brokers };
 }
 
-export function applyClean(cluster: Cluster, { what, brokers }: Cleaning): Promise<Answers<Broker, void>> {
+export function applyClean(cluster: Cluster, { what, brokers }: CleanPlan): Promise<Answers<Broker, void>> {
   return cluster.each(brokers, CLEANERS[what]);
 }

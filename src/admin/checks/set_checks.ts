@@ -15,7 +15,7 @@ import type { Cluster } from "../cluster.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 import { describeError } from "./sentences.ts";
 
-export interface Controlled {
+export interface ControlledSets {
   /** About the controllers themselves. */
   readonly findings: readonly ClusterFinding[];
   readonly sets: ReadonlyMap<string, ReplicasInfo>;
@@ -23,7 +23,7 @@ export interface Controlled {
 }
 
 /** Empty for a cluster without controllers. */
-export async function controllerChecks(cluster: Cluster): Promise<Controlled> {
+export async function controllerChecks(cluster: Cluster): Promise<ControlledSets> {
   const addresses = await findControllers(cluster);
   const checks = await Promise.all(addresses.map((address) => controllerChecksAt(cluster, address)));
   const usable = checks.map(({ own }) => own).filter(({ state }) => state !== "problem");

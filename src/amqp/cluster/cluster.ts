@@ -10,7 +10,7 @@ import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { SystemTopic } from "../../protocol/topic_name.ts";
 import { RemotingClient } from "../../remoting/client.ts";
 import type { Command, OutgoingRequest } from "../../remoting/command.ts";
-import { type Ask, type Master, postable, type TopicInfo, type WorkerSettings } from "../channel.ts";
+import { type Master, postable, type ServiceCall, type TopicInfo, type WorkerSettings } from "../channel.ts";
 import { AmqpError, Condition } from "../wire/errors.ts";
 import { splitAddress } from "../wire/terminus.ts";
 import { createTopic } from "./create_topic.ts";
@@ -26,14 +26,14 @@ export const REQUEST_TIMEOUT_MS = 10_000;
 
 export class AmqpCluster {
   readonly #clock: Clock;
-  readonly #ask: Ask;
+  readonly #ask: ServiceCall;
   readonly #settings: () => WorkerSettings;
   readonly #routes: Refreshed<TopicInfo>;
   /** By an address with a prefix: whether a topic has all of it as its name. */
   readonly #prefixed: Refreshed<boolean>;
   #client: RemotingClient | undefined;
 
-  constructor(clock: Clock, ask: Ask, settings: () => WorkerSettings) {
+  constructor(clock: Clock, ask: ServiceCall, settings: () => WorkerSettings) {
     this.#clock = clock;
     this.#routes = new Refreshed(clock, ROUTE_POLICY);
     this.#prefixed = new Refreshed(clock, PREFIXED_POLICY);

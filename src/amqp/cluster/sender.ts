@@ -32,7 +32,7 @@ const NOT_STORED: readonly number[] = [
 ];
 
 /** A message with its master and queue. */
-export interface Placed extends JmsSend {
+export interface PlacedSend extends JmsSend {
   readonly address: string;
   readonly sender: SessionSender;
 }
@@ -60,7 +60,7 @@ export class SessionSender {
   }
 
   /** @throws AmqpError if no master accepts messages */
-  place(topic: string, masters: readonly Master[], draft: Draft): Placed {
+  place(topic: string, masters: readonly Master[], draft: Draft): PlacedSend {
     const master = this.choose(masters);
     if (master === undefined) {
       throw new AmqpError(Condition.NOT_ALLOWED, `no master accepts messages for ${topic}`);
@@ -78,7 +78,7 @@ export class SessionSender {
    * message twice or out of order.
    * @throws UnconfirmedError, or another error if the message is certainly not stored
    */
-  async store(send: Placed): Promise<void> {
+  async store(send: PlacedSend): Promise<void> {
     const { cluster } = this.#context;
     const { topic, address } = send;
     const fields = encodeSendV2(sendRequestOf(send));

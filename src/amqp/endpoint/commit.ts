@@ -11,7 +11,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
 import type { Master } from "../channel.ts";
-import { type Placed, type SessionSender, UnconfirmedError } from "../cluster/sender.ts";
+import { type PlacedSend, type SessionSender, UnconfirmedError } from "../cluster/sender.ts";
 import type { Context } from "../context.ts";
 import { ignore, type UnsettledMessage } from "../delivery/feed.ts";
 import type { Draft } from "../message/to_stored.ts";
@@ -39,7 +39,7 @@ export interface Send {
 /** What one master stores at once. */
 interface Step {
   readonly address: string;
-  readonly sends: readonly Placed[];
+  readonly sends: readonly PlacedSend[];
   readonly received: readonly UnsettledMessage[];
 }
 
@@ -78,7 +78,7 @@ function placeAll(
   sends: readonly Send[],
   masters: ReadonlyMap<string, readonly Master[]>,
   sources: readonly string[],
-): Placed[] {
+): PlacedSend[] {
   const [first = [], ...others] = masters.values();
   const home = sends[0]?.sender.choose(
     first.filter(({ address }) =>
@@ -94,7 +94,7 @@ function placeAll(
 
 /** The last sends share their step with the receipts of their master. */
 function stepsOf(
-  placed: readonly Placed[],
+  placed: readonly PlacedSend[],
   received: ReadonlyMap<string, readonly UnsettledMessage[]>,
 ): Step[] {
   const sending = [...Map.groupBy(placed, ({ address }) => address)]
@@ -159,7 +159,7 @@ class Progress {
     throw refusal(response);
   }
 
-  async #sendEach(sends: readonly Placed[]): Promise<void> {
+  async #sendEach(sends: readonly PlacedSend[]): Promise<void> {
     for (let from = 0; from < sends.length; from += BATCH_COUNT) {
       const batch = sends.slice(from, from + BATCH_COUNT);
       const results = await Promise.allSettled(batch.map((send) => send.sender.store(send)));

@@ -5,7 +5,7 @@ import type { Need } from "../../access/access.ts";
 import type { Timer } from "../../base/loop/clock.ts";
 import { VERSION } from "../../base/version.ts";
 import { namedLibrary } from "../../remoting/connected.ts";
-import type { Ask, Login } from "../channel.ts";
+import type { Login, ServiceCall } from "../channel.ts";
 import type { ProducerPresence } from "../cluster/producer_presence.ts";
 import type { Context } from "../context.ts";
 import type { Feeds } from "../delivery/feeds.ts";
@@ -24,7 +24,7 @@ import {
 import { entriesOf, numberOf, symbolsOf, textOf } from "../wire/values.ts";
 import { ConnectionQuotas } from "./connection_quotas.ts";
 import { Intake } from "./intake.ts";
-import { Numbers } from "./numbers.ts";
+import { NumberPool } from "./number_pool.ts";
 import type { OwningConnection } from "./owners.ts";
 import { Session } from "./session.ts";
 import { Transactions } from "./transactions.ts";
@@ -53,7 +53,7 @@ export interface Endpoints {
   readonly context: Context;
   readonly feeds: Feeds;
   readonly producers: ProducerPresence;
-  readonly ask: Ask;
+  readonly ask: ServiceCall;
   /** The client ids of connections that have asked to be the only one. */
   readonly soleClientIds: Set<string>;
 }
@@ -80,7 +80,7 @@ export class Connection implements OwningConnection {
   readonly #sessions = new Map<number, Session>();
   /** Sessions that the peer has ended, until their work is done. */
   readonly #ending = new Set<Session>();
-  readonly #channels = new Numbers();
+  readonly #channels = new NumberPool();
   readonly #granted = new Set<string>();
   #state: State = "header";
   #isAuthenticated = false;

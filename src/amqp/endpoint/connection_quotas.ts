@@ -2,13 +2,13 @@
 /** Asks the broker's thread about the quotas of one connection, but about rates only where one applies. */
 import type { Direction } from "../../access/quotas/quotas.ts";
 import type { Holding } from "../../protocol/bodies/quotas.ts";
-import type { Ask, Pacing } from "../channel.ts";
+import type { RateOutcome, ServiceCall } from "../channel.ts";
 import type { Context } from "../context.ts";
 import { AmqpError, Condition } from "../wire/errors.ts";
 
 export class ConnectionQuotas {
   readonly #context: Context;
-  readonly #ask: Ask;
+  readonly #ask: ServiceCall;
   readonly #id: number;
   /** Set once the connection is open, if it has proven a password. */
   #user: string | undefined;
@@ -16,7 +16,7 @@ export class ConnectionQuotas {
   readonly #unmetered = new Set<string>();
   #version: string | undefined;
 
-  constructor(context: Context, ask: Ask, id: number) {
+  constructor(context: Context, ask: ServiceCall, id: number) {
     this.#context = context;
     this.#ask = ask;
     this.#id = id;
@@ -28,7 +28,7 @@ export class ConnectionQuotas {
   }
 
   /** Counts a message. @returns a promise if the next must wait for it; it never rejects */
-  pace(direction: Direction, topic: string, byteCount: number): Promise<Pacing> | undefined {
+  pace(direction: Direction, topic: string, byteCount: number): Promise<RateOutcome> | undefined {
     const { quotaVersion } = this.#context.settings();
     if (quotaVersion === undefined) return undefined;
     if (quotaVersion !== this.#version) this.#unmetered.clear();

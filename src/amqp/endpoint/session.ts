@@ -11,10 +11,10 @@ import { isTrue, numberOf, type Typed } from "../wire/values.ts";
 import { ConsumerLink } from "./consumer_link.ts";
 import { CoordinatorLink } from "./coordinator_link.ts";
 import { AttachField, type Link } from "./link.ts";
-import { Numbers } from "./numbers.ts";
+import { NumberPool } from "./number_pool.ts";
 import type { DeliveringLink, OwningConnection, OwningSession } from "./owners.ts";
 import { ProducerLink } from "./producer_link.ts";
-import { Work } from "./work.ts";
+import { PendingWork } from "./pending_work.ts";
 
 /** Link credit and the socket limit what a peer sends, so the window need not. */
 const WINDOW = 0x7fffffff;
@@ -38,11 +38,11 @@ export class Session implements OwningSession {
   readonly sender: SessionSender;
   /** The links, by the peer's handle. */
   readonly #links = new Map<number, Link>();
-  readonly #handles = new Numbers();
+  readonly #handles = new NumberPool();
   /** The unsettled messages, by delivery id. */
   readonly #unsettled = new Map<number, { link: DeliveringLink; held: UnsettledMessage }>();
   /** Sends and acknowledgements that are being stored, and links that are being closed. */
-  readonly #work = new Work();
+  readonly #work = new PendingWork();
   /** Transfers that wait for the peer's window, and the frames that must follow them. */
   readonly #blocked: Blocked[] = [];
   /** The newest delivery that was given back because its link ended. */

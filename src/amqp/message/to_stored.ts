@@ -32,7 +32,7 @@ export interface Draft {
   readonly bornTimestampMs: number;
 }
 
-export interface Sending {
+export interface SendContext {
   readonly nowMs: number;
   readonly maxMessageBytes: number;
   readonly timerMaxDelayMs: number;
@@ -50,7 +50,7 @@ export function originOf(clientId: string): string {
 }
 
 /** @throws AmqpError if the message exceeds a limit */
-export function toStored(sections: Sections, sending: Sending): Draft {
+export function toStored(sections: Sections, sending: SendContext): Draft {
   const stored = new Map<string, string>();
   const rest = [
     storeAnnotations(stored, sections, sending),
@@ -88,7 +88,7 @@ function storeBody(stored: Map<string, string>, { plain, body }: Sections): Uint
   return body.length > 0 ? body : JMS_EMPTY_BODY;
 }
 
-function storeHeader(stored: Map<string, string>, { header }: Sections, sending: Sending): void {
+function storeHeader(stored: Map<string, string>, { header }: Sections, sending: SendContext): void {
   if (!isTrue(header[HeaderField.DURABLE])) stored.set(JmsProperty.DELIVERY_MODE, NON_PERSISTENT);
   const priority = numberOf(header[HeaderField.PRIORITY]) ?? DEFAULT_PRIORITY;
   if (priority !== DEFAULT_PRIORITY) stored.set(JmsProperty.PRIORITY, String(priority));
@@ -100,7 +100,11 @@ function storeHeader(stored: Map<string, string>, { header }: Sections, sending:
 }
 
 /** @returns the keys and values that have no plain form */
-function storeAnnotations(stored: Map<string, string>, { annotations }: Sections, sending: Sending): Typed[] {
+function storeAnnotations(
+  stored: Map<string, string>,
+  { annotations }: Sections,
+  sending: SendContext,
+): Typed[] {
   return annotations.flatMap(([key, value]) => {
     const name = textOf(key);
     const number = numberOf(value) ?? NaN;
@@ -113,7 +117,7 @@ function storeAnnotations(stored: Map<string, string>, { annotations }: Sections
   });
 }
 
-function storeDeliveryTime(stored: Map<string, string>, timeMs: number, sending: Sending): void {
+function storeDeliveryTime(stored: Map<string, string>, timeMs: number, sending: SendContext): void {
   const { nowMs, timerMaxDelayMs } = sending;
   if (!(timeMs - nowMs <= timerMaxDelayMs)) {
     const problem = `the delivery delay must be at most ${timerMaxDelayMs} ms (timerMaxDelaySec)`;
@@ -123,7 +127,11 @@ function storeDeliveryTime(stored: Map<string, string>, timeMs: number, sending:
 }
 
 /** @returns the positions and values of the fields that have no plain form */
-function storeProperties(stored: Map<string, string>, { properties }: Sections, sending: Sending): Typed[] {
+function storeProperties(
+  stored: Map<string, string>,
+  { properties }: Sections,
+  sending: SendContext,
+): Typed[] {
   return properties.flatMap((value, field) => {
     if (value.value === null || field === PropertyField.CREATION_TIME) return [];
     if (field === PropertyField.TO && textOf(value) === sending.destination) return [];

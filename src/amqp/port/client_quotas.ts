@@ -6,7 +6,7 @@
 import type { Meter } from "../../access/quotas/meter.ts";
 import type { Quotas } from "../../access/quotas/quotas.ts";
 import type { Holding } from "../../protocol/bodies/quotas.ts";
-import type { Pacing, Passage } from "../channel.ts";
+import type { MeteredMessage, RateOutcome } from "../channel.ts";
 
 /** What one connection holds and waits for. */
 export class ClientQuotas {
@@ -32,7 +32,7 @@ export class ClientQuotas {
     return undefined;
   }
 
-  delay(meter: Meter, waitMs: number, pass: (pacing: Pacing) => void): void {
+  delay(meter: Meter, waitMs: number, pass: (pacing: RateOutcome) => void): void {
     const end = this.#quotas.delay(meter, waitMs, () => {
       this.#waits.delete(end);
       pass(this.#isClosed ? "lost" : "passed");
@@ -56,8 +56,8 @@ export class ClientQuotas {
 export function pace(
   quotas: Quotas,
   client: ClientQuotas | undefined,
-  { user, direction, topic, byteCount }: Passage,
-  pass: (pacing: Pacing) => void,
+  { user, direction, topic, byteCount }: MeteredMessage,
+  pass: (pacing: RateOutcome) => void,
 ): void {
   const meter = quotas.meter(direction, user, topic);
   if (meter === undefined) return pass("unmetered");

@@ -9,7 +9,7 @@ import { getLogger } from "@logtape/logtape";
 import { Lending } from "../../access/lending.ts";
 import { atMost } from "../../base/loop/at_most.ts";
 import { eachSliced } from "../../base/loop/slices.ts";
-import { Holding } from "../../base/memory/client_buffers.ts";
+import { BufferUsage } from "../../base/memory/client_buffers.ts";
 import type { Timer } from "../../base/loop/clock.ts";
 import { garbage } from "../../base/memory/garbage.ts";
 import { printable } from "../../base/text/printable.ts";
@@ -58,8 +58,8 @@ interface Client {
   /** What the client's open frame says about it. */
   named?: Pick<Connected, "clientId" | "library">;
   readonly quotas: ClientQuotas;
-  readonly requests: Holding;
-  readonly responses: Holding;
+  readonly requests: BufferUsage;
+  readonly responses: BufferUsage;
   unconsumedBytes: number;
 }
 
@@ -111,7 +111,7 @@ export class Relay {
     const rights = new Rights(this.#broker.access, remote, this.#onWaived);
     const connectedMs = this.#broker.clock.nowMs();
     const quotas = new ClientQuotas(this.#broker.quotas);
-    const [requests, responses] = [new Holding("requests", socket), new Holding("responses", socket)];
+    const [requests, responses] = [new BufferUsage("requests", socket), new BufferUsage("responses", socket)];
     const client: Client = {
       socket,
       rights,

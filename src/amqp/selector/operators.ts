@@ -3,25 +3,27 @@
 import type { Value } from "./lexer.ts";
 
 /** A property of a message from another protocol. It has no type, so its use decides how it is read. */
-export class Untyped {
+export class UntypedValue {
   constructor(readonly text: string) {}
 }
 
-export type Operand = Value | Untyped;
+export type Operand = Value | UntypedValue;
 
 export function asText(operand: Operand): Value {
-  return operand instanceof Untyped ? operand.text : operand;
+  return operand instanceof UntypedValue ? operand.text : operand;
 }
 
 export function asNumber(operand: Operand): bigint | number | null {
   if (typeof operand === "bigint" || typeof operand === "number") return operand;
-  if (!(operand instanceof Untyped)) return null;
+  if (!(operand instanceof UntypedValue)) return null;
   if (/^[+-]?\d{1,19}$/.test(operand.text)) return BigInt(operand.text);
   return /^[+-]?\d{0,40}\.?\d{1,40}(e[+-]?\d{1,3})?$/i.test(operand.text) ? Number(operand.text) : null;
 }
 
 export function asBoolean(operand: Operand): boolean | null {
-  if (operand instanceof Untyped) return operand.text === "true" || (operand.text === "false" ? false : null);
+  if (operand instanceof UntypedValue) {
+    return operand.text === "true" || (operand.text === "false" ? false : null);
+  }
   return typeof operand === "boolean" ? operand : null;
 }
 

@@ -7,7 +7,7 @@ import { type Envelope, envelopeOf } from "../message/from_stored.ts";
 import { PropertyField } from "../message/sections.ts";
 import { NON_PERSISTENT } from "../message/stored_form.ts";
 import type { Typed } from "../wire/values.ts";
-import { type Operand, Untyped } from "./operators.ts";
+import { type Operand, UntypedValue } from "./operators.ts";
 import { parseSelector } from "./parser.ts";
 
 /** @param failedCount earlier deliveries that count as attempts */
@@ -54,7 +54,7 @@ export function valueOf(message: ReceivedMessage, failedCount: number, name: str
   const field = HEADER_FIELDS.get(name);
   if (field !== undefined) return operandOf(envelope.fields[field]);
   const operand = operandOf(envelope.application.get(name));
-  return typeof operand === "string" && !envelope.hasTypes ? new Untyped(operand) : operand;
+  return typeof operand === "string" && !envelope.hasTypes ? new UntypedValue(operand) : operand;
 }
 
 function operandOf(typed: Typed | undefined): Operand {

@@ -20,7 +20,7 @@ const UNCOUNTED_BYTES = 4096;
 const URGENT_FACTOR = 1.5;
 const WARNING_INTERVAL_MS = 1000;
 
-export type Use = "requests" | "responses";
+export type BufferDirection = "requests" | "responses";
 
 interface HoldingSocket {
   readonly destroyed: boolean;
@@ -28,18 +28,18 @@ interface HoldingSocket {
   destroy(): void;
 }
 
-export interface HoldingOwner {
+export interface BufferOwner {
   /** Called when the owner's socket is destroyed. Memory can't wait for the "close" event: thousands may come first. */
   dropInput(): void;
 }
 
 export class ClientBuffers {
   limitBytes = 0;
-  readonly heldBytes: Record<Use, number> = { requests: 0, responses: 0 };
+  readonly heldBytes: Record<BufferDirection, number> = { requests: 0, responses: 0 };
   storingBytes = 0;
   closedCount = 0;
   /** Oldest first. */
-  readonly #holdings = new Set<Holding>();
+  readonly #holdings = new Set<BufferUsage>();
   readonly #storingWaiters = new Set<() => void>();
   #maxHeldBytes = 0;
   #maxStoringBytes = 0;
@@ -89,8 +89,8 @@ export class ClientBuffers {
     this.#storingWaiters.add(waiter);
   }
 
-  /** Only `Holding` calls this. */
-  onChange(holding: Holding, moreBytes: number): void {
+  /** Only `BufferUsage` calls this. */
+  onChange(holding: BufferUsage, moreBytes: number): void {
     this.heldBytes[holding.use] += moreBytes;
     if (holding.bytes === 0) this.#holdings.delete(holding);
     else this.#holdings.add(holding);
@@ -118,7 +118,7 @@ export class ClientBuffers {
     }
   }
 
-  #warn({ socket, bytes, use }: Holding): void {
+  #warn({ socket, bytes, use }: BufferUsage): void {
     if (performance.now() < this.#quietUntilMs) return;
     this.#quietUntilMs = performance.now() + WARNING_INTERVAL_MS;
     logger.warn(
@@ -136,13 +136,13 @@ export class ClientBuffers {
 export const clientBuffers = new ClientBuffers(memoryBudget());
 
 /** What one connection holds in one direction. Its owner sets it to 0 when the socket has closed. */
-export class Holding {
+export class BufferUsage {
   bytes = 0;
 
   constructor(
-    readonly use: Use,
+    readonly use: BufferDirection,
     readonly socket: HoldingSocket,
-    readonly owner?: HoldingOwner,
+    readonly owner?: BufferOwner,
     readonly buffers = clientBuffers,
   ) {}
 

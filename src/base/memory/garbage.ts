@@ -18,7 +18,7 @@ const MIN_STEP_SHARE = 1 / 32;
 const GARBAGE_PER_BYTE = 16;
 const MIN_TRAFFIC_BYTES = 1 << 20;
 
-export class Garbage {
+export class EarlyCollector {
   readonly #residentBytes: () => number;
   readonly #collect: () => void;
   #budgetBytes = 0;
@@ -60,4 +60,4 @@ export class Garbage {
 }
 
 /** The collector of this thread. */
-export const garbage = new Garbage(memoryBudget());
+export const garbage = new EarlyCollector(memoryBudget());

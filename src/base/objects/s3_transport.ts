@@ -12,7 +12,7 @@ const FIRST_SILENCE_MS = 10_000;
 /** `fetch` does not show the progress of an upload, so it gets the time for its bytes at this rate. */
 const SLOWEST_BYTES_PER_MS = 100;
 /** The timeout of the calls that clean up after an interruption. */
-const HURRIED_TIMEOUT_MS = 2000;
+const CLEANUP_TIMEOUT_MS = 2000;
 const MAX_ERROR_BYTES = 64 << 10;
 
 export interface HttpRequest extends Outgoing {
@@ -73,7 +73,7 @@ export class Transport {
 
   /** See `ObjectStore.interrupt`. */
   interrupt(): void {
-    this.#timeoutMs = Math.min(this.#timeoutMs, HURRIED_TIMEOUT_MS);
+    this.#timeoutMs = Math.min(this.#timeoutMs, CLEANUP_TIMEOUT_MS);
     for (const call of this.#calls) call.abort(new Error("cancelled"));
   }
 

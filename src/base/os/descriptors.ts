@@ -40,7 +40,7 @@ export function descriptorsFor(share: number): number {
 }
 
 /** The connections of a port that have sent no request yet. */
-export interface Pending {
+export interface SilentConnections {
   readonly pending: number;
   /** Closes the oldest. False if there is none. */
   evict(): boolean;
@@ -48,7 +48,7 @@ export interface Pending {
 
 /** Counts the connections of several ports. */
 export class ConnectionPool {
-  readonly ports = new Set<Pending>();
+  readonly ports = new Set<SilentConnections>();
   #heldCount = 0;
   #memoryBytes = memoryBudget().totalBytes;
   /** One listener for all sockets: a closure for each would cost thousands of idle clients memory. */
@@ -77,7 +77,7 @@ export class ConnectionPool {
   /** Whether a new connection fits under `maxCount`, if need be in place of a pending one of any port. */
   makeRoom(maxCount: number): boolean {
     let pendingCount = 0;
-    let fullest: Pending | undefined;
+    let fullest: SilentConnections | undefined;
     for (const port of this.ports) {
       pendingCount += port.pending;
       if (port.pending > (fullest?.pending ?? 0)) fullest = port;

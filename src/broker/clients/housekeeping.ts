@@ -6,13 +6,13 @@ import { eachSliced } from "../../base/loop/slices.ts";
 const PERIOD_MS = 10_000;
 
 /** A table whose entries expire unless refreshed, such as `Clients` or `QueueLocks`. */
-export interface Expiring {
+export interface ExpiringTable {
   /** Works in steps, because the table may be large. */
   removeExpired(): Iterable<void>;
 }
 
 /** Removes expired entries every ten seconds. Cancelling also ends a sweep in progress. */
-export function startHousekeeping(clock: Clock, ...expiring: readonly Expiring[]): Timer {
+export function startHousekeeping(clock: Clock, ...expiring: readonly ExpiringTable[]): Timer {
   let isCancelled = false;
   function* removeExpired() {
     for (const each of expiring) {

@@ -15,7 +15,10 @@ import { delayLevelOf } from "../schedule/delay_levels.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 
 /** A draft, or a record with its properties parsed. */
-export type Compared = Pick<MessageDraft, "topic" | "queueId" | "flag" | "sysFlag" | "body" | "propertyMap">;
+export type ComparedMessage = Pick<
+  MessageDraft,
+  "topic" | "queueId" | "flag" | "sysFlag" | "body" | "propertyMap"
+>;
 
 /** Properties that may differ between two tries of one send. */
 const IGNORED: ReadonlySet<string> = new Set([
@@ -54,19 +57,19 @@ export function isWaitingTopic(topic: string): boolean {
 }
 
 /** The topic and queue that a message is for. */
-export function destinationOf(message: Compared): { topic: string; queueId: number } | undefined {
+export function destinationOf(message: ComparedMessage): { topic: string; queueId: number } | undefined {
   return isWaitingTopic(message.topic) ? realPlaceOf(message.propertyMap, message.topic) : message;
 }
 
 /** For a tombstone, the key of the timed message that it recalls. */
 export function recalledKeyOf(
-  { topic, propertyMap }: Pick<Compared, "topic" | "propertyMap">,
+  { topic, propertyMap }: Pick<ComparedMessage, "topic" | "propertyMap">,
 ): string | undefined {
   return topic === TIMER_TOPIC ? propertyMap.get(Property.TIMER_DEL_UNIQKEY) : undefined;
 }
 
 /** Both must be for the same topic. */
-export function isRepeat(sent: Compared, stored: Compared): boolean {
+export function isRepeat(sent: ComparedMessage, stored: ComparedMessage): boolean {
   if (!isOriginal(sent) || !isOriginal(stored)) return false;
   if (sent.propertyMap.has(DEDUP_KEY)) {
     return [DEDUP_KEY, ...KEY_SCOPE].every((name) =>
@@ -79,7 +82,7 @@ export function isRepeat(sent: Compared, stored: Compared): boolean {
 }
 
 /** False for recalls, for all parts of a transaction, and for the broker's copies of waiting messages. */
-function isOriginal({ topic, sysFlag, propertyMap }: Compared): boolean {
+function isOriginal({ topic, sysFlag, propertyMap }: ComparedMessage): boolean {
   if ((sysFlag & TRANSACTION_MASK) !== 0 || propertyMap.has(Property.TIMER_DEL_UNIQKEY)) return false;
   if (propertyMap.get(Property.TRANSACTION_PREPARED)?.toLowerCase() === "true") return false;
   if (propertyMap.has(Property.TIMER_DEQUEUE_MS)) return false;

@@ -4,7 +4,7 @@
  * follow. It reads the state of the other folders, and adds nothing to the path of a message.
  */
 import type { Need } from "../../access/access.ts";
-import type { Consumes } from "../../access/copies.ts";
+import type { ConsumesTopic } from "../../access/copies.ts";
 import type { Request } from "../../remoting/request.ts";
 import type { Clients } from "../clients/clients.ts";
 import type { QueueLocks } from "../clients/queue_locks.ts";
@@ -33,7 +33,7 @@ export type DiagnosticsParts =
     readonly statistics: Statistics;
     readonly timers: Timers;
     readonly transactions: TransactionService;
-    readonly consumes: Consumes;
+    readonly consumes: ConsumesTopic;
     /** See `Gate.allows`. */
     allows(request: Request, needs: readonly Need[]): boolean;
   };

@@ -26,7 +26,7 @@ import type { Outcome } from "../durability/durability.ts";
 import { asResponseError } from "../durability/put_outcome.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { CommitRecords, type Decision, type RecordOptions } from "./commit_records.ts";
-import { Consumed, type Row } from "./consumed.ts";
+import { ConsumedMessages, type Row } from "./consumed.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -46,7 +46,7 @@ export class JmsCommits {
   readonly #options: CommitsOptions;
   readonly #records: CommitRecords;
   /** Undefined while it must be read from the log, and the last commit may be incomplete. */
-  #consumed: Consumed | undefined;
+  #consumed: ConsumedMessages | undefined;
   #base = 0;
   /** The queue offset from which the next base is due. */
   #nextBase = 0;
@@ -79,7 +79,7 @@ export class JmsCommits {
   }
 
   /** @throws ResponseError while the last commit can't be completed */
-  consumed(): Pick<Consumed, "has" | "hasGroup"> {
+  consumed(): Pick<ConsumedMessages, "has" | "hasGroup"> {
     if (this.#consumed === undefined) this.#tryRecovery();
     if (this.#consumed !== undefined) return this.#consumed;
     const remark = `an earlier JMS commit is not complete yet: ${this.#failure}`;
@@ -240,7 +240,7 @@ export class JmsCommits {
     const records = this.#records;
     const endOffset = records.nextOffset;
     const last = records.decisionAt(endOffset - 1);
-    this.#consumed = new Consumed();
+    this.#consumed = new ConsumedMessages();
     // Without the last decision its base is unknown, but can't be further back than this.
     this.#base = last?.base ?? Math.max(0, endOffset - 2 * DECISIONS_PER_BASE);
     this.#nextBase = this.#base + DECISIONS_PER_BASE;

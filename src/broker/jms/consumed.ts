@@ -14,7 +14,7 @@ export type Row = readonly [group: string, queue: string, distances: readonly nu
 /** Neighbours in a queue merge, so only gaps take memory. Beyond this, the oldest of long lists are dropped. */
 const MAX_SPANS = 100_000;
 
-export class Consumed {
+export class ConsumedMessages {
   /** By group and queue: `after` and `last` of each span, ascending. */
   readonly #groups = new Map<string, Map<string, number[]>>();
   #count = 0;

@@ -23,7 +23,7 @@ import { illegal } from "../send/draft_rules.ts";
 import { type CheckedSend, SendCheck, type SendSettings } from "../send/send_check.ts";
 import type { SendOptions } from "../send/send_message.ts";
 import { type JmsCommits, MESSAGES_PER_STEP } from "./commits.ts";
-import { Consumed } from "./consumed.ts";
+import { ConsumedMessages } from "./consumed.ts";
 import { spanOf } from "./receipts.ts";
 
 export interface JmsParts extends
@@ -96,7 +96,7 @@ function* commitSteps(
   respond: (response: Response) => void,
 ): Steps {
   const { sends, receipts } = yield* decodeInSteps(request.body);
-  const [earlier, own] = [jmsCommits.consumed(), new Consumed()];
+  const [earlier, own] = [jmsCommits.consumed(), new ConsumedMessages()];
   const stale: number[] = [];
   for (const [index, receipt] of receipts.entries()) {
     if (endsStep(index)) yield* jmsCommits.pause(earlier);

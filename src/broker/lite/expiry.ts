@@ -10,7 +10,7 @@ import { getLogger } from "@logtape/logtape";
 import { eachSliced, pauseMsAfter } from "../../base/loop/slices.ts";
 import { expirationMinutesOf, isLiteParent } from "../../protocol/lite.ts";
 import { setTimeout } from "node:timers/promises";
-import type { Children } from "./children.ts";
+import type { LiteTopicIndex } from "./lite_topic_index.ts";
 import type { LiteOptions } from "./options.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -27,13 +27,17 @@ interface Doomed {
 
 export class Expiry {
   readonly #options: LiteOptions;
-  readonly #children: Children;
+  readonly #children: LiteTopicIndex;
   readonly #onKept: (parent: string, queue: string) => void;
   readonly #startMs: number;
   #sweeping: Promise<void> | undefined;
   #isStopped = false;
 
-  constructor(options: LiteOptions, children: Children, onKept: (parent: string, queue: string) => void) {
+  constructor(
+    options: LiteOptions,
+    children: LiteTopicIndex,
+    onKept: (parent: string, queue: string) => void,
+  ) {
     this.#options = options;
     this.#children = children;
     this.#onKept = onKept;

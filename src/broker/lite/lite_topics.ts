@@ -13,17 +13,17 @@ import { boundTopicOf, isLiteParent, LiteAttribute, parseLiteQueue } from "../..
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { PopHold } from "../pop/hold.ts";
-import { Children } from "./children.ts";
+import { LiteTopicIndex } from "./lite_topic_index.ts";
 import { Expiry } from "./expiry.ts";
 import type { LiteOptions } from "./options.ts";
-import { type Line, type LiteGroup, type Subscriber, Subscribers } from "./subscribers.ts";
+import { type LiteGroup, type PopWaitList, type Subscriber, Subscribers } from "./subscribers.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
 export class LiteTopics {
   readonly subscribers: Subscribers;
-  readonly children: Children;
-  /** Keyed by parent and `Line.key`. */
+  readonly children: LiteTopicIndex;
+  /** Keyed by parent and `PopWaitList.key`. */
   readonly hold: PopHold;
   readonly #expiry: Expiry;
   readonly #timers: Timer[] = [];
@@ -32,7 +32,7 @@ export class LiteTopics {
   constructor(readonly options: LiteOptions) {
     const { store, clock, settings, pop } = options;
     this.subscribers = new Subscribers(options.quotas);
-    this.children = new Children(options);
+    this.children = new LiteTopicIndex(options);
     // Only `offer` wakes these pops.
     this.hold = new PopHold({ store: { onArrival() {}, onWatermark() {} }, clock, settings, wakes: "first" });
     this.#expiry = new Expiry(options, this.children, (parent, queue) => this.#offerToAll(parent, queue));
@@ -118,7 +118,7 @@ export class LiteTopics {
     }
   }
 
-  wake(parent: string, line: Line): void {
+  wake(parent: string, line: PopWaitList): void {
     if (line.ready.size > 0) this.hold.wakeOne(parent, line.key, ALL_QUEUES);
   }
 

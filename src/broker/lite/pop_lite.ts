@@ -15,7 +15,7 @@ import type { PopResult } from "../pop/pop_message.ts";
 import { requirePopTarget, requireReadableBroker } from "../pop/pop_target.ts";
 import { MAX_POP_BYTES, Popped, type PopQuery } from "../pop/reader.ts";
 import { invalid, type LiteTopics } from "./lite_topics.ts";
-import { type Line, lineKeyOf, type Subscriber } from "./subscribers.ts";
+import { lineKeyOf, type PopWaitList, type Subscriber } from "./subscribers.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
@@ -130,7 +130,7 @@ class LitePop implements HeldPop {
   /** A queue leaves the line whether or not it had messages: its next ack or message offers it again. */
   async #read(
     client: Subscriber,
-    line: Line,
+    line: PopWaitList,
     query: PopQuery,
     popped: Popped,
   ): Promise<void> {

@@ -7,12 +7,12 @@ import type { Quotas } from "../../access/quotas/quotas.ts";
 import type { Connection } from "../../remoting/connection.ts";
 
 /** Where pops wait, with the queues that may have messages for them, in the order of their turns. */
-export interface Line {
+export interface PopWaitList {
   readonly key: string;
   readonly ready: Set<string>;
 }
 
-export class Subscriber implements Line {
+export class Subscriber implements PopWaitList {
   readonly key: string;
   readonly ready = new Set<string>();
   /** When each queue was last subscribed to on its own, by the monotonic clock. */
@@ -33,7 +33,7 @@ export class Subscriber implements Line {
 }
 
 /** The line of a wildcard group is shared by all its clients. */
-export class LiteGroup implements Line {
+export class LiteGroup implements PopWaitList {
   readonly key: string;
   readonly ready = new Set<string>();
   readonly clients = new Map<string, Subscriber>();
@@ -43,7 +43,7 @@ export class LiteGroup implements Line {
     this.key = name;
   }
 
-  linesOf(queue: string): Line[] {
+  linesOf(queue: string): PopWaitList[] {
     return this.isWildcard ? [this] : [...this.byQueue.get(queue) ?? []];
   }
 }

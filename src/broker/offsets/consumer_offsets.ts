@@ -26,7 +26,7 @@ import { LIGHT_OFFSETS_NAME, OFFSETS_NAME } from "./offsets_journal.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import { type RowKey, RowWatchers } from "./changed_rows.ts";
 import { SlaveCommits } from "./slave_commits.ts";
-import { isSameMark, type Mark, weakerMark, WHOLE_MARK, withMark } from "./table_mark.ts";
+import { isSameMark, type TableMark, weakerMark, WHOLE_MARK, withMark } from "./table_mark.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -151,18 +151,18 @@ export class ConsumerOffsets {
   }
 
   /** See `table_mark.ts`. A slave has the mark while its master has it. */
-  get mark(): Mark {
+  get mark(): TableMark {
     return this.#mark;
   }
 
-  setMark(mark: Mark): void {
+  setMark(mark: TableMark): void {
     if (isSameMark(mark, this.#mark)) return;
     this.#mark = mark;
     this.#file.noteVersion();
   }
 
   /** Adds the exceptions of `mark`, or drops the mark if that is none. */
-  weakenMark(mark: Mark): void {
+  weakenMark(mark: TableMark): void {
     this.setMark(weakerMark(this.#mark, mark));
   }
 

@@ -13,7 +13,7 @@ import { parseJsonObject, stringifyJson } from "../../protocol/java_json.ts";
 import type { Digest } from "../state/json_file.ts";
 import type { RowKey } from "./changed_rows.ts";
 import { iterateOffsets, type OffsetTable, partsOf, SEPARATOR } from "./offset_table.ts";
-import { type Mark, markFields, markOfFields, markOfFile } from "./table_mark.ts";
+import { markFields, markOfFields, markOfFile, type TableMark } from "./table_mark.ts";
 
 /** The names in `config/<name>.json` and `rmq/<name>.N.journal`, without and with light queues. */
 export const OFFSETS_NAME = "consumerOffset";
@@ -25,7 +25,7 @@ const ENTRY_CHARACTERS = 1 << 16;
 export interface StoredOffsets {
   readonly table: OffsetTable;
   dataVersion: DataVersion;
-  mark: Mark;
+  mark: TableMark;
 }
 
 /** Fills an empty table from the content of a table file. @throws MalformedError */

@@ -10,29 +10,29 @@ import { asArray, asObject, type JsonObject } from "../../protocol/bodies/json_f
 type JsonRow = [key: string, queues: ReadonlyMap<number, number>];
 
 /** The exceptions of a mark; undefined for no mark. */
-export type Mark = ReadonlySet<string> | undefined;
+export type TableMark = ReadonlySet<string> | undefined;
 
-export const WHOLE_MARK: Mark = new Set();
+export const WHOLE_MARK: TableMark = new Set();
 /** Every saved or copied change of the table repeats the exceptions, so more of them drop the mark. */
 const MAX_EXCEPTIONS = 4096;
 
 /** The mark that claims only what both claim. */
-export function weakerMark(one: Mark, other: Mark): Mark {
+export function weakerMark(one: TableMark, other: TableMark): TableMark {
   if (one === undefined || other === undefined) return undefined;
   const exceptions = new Set([...one, ...other]);
   return exceptions.size > MAX_EXCEPTIONS ? undefined : exceptions;
 }
 
-export function isSameMark(one: Mark, other: Mark): boolean {
+export function isSameMark(one: TableMark, other: TableMark): boolean {
   return one?.size === other?.size && weakerMark(one, other)?.size === one?.size;
 }
 
 /** The fields for a journal entry, or for a slave. */
-export function markFields(mark: Mark): { isMarked: boolean; markExceptions?: string[] } {
+export function markFields(mark: TableMark): { isMarked: boolean; markExceptions?: string[] } {
   return { isMarked: mark !== undefined, ...mark?.size && { markExceptions: [...mark] } };
 }
 
-export function markOfFields({ isMarked, markExceptions }: JsonObject): Mark {
+export function markOfFields({ isMarked, markExceptions }: JsonObject): TableMark {
   return isMarked === true ? new Set(asArray(markExceptions).map(String)) : undefined;
 }
 
@@ -53,7 +53,7 @@ export function withMark(rows: Iterable<JsonRow>, exceptions: ReadonlySet<string
 }
 
 /** The mark in the content of a table file, if it fits the rows. */
-export function markOfFile({ offsetTable, deliveryMark }: JsonObject): Mark {
+export function markOfFile({ offsetTable, deliveryMark }: JsonObject): TableMark {
   const { checksum, exceptions } = asObject(deliveryMark);
   if (checksum === undefined) return undefined;
   let sum = 0;

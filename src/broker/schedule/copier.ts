@@ -25,7 +25,7 @@ export interface CopierOptions {
 }
 
 /** Stores copies of messages in order and reports how many succeeded. */
-export class Copier {
+export class MessageCopier {
   #options: CopierOptions;
   #isStopped = false;
   /** The last read error, so that it is logged only once. */

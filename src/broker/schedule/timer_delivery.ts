@@ -14,8 +14,8 @@ import type { MessageDraft } from "../../store/types.ts";
 import type { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { type TimerUnit, UnitMagic } from "../../store/timer/timer_unit.ts";
 import type { PlaceWatch } from "../state/unreadable_places.ts";
-import type { Copier } from "./copier.ts";
-import { beganAfter, type FormerTime } from "./former_time.ts";
+import type { MessageCopier } from "./copier.ts";
+import { beganAfter, type ClockSetback } from "./clock_setback.ts";
 import type { MessageReader } from "./message_reader.ts";
 import { deliveredCopy, recordKeyOf, rolledCopy, type TimedMessage, tombstoneOf } from "./timer_copy.ts";
 import type { TimerMetrics } from "./timer_metrics.ts";
@@ -27,8 +27,8 @@ const DAMAGED = "the timer log is damaged";
 
 export interface TimerDeliveryOptions {
   pending: PendingTimers;
-  formerTime: FormerTime;
-  copier: Copier;
+  formerTime: ClockSetback;
+  copier: MessageCopier;
   reader: MessageReader;
   metrics: TimerMetrics;
   watch: PlaceWatch;

@@ -10,7 +10,7 @@ import { javaHashCode } from "../../protocol/message/java_string.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import type { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { UnitMagic } from "../../store/timer/timer_unit.ts";
-import type { Copier } from "./copier.ts";
+import type { MessageCopier } from "./copier.ts";
 import { entryPlace, type PlaceWatch, recordPlace } from "../state/unreadable_places.ts";
 import type { MessagePlace, MessageReader } from "./message_reader.ts";
 import { deliveredCopy, dueTimeOf, type TimedMessage, timedMessage } from "./timer_copy.ts";
@@ -38,7 +38,7 @@ export interface TimerIntakeOptions {
   store: IntakeStore;
   pending: PendingTimers;
   history: Pick<TimerHistory, "add" | "nextDueFrom">;
-  copier: Copier;
+  copier: MessageCopier;
   reader: MessageReader;
   metrics: TimerMetrics;
   watch: PlaceWatch;

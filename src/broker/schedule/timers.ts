@@ -16,9 +16,9 @@ import type { MessageDraft } from "../../store/types.ts";
 import { isDeposed } from "../durability/put_outcome.ts";
 import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import { CopiedTimers } from "./copied_timers.ts";
-import { Copier, type CopierOptions } from "./copier.ts";
+import { type CopierOptions, MessageCopier } from "./copier.ts";
 import { JsonFile } from "../state/json_file.ts";
-import { FormerTime } from "./former_time.ts";
+import { ClockSetback } from "./clock_setback.ts";
 import { MessageReader, type MessageReaderStore } from "./message_reader.ts";
 import { toReviveTopicOf } from "./revive_topic.ts";
 import { TimerDelivery } from "./timer_delivery.ts";
@@ -253,9 +253,9 @@ export function timerRollWindowMs(
 class RunningWheel {
   readonly pending: PendingTimers;
   readonly metrics: TimerMetrics;
-  readonly formerTime: FormerTime;
+  readonly formerTime: ClockSetback;
   #options: TimersOptions;
-  #copier: Copier;
+  #copier: MessageCopier;
   #intake: TimerIntake;
   #delivery: TimerDelivery;
   #writeTimeMs: number;
@@ -291,7 +291,7 @@ class RunningWheel {
     if (pending.countsByTopic !== undefined) metrics.correct(pending.countsByTopic);
     this.#writeTimeMs = this.#currentSlotMs();
     const toReviveTopic = toReviveTopicOf(options.settings().clusterName);
-    const copier = new Copier({
+    const copier = new MessageCopier({
       append: (draft) => append(toReviveTopic(draft)),
       whenStored,
       clock,
@@ -315,7 +315,7 @@ class RunningWheel {
       history,
       openFromMs: () => this.#openFromMs(),
     });
-    this.formerTime = new FormerTime({ clock, store, pending });
+    this.formerTime = new ClockSetback({ clock, store, pending });
     this.#delivery = new TimerDelivery({
       ...common,
       formerTime: this.formerTime,

@@ -10,15 +10,15 @@ export interface RateCounts {
 }
 
 /** Per second, over the last 10, 60 and 600 seconds. */
-export type Triple = readonly [number, number, number];
+export type WindowRates = readonly [number, number, number];
 
 export interface Rates {
-  put: Triple;
-  found: Triple;
-  missed: Triple;
+  put: WindowRates;
+  found: WindowRates;
+  missed: WindowRates;
   /** Found and missed. */
-  total: Triple;
-  transferred: Triple;
+  total: WindowRates;
+  transferred: WindowRates;
 }
 
 const WINDOWS_SECONDS = [10, 60, 600] as const;
@@ -71,7 +71,7 @@ export class RateSampler {
     this.#taken++;
   }
 
-  #triple(field: number): Triple {
+  #triple(field: number): WindowRates {
     const [short, middle, long] = WINDOWS_SECONDS.map((seconds) => this.#rate(field, seconds));
     return [short, middle, long];
   }

@@ -5,7 +5,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { CURRENT_VERSION, versionName } from "../../protocol/version.ts";
 import type { PutTimes } from "./put_times.ts";
-import type { Rates, Triple } from "./rates.ts";
+import type { Rates, WindowRates } from "./rates.ts";
 import type { Statistics } from "./statistics.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -175,7 +175,7 @@ function addDisks(set: Setter, options: RuntimeInfoOptions): void {
   set("consumeQueueDiskRatio", consumeQueueRatio);
 }
 
-function triple(rates: Triple): string {
+function triple(rates: WindowRates): string {
   return rates.map(decimal).join(" ");
 }
 

@@ -186,7 +186,7 @@ export class Statistics {
   }
 
   /** Message totals without system topics, at the last two local midnights and now. */
-  totals(): { yesterdayMorning: PutAndGot; todayMorning: PutAndGot; now: PutAndGot } {
+  totals(): { yesterdayMorning: TrafficCounts; todayMorning: TrafficCounts; now: TrafficCounts } {
     this.#passMidnight();
     return { yesterdayMorning: this.#yesterday, todayMorning: this.#today, now: this.#userTotals() };
   }
@@ -232,7 +232,7 @@ export class Statistics {
     this.#today = this.#userTotals();
   }
 
-  #userTotals(): PutAndGot {
+  #userTotals(): TrafficCounts {
     return { put: this.putByUsers.messages, got: this.gotByUsers.messages };
   }
 }
@@ -264,7 +264,7 @@ export interface GroupCounts extends Counts {
   readonly deadLetters: Counts;
 }
 
-export interface PutAndGot {
+export interface TrafficCounts {
   readonly put: number;
   readonly got: number;
 }

@@ -45,7 +45,7 @@ import type { Topics } from "./topics.ts";
 const logger = getLogger(["rmq", "broker"]);
 
 /** Per-topic state outside the topic table. */
-export interface TopicBelongings {
+export interface TopicDependents {
   /** Groups that have consumed the topic. */
   groupsOf(topic: string): Iterable<string>;
   /** Deletes a topic's consumer offsets, queues and statistics. */
@@ -60,7 +60,7 @@ export interface AdminTopicOptions {
   clock: Clock;
   brokerName: string;
   topics: Topics;
-  belongings: TopicBelongings;
+  belongings: TopicDependents;
   queues: Pick<MessageStore, "minOffset" | "maxOffset" | "storeTimestampOf">;
   /** Messages per second put into a topic. */
   putTps: (topic: string) => number;

@@ -38,7 +38,7 @@ import {
 } from "./half.ts";
 import { type CheckSettings, judge, nextLookMs } from "./judge.ts";
 import type { Transactions, TransactionStore } from "./transactions.ts";
-import { type HalfQueueExtent, isNearStart, isWide, Waiting } from "./waiting.ts";
+import { type HalfQueueExtent, isNearStart, isWide, WaitingHalves } from "./waiting_halves.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -94,7 +94,7 @@ export class TransactionCheck {
   /** Early rounds check the half messages before this log offset; undefined once they are over. */
   #earlyEnd: number | undefined;
   /** The half messages that the last round left waiting. */
-  #waiting: Waiting | undefined;
+  #waiting: WaitingHalves | undefined;
   /** Time already spent waiting for each congested group. */
   readonly #congestedMs = new Map<string, number>();
   #watch: PlaceWatch;
@@ -154,7 +154,7 @@ export class TransactionCheck {
     for (const group of this.#congestedMs.keys()) {
       if (!this.#isCongested(group)) this.#congestedMs.delete(group);
     }
-    const waiting = this.#stillWaiting() ?? new Waiting(transactions.firstOpen);
+    const waiting = this.#stillWaiting() ?? new WaitingHalves(transactions.firstOpen);
     this.#waiting = undefined;
     const isCrowded = isWide(this.#extent());
     const deadlineMs = clock.monotonicMs() + MAX_ROUND_MS;
@@ -206,7 +206,7 @@ export class TransactionCheck {
    * does not block the rest.
    * @throws errors that are not specific to one record
    */
-  async #read(offset: number, end: number, waiting: Waiting): Promise<QueueRead | "SKIPPED"> {
+  async #read(offset: number, end: number, waiting: WaitingHalves): Promise<QueueRead | "SKIPPED"> {
     const { store, transactions } = this.#options;
     const maxCount = transactions.openRun(offset, end, BATCH_COUNT);
     try {
@@ -228,7 +228,7 @@ export class TransactionCheck {
 
   /** Processes open half messages from `waiting.end` to `next`. Returns true if the round should end. */
   async #processBatch(
-    waiting: Waiting,
+    waiting: WaitingHalves,
     next: number,
     records: readonly MessageRecord[],
     isCrowded: boolean,
@@ -398,13 +398,13 @@ export class TransactionCheck {
   }
 
   /** Records a half message that stays open, so that later rounds can start after it. */
-  #wait(half: Half, waiting: Waiting, settings: CheckSettings): void {
+  #wait(half: Half, waiting: WaitingHalves, settings: CheckSettings): void {
     const wakeAtMs = nextLookMs(half, this.#options.clock.nowMs(), settings);
     waiting.add(half.producerGroup, wakeAtMs, half.record.physicalOffset);
   }
 
   /** The last round's waiting range, unless any of it needs attention. */
-  #stillWaiting(): Waiting | undefined {
+  #stillWaiting(): WaitingHalves | undefined {
     const waiting = this.#waiting;
     const extent = this.#extent();
     if (waiting === undefined || waiting.end < extent.firstOpen || waiting.count === 0) return undefined;

@@ -3,17 +3,17 @@ import { join, sep } from "node:path";
 import { REPAIR_DIRECTORY } from "../../store/index/index_exchange.ts";
 import { type Finding, Findings } from "../../store/inspect/findings.ts";
 import { isInterrupted } from "../../store/inspect/rebuild.ts";
-import { type StoredTables, type Verified, verifyStore } from "../../store/inspect/verify.ts";
+import { type StoredTables, type VerifyResult, verifyStore } from "../../store/inspect/verify.ts";
 import type { Surroundings } from "../command/command.ts";
 import { counted, formatBytes, wrap } from "../command/text.ts";
 import { describeState, type OpenedStore, openStore } from "./open.ts";
 import { Progress } from "./progress.ts";
 import { readLiveTables, readTables } from "./tables.ts";
 
-export interface Checked {
+export interface CheckedStore {
   readonly store: OpenedStore;
   readonly tables: StoredTables;
-  readonly verified: Verified;
+  readonly verified: VerifyResult;
   readonly findings: Findings;
   readonly durationMs: number;
 }
@@ -28,7 +28,7 @@ export interface CheckOptions {
 }
 
 /** Checks everything. Nothing is changed. @throws where there is no store */
-export async function checkStore(options: CheckOptions, surroundings: Surroundings): Promise<Checked> {
+export async function checkStore(options: CheckOptions, surroundings: Surroundings): Promise<CheckedStore> {
   const { directory, commitlog, isOurs } = options;
   const findings = new Findings();
   const store = await openStore(directory, commitlog, { findings, isOurs });
@@ -55,12 +55,12 @@ export async function checkStore(options: CheckOptions, surroundings: Surroundin
 }
 
 /** 0 if the check finished without problems. */
-export function statusOf({ verified, findings }: Checked): number {
+export function statusOf({ verified, findings }: CheckedStore): number {
   return findings.wrongCount > 0 || verified.isStopped ? 1 : 0;
 }
 
 /** The `--json` report. */
-export function checkedFacts({ store, verified, findings, durationMs }: Checked) {
+export function checkedFacts({ store, verified, findings, durationMs }: CheckedStore) {
   const { layout } = store;
   return {
     directory: layout.directory,
@@ -86,7 +86,7 @@ export function checkedFacts({ store, verified, findings, durationMs }: Checked)
 }
 
 /** The text report. */
-export function describeChecked(checked: Checked): string {
+export function describeChecked(checked: CheckedStore): string {
   const { store, verified, findings, durationMs } = checked;
   const { layout } = store;
   const { logStart, logEnd, messageCount, queues } = verified;
@@ -132,7 +132,7 @@ function describePlace(finding: Finding, directory: string, indent: string): str
   return lines;
 }
 
-function verdict({ verified, findings }: Checked): string {
+function verdict({ verified, findings }: CheckedStore): string {
   const unlisted = findings.unlistedCount === 0 ? "" : ` ${findings.unlistedCount} of them are not listed.`;
   if (verified.isStopped) {
     return `Stopped before the end: there may be more problems.${unlisted}`;

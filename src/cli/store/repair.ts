@@ -14,14 +14,14 @@ import {
   forgetReplaced,
   isInterrupted,
   rebuild,
-  type Rebuilt,
+  type RebuildResult,
   undoInterrupted,
 } from "../../store/inspect/rebuild.ts";
 import { UNIT_BYTES } from "../../store/queues/batch_unit.ts";
 import { ENTRY_BYTES } from "../../store/queues/consume_queue.ts";
 import type { Surroundings } from "../command/command.ts";
 import { counted } from "../command/text.ts";
-import { type Checked, checkStore, describeChecked } from "./check.ts";
+import { type CheckedStore, checkStore, describeChecked } from "./check.ts";
 import { Progress } from "./progress.ts";
 
 export interface RepairOptions {
@@ -35,11 +35,11 @@ export interface RepairOptions {
 }
 
 export interface Repaired {
-  readonly before: Checked;
+  readonly before: CheckedStore;
   readonly queues: readonly { topic: string; queueId: number }[];
   /** Undefined if nothing needed rebuilding or the repair was cancelled. */
-  readonly rebuilt: Rebuilt | undefined;
-  readonly after: Checked;
+  readonly rebuilt: RebuildResult | undefined;
+  readonly after: CheckedStore;
   /** Whether the replaced files are kept because the second check failed. */
   readonly isKept: boolean;
 }
@@ -75,7 +75,7 @@ export async function repairStore(options: RepairOptions, surroundings: Surround
   );
   const progress = new Progress("building", surroundings);
   const reader = diskReader();
-  let rebuilt: Rebuilt;
+  let rebuilt: RebuildResult;
   try {
     rebuilt = await rebuild({
       reader,
@@ -113,7 +113,7 @@ export async function repairStore(options: RepairOptions, surroundings: Surround
 }
 
 /** After an unclean shutdown the check ignores damage that recovery repairs. */
-function areWhole({ store, verified }: Checked): boolean {
+function areWhole({ store, verified }: CheckedStore): boolean {
   return store.state === "clean" && !verified.isStopped && !verified.queues.some((queue) => queue.isWrong);
 }
 
@@ -135,7 +135,7 @@ function unknown(what: string): Error {
 
 /** The size of the existing files if two agree, or else the configured size. */
 function fileBytes(
-  { store }: Checked,
+  { store }: CheckedStore,
   isBatched: boolean,
   settings: BrokerSettings,
   isConfigured: boolean,
@@ -155,7 +155,7 @@ function fileBytes(
 
 /** The shape of the existing files, or else the configured shape. */
 function indexShape(
-  { store, verified }: Checked,
+  { store, verified }: CheckedStore,
   settings: BrokerSettings,
   isConfigured: boolean,
 ): IndexShape {
@@ -168,7 +168,7 @@ function indexShape(
 
 /** The delays inferred from existing entries, or else the configured delays. */
 function delayLevels(
-  { verified }: Checked,
+  { verified }: CheckedStore,
   built: readonly QueueCheck[],
   settings: BrokerSettings,
   isConfigured: boolean,
@@ -184,7 +184,7 @@ function delayLevels(
   throw unknown(`cannot infer the delay of level ${untold.queueId + 1} from the queues`);
 }
 
-function describeRebuilt(queues: Repaired["queues"], rebuilt: Rebuilt): string {
+function describeRebuilt(queues: Repaired["queues"], rebuilt: RebuildResult): string {
   const parts: string[] = [];
   if (queues.length > 0) {
     const names = queues.slice(0, 10).map(({ topic, queueId }) => `${topic} ${queueId}`).join(", ");

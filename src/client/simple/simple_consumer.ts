@@ -17,7 +17,7 @@ import { atLeast, checkOptions } from "../options.ts";
 import { isUnavailable } from "../reconnect_backoff.ts";
 import type { Receiver } from "../../requests/pop_api.ts";
 import { Routes } from "../../requests/routes.ts";
-import { SteadyBrokers } from "../steady_brokers.ts";
+import { RememberedBrokers } from "../remembered_brokers.ts";
 import { subscriptionOf } from "../../requests/subscription.ts";
 import { Delivery, type Message, type Surroundings } from "./delivery.ts";
 import { Held } from "./held.ts";
@@ -49,7 +49,7 @@ export class SimpleConsumer extends EventSource {
   readonly #client: RemotingClient;
   readonly #routes: Routes;
   /** Polls of a broker that has left keep the route fresh, so that its return is noticed at once. */
-  readonly #steady: SteadyBrokers;
+  readonly #steady: RememberedBrokers;
   readonly #subscriptions: SubscriptionData[];
   /** The sources, by name. */
   #sources = new Map<string, Source>();
@@ -85,7 +85,7 @@ export class SimpleConsumer extends EventSource {
       },
     });
     this.#routes = new Routes(this.#client, options.nameServers);
-    this.#steady = new SteadyBrokers(settings.failoverTimeoutMs);
+    this.#steady = new RememberedBrokers(settings.failoverTimeoutMs);
     this.#subscriptions = Object.entries(options.subscriptions)
       .map(([topic, filter]) => subscriptionOf(topic, filter, Date.now()));
     if (options.signal?.aborted) this.#onAbort();

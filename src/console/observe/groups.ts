@@ -26,7 +26,7 @@ import { parseLiteQueue } from "../../protocol/lite.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { href } from "../web/href.ts";
 import { Rate, sum } from "./history.ts";
-import { askUnlessFailed, dueOf, type Polled, type Round } from "./round.ts";
+import { askUnlessFailed, dueOf, type PolledResource, type Round } from "./round.ts";
 
 const MAX_POLLED_GROUPS = 500;
 /** Consumers commit every five seconds, so a shorter window would make the rate jump. */
@@ -43,7 +43,7 @@ export interface ListedGroup {
   readonly rate?: Rate;
 }
 
-export class GroupState implements ListedGroup, Polled {
+export class GroupState implements ListedGroup, PolledResource {
   readonly name: string;
   readonly isSystem: boolean;
   readonly rate = new Rate(RATE_WINDOW_MS);

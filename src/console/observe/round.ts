@@ -27,14 +27,14 @@ export async function askUnlessFailed<T>(
 }
 
 /** Something that takes a request of its own to keep up to date. */
-export interface Polled {
+export interface PolledResource {
   /** 0 if never. */
   askedMs: number;
   shownMs: number;
 }
 
 /** Chooses up to `limit` items to poll: half of them shown or active, the rest in turns. */
-export function dueOf<T extends Polled>(
+export function dueOf<T extends PolledResource>(
   items: Iterable<T>,
   limit: number,
   isActive: (item: T) => boolean,

@@ -9,7 +9,7 @@ import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { TopicExtras } from "../../protocol/bodies/whereabouts.ts";
 import { href } from "../web/href.ts";
 import { Rate, sum } from "./history.ts";
-import { askUnlessFailed, dueOf, type Polled, type Round } from "./round.ts";
+import { askUnlessFailed, dueOf, type PolledResource, type Round } from "./round.ts";
 
 const MAX_POLLED_TOPICS = 2000;
 const RATE_WINDOW_MS = 10_000;
@@ -23,7 +23,7 @@ export interface QueueState {
   readonly lastMessageMs: number;
 }
 
-export class TopicState implements Polled {
+export class TopicState implements PolledResource {
   readonly name: string;
   readonly kind: TopicKind;
   readonly rate = new Rate(RATE_WINDOW_MS);

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Looks up what a page is about. */
 import type { GroupState } from "../observe/groups.ts";
-import type { Polled } from "../observe/round.ts";
+import type { PolledResource } from "../observe/round.ts";
 import type { TopicState } from "../observe/topics.ts";
 import { Refusal, type View } from "../view.ts";
 
 /** Makes the observer keep an item up to date. */
-export function markShown<T extends Polled>(item: T): T {
+export function markShown<T extends PolledResource>(item: T): T {
   item.shownMs = Date.now();
   return item;
 }

@@ -3,7 +3,7 @@
 import type { Buffer } from "node:buffer";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall, Methods } from "../call.ts";
-import { keepsFirstRoute, type Served } from "../forwarding.ts";
+import { keepsFirstRoute, type ServedBackend } from "../forwarding.ts";
 import { MessagingService } from "../generated/service_pb.ts";
 import { GrpcError } from "../grpc_error.ts";
 import { ackMessage } from "./ack.ts";
@@ -68,7 +68,7 @@ const FOR_MASTERS: readonly Handler[] = [
 ];
 
 export function openMessaging(
-  broker: Served,
+  broker: ServedBackend,
 ): { methods: Methods; stop(): void; flushTraces(): Promise<void> } {
   const { forwarding } = broker;
   const sessions = new Sessions();

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import type { Clock } from "../../base/loop/clock.ts";
 import { compareWithMaster } from "../comparison.ts";
 import type { BytePipe, PipeListener } from "../pipe.ts";
-import type { Attempt, Opening, SlaveStream } from "../slave_stream.ts";
+import type { Attempt, SlaveStream, StreamOpening } from "../slave_stream.ts";
 import type { ReplicaLog } from "../types.ts";
 import { type ComparedLog, findDivergence } from "./divergence.ts";
 import { type Epoch, epochAt, type EpochHistory, type EpochStore, isOrdered } from "./epochs.ts";
@@ -46,7 +46,7 @@ export class SetSlaveStream implements SlaveStream {
     return this.#hasCaughtUp;
   }
 
-  async open(attempt: Attempt): Promise<Opening> {
+  async open(attempt: Attempt): Promise<StreamOpening> {
     const { clock, hello, haAddress } = this.#options;
     this.#hasCaughtUp = false;
     const pipe = new GreetedPipe(await attempt.connect(await haAddress()));
@@ -90,7 +90,7 @@ export class SetSlaveStream implements SlaveStream {
     onCaughtUp();
   }
 
-  async #compare(attempt: Attempt, master: EpochHistory): Promise<Opening> {
+  async #compare(attempt: Attempt, master: EpochHistory): Promise<StreamOpening> {
     const { store, epochs, masterEpoch, onDiverged } = this.#options;
     const { probe } = attempt;
     const lastEpoch = master.epochs.at(-1)?.epoch ?? -1;

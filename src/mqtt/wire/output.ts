@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers";
-import { clientBuffers, Holding } from "../../base/memory/client_buffers.ts";
+import { BufferUsage, clientBuffers } from "../../base/memory/client_buffers.ts";
 import type { Clock } from "../../base/loop/clock.ts";
 import { garbage } from "../../base/memory/garbage.ts";
 import { atEndOfTurn } from "../../base/loop/turn.ts";
@@ -46,7 +46,7 @@ export class Output {
   #isEnding = false;
   /** The bytes in `#queue` that are not long payloads. */
   #queuedBytes = 0;
-  #held: Holding | undefined;
+  #held: BufferUsage | undefined;
   /** Calls of `withhold` that are not released. */
   #withheldCount = 0;
 
@@ -170,7 +170,7 @@ export class Output {
   }
 
   #hold(): void {
-    this.#held ??= new Holding("responses", this.#socket);
+    this.#held ??= new BufferUsage("responses", this.#socket);
     this.#held.set(this.#socket.writableLength + this.#queuedBytes);
   }
 

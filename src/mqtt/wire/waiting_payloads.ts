@@ -2,12 +2,12 @@
 /** Counts a long payload in the clients' buffers once, however many sockets wait to send it. */
 import type { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
-import { Holding } from "../../base/memory/client_buffers.ts";
+import { BufferUsage } from "../../base/memory/client_buffers.ts";
 
 class WaitingPayload {
   /** With how often each has queued it. */
   readonly sockets = new Map<Socket, number>();
-  readonly holding = new Holding("responses", this);
+  readonly holding = new BufferUsage("responses", this);
   destroyed = false;
 
   get remoteAddress(): string | undefined {

@@ -24,13 +24,13 @@ import type { Connection } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, HandlerTable, Request } from "../../remoting/request.ts";
 import type { KvTable } from "../kv_table.ts";
-import type { Registered, RouteTable } from "../route_table.ts";
+import type { RegistrationResult, RouteTable } from "../route_table.ts";
 import type { ChangeQueue } from "../change_queue.ts";
 
 /** A connection's last registration and its result. `text` covers the body through its checksum. */
 interface LastRegistration {
   readonly text: string;
-  readonly registered: Registered;
+  readonly registered: RegistrationResult;
   readonly revision: number;
   readonly settings: unknown;
 }
@@ -71,7 +71,7 @@ export function brokerHandlers(
     return answerOf(registered);
   }
 
-  function register(request: Request, header: RegisterBrokerRequest): Registered {
+  function register(request: Request, header: RegisterBrokerRequest): RegistrationResult {
     const registered = routes.register({
       cluster: header.clusterName,
       brokerName: header.brokerName,
@@ -90,7 +90,7 @@ export function brokerHandlers(
     return registered;
   }
 
-  function answerOf({ masterAddr, haServerAddr }: Registered): Response {
+  function answerOf({ masterAddr, haServerAddr }: RegistrationResult): Response {
     const orderConfig = settings().orderConfigToBrokers ? kv.list(ORDER_NAMESPACE) : undefined;
     return {
       code: ResponseCode.SUCCESS,

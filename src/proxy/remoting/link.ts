@@ -24,7 +24,7 @@ const RETIRING_MS = 5000;
 /** Beyond this, a one-way request asks for a response, so that a slow broker slows its client down. */
 const MAX_UNSENT_ONEWAY_BYTES = 65_536;
 
-export interface Relayed {
+export interface RelayedRequest {
   readonly request: OutgoingRequest;
   /** Only a master takes a send. */
   readonly isSend?: boolean;
@@ -52,7 +52,7 @@ export interface LinkOptions {
   greet(broker: Connection): void;
 }
 
-interface Call extends Relayed {
+interface Call extends RelayedRequest {
   readonly arrivedMs: number;
   resolve(response: Response): void;
   reject(error: RelayError): void;
@@ -94,7 +94,7 @@ export class Link {
   }
 
   /** Resolves with the broker's response, whatever its code. Rejects with RelayError. */
-  ask(relayed: Relayed): Promise<Response> {
+  ask(relayed: RelayedRequest): Promise<Response> {
     return new Promise((resolve, reject) => {
       const call = { ...relayed, arrivedMs: this.#options.clock.monotonicMs(), resolve, reject };
       if (this.#waiting.length === 0 && this.#takes(call)) return this.#write(call);

@@ -15,7 +15,7 @@ import type { OutgoingRequest, Response } from "../../remoting/command.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import type { Request } from "../../remoting/request.ts";
 import type { Directory } from "./directory.ts";
-import { noBroker, type Relayed, RelayError } from "./link.ts";
+import { noBroker, type RelayedRequest, RelayError } from "./link.ts";
 import { lengthOf, unchanged } from "./unchanged.ts";
 
 /** Clients send the same heartbeat once for each broker in their routes. */
@@ -31,7 +31,7 @@ const GREETING_TIMEOUT_MS = 30_000;
 const OK: Response = { code: ResponseCode.SUCCESS };
 
 /** What a heartbeat says. */
-export interface Introduced {
+export interface HeartbeatGroups {
   readonly clientId: string;
   readonly language: string;
   readonly version: number;
@@ -47,11 +47,11 @@ interface Beat {
 
 interface Links {
   readonly linkedNames: string[];
-  ask(brokerName: string, relayed: Relayed): Promise<Response>;
+  ask(brokerName: string, relayed: RelayedRequest): Promise<Response>;
 }
 
 export class Membership {
-  introduced: Introduced | undefined;
+  introduced: HeartbeatGroups | undefined;
   readonly #clock: Clock;
   readonly #directory: Directory;
   readonly #links: Links;
@@ -156,7 +156,7 @@ export class Membership {
   }
 
   /** Any master may have an open transaction or a reply for a producer. */
-  async #setsFor({ producerGroups, consumers }: Introduced): Promise<string[]> {
+  async #setsFor({ producerGroups, consumers }: HeartbeatGroups): Promise<string[]> {
     const produces = producerGroups.values().some((group) => group !== INNER_PRODUCER);
     const topics = produces ? [] : [...consumers.values()].flatMap(({ topics }) => topics);
     return [...new Set([...await this.#setsOf(topics), ...this.#links.linkedNames])];
@@ -169,7 +169,7 @@ export class Membership {
   }
 }
 
-function introducedBy({ body, command: { language, version } }: Request): Introduced {
+function introducedBy({ body, command: { language, version } }: Request): HeartbeatGroups {
   const heartbeat = decodeHeartbeat(body, 0);
   checkHeartbeatSize(heartbeat);
   const consumers = heartbeat.consumers.map(({ groupName, consumeType, subscriptionDataSet }) =>

@@ -14,7 +14,7 @@ const MAX_CONNECTION_BYTES = 33_554_432;
 /** A connection has this much even while others have used up the budget. */
 const MIN_CONNECTION_BYTES = 65_536;
 
-export class Pending {
+export class PendingRequests {
   readonly #bytesOf = new WeakMap<Connection, number>();
   #bytes = 0;
 

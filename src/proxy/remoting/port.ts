@@ -24,7 +24,7 @@ import { RemotingServer } from "../../remoting/server.ts";
 import { Dialer } from "./dialer.ts";
 import { Directory } from "./directory.ts";
 import { RelayError } from "./link.ts";
-import { Pending } from "./pending.ts";
+import { PendingRequests } from "./pending.ts";
 import { type Relay, relays } from "./relays.ts";
 import { RelayRights } from "./rights.ts";
 import { routeRelays } from "./routes.ts";
@@ -51,7 +51,7 @@ export class RemotingPort implements MeteredClients {
   readonly #parts: SessionOptions & { readonly dialer: Dialer };
   readonly #dispatch = new Dispatch();
   readonly #sessions = new Map<Connection, Session>();
-  readonly #pending = new Pending();
+  readonly #pending = new PendingRequests();
   /** The long polls that brokers have been given. */
   readonly #held = new Set<Request>();
   #server: RemotingServer | undefined;

@@ -13,18 +13,18 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Request } from "../../remoting/request.ts";
-import { noBroker, type Relayed } from "./link.ts";
+import { noBroker, type RelayedRequest } from "./link.ts";
 import type { Session, SessionOptions } from "./session.ts";
 import { unchanged } from "./unchanged.ts";
 
 /** Clients ask for 15 to 30 s. */
 const MAX_HOLD_MS = 3_600_000;
 
-/** Serves one request code. Rejects with a ResponseError. @param onHeld see `Relayed` */
+/** Serves one request code. Rejects with a ResponseError. @param onHeld see `RelayedRequest` */
 export type Relay = (session: Session, request: Request, onHeld: () => void) => Promise<Response>;
 
 /** What a request says about its broker, and how that treats it. */
-interface Addressing extends Pick<Relayed, "isSend" | "isLock" | "holdMs"> {
+interface Addressing extends Pick<RelayedRequest, "isSend" | "isLock" | "holdMs"> {
   readonly brokerName: string | undefined;
   readonly topic?: string | undefined;
 }

@@ -6,7 +6,7 @@
 import { getLogger } from "@logtape/logtape";
 import { AccessDenied } from "../../access/access.ts";
 import type { AccessControl } from "../../access/control.ts";
-import type { Consumes } from "../../access/copies.ts";
+import type { ConsumesTopic } from "../../access/copies.ts";
 import { brokerNeeds, storedMessageNeeds } from "../../access/gate/broker_needs.ts";
 import { callerOf, Gate } from "../../access/gate/gate.ts";
 import { anyUser, needsTable } from "../../access/gate/needs.ts";
@@ -60,7 +60,7 @@ export class RelayRights {
   #listedMs: Map<string, number> | undefined;
   #nextListingMs = -Infinity;
   /** The proxy does not know what groups consume, so any group may consume any topic that exists. */
-  readonly #consumes: Consumes = (_group, topic) => this.#listedMs?.has(topic) ?? true;
+  readonly #consumes: ConsumesTopic = (_group, topic) => this.#listedMs?.has(topic) ?? true;
 
   constructor(options: RightsOptions) {
     const { clock, control, quotas, clusterName } = options;

@@ -13,9 +13,9 @@ import type { Request } from "../../remoting/request.ts";
 import { withoutCredentials } from "../../remoting/signature.ts";
 import type { Dialer } from "./dialer.ts";
 import type { Directory } from "./directory.ts";
-import { Link, type Relayed, RelayError, responseOf } from "./link.ts";
+import { Link, type RelayedRequest, RelayError, responseOf } from "./link.ts";
 import { Membership } from "./membership.ts";
-import { QueryTurns } from "./query_turns.ts";
+import { KeyQueryRouter } from "./key_query_router.ts";
 import type { RelayRights } from "./rights.ts";
 import { UnnamedBrokers } from "./unnamed_brokers.ts";
 
@@ -45,7 +45,7 @@ export interface SessionOptions {
 
 export class Session {
   readonly membership: Membership;
-  readonly queryTurns: QueryTurns;
+  readonly queryTurns: KeyQueryRouter;
   readonly unnamedBrokers: UnnamedBrokers;
   readonly #options: SessionOptions;
   readonly #links = new Map<string, Link>();
@@ -61,7 +61,7 @@ export class Session {
   constructor(readonly client: Connection, options: SessionOptions) {
     this.#options = options;
     this.membership = new Membership(options.clock, options.directory, this);
-    this.queryTurns = new QueryTurns(options.clock);
+    this.queryTurns = new KeyQueryRouter(options.clock);
     this.unnamedBrokers = new UnnamedBrokers(options.directory);
     client.onClose(() => this.#onLeft());
   }
@@ -82,7 +82,7 @@ export class Session {
   }
 
   /** Rejects with RelayError. */
-  async ask(brokerName: string, relayed: Relayed): Promise<Response> {
+  async ask(brokerName: string, relayed: RelayedRequest): Promise<Response> {
     const link = this.#links.get(brokerName) ?? this.#addLink(brokerName) ?? await this.#findSet(brokerName);
     const response = await link.ask(relayed);
     if (response.body !== undefined) this.#pauseIfCongested();

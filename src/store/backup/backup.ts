@@ -26,7 +26,7 @@ import {
 } from "./history.ts";
 import { backupId, type Content, type Manifest, type SavedFile, type SavedLogFile } from "./manifest.ts";
 import type { Repository } from "./repository.ts";
-import { readStanding, type Standing } from "./standing.ts";
+import { type MemberPosition, readStanding } from "./standing.ts";
 import { filesBelow, hasDeletedSince, readDefinitions, readDeletions, readProgress } from "./state_files.ts";
 
 const TRIES = 20;
@@ -46,7 +46,7 @@ export interface BackupOptions {
   readonly onProgress: (doneBytes: number, totalBytes: number) => void;
 }
 
-export interface Saved {
+export interface BackupResult {
   readonly manifest: Manifest;
   readonly broker: BrokerState;
 }
@@ -55,7 +55,7 @@ export interface Saved {
 class Changed extends Error {}
 
 /** Stores everything but the manifest, which the caller commits. Needs the repository's lock. */
-export async function saveStore(options: BackupOptions): Promise<Saved> {
+export async function saveStore(options: BackupOptions): Promise<BackupResult> {
   const { repository, reader } = options;
   const latest = (await repository.ids()).at(-1);
   const previous = latest === undefined ? undefined : await repository.manifest(latest);
@@ -89,7 +89,7 @@ class Backup {
     }
   }
 
-  async take(): Promise<Saved> {
+  async take(): Promise<BackupResult> {
     const { reader, directory, logDirectories, repository } = this.#options;
     const broker = await brokerStateOf(reader, directory);
     const deletions = readDeletions(reader, directory);
@@ -139,7 +139,7 @@ class Backup {
   }
 
   /** @throws if a failover may remove the end of the log, or if backups of a dead broker would only repeat */
-  async #standingAt(logEnd: number, broker: BrokerState): Promise<Standing | undefined> {
+  async #standingAt(logEnd: number, broker: BrokerState): Promise<MemberPosition | undefined> {
     const { reader, directory, isOffline, onProgress } = this.#options;
     const standing = readStanding(reader, directory);
     if (isOffline || broker === "stopped") return standing;
@@ -154,7 +154,7 @@ class Backup {
   #placeInHistory(
     segments: readonly Segment[],
     { source, logEnd, timeMs, standing }: Pick<Manifest, "source" | "logEnd" | "timeMs"> & {
-      standing: Standing | undefined;
+      standing: MemberPosition | undefined;
     },
   ): Pick<Manifest, "epoch" | "historyMs"> {
     const { reader, directory, isForced } = this.#options;

@@ -6,7 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { findLockHolder } from "../../base/runtime/file_lock.ts";
 import type { StoreReader } from "../inspect/reader.ts";
 import type { Manifest } from "./manifest.ts";
-import { readStanding, type Standing, STANDING_RENEW_MS } from "./standing.ts";
+import { type MemberPosition, readStanding, STANDING_RENEW_MS } from "./standing.ts";
 
 /** In `rmq/`; holds the time of the restore that made this store. */
 export const RESTORED_FILE = "restored";
@@ -42,7 +42,7 @@ export async function confirmedStanding(
   directory: string,
   logEnd: number,
   onWait: () => void,
-): Promise<Standing> {
+): Promise<MemberPosition> {
   const deadlineMs = performance.now() + CONFIRM_WAIT_MS;
   for (;;) {
     const standing = readStanding(reader, directory);
@@ -56,7 +56,7 @@ export async function confirmedStanding(
   }
 }
 
-function doubtAbout({ role, confirmedOffset, timeMs }: Standing, logEnd: number): string | undefined {
+function doubtAbout({ role, confirmedOffset, timeMs }: MemberPosition, logEnd: number): string | undefined {
   if (Date.now() - timeMs > FROZEN_MS) return "seems to hang";
   if (role === "adrift") return "has no master";
   return confirmedOffset < logEnd
@@ -68,7 +68,7 @@ export interface Candidate {
   readonly source: string;
   readonly logEnd: number;
   /** Undefined outside a controlled set. */
-  readonly standing: Standing | undefined;
+  readonly standing: MemberPosition | undefined;
   /** Whether its log has the last message of the latest backup, or begins after that. */
   readonly continues: boolean;
 }

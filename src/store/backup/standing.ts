@@ -30,10 +30,10 @@ const standingSchema = v.object({
   timeMs: v.number(),
 });
 
-export type Standing = v.InferOutput<typeof standingSchema>;
-type Facts = Omit<Standing, "timeMs">;
+export type MemberPosition = v.InferOutput<typeof standingSchema>;
+type Facts = Omit<MemberPosition, "timeMs">;
 
-export class StandingWriter {
+export class MemberPositionWriter {
   readonly #path: string;
   readonly #facts: () => Facts;
   readonly #timer: Timer;
@@ -82,7 +82,7 @@ export class StandingWriter {
 }
 
 /** Undefined if the store's last broker wrote none: it is in no controlled set, or is another program. */
-export function readStanding(reader: StoreReader, storeDirectory: string): Standing | undefined {
+export function readStanding(reader: StoreReader, storeDirectory: string): MemberPosition | undefined {
   const read = () => Buffer.from(reader.read(join(storeDirectory, "rmq", STANDING_FILE))).toString();
   try {
     let text = read();

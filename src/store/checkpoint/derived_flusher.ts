@@ -72,7 +72,7 @@ export class DerivedFlusher {
   /** When queues were last written, and how long that blocked the event loop. */
   #lastWriteMs = -Infinity;
   #writingMs = 0;
-  #isHurried = false;
+  #isClosing = false;
   /** Callbacks that end the current pauses. */
   #pauses = new SmallSet<() => void>();
   #durableOffset: number;
@@ -115,7 +115,7 @@ export class DerivedFlusher {
 
   /** Called on close: makes a running flush end soon, possibly unfinished. */
   onClosing(): void {
-    this.#isHurried = true;
+    this.#isClosing = true;
     this.#options.index?.onClosing();
     this.#endPauses();
   }
@@ -185,7 +185,7 @@ export class DerivedFlusher {
     const lacking: AnyQueue[] = [];
     this.#lastWriteMs = clock.monotonicMs();
     this.#writingMs = await eachSliced(clock, [...dirty], (queue) => {
-      if (queue.entries.lacksFile && !this.#isHurried) lacking.push(queue);
+      if (queue.entries.lacksFile && !this.#isClosing) lacking.push(queue);
       else this.#write(queue, failures);
     }, (sliceMs) => this.#pauseFor(pauseMsAfter(sliceMs)));
     await Promise.all(Array.from({ length: PARALLEL_FILES }, () => this.#makeFiles(lacking, failures)));
@@ -210,7 +210,7 @@ export class DerivedFlusher {
   async #makeFiles(lacking: AnyQueue[], failures: unknown[]): Promise<void> {
     for (let queue = lacking.pop(); queue !== undefined; queue = lacking.pop()) {
       try {
-        if (!this.#isHurried && this.#options.dirty.has(queue)) await queue.entries.makeFile();
+        if (!this.#isClosing && this.#options.dirty.has(queue)) await queue.entries.makeFile();
         this.#write(queue, failures);
       } catch (error) {
         failures.push(error);
@@ -221,7 +221,7 @@ export class DerivedFlusher {
 
   /** Yields to the event loop; the pause is cut short on close. */
   #pauseFor(ms: number): Promise<void> {
-    if (this.#isHurried) return setImmediate();
+    if (this.#isClosing) return setImmediate();
     return new Promise((resolve) => {
       const goOn = () => {
         timer.cancel();
@@ -244,7 +244,7 @@ export class DerivedFlusher {
       isOver = true;
       this.#endPauses();
     });
-    while (!isOver && !this.#isHurried) {
+    while (!isOver && !this.#isClosing) {
       await Promise.race([over, this.#pauseFor(WRITE_INTERVAL_MS)]);
       // The next flush retries and reports failed writes.
       if (!isOver && !this.#isTooSoon()) await this.#writeQueues().catch(() => {});
@@ -264,7 +264,7 @@ export class DerivedFlusher {
     const queues = [...this.#unsynced];
     let failure: unknown;
     const work = async () => {
-      while (queues.length > 0 && failure === undefined && (isEnd || !this.#isHurried)) {
+      while (queues.length > 0 && failure === undefined && (isEnd || !this.#isClosing)) {
         const queue = queues.pop()!;
         this.#unsynced.delete(queue);
         try {

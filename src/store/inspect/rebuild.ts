@@ -57,7 +57,7 @@ export interface RebuildOptions {
   readonly onProgress: (doneBytes: number, totalBytes: number) => Promise<boolean>;
 }
 
-export interface Rebuilt {
+export interface RebuildResult {
   readonly queueCount: number;
   readonly entryCount: number;
   /** Messages skipped because their queue offset is out of sequence. */
@@ -74,7 +74,7 @@ const WRITE_EVERY = 1_000_000;
 const WAITING_BYTES = 256 << 20;
 
 /** @throws I/O errors. The store is unchanged until the new files are durable. */
-export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
+export async function rebuild(options: RebuildOptions): Promise<RebuildResult> {
   const { files, layout } = options;
   let isBuilt = false;
   const builder = new Builder(options);
@@ -233,7 +233,7 @@ class Builder {
     }
   }
 
-  result(isStopped: boolean): Rebuilt {
+  result(isStopped: boolean): RebuildResult {
     return {
       queueCount: this.#options.queues.length,
       entryCount: this.#entryCount,

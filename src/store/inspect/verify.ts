@@ -63,7 +63,7 @@ export interface VerifyOptions {
   readonly onProgress?: (doneBytes: number, totalBytes: number) => boolean;
 }
 
-export interface Verified {
+export interface VerifyResult {
   readonly messageCount: number;
   readonly logStart: number;
   readonly logEnd: number;
@@ -83,7 +83,7 @@ const QUEUE_MEMORY_BYTES = 64 << 20;
 const MAX_DAMAGES = 10_000;
 
 /** @throws I/O errors */
-export function verifyStore(options: VerifyOptions): Promise<Verified> {
+export function verifyStore(options: VerifyOptions): Promise<VerifyResult> {
   return new Verification(options).run();
 }
 
@@ -146,7 +146,7 @@ class Verification implements LogVisitor {
     });
   }
 
-  async run(): Promise<Verified> {
+  async run(): Promise<VerifyResult> {
     const { reader, layout, state, tables, findings } = this.#options;
     const end = await walkLog({ reader, log: layout.log, checkBodyCrc: true }, this);
     if (end.isStopped) return this.#result(end);
@@ -352,7 +352,7 @@ class Verification implements LogVisitor {
     this.#findings.add(kind, place, `at log offset ${offset}: ${what}`);
   }
 
-  #result(end: LogEnd): Verified {
+  #result(end: LogEnd): VerifyResult {
     return {
       messageCount: this.#messageCount,
       logStart: this.#logStart,

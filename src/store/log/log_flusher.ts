@@ -34,7 +34,7 @@ export class LogFlusher {
   #syncOver: Promise<void> = Promise.resolve();
   #isWanted = false;
   #hasFailed = false;
-  #isHurried = false;
+  #isClosing = false;
   #lastThoroughMs: number;
   #syncSinceMs: number | undefined;
 
@@ -91,7 +91,7 @@ export class LogFlusher {
 
   /** Called on close: a sync that lacks a descriptor fails instead of being retried. */
   onClosing(): void {
-    this.#isHurried = true;
+    this.#isClosing = true;
   }
 
   /** Stops the timer and flushes all written data and any truncation. @throws I/O errors */
@@ -134,7 +134,7 @@ export class LogFlusher {
       try {
         return await sync;
       } catch (error) {
-        if (!lacksDescriptors(error) || this.#isHurried) throw error;
+        if (!lacksDescriptors(error) || this.#isClosing) throw error;
         if (isFirst) {
           logger.error("the CommitLog can't be flushed now; retrying: {error}", { error });
         }

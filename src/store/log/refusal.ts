@@ -11,7 +11,7 @@ const WEIGHT: Record<RefusalReason, number> = {
   SHUT_DOWN: 5,
 };
 
-export interface RefusalNow {
+export interface CurrentRefusal {
   reason: RefusalReason;
   message: string;
 }
@@ -19,12 +19,12 @@ export interface RefusalNow {
 /** Whether the store rejects appends, and why. */
 export class Refusal {
   /** Keyed by source, since each source clears only its own reason. */
-  readonly #reasons = new Map<string, RefusalNow>();
-  #now: RefusalNow | undefined;
+  readonly #reasons = new Map<string, CurrentRefusal>();
+  #now: CurrentRefusal | undefined;
   #isFinal = false;
 
   /** Undefined while appends are accepted. */
-  get now(): RefusalNow | undefined {
+  get now(): CurrentRefusal | undefined {
     return this.#now;
   }
 

@@ -3,13 +3,13 @@ import type { Clock } from "../../base/loop/clock.ts";
 import { asBuffer, frameRecord } from "../../protocol/message/record.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import type { GetResult, PropertyFilter } from "../types.ts";
-import { nothing, type Picked, Reading, type ReadingParts } from "./reading.ts";
+import { GatheringRead, nothing, type PickedMessage, type ReadingParts } from "./gathering_read.ts";
 
 export interface FilteredReadingOptions {
   parts: ReadingParts;
   queue: AnyQueue;
   /** In the order of the queue; at least one. */
-  candidates: readonly Picked[];
+  candidates: readonly PickedMessage[];
   /** Where the next read begins when all candidates were examined. */
   nextBeginOffset: number;
   filter: PropertyFilter;
@@ -67,7 +67,7 @@ export class FilteredReading {
     return this.#result();
   }
 
-  #nextChunk(): readonly Picked[] {
+  #nextChunk(): readonly PickedMessage[] {
     const { candidates } = this.#options;
     let end = this.#done;
     for (let bytes = 0; end < candidates.length && end - this.#done < CHUNK_COUNT; end++) {
@@ -77,19 +77,19 @@ export class FilteredReading {
     return candidates.slice(this.#done, end);
   }
 
-  #reading(chunk: readonly Picked[]): Reading {
+  #reading(chunk: readonly PickedMessage[]): GatheringRead {
     const { parts, queue } = this.#options;
-    return new Reading(parts, queue, chunk, this.#offsetAfter(chunk));
+    return new GatheringRead(parts, queue, chunk, this.#offsetAfter(chunk));
   }
 
-  #offsetAfter(chunk: readonly Picked[]): number {
+  #offsetAfter(chunk: readonly PickedMessage[]): number {
     const next = this.#done + chunk.length;
     const { candidates, nextBeginOffset } = this.#options;
     return next < candidates.length ? candidates[next].queueOffset : nextBeginOffset;
   }
 
   /** @returns whether candidates and time remain */
-  #keep(chunk: readonly Picked[], read: GetResult, startMs: number): boolean {
+  #keep(chunk: readonly PickedMessage[], read: GetResult, startMs: number): boolean {
     const { filter, isFull, clock, candidates } = this.#options;
     let index = 0;
     for (const bytes of read.records) {
@@ -119,7 +119,7 @@ export class FilteredReading {
   }
 
   /** Keeps the messages found so far; the next read starts at this chunk. */
-  #stoppedBy(error: unknown, chunk: readonly Picked[]): false {
+  #stoppedBy(error: unknown, chunk: readonly PickedMessage[]): false {
     if (this.#done === 0) throw error;
     this.#nextBeginOffset = chunk[0].queueOffset;
     return false;

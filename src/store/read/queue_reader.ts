@@ -26,7 +26,13 @@ import { EntriesAhead } from "./entries_ahead.ts";
 import { FilteredReading } from "./filtered_reading.ts";
 import { LogBlocks } from "./log_blocks.ts";
 import { ReadBuffers } from "./read_buffers.ts";
-import { nothing, type Picked, Reading, type ReadingParts, SharedRecords } from "./reading.ts";
+import {
+  GatheringRead,
+  nothing,
+  type PickedMessage,
+  type ReadingParts,
+  SharedRecords,
+} from "./gathering_read.ts";
 
 /** Broker-side limits of one read. [RMQ MessageStoreConfig.maxTransfer…] */
 export interface ReadOptions {
@@ -151,7 +157,7 @@ export class QueueReader {
   ): GetResult | Promise<GetResult> {
     const { filter } = limits;
     const looksInside = filter?.properties !== undefined;
-    const picked: Picked[] = [];
+    const picked: PickedMessage[] = [];
     const logEnd = this.#log.writtenOffset;
     let byteCount = 0;
     let nextBeginOffset = offset;
@@ -190,11 +196,11 @@ export class QueueReader {
         isFull: (count, bytes, size, at) => this.#isFull(count, bytes, size, at, limits),
         clock: this.#options.clock,
       })
-      : new Reading(this.#parts, queue, picked, nextBeginOffset);
+      : new GatheringRead(this.#parts, queue, picked, nextBeginOffset);
     return this.isCold(lowest) ? this.#readCold(reading, byteCount) : reading.run();
   }
 
-  async #readCold(reading: Reading | FilteredReading, byteCount: number): Promise<GetResult> {
+  async #readCold(reading: GatheringRead | FilteredReading, byteCount: number): Promise<GetResult> {
     const gate = this.#coldReads;
     // A filtered reading holds only a part of its candidates at a time.
     const bytes = Math.min(byteCount, MAX_COLD_BYTES / 8);
@@ -219,7 +225,7 @@ export class QueueReader {
   ): GetResult | Promise<GetResult> {
     const { filter } = limits;
     const looksInside = filter?.properties !== undefined;
-    const picked = new Map<number, BatchUnit & Picked>();
+    const picked = new Map<number, BatchUnit & PickedMessage>();
     const logEnd = this.#log.writtenOffset;
     const units = queue.read(offset, wanted);
     if (units.length === 0) return nothing("OFFSET_FOUND_NULL", queue.offsetAfter(offset, wanted), queue);
@@ -251,14 +257,14 @@ export class QueueReader {
     }
     const reading = looksInside
       ? this.#filteredBatches(queue, picked, nextBeginOffset, limits)
-      : new Reading(this.#parts, queue, [...picked.values()], nextBeginOffset);
+      : new GatheringRead(this.#parts, queue, [...picked.values()], nextBeginOffset);
     if (!this.isCold(lowest)) return counted(reading.run(), picked);
     return this.#readCold(reading, byteCount).then((result) => counted(result, picked));
   }
 
   #filteredBatches(
     queue: BatchConsumeQueue,
-    picked: ReadonlyMap<number, BatchUnit & Picked>,
+    picked: ReadonlyMap<number, BatchUnit & PickedMessage>,
     nextBeginOffset: number,
     limits: GetLimits,
   ): FilteredReading {

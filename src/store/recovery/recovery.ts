@@ -88,7 +88,7 @@ export interface RecoveryOptions {
   onDoubt: (fromOffset: number) => void;
 }
 
-export interface Recovered {
+export interface RecoveryResult {
   /** End of the log. */
   endOffset: number;
   /** The last plausible store time; 0 if none. */
@@ -98,7 +98,7 @@ export interface Recovered {
 }
 
 /** @throws StoreCorruptError where going on would lose something that an operator can still save */
-export function recover(options: RecoveryOptions): Recovered {
+export function recover(options: RecoveryOptions): RecoveryResult {
   const { log, queues, isClean, checkBodyCrc, requireRecordCrc } = options;
   const asLeft = tryFastStart(options);
   if (asLeft !== undefined) return asLeft;
@@ -199,7 +199,7 @@ function damagedQueues(options: RecoveryOptions, trustedEnd: number, areWhole: b
 }
 
 /** Fast start: if the store appears unchanged since a clean shutdown, queues are opened lazily. */
-function tryFastStart(options: RecoveryOptions): Recovered | undefined {
+function tryFastStart(options: RecoveryOptions): RecoveryResult | undefined {
   const { log, queues, checkpoint, cleanStop, savedQueues, onOpened, rebuildNote } = options;
   if (cleanStop === undefined || log.isEmpty || !rebuildNote.isEmpty) return undefined;
   const states = savedQueues(queues, log.minOffset);
@@ -254,7 +254,7 @@ function repair(
 }
 
 /** Skips the scan if the opened queues and the log match the clean shutdown. */
-function knownStop({ log, queues, checkpoint, cleanStop }: RecoveryOptions): Recovered | undefined {
+function knownStop({ log, queues, checkpoint, cleanStop }: RecoveryOptions): RecoveryResult | undefined {
   if (cleanStop === undefined) return undefined;
   const storeTimestampMs = confirmCleanStop(cleanStop, log, queues.totals(), checkpoint);
   if (storeTimestampMs === undefined) {
@@ -328,7 +328,7 @@ function redispatch(
 }
 
 /** A missing log is normal in a new store or before the first flush. Otherwise queues must be empty. */
-function recoverEmpty(options: RecoveryOptions): Recovered {
+function recoverEmpty(options: RecoveryOptions): RecoveryResult {
   const { log, queues, isClean } = options;
   const wasNeverFlushed = !isClean && options.checkpoint.values.physicMsgTimestampMs === 0;
   for (const queue of queues.all()) {

@@ -26,7 +26,7 @@ import { findSegments } from "./listing.ts";
 import { copyLogFile } from "./local_copy.ts";
 import { deleteSegment, pruneSegment } from "./pruning.ts";
 import { RetentionNote, type RetentionNoteOptions } from "./retention_note.ts";
-import { copySegment, hasMore, type ObjectSource, type Offered, offered } from "./transfer.ts";
+import { copySegment, hasMore, type ObjectSource, offered, type OfferedSegment } from "./transfer.ts";
 import { uploadData } from "./upload.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -171,13 +171,13 @@ export class Archive {
   }
 
   /** @throws UnreachableError */
-  async offer(): Promise<Offered[]> {
+  async offer(): Promise<OfferedSegment[]> {
     if (!this.isCurrent) await this.confirm();
     return this.catalog.segments.map(offered);
   }
 
   /** The segments of another replica that precede the log, and are not here or lack topics; newest first. */
-  async lacking(offer: readonly Offered[]): Promise<SegmentName[]> {
+  async lacking(offer: readonly OfferedSegment[]): Promise<SegmentName[]> {
     const here = new Map((await this.offer()).map((own) => [own.name, own]));
     const { minOffset } = this.#options.log;
     const { lifetimes } = this;
@@ -191,7 +191,11 @@ export class Archive {
   }
 
   /** Fetches what is `lacking`. @returns false if the time ran out */
-  async adopt(offer: readonly Offered[], source: ObjectSource, hasTime: () => boolean): Promise<boolean> {
+  async adopt(
+    offer: readonly OfferedSegment[],
+    source: ObjectSource,
+    hasTime: () => boolean,
+  ): Promise<boolean> {
     const { objects } = this.#options;
     const lacking = await this.lacking(offer);
     const replaces = lacking.some(({ name }) => this.#listed.has(name));

@@ -4,7 +4,7 @@ import { exists, type ObjectStore } from "../../base/objects/object_store.ts";
 import { type Anchor, chainBefore } from "./catalog.ts";
 import { contentsKey, namePrefix, parseSegmentName, type SegmentName } from "./format.ts";
 
-export interface Expected {
+export interface ExpectedSegments {
   /** The log file that the history leads up to. */
   readonly anchor: Anchor | undefined;
   readonly fileBytes: number;
@@ -15,7 +15,7 @@ export interface Expected {
 /** By name. Each gap in the history is confirmed by a second listing and by a request for the missing file. */
 export async function findSegments(
   objects: ObjectStore,
-  { anchor, fileBytes, known }: Expected,
+  { anchor, fileBytes, known }: ExpectedSegments,
 ): Promise<Map<string, SegmentName>> {
   const found = new Map<string, SegmentName>();
   const list = async (prefix?: string) => {

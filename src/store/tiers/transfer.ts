@@ -14,13 +14,13 @@ import { removeUnused } from "./pruning.ts";
 export type ObjectSource = (key: string, range?: ByteRange) => Promise<Uint8Array>;
 
 /** A segment that a replica has. */
-export interface Offered {
+export interface OfferedSegment {
   readonly name: string;
   readonly topics: readonly string[];
 }
 
 /** In the local tier, each topic has parts of its own. */
-export function offered({ name, parts }: Segment): Offered {
+export function offered({ name, parts }: Segment): OfferedSegment {
   return {
     name,
     topics: [...new Set(parts.flatMap(({ topic, bytes }) => topic && bytes > 0 ? [topic] : []))],
@@ -28,7 +28,11 @@ export function offered({ name, parts }: Segment): Offered {
 }
 
 /** Whether `other` has all the wanted topics that `own` has, and more. */
-export function hasMore(other: Offered, own: Offered, isWanted: (topic: string) => boolean): boolean {
+export function hasMore(
+  other: OfferedSegment,
+  own: OfferedSegment,
+  isWanted: (topic: string) => boolean,
+): boolean {
   const [others, ours] = [new Set(other.topics.filter(isWanted)), own.topics.filter(isWanted)];
   return others.size > ours.length && ours.every((topic) => others.has(topic));
 }

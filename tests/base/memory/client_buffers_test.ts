@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteGate } from "../../../src/base/loop/byte_gate.ts";
-import { ClientBuffers, Holding, type Use } from "../../../src/base/memory/client_buffers.ts";
+import { type BufferDirection, BufferUsage, ClientBuffers } from "../../../src/base/memory/client_buffers.ts";
 import { ConnectionPool } from "../../../src/base/os/descriptors.ts";
-import { Garbage } from "../../../src/base/memory/garbage.ts";
+import { EarlyCollector } from "../../../src/base/memory/garbage.ts";
 import { memoryBudget } from "../../../src/base/memory/memory_budget.ts";
 import { turns, until } from "../../harness/until.ts";
 
@@ -12,14 +12,14 @@ const MIB = 1 << 20;
 /** Leaves 48 MiB for incomplete requests and unread responses. */
 const BUDGET = memoryBudget(512 * MIB);
 
-function holding(buffers: ClientBuffers, use: Use, bytes: number): Holding {
+function holding(buffers: ClientBuffers, use: BufferDirection, bytes: number): BufferUsage {
   const socket = { destroyed: false, destroy: () => void (socket.destroyed = true) };
-  const one = new Holding(use, socket, undefined, buffers);
+  const one = new BufferUsage(use, socket, undefined, buffers);
   one.set(bytes);
   return one;
 }
 
-const closed = (holdings: Holding[]) => holdings.map(({ socket }) => Number(socket.destroyed)).join("");
+const closed = (holdings: BufferUsage[]) => holdings.map(({ socket }) => Number(socket.destroyed)).join("");
 
 test("full buffers close the connections that have held memory longest, and only as many as needed", async () => {
   const buffers = new ClientBuffers(BUDGET);
@@ -65,7 +65,7 @@ test("work waits at a closed gate, and passes in order as far as there is room",
 
 test("garbage is collected near the budget, but not again and again for memory that is in use", () => {
   let [residentMib, liveMib, count] = [200, 100, 0];
-  const garbage = new Garbage(
+  const garbage = new EarlyCollector(
     BUDGET,
     () => residentMib * MIB,
     () => [residentMib, count] = [liveMib, count + 1],

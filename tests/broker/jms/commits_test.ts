@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { DECISIONS_PER_BASE, MESSAGES_PER_STEP } from "../../../src/broker/jms/commits.ts";
-import { Consumed } from "../../../src/broker/jms/consumed.ts";
+import { ConsumedMessages } from "../../../src/broker/jms/consumed.ts";
 import { decodeIndexes, decodeJmsCommit, encodeJmsCommit } from "../../../src/protocol/bodies/jms_commit.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
@@ -213,7 +213,7 @@ test("a commit is the same JSON object with and without line breaks", () => {
 
 test("spans hold exactly what was added, merge, and stay bounded", () => {
   const random = new SeededRandom(1);
-  const [consumed, model] = [new Consumed(), new Set<number>()];
+  const [consumed, model] = [new ConsumedMessages(), new Set<number>()];
   const span = (at: number) => ["g", "q", at * 10 - 10, at * 10] as const;
   const all = Array.from({ length: 60 }, (_, at) => at);
   while (model.size < all.length) {
@@ -226,7 +226,7 @@ test("spans hold exactly what was added, merge, and stay bounded", () => {
   for (const at of all) consumed.add(["gaps", "q", at * 2, at * 2 + 1]);
   consumed.trim(20);
   assert.ok(consumed.toRows().flatMap(([, , bounds]) => bounds).length <= 2 * 20);
-  const copy = new Consumed();
+  const copy = new ConsumedMessages();
   for (const row of consumed.toRows()) copy.addRow(row);
   assert.deepEqual(copy.toRows(), consumed.toRows());
   assert.ok(

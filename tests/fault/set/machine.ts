@@ -8,7 +8,7 @@ import { Durability, type Outcome } from "../../../src/broker/durability/durabil
 import { listenForSlaves } from "../../../src/broker/replication/classic/replica_set.ts";
 import {
   type OpenedBroker,
-  type Opening,
+  type RoleOpening,
   SetMember,
 } from "../../../src/broker/replication/controlled/member.ts";
 import type { MemberRole } from "../../../src/broker/replication/controlled/member_role.ts";
@@ -190,7 +190,7 @@ export class Machine {
     this.#member!.stop().catch(() => {});
   }
 
-  async #open({ takeRole }: Opening, clock: Process, files: MemoryFiles): Promise<OpenedBroker> {
+  async #open({ takeRole }: RoleOpening, clock: Process, files: MemoryFiles): Promise<OpenedBroker> {
     const world = this.#world;
     const { settings } = world;
     const store = await MessageStore.open({

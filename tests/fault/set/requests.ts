@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Requests between simulated processes. They can be late or lost, also after they have taken effect. */
-import type { PeerClient } from "../../../src/broker/replication/controlled/following.ts";
+import type { PeerClient } from "../../../src/broker/replication/controlled/log_follower.ts";
 import type { HeartbeatClient } from "../../../src/broker/replication/controlled/heartbeats.ts";
 import type { Command, OutgoingRequest } from "../../../src/remoting/command.ts";
 import type { Dispatch } from "../../../src/remoting/dispatch.ts";

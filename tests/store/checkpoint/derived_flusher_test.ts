@@ -229,11 +229,11 @@ test("queue writes continue during a sync and count for the next checkpoint", as
 });
 
 test("closing does not wait for pauses", async () => {
-  let isIndexHurried = false;
+  let isIndexClosing = false;
   const index = {
     lastUpdatePhysicalOffset: 0,
     flush: () => Promise.resolve(),
-    onClosing: () => void (isIndexHurried = true),
+    onClosing: () => void (isIndexClosing = true),
   };
   const { clock, derived, store } = newDerived(index, { writeMs: 150 });
   store();
@@ -241,5 +241,5 @@ test("closing does not wait for pauses", async () => {
   await until(() => clock.timerCount > 0);
   derived.onClosing();
   await flushed;
-  assert.ok(isIndexHurried);
+  assert.ok(isIndexClosing);
 });

@@ -9,7 +9,7 @@ import { readLayout } from "../../../src/store/inspect/layout.ts";
 import { walkLog } from "../../../src/store/inspect/log_walk.ts";
 import type { StoreState } from "../../../src/store/inspect/queue_check.ts";
 import { diskReader } from "../../../src/store/inspect/reader.ts";
-import { type StoredTables, type Verified, verifyStore } from "../../../src/store/inspect/verify.ts";
+import { type StoredTables, type VerifyResult, verifyStore } from "../../../src/store/inspect/verify.ts";
 import type { MessageStore, StoreOptions } from "../../../src/store/message_store.ts";
 import type { MessageDraft } from "../../../src/store/types.ts";
 import { draft, openStore, temporaryDirectory, visible } from "../../harness/store.ts";
@@ -102,7 +102,7 @@ export interface VerifyGiven {
 export async function verify(
   path: string,
   given: VerifyGiven = {},
-): Promise<{ findings: Findings; verified: Verified }> {
+): Promise<{ findings: Findings; verified: VerifyResult }> {
   const reader = diskReader();
   const findings = new Findings();
   const layout = readLayout(reader, path, given.commitlog ?? join(path, "commitlog"), findings);

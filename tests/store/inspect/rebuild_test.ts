@@ -23,7 +23,7 @@ import {
   isInterrupted,
   rebuild,
   type RebuildOptions,
-  type Rebuilt,
+  type RebuildResult,
   undoInterrupted,
 } from "../../../src/store/inspect/rebuild.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -60,7 +60,7 @@ before(async () => {
 after(() => sound.remove());
 
 /** Builds what a check finds wrong, or what is asked for. */
-async function repair(path: string, given: Partial<RebuildOptions> = {}): Promise<Rebuilt> {
+async function repair(path: string, given: Partial<RebuildOptions> = {}): Promise<RebuildResult> {
   const { verified } = await verify(path);
   const reader = diskReader();
   try {

@@ -15,7 +15,7 @@ import { ALREADY_ACCEPTED } from "../../send/send_check.ts";
 import { HALF_TOPIC } from "../../transactions/half.ts";
 
 /** A message on its way to another broker. */
-export interface Escaping {
+export interface EscapedMessage {
   readonly topic: string;
   /** Undefined for any queue. */
   readonly queueId: number | undefined;
@@ -42,7 +42,7 @@ const WHEEL_PROPERTIES: readonly string[] = [
 ];
 
 /** @param reviveTopic the topic of pop checkpoints and acks */
-export function escaping(draft: MessageDraft, reviveTopic: string): Escaping {
+export function escaping(draft: MessageDraft, reviveTopic: string): EscapedMessage {
   const properties = new Map(draft.propertyMap);
   const { topic } = draft;
   if (topic === HALF_TOPIC) return escapingHalf(draft, properties);
@@ -66,7 +66,7 @@ export function escaping(draft: MessageDraft, reviveTopic: string): Escaping {
 }
 
 /** The target runs the transaction check. */
-function escapingHalf(draft: MessageDraft, properties: Map<string, string>): Escaping {
+function escapingHalf(draft: MessageDraft, properties: Map<string, string>): EscapedMessage {
   const topic = properties.get(Property.REAL_TOPIC) ?? draft.topic;
   for (const name of LOCAL_PROPERTIES) properties.delete(name);
   // This offset refers to a local queue.
@@ -84,7 +84,7 @@ function escapingHalf(draft: MessageDraft, properties: Map<string, string>): Esc
 }
 
 /** A timed message that is due beyond the wheel's range keeps waiting on the target. */
-function escapingTimer(draft: MessageDraft, properties: Map<string, string>): Escaping {
+function escapingTimer(draft: MessageDraft, properties: Map<string, string>): EscapedMessage {
   const topic = properties.get(Property.REAL_TOPIC) ?? draft.topic;
   const outMs = Number(properties.get(Property.TIMER_OUT_MS));
   for (const name of [...LOCAL_PROPERTIES, ...WHEEL_PROPERTIES, ...TIMER_REQUESTS]) properties.delete(name);
@@ -103,7 +103,7 @@ function escapingTimer(draft: MessageDraft, properties: Map<string, string>): Es
 }
 
 /** Acks must reach the same broker and queue as their checkpoint. */
-function escapingRevive(draft: MessageDraft, properties: Map<string, string>): Escaping {
+function escapingRevive(draft: MessageDraft, properties: Map<string, string>): EscapedMessage {
   const topic = poppedTopicOf(properties.get(Property.UNIQ_KEY)) ?? draft.topic;
   return {
     topic: draft.topic,
@@ -135,7 +135,7 @@ function fallbackTopicsOf(topic: string, properties: ReadonlyMap<string, string>
 /** @param group the producer group to use if the message has none */
 export function sendRequestOf(
   draft: MessageDraft,
-  message: Escaping,
+  message: EscapedMessage,
   queueId: number,
   group: string,
 ): SendRequest {

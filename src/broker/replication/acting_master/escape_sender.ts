@@ -5,7 +5,7 @@ import { RequestCode } from "../../../protocol/request_code.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { MessageDraft } from "../../../store/types.ts";
-import { type Escaping, escaping, sendRequestOf } from "./escape_message.ts";
+import { type EscapedMessage, escaping, sendRequestOf } from "./escape_message.ts";
 import type { EscapeRoutes, EscapeTarget } from "./escape_routes.ts";
 
 export interface EscapeSenderOptions {
@@ -59,7 +59,7 @@ export class EscapeSender {
     throw failure;
   }
 
-  async #targetsOf(message: Escaping): Promise<EscapeTarget[]> {
+  async #targetsOf(message: EscapedMessage): Promise<EscapeTarget[]> {
     const { routes } = this.#options;
     const { topic, affinityKey, fallbackTopics } = message;
     let targets = await routes.targets(topic);
@@ -77,7 +77,11 @@ export class EscapeSender {
     return both.length > 0 ? both : targets;
   }
 
-  async #sendTo(target: EscapeTarget, draft: MessageDraft, message: Escaping): Promise<StoredElsewhere> {
+  async #sendTo(
+    target: EscapeTarget,
+    draft: MessageDraft,
+    message: EscapedMessage,
+  ): Promise<StoredElsewhere> {
     const { client, group } = this.#options;
     const queueId = (message.queueId ?? this.#queueTurn++) % target.writeQueueCount;
     // The target picks the queue if it may have to create the topic.

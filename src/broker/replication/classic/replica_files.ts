@@ -178,7 +178,7 @@ export class KnownSlaves {
   }
 }
 
-export interface Lacking {
+export interface MissingLog {
   /** Address of the slave that had the missing range. */
   readonly slave: string;
   readonly endOffset: number;
@@ -188,7 +188,7 @@ export interface Lacking {
   readonly set?: string | undefined;
 }
 
-const NOTHING: Lacking = { slave: "", endOffset: 0, asMasterFrom: -1 };
+const NOTHING: MissingLog = { slave: "", endOffset: 0, asMasterFrom: -1 };
 
 /**
  * `rmq/lacking.json`: a log range that this master found missing. It is saved because a failed start is often
@@ -197,7 +197,7 @@ const NOTHING: Lacking = { slave: "", endOffset: 0, asMasterFrom: -1 };
 export class MissingLogNote {
   readonly #file: JsonFile;
   readonly #set: string | undefined;
-  #noted: Lacking | undefined;
+  #noted: MissingLog | undefined;
 
   /**
    * @param set `brokerName@clusterName`; if given, notes of other sets are ignored
@@ -216,14 +216,14 @@ export class MissingLogNote {
   }
 
   /** The range that a log ending at `ownEnd` may be missing, if any. */
-  beyond(ownEnd: number): Lacking | undefined {
+  beyond(ownEnd: number): MissingLog | undefined {
     const noted = this.#noted;
     const lacks = noted !== undefined && (noted.endOffset > ownEnd || noted.asMasterFrom >= ownEnd);
     return lacks ? noted : undefined;
   }
 
   /** @throws ResponseError if the write fails */
-  note(lacking: Lacking): void {
+  note(lacking: MissingLog): void {
     this.#file.write({ set: this.#set, ...lacking });
     this.#noted = lacking;
   }

@@ -17,7 +17,7 @@ import { ResponseError } from "../../../protocol/response_error.ts";
 import { type LogEnd, logEndOf } from "../../../log_shipping/controlled/epochs.ts";
 import type { OtherMembers } from "./candidacy.ts";
 import type { Peer, Peers } from "./disk_watch.ts";
-import type { PeerClient } from "./following.ts";
+import type { PeerClient } from "./log_follower.ts";
 import { type HeartbeatClient, Heartbeats } from "./heartbeats.ts";
 import { Identity } from "./identity.ts";
 import type { MemberContext } from "./member_role.ts";

@@ -27,7 +27,7 @@ const URGENT_MS = 250;
 const REOPEN_PAUSE_MS = 2000;
 const REPEAT_PROBLEM_MS = 60_000;
 
-export interface Opening {
+export interface RoleOpening {
   readonly id: number | undefined;
   readonly isMaster: boolean;
   /** The broker must call this once, and `MemberRole.close` when it stops. */
@@ -43,7 +43,7 @@ export interface OpenedBroker {
 }
 
 export interface MemberOptions extends LinkOptions {
-  readonly open: (opening: Opening) => Promise<OpenedBroker>;
+  readonly open: (opening: RoleOpening) => Promise<OpenedBroker>;
 }
 
 export class SetMember {

@@ -12,7 +12,7 @@ import type { MessageStore } from "../../../store/message_store.ts";
 import type { LogCut } from "../../../store/recovery/log_cut.ts";
 import { JsonFile } from "../../state/json_file.ts";
 import { EpochFile } from "./epoch_file.ts";
-import { Following, type PeerClient } from "./following.ts";
+import { LogFollower, type PeerClient } from "./log_follower.ts";
 import { InSyncSet } from "./in_sync_set.ts";
 import { MemberNote } from "./member_note.ts";
 
@@ -49,7 +49,7 @@ export class MemberRole {
   /** Master only. */
   readonly inSync: InSyncSet | undefined;
   /** Slave only, once it has an id. */
-  readonly following: Following | undefined;
+  readonly following: LogFollower | undefined;
 
   /** Call once the store is recovered, before anything appends to it. @throws ConfigFileError, I/O errors */
   constructor(options: MemberRoleOptions, store: MessageStore, network: Network | undefined) {
@@ -73,7 +73,7 @@ export class MemberRole {
     }
     store.becomeCopy();
     if (id === undefined) return;
-    this.following = new Following({
+    this.following = new LogFollower({
       clock,
       settings,
       newClient: options.newClient,

@@ -10,7 +10,7 @@ import { isLightName } from "../../../protocol/topic_name.ts";
 import type { Response } from "../../../remoting/command.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
 import type { ReplicationMaster } from "../../../log_shipping/mod.ts";
-import { StandingWriter } from "../../../store/backup/standing.ts";
+import { MemberPositionWriter } from "../../../store/backup/standing.ts";
 import type { QueueLocks } from "../../clients/queue_locks.ts";
 import type { BrokerContext } from "../../context.ts";
 import { memberAddresses } from "../classic/cluster_members.ts";
@@ -67,7 +67,7 @@ export class SetRole implements ReplicaRole {
   readonly #parts: SetParts;
   readonly #feed: TableFeed | undefined;
   readonly #copy: TableCopy | undefined;
-  readonly #standing: StandingWriter;
+  readonly #standing: MemberPositionWriter;
   #registering: Timer | undefined;
   #dispatch: Dispatch | undefined;
 
@@ -83,7 +83,7 @@ export class SetRole implements ReplicaRole {
       // A master is about to be replaced. A slave with a smaller disk can stay in sync while consumers keep up.
       return inSync === undefined ? firstNeededOffset(store, parts, uploadedOffset) : 0;
     });
-    this.#standing = new StandingWriter(parts.settings().storeDirectory, clock, () => ({
+    this.#standing = new MemberPositionWriter(parts.settings().storeDirectory, clock, () => ({
       epoch: role.masterEpoch ?? Math.max(following?.master?.epoch ?? 0, role.epochs.lastEpoch),
       role: inSync !== undefined ? "master" : following?.hearsMaster ? "slave" : "adrift",
       confirmedOffset: Math.max(

@@ -20,7 +20,7 @@ import { RecentMessages } from "../../dedup/recent_messages.ts";
 import { JsonFile } from "../../state/json_file.ts";
 import type { Listening, ServerOptions } from "../../servers.ts";
 import { confirmedStore } from "./confirmed_store.ts";
-import { type OpenedBroker, type Opening, SetMember } from "./member.ts";
+import { type OpenedBroker, type RoleOpening, SetMember } from "./member.ts";
 import { MemberPorts } from "./member_ports.ts";
 import { memberMetrics } from "./metrics.ts";
 import { SendRelay } from "./send_relay.ts";
@@ -35,7 +35,7 @@ const LEAVING_LOOK_MS = 100;
 /** How long a start waits for the controller. The broker then runs without a role until one answers. */
 const FIRST_ROLE_MS = 5000;
 /** In a role change, how long connections may take to end. */
-const HURRIED_CLOSE_MS = 50;
+const ROLE_CHANGE_CLOSE_MS = 50;
 /** Lets slaves notice a silent master, and masters a silent slave. */
 const MAX_HA_HEARTBEAT_MS = 500;
 
@@ -95,14 +95,14 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   });
   const ports = new MemberPorts(options.listen ?? RemotingServer.listen, relay);
   const startedMs = clock.nowMs();
-  const open = async (opening: Opening): Promise<OpenedBroker> => {
+  const open = async (opening: RoleOpening): Promise<OpenedBroker> => {
     let setRole: SetRole | undefined;
-    let isHurried = false;
+    let isChangingRole = false;
     const inRole = settingsInRole(options.settings, opening, current?.broker.port);
     const broker = await startBroker({
       ...options,
-      listen: (server: RemotingServerOptions) => ports.listen(server, () => isHurried),
-      servers: hurriedServers(options, clock, () => isHurried, paused),
+      listen: (server: RemotingServerOptions) => ports.listen(server, () => isChangingRole),
+      servers: quicklyClosingServers(options, clock, () => isChangingRole, paused),
       acceptCounts,
       recentMessages,
       keptUsers,
@@ -115,7 +115,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
           setRole = opened;
         }, ...given),
         unlessRoleChanges: (stopping) =>
-          isHurried ? atMost(clock, HURRIED_CLOSE_MS, Promise.resolve(stopping)) : stopping,
+          isChangingRole ? atMost(clock, ROLE_CHANGE_CLOSE_MS, Promise.resolve(stopping)) : stopping,
       }),
     }).catch(async (error) => {
       await ports.close();
@@ -126,7 +126,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
       address: broker.address,
       handOver: () => setRole!.handOver(),
       stop(isRoleChange) {
-        isHurried = isRoleChange;
+        isChangingRole = isRoleChange;
         keptUsers.reopens = isRoleChange;
         if (isRoleChange) relay.onClosing();
         setRole!.stopWaiting(isRoleChange);
@@ -183,7 +183,7 @@ function membershipOf(
   member: SetMember,
   relay: SendRelay,
   setSettings: SetSettings,
-  opening: Opening,
+  opening: RoleOpening,
   onOpened: (setRole: SetRole) => void,
   context: BrokerContext,
   store: MessageStore,
@@ -212,7 +212,7 @@ function membershipOf(
 /** @param port of the previous opening, which keeps a port that the system chose */
 function settingsInRole(
   configured: () => BrokerSettings,
-  { id, isMaster }: Opening,
+  { id, isMaster }: RoleOpening,
   port: number | undefined,
 ): () => BrokerSettings {
   let source: BrokerSettings | undefined;
@@ -257,27 +257,27 @@ function configInRole(
 }
 
 /** A port is free as soon as its server starts to close; only connections linger, perhaps to a dead machine. */
-function hurriedServers(
+function quicklyClosingServers(
   { servers = [] }: ServerOptions,
   clock: Clock,
-  isHurried: () => boolean,
+  isChangingRole: () => boolean,
   paused: Set<Listening>,
 ): NonNullable<ServerOptions["servers"]> {
-  const hurried = (server: Listening): Listening => ({
+  const quicklyClosing = (server: Listening): Listening => ({
     port: server.port,
     async close() {
-      if (!isHurried()) return await server.close();
+      if (!isChangingRole()) return await server.close();
       if (server.pause !== undefined) {
         paused.add(server);
         return server.pause();
       }
-      await atMost(clock, HURRIED_CLOSE_MS, server.close());
+      await atMost(clock, ROLE_CHANGE_CLOSE_MS, server.close());
     },
   });
   return servers.map((open) => async (...given) => {
     const server = await open(...given);
     if (server === undefined) return undefined;
     paused.delete(server);
-    return hurried(server);
+    return quicklyClosing(server);
   });
 }

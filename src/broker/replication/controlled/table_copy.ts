@@ -9,7 +9,7 @@ import { RequestCode } from "../../../protocol/request_code.ts";
 import type { HeldLock } from "../../clients/queue_locks.ts";
 import type { CopyStep } from "../../state/copy_step.ts";
 import { MetadataCopy, OFFSETS_STEP } from "../tables/metadata_copy.ts";
-import type { FollowedMaster, Following } from "./following.ts";
+import type { FollowedMaster, LogFollower } from "./log_follower.ts";
 import { decodeLocks } from "./lock_copy.ts";
 
 const logger = getLogger(["rmq", "member"]);
@@ -25,7 +25,7 @@ const TIMEOUT_MS = 10_000;
 export interface TableCopyOptions {
   clock: Clock;
   memberId: number;
-  following: Following;
+  following: LogFollower;
   /** Called for each master. */
   steps: () => readonly CopyStep[];
   /** Whether compacted or retained messages that are older than the log have yet to be copied. */

@@ -7,13 +7,13 @@ import { DataVersion } from "../../../protocol/bodies/data_version.ts";
 import { asObject, type JsonObject } from "../../../protocol/bodies/json_fields.ts";
 import { MalformedError } from "../../../protocol/header.ts";
 import { type CommittedOffset, iterateOffsets, partsOf, SEPARATOR } from "../../offsets/offset_table.ts";
-import { type Mark, markOfFields } from "../../offsets/table_mark.ts";
+import { markOfFields, type TableMark } from "../../offsets/table_mark.ts";
 
 export interface PeerOffsets {
   readonly table: readonly CommittedOffset[];
   readonly pendingResets: readonly CommittedOffset[];
   readonly version: DataVersion;
-  readonly mark: Mark;
+  readonly mark: TableMark;
 }
 
 type Peer = Pick<MasterApi, "consumerOffsets">;

@@ -17,7 +17,7 @@ import { refused, ResponseError } from "../../../protocol/response_error.ts";
 import type { Handler } from "../../../remoting/request.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import { isObjectKey, MAX_TRANSFER_BYTES } from "../../../store/tiers/format.ts";
-import type { Offered } from "../../../store/tiers/transfer.ts";
+import type { OfferedSegment } from "../../../store/tiers/transfer.ts";
 import type { Topics } from "../../topics/topics.ts";
 import { missingQueueStarts, type NumberedStore } from "./queue_numbers.ts";
 
@@ -118,7 +118,7 @@ async function offerOf(peer: Peer, store: RetainingStore) {
 }
 
 /** Names each topic once, so that a year's segments fit in a frame. */
-function offerToJson(offer: readonly Offered[]) {
+function offerToJson(offer: readonly OfferedSegment[]) {
   const topics = [...new Set(offer.flatMap(({ topics }) => topics))];
   const numbers = new Map(topics.map((topic, number) => [topic, number]));
   return {
@@ -128,7 +128,7 @@ function offerToJson(offer: readonly Offered[]) {
   };
 }
 
-function offerFromJson(json: JsonObject): Offered[] {
+function offerFromJson(json: JsonObject): OfferedSegment[] {
   const [topics, topicNumbers] = [asTextList(json.topics), asArray(json.topicNumbers)];
   return asTextList(json.segments).map((name, index) => ({
     name,

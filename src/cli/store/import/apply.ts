@@ -21,12 +21,12 @@ import { move } from "../../../store/index/index_exchange.ts";
 import { forgetReplaced, rebuild, removeTree, undoInterrupted } from "../../../store/inspect/rebuild.ts";
 import { readTables } from "../tables.ts";
 import { pathsOf } from "./databases.ts";
-import { appendMessages, type Appends } from "./messages.ts";
+import { appendMessages, type ImportedRecords } from "./messages.ts";
 import type { ImportContext, Survey } from "./survey.ts";
 import { TIMER_PATHS } from "./timers.ts";
 
 /** All paths are relative to the store. */
-export interface Plan extends Appends {
+export interface Plan extends ImportedRecords {
   /** Apache rewrites `lock` at each start, which invalidates the plan. */
   readonly lockedMs: number | undefined;
   readonly keptIn: string;

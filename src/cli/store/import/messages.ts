@@ -78,7 +78,7 @@ export function readPops(database: RocksDb | undefined): Popped[] {
   });
 }
 
-export interface Appends {
+export interface ImportedRecords {
   readonly halves: readonly OpenHalf[];
   readonly pops: readonly Popped[];
   /** `messageCountOf` before the first append. Everything since is this import's, in order. */
@@ -92,7 +92,7 @@ export interface Appends {
 export async function appendMessages(
   files: Files,
   settings: BrokerSettings,
-  appends: Appends,
+  appends: ImportedRecords,
   onBegin: (countBefore: number) => void,
 ): Promise<void> {
   const store = await MessageStore.open({

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import type { Following } from "../../../../src/broker/replication/controlled/following.ts";
+import type { LogFollower } from "../../../../src/broker/replication/controlled/log_follower.ts";
 import { TableCopy } from "../../../../src/broker/replication/controlled/table_copy.ts";
 import type { OutgoingRequest } from "../../../../src/remoting/command.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
@@ -27,7 +27,7 @@ test("a slave does not confirm a version whose users it failed to copy", async (
   const copy = new TableCopy({
     clock,
     memberId: 2,
-    following: following as unknown as Following,
+    following: following as unknown as LogFollower,
     steps: () => [
       ...["topics", "groups"].map((what) => ({
         what,

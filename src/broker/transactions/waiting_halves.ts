@@ -3,7 +3,7 @@
  * The leading range of half messages that wait for a producer or for their immunity time. Rounds start after
  * this range until either arrives, so a million half messages of an offline application are read only once.
  */
-export class Waiting {
+export class WaitingHalves {
   /** Every open half message before this queue offset is waiting. */
   end: number;
   count = 0;

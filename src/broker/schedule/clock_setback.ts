@@ -36,7 +36,7 @@ interface Cursor {
   due?: { timeMs: number; queueOffset: number } | undefined;
 }
 
-export class FormerTime {
+export class ClockSetback {
   readonly #options: FormerTimeOptions;
   #cursor: Cursor | undefined;
 

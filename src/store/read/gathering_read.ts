@@ -21,7 +21,7 @@ const MAX_UNSHARED_BYTES = 32 << 10;
 const NO_BYTES = Buffer.alloc(0);
 
 /** A message that is going to be read. */
-export interface Picked {
+export interface PickedMessage {
   queueOffset: number;
   physicalOffset: number;
   size: number;
@@ -38,13 +38,13 @@ export interface ReadingParts {
 }
 
 /** Gathers the picked messages into one buffer with as few reads as possible. */
-export class Reading {
+export class GatheringRead {
   #parts: ReadingParts;
   #log: CommitLog;
   /** Messages lie so close together that whole blocks are read. */
   #isDense: boolean;
   #queue: AnyQueue;
-  #picked: readonly Picked[];
+  #picked: readonly PickedMessage[];
   #nextBeginOffset: number;
   #target: Buffer = NO_BYTES;
   #filled = 0;
@@ -56,7 +56,7 @@ export class Reading {
   constructor(
     parts: ReadingParts,
     queue: AnyQueue,
-    picked: readonly Picked[],
+    picked: readonly PickedMessage[],
     nextBeginOffset: number,
   ) {
     this.#parts = parts;
@@ -233,14 +233,14 @@ export function nothing(status: GetStatus, nextBeginOffset: number, queue: AnyQu
   return { status, nextBeginOffset, minOffset, maxOffset, records: [], messageCount: 0, byteCount: 0 };
 }
 
-function isDense(picked: readonly Picked[]): boolean {
+function isDense(picked: readonly PickedMessage[]): boolean {
   const span = picked[picked.length - 1].physicalOffset - picked[0].physicalOffset;
   return span >= 0 && picked.length >= MIN_PER_BLOCK * Math.ceil(span / BLOCK_BYTES);
 }
 
 const lastFrame = emptyFrame();
 
-function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: Picked): boolean {
+function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: PickedMessage): boolean {
   return bytes.readInt32BE(at) === size && typeof frameRecord(bytes, at, true, lastFrame) !== "string" &&
     lastFrame.physicalOffset === physicalOffset;
 }
@@ -249,12 +249,12 @@ function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: Picked): 
  * Shares the last large read while it is referenced, so a thousand consumers do not hold a thousand copies.
  */
 export class SharedRecords {
-  #picked: readonly Picked[] = [];
+  #picked: readonly PickedMessage[] = [];
   #records: WeakRef<Uint8Array> | undefined;
   readonly #lent = new WeakSet<Uint8Array>();
 
   /** The records of exactly these messages; undefined if they have to be read. */
-  find(picked: readonly Picked[]): Uint8Array | undefined {
+  find(picked: readonly PickedMessage[]): Uint8Array | undefined {
     const known = this.#picked;
     if (known.length !== picked.length) return undefined;
     for (let index = 0; index < known.length; index++) {
@@ -274,7 +274,7 @@ export class SharedRecords {
   }
 
   /** Caches a large result. `records` must hold all of `picked` and not change until `withdraw` allows it. */
-  remember(picked: readonly Picked[], records: Uint8Array): void {
+  remember(picked: readonly PickedMessage[], records: Uint8Array): void {
     if (records.length <= MAX_UNSHARED_BYTES) return;
     this.#picked = picked;
     this.#records = new WeakRef(records);

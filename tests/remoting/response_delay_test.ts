@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { QuietTurn } from "../../src/remoting/quiet_turn.ts";
+import { ResponseDelay } from "../../src/remoting/response_delay.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 
 describe("QuietTurn", () => {
   test("ends after a turn without input", () => {
-    const turn = new QuietTurn(new ManualClock());
+    const turn = new ResponseDelay(new ManualClock());
     assert.deepEqual([1, 2, 4, 4].map((chunks) => turn.isOver(chunks)), [false, false, false, true]);
     assert.equal(turn.isOver(4), true, "an answer that was held back for long does not wait");
     assert.deepEqual([5, 5].map((chunks) => turn.isOver(chunks)), [false, true]);
@@ -14,7 +14,7 @@ describe("QuietTurn", () => {
 
   test("ends after the maximum delay despite input, then restarts", () => {
     const clock = new ManualClock();
-    const turn = new QuietTurn(clock);
+    const turn = new ResponseDelay(clock);
     const looks = [1, 2, 3, 4, 5, 6].map((chunks) => {
       const isOver = turn.isOver(chunks);
       clock.advance(1);
@@ -25,7 +25,7 @@ describe("QuietTurn", () => {
 
   test("waits longer after a backlog, but only once", () => {
     const clock = new ManualClock();
-    const turn = new QuietTurn(clock);
+    const turn = new ResponseDelay(clock);
     turn.onBacklog();
     const looks = [1, 2, 3, 4, 4, 4, 5, 5].map((chunks) => {
       const isOver = turn.isOver(chunks);
@@ -37,7 +37,7 @@ describe("QuietTurn", () => {
 
   test("a peer that keeps sending is exempt from further long waits", () => {
     const clock = new ManualClock();
-    const turn = new QuietTurn(clock);
+    const turn = new ResponseDelay(clock);
     let chunks = 0;
     const wait = () => {
       const startMs = clock.monotonicMs();

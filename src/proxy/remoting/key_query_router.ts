@@ -12,7 +12,7 @@ import type { Fields } from "../../protocol/header.ts";
 const ROUND_MS = 10_000;
 const MAX_ROUNDS = 1024;
 
-export class QueryTurns {
+export class KeyQueryRouter {
   readonly #clock: Clock;
   /** Lookups that have not reached every broker yet, oldest first. */
   readonly #rounds = new Map<string, { readonly startMs: number; turn: number }>();

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Hands out small numbers, for channels and handles. A freed number is used again. */
-export class Numbers {
+export class NumberPool {
   readonly #freed: number[] = [];
   #next = 0;
 

@@ -45,7 +45,7 @@ export interface FollowingOptions {
   onCaughtUp: () => void;
 }
 
-export class Following {
+export class LogFollower {
   readonly #options: FollowingOptions;
   readonly #stream: SetSlaveStream;
   readonly #log: ReplicationSlave;

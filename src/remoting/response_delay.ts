@@ -15,7 +15,7 @@ const QUIET_MS = 2;
 /** A peer still sending after the long delay has not closed, and is exempt from that delay for this long. */
 const STAYING_MS = 10_000;
 
-export class QuietTurn {
+export class ResponseDelay {
   readonly #clock: Clock;
   #chunks = 0;
   /** -1 if no response is waiting. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isNearStart, isWide, Waiting } from "../../../src/broker/transactions/waiting.ts";
+import { isNearStart, isWide, WaitingHalves } from "../../../src/broker/transactions/waiting_halves.ts";
 
 const place = (firstOpen: number, maxOffset: number, openCount: number) => ({
   firstOpen,
@@ -27,7 +27,7 @@ test("waiting messages are renewed before their log file expires", () => {
 });
 
 test("too many groups are not remembered", () => {
-  const waiting = new Waiting(0);
+  const waiting = new WaitingHalves(0);
   for (let i = 0; i < 1000; i++) waiting.add(`g${i}`, 100 + i, 50 + i);
   assert.ok(waiting.isKept);
   assert.deepEqual([waiting.count, waiting.wakeAtMs, waiting.minPhysicalOffset], [1000, 100, 50]);

@@ -10,7 +10,7 @@ interface Known {
   missedMs: number | undefined;
 }
 
-export class SteadyBrokers {
+export class RememberedBrokers {
   readonly #keepMs: number;
   /** The known brokers, by topic and broker name. */
   readonly #topics = new Map<string, Map<string, Known>>();

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Promises that must end before something else may happen. Their failures are handled elsewhere. */
-export class Work {
+export class PendingWork {
   readonly #pending = new Set<Promise<unknown>>();
 
   get isEmpty(): boolean {

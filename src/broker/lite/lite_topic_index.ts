@@ -13,7 +13,7 @@ export interface ChildrenOptions {
 const NONE: ReadonlyMap<string, number> = new Map();
 const UNKNOWN = -1;
 
-export class Children {
+export class LiteTopicIndex {
   readonly #options: ChildrenOptions;
   /** Parent to queue to the store time of its last message, which is read on first use. */
   readonly #byParent = new Map<string, Map<string, number>>();
