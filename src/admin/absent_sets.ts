@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The broker sets whose master can't be asked, because no route leads to it. */
-import { printable } from "../base/text/printable.ts";
+import { rmqCommand } from "../base/text/command_line.ts";
 import type { KnownBroker } from "../protocol/bodies/absent_brokers.ts";
 import type { ClusterInfo } from "../protocol/bodies/cluster_info.ts";
 import { MASTER_ID } from "../protocol/bodies/topic_route.ts";
@@ -50,5 +50,5 @@ export function leftOutText({ slaves }: AbsentSet): string {
 export function unchangedText({ name, slaves }: AbsentSet, remedy: string): string {
   if (slaves.length > 0) return `the master is offline; ${remedy} when it is back`;
   return `offline, so it misses this change; ${remedy} when it is back. ` +
-    `If it is gone for good, run \`rmq broker forget ${printable(name)}\`.`;
+    `If it is gone for good, run \`${rmqCommand`broker forget ${name}`}\`.`;
 }

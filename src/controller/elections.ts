@@ -3,6 +3,7 @@
  * Decides who is master. Safety rests on two rules: every change of master raises the epoch, and only members of
  * the in-sync set are elected. Heartbeats only decide when, and among whom.
  */
+import { rmqCommand } from "../base/text/command_line.ts";
 import { encodeSetState } from "../protocol/bodies/sync_state.ts";
 import { ANY_BROKER, type ElectMasterRequest } from "../protocol/headers/controller.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
@@ -185,7 +186,7 @@ export function whyNoMaster(view: KnownView): string {
   if (record.phase === "new") return `${brokerName} waits for its first broker`;
   if (record.inSync.length === 0) {
     return `no member of ${brokerName} is known to have every message; ` +
-      `start its last master and run: rmq broker elect ${brokerName} ID --unclean`;
+      `start its last master and run: ${rmqCommand`broker elect ${brokerName} ID --unclean`}`;
   }
   return successor(view) === undefined
     ? `${brokerName} waits for a member of its in-sync set: ${record.inSync.join(", ")}`

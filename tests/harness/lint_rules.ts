@@ -8,9 +8,27 @@ function sourceRule(visitor: (context: Deno.lint.RuleContext) => Deno.lint.LintV
   return { create: (context) => context.filename.startsWith(SRC) ? visitor(context) : {} };
 }
 
+/** A text that ends inside a command line, where its next argument would follow. Our own words may follow the family. */
+const OPEN_COMMAND =
+  /\brmq (acl|broker|client|cluster|config|context|dlq|doctor|group|kv|message|mqtt|offset|quota|store|topic|user)( [\w-]+)+[ =]['"]?$/;
+const HAND_BUILT = "Build this command with rmqCommand, which quotes its arguments";
+
 const plugin: Deno.lint.Plugin = {
   name: "rmq",
   rules: {
+    "no-hand-built-command": sourceRule((context) => ({
+      TemplateLiteral(node) {
+        if (node.quasis.slice(0, -1).some(({ cooked }) => OPEN_COMMAND.test(cooked))) {
+          context.report({ node, message: HAND_BUILT });
+        }
+      },
+      BinaryExpression(node) {
+        const { left, right } = node;
+        const last = left.type === "BinaryExpression" ? left.right : left;
+        if (last.type !== "Literal" || right.type === "Literal") return;
+        if (OPEN_COMMAND.test(String(last.value))) context.report({ node, message: HAND_BUILT });
+      },
+    })),
     "no-assignment-in-expression": sourceRule((context) => ({
       AssignmentExpression(node) {
         const parent = node.parent.type === "SequenceExpression" ? node.parent.parent : node.parent;

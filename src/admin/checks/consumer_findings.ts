@@ -66,8 +66,8 @@ export const CONSUMER_KINDS = {
       "在 {topic} 上已延迟 {hours} 小时；消息只保留 {retentionHours} 小时",
     ],
     advice: [
-      "Its oldest messages will be deleted unread. Raise the retention with `rmq topic update {topic} --retention`, or fileReservedTime with `rmq broker config set`, until it has caught up.",
-      "最早的消息将在消费前被删除。请用 `rmq topic update {topic} --retention` 调高保留时间，或用 `rmq broker config set` 调高 fileReservedTime，直到它追上进度。",
+      "Its oldest messages will be deleted unread. Raise the retention with `rmq topic update {topic} --retention TIME`, or fileReservedTime with `rmq broker config set`, until it has caught up.",
+      "最早的消息将在消费前被删除。请用 `rmq topic update {topic} --retention TIME` 调高保留时间，或用 `rmq broker config set` 调高 fileReservedTime，直到它追上进度。",
     ],
   },
   groupStalled: {

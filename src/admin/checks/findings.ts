@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The results of health checks, as codes with values that can be told in English and Chinese. */
+import { rmqCommand } from "../../base/text/command_line.ts";
 import { durationTexts } from "../duration_texts.ts";
 
 export type Language = "en" | "zh";
@@ -7,7 +8,8 @@ export type FindingState = "ok" | "warning" | "problem";
 
 /**
  * `{name}` stands for a value, `{name:time}` for one in ms, `{name:count}` for one with separators, and
- * `{name|one|many}` for the word that goes with that number.
+ * `{name|one|many}` for the word that goes with that number. Values in a command, which stands in backticks,
+ * are quoted for a shell.
  */
 export type Texts = readonly [en: string, zh: string];
 
@@ -66,10 +68,17 @@ export function catalog<const Kinds extends Record<string, FindingKind>>(kinds: 
   };
 }
 
-const PLACEHOLDER = /\{(\w+)(?::(time|count)|\|(.*?)\|(.*?))?\}/g;
+const PLACEHOLDER = /`rmq ([^`]*)`|\{(\w+)(?::(time|count)|\|(.*?)\|(.*?))?\}/g;
+
+function filledCommand(command: string, values: Values): string {
+  const names = Array.from(command.matchAll(/\{(\w+)\}/g), ([, name]) => name);
+  if (names.length === 0) return `rmq ${command}`;
+  return rmqCommand(command.split(/\{\w+\}/), ...names.map((name) => values[name]));
+}
 
 export function fillIn([en, zh]: Texts, language: Language, values: Values = {}): string {
-  return (language === "zh" ? zh : en).replace(PLACEHOLDER, (_, name, format, one, many) => {
+  return (language === "zh" ? zh : en).replace(PLACEHOLDER, (_, command, name, format, one, many) => {
+    if (command !== undefined) return `\`${filledCommand(command, values)}\``;
     const value = values[name];
     if (format === "time") return durationTexts(Number(value))[language === "zh" ? 1 : 0];
     if (format === "count") return value.toLocaleString("en");

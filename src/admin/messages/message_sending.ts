@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Sends and recalls messages for an operator. */
 import { Buffer } from "node:buffer";
+import { rmqCommand } from "../../base/text/command_line.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { shortVersion } from "../../protocol/version.ts";
 import { parseDuration } from "../../base/text/time_text.ts";
@@ -57,7 +58,7 @@ async function requireRoute(
   if (writable.length > 0) throw new Error(`${topic} has no writable queue ${queueId}${where}.`);
   throw new Error(
     `topic ${topic} has no writable queue: it is read-only, or its brokers are drained or have no ` +
-      `master. See \`rmq topic route ${topic}\`.`,
+      `master. See \`${rmqCommand`topic route ${topic}`}\`.`,
   );
 }
 

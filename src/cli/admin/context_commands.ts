@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { resolve } from "node:path";
+import { rmqCommand } from "../../base/text/command_line.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { adminCommand, clusterOptions } from "./command.ts";
 import { connectionOf, connectionOptions, contextNamed, readContexts, writeContexts } from "./contexts.ts";
@@ -46,7 +47,9 @@ const add = adminCommand({
     });
     saved.contexts.set(name, Object.fromEntries(options));
     writeContexts(environment, saved);
-    await out.line(`Saved ${name}. Select it with --context ${name} or \`rmq context use ${name}\`.`);
+    await out.line(
+      `Saved ${name}. Select it with --context ${name} or \`${rmqCommand`context use ${name}`}\`.`,
+    );
   },
 });
 

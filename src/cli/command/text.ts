@@ -29,11 +29,6 @@ export function asWord(text: string): string {
   return /^[\p{L}\p{N}_.,:;%@#$&*+\/|~^!?<>()-]+$/u.test(text) ? text : quote(text);
 }
 
-/** Quotes a word of a suggested command line, if a shell needs that. */
-export function shellWord(text: string): string {
-  return /^[\w%+./:@-]+$/.test(text) ? text : `'${printable(text).replaceAll("'", "'\\''")}'`;
-}
-
 /** JSON text without any control character. */
 export function quote(value: unknown): string {
   return printable(JSON.stringify(value));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import { rmqCommand, shellWord } from "../../base/text/command_line.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
-import { shellWord } from "../command/text.ts";
 
 export interface BannerFacts {
   readonly nameServers: string;
@@ -19,7 +19,9 @@ const LABEL_WIDTH = 14;
 
 /** What a new user needs after `rmq standalone`: what to connect to, where the data is, how to stop. */
 export function banner({ nameServers, broker, consoleUrl, storeDirectory, settings }: BannerFacts): string {
-  const option = nameServers === DEFAULT_NAME_SERVER ? "" : ` -n ${nameServers}`;
+  const create = nameServers === DEFAULT_NAME_SERVER
+    ? "rmq topic create hello"
+    : rmqCommand`topic create hello -n ${nameServers}`;
   const amqp = broker.protocols?.get("amqp")?.address;
   const rows = Object.entries({
     "Name server": `${nameServers} (namesrvAddr of remoting clients)`,
@@ -30,7 +32,7 @@ export function banner({ nameServers, broker, consoleUrl, storeDirectory, settin
     "Console": consoleUrl,
     "Broker": broker.address,
     "Data": storeDirectory,
-    "Try": [`rmq topic create hello${option}`, ...tlsArguments(settings.tls).map(shellWord)].join(" "),
+    "Try": [create, ...tlsArguments(settings.tls).map(shellWord)].join(" "),
   });
   const lines = rows.filter(([, text]) => text).map(([label, text]) =>
     `  ${label.padEnd(LABEL_WIDTH)}${text}\n`

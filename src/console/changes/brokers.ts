@@ -15,6 +15,7 @@ import {
 import { allSets, controllerApi, findControllers } from "../../admin/brokers/broker_sets.ts";
 import { forgetBroker } from "../../admin/missing_brokers.ts";
 import { type BrokerChoice, brokersOf } from "../../admin/cluster.ts";
+import { rmqCommand } from "../../base/text/command_line.ts";
 import { brokerOf } from "../pages/subjects.ts";
 import { isSecret } from "../text/secrets.ts";
 import { Refusal, type View } from "../view.ts";
@@ -189,7 +190,7 @@ function forget(view: View): Change {
       const addresses = await findControllers(cluster);
       const sets = addresses.length === 0 ? [] : await allSets(cluster, controllerApi(cluster, addresses));
       if (sets.some(([set]) => set === broker.name)) {
-        const command = `rmq broker forget ${broker.name} ${broker.id}`;
+        const command = rmqCommand`broker forget ${broker.name} ${broker.id}`;
         throw new Refusal(
           `The controllers expect ${name}. If it is gone for good, run: ${command}`,
           `Controller 仍在等待 ${name}。若已永久下线，请运行：${command}`,

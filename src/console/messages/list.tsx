@@ -7,6 +7,7 @@ import { inParallel } from "../../base/loop/in_parallel.ts";
 import type { Cluster } from "../../admin/cluster.ts";
 import { messagesBetween, type Source } from "../../admin/messages/message_reading.ts";
 import type { Found } from "../../admin/messages/message_search.ts";
+import { rmqCommand } from "../../base/text/command_line.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { sum } from "../observe/history.ts";
 import type { TopicState } from "../observe/topics.ts";
@@ -116,7 +117,7 @@ export async function messageList(
     <Empty
       commands={topic.startsWith("%") || none !== undefined
         ? undefined
-        : [`rmq message send '${topic}' hello -n '${cluster.nameServers.join(";")}'`]}
+        : [rmqCommand`message send ${topic} hello -n ${cluster.nameServers.join(";")}`]}
     >
       {none ?? t("No message yet.", "暂无消息。")}
     </Empty>

@@ -2,6 +2,7 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 import { behindMs } from "../../admin/groups/group_facts.ts";
+import { shellWord } from "../../base/text/command_line.ts";
 import { count } from "../text/numbers.ts";
 import { Chart } from "../ui/chart.tsx";
 import { Actions, Empty, Section } from "../ui/elements.tsx";
@@ -75,7 +76,7 @@ function headline(view: View) {
 function firstSteps(view: View) {
   const { t } = view;
   const commands = [
-    `export NAMESRV_ADDR='${view.cluster().nameServers.join(";")}'`,
+    `export NAMESRV_ADDR=${shellWord(view.cluster().nameServers.join(";"))}`,
     "rmq topic create orders",
     "rmq message send orders hello",
     "rmq message tail orders",

@@ -5,6 +5,7 @@
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
+import { rmqCommand } from "../../base/text/command_line.ts";
 import type { Files } from "../files/files.ts";
 import { StoreCorruptError } from "../types.ts";
 
@@ -66,7 +67,7 @@ export function rejectUnsupported(files: Files, directory: string): void {
     );
   }
   rejectDLedger(files, directory);
-  const command = `rmq store import ${directory}`;
+  const command = rmqCommand`store import ${directory}`;
   if (isThere(files, join(directory, IMPORT_DIRECTORY))) {
     throw new StoreCorruptError(
       join(directory, IMPORT_DIRECTORY),
@@ -103,7 +104,7 @@ export function rejectDLedger(files: Listing, directory: string): void {
   throw new StoreCorruptError(
     join(directory, name),
     "the store holds a log in DLedger's format (enableDLegerCommitLog). Convert it with " +
-      `rmq store import ${directory} -c FILE --to NEW_STORE; nothing was changed`,
+      `${rmqCommand`store import ${directory} -c FILE --to NEW_STORE`}; nothing was changed`,
   );
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type Need, onTopic } from "../../../access/access.ts";
 import { formatResource, parseResource, RuleSet } from "../../../access/users/rules.ts";
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import type { AdminPeer } from "../../../requests/ask.ts";
 import { deleteRules, getAcl, getUser, listAcls, putRules } from "../../../admin/users.ts";
@@ -118,7 +119,7 @@ const remove = adminCommand({
       resource === undefined || (rule.resource === resource && rule.policyType === policyType);
     const chosen = async (server: AdminPeer) => (await rulesOf(server, username)).filter(isChosen);
     if ((await readEverywhere(context, chosen)).items.length === 0) {
-      const none = `${username} has no such rule; see rmq acl list ${username}.`;
+      const none = `${username} has no such rule; see ${rmqCommand`acl list ${username}`}.`;
       throw new Error(context.cluster.nothing(none, `${username} has such a rule`));
     }
     const what = `${resource === undefined ? "all rules" : `the rule for ${resource}`} of ${username}`;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { randomBytes } from "node:crypto";
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import { readSavedText } from "../../../base/text/saved_text.ts";
 import { passwordWeakness } from "../../../access/passwords.ts";
 import { UsageError } from "../../../base/usage_error.ts";
@@ -64,7 +65,7 @@ const create = adminCommand({
       `Created user ${username}`,
       { username, ...generated },
       (server) => createUser(server, { ...user, ...generated }),
-      (set) => `run \`rmq user copy SOURCE --broker ${set}\``,
+      (set) => `run \`${rmqCommand`user copy SOURCE --broker ${set}`}\``,
     );
     if (!out.isJson && generated.password !== undefined) await out.line(`Password: ${generated.password}`);
   },

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { messageOf } from "../../../base/message_of.ts";
 import { Cluster } from "../../../admin/cluster.ts";
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import type { Surroundings } from "../../command/command.ts";
 import { clusterOptionsOf } from "../cluster_options.ts";
 import { readContexts, writeContexts } from "../contexts.ts";
@@ -61,7 +62,7 @@ export function accessFacts(site: Site): [string, string][] {
     ["Console", `https://${nameServerAddresses(site, "console")[0]}`],
     ["Authority", join(site.folder, "ca.pem")],
     ["User", `${ADMIN}, with the password in ${join(site.folder, ADMIN_SECRET)}`],
-    ["Commands", `rmq doctor --context ${site.context}`],
+    ["Commands", rmqCommand`doctor --context ${site.context}`],
   ];
   return facts.filter(([, value]) => value !== "");
 }

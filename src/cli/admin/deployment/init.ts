@@ -3,6 +3,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { Document, isScalar, visit } from "yaml";
 import { splitAddresses } from "../../../base/net/addresses.ts";
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import { printable } from "../../../base/text/printable.ts";
 import { replaceFile } from "../../../base/os/replace_file.ts";
 import { UsageError } from "../../../base/usage_error.ts";
@@ -23,7 +24,6 @@ import { defaultBrokersPerHost, NAME_SERVER_COUNT, newSets } from "./placement.t
 import { SECRETS } from "./secrets.ts";
 import { managedBrokerKeys } from "./server_settings.ts";
 import { hostsSite, storeOf } from "./site.ts";
-import { shellWord } from "./ssh.ts";
 
 const CERTIFICATE_MS = 730 * 86_400_000;
 const MAX_BROKERS_PER_HOST = 32;
@@ -102,12 +102,11 @@ export const initCommand = adminCommand({
     });
     if (notes.length > 0) await out.line();
     for (const note of notes) await out.line(printable(note));
-    const word = /^[\w./-]+$/.test(folder) ? folder : shellWord(folder);
     await out.line();
     await out.facts([
       ["Back up", join(folder, SECRETS)],
-      ["Try it here", `rmq cluster up ${word} --local`],
-      ["Deploy it", `rmq cluster deploy ${word}`],
+      ["Try it here", rmqCommand`cluster up ${folder} --local`],
+      ["Deploy it", rmqCommand`cluster deploy ${folder}`],
     ]);
   },
 });

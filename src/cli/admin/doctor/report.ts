@@ -65,10 +65,13 @@ function padded(text: string, width: number): string {
   return text + " ".repeat(width - widthOf(text));
 }
 
-/** Wraps by display width, after a space or before a Chinese character. */
+/** Wraps by display width, after a space or before a Chinese character. A command stays on one line. */
 function linesOf(text: string, columns: number): string[] {
   const lines: string[] = [];
-  for (const word of text.split(/(?<=[ ，、：])|(?=\p{Script=Han})/u)) {
+  const words = text.split(/(`rmq [^`]*`[.,;]? ?)/).flatMap((part, at) =>
+    at % 2 === 1 ? [part] : part.split(/(?<=[ ，、：])|(?=\p{Script=Han})/u)
+  );
+  for (const word of words) {
     if (lines.length === 0 || widthOf(lines.at(-1) + word.trimEnd()) > columns) lines.push(word);
     else lines[lines.length - 1] += word;
   }

@@ -2,9 +2,10 @@
 /** A group's status as text and JSON, for `rmq group show` and `rmq group lag`. */
 import { holdupOf, isHarmless, isSkippable } from "../../../admin/groups/group_holdup.ts";
 import { type GroupStatus, modeText, sortedMembers } from "../../../admin/groups/group_status.ts";
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import { brokerOfJmsMember } from "../../../protocol/jms_groups.ts";
 import type { Output } from "../../command/output.ts";
-import { formatDuration, shellWord } from "../../command/text.ts";
+import { formatDuration } from "../../command/text.ts";
 
 /** Keys of a status in JSON, for help texts. */
 export const STATUS_JSON =
@@ -54,7 +55,7 @@ export async function showStatus(out: Output, status: GroupStatus): Promise<void
   const { code, sentence: [sentence] } = holdupOf(status);
   await out.line();
   await out.line(isHarmless(code) ? sentence : out.colour(sentence, "yellow"));
-  for (const command of nextCommands(status)) await out.line(`  rmq ${command.map(shellWord).join(" ")}`);
+  for (const command of nextCommands(status)) await out.line(`  ${command}`);
 }
 
 const MAX_SHOWN_MEMBERS = 50;
@@ -83,18 +84,20 @@ export async function showMembers(out: Output, status: GroupStatus): Promise<voi
   }
 }
 
-function nextCommands(status: GroupStatus): string[][] {
+function nextCommands(status: GroupStatus): string[] {
   const { group } = status;
   const { code, message } = holdupOf(status);
-  if (code === "paused") return [["group", "resume", group]];
+  if (code === "paused") return [rmqCommand`group resume ${group}`];
   if (message === undefined) return [];
-  const place = [message.topic, String(message.queueId), String(message.offset), "-b", message.broker];
-  const look = ["message", "at", ...place];
-  const keeping = status.mode === "mqtt" ? [] : ["--dead-letter"];
+  const place = [message.topic, message.queueId, message.offset];
+  const look = rmqCommand`message at ${place} -b ${message.broker}`;
+  const skip = status.mode === "mqtt"
+    ? rmqCommand`group skip ${group} ${place} -b ${message.broker}`
+    : rmqCommand`group skip ${group} ${place} -b ${message.broker} --dead-letter`;
   const isWithJms = brokerOfJmsMember(message.client ?? "") !== undefined;
   return [
     look,
-    ...isWithJms ? [["client", "list", "--protocol", "jms"]] : [],
-    ...isSkippable(status) ? [["group", "skip", group, ...place, ...keeping]] : [],
+    ...isWithJms ? ["rmq client list --protocol jms"] : [],
+    ...isSkippable(status) ? [skip] : [],
   ];
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import type { Cluster } from "../../../admin/cluster.ts";
 import { BODY_ENCODINGS, plainBody } from "../../../admin/messages/message_body.ts";
@@ -12,7 +13,6 @@ import { MAX_FOUND, messageAt, type SearchLimits } from "../../../admin/messages
 import type { ReceivedMessage } from "../../../requests/received_message.ts";
 import { isCopyTopic } from "../../../protocol/message/retry_topic.ts";
 import type { Given } from "../../command/args.ts";
-import { shellWord } from "../../command/text.ts";
 import { timeRange } from "../../command/time_range.ts";
 import { adminCommand, brokerOptions, type Context, numberOption, topicOperand } from "../command.ts";
 import { MESSAGE_JSON, messageLine, showMessage } from "./text.ts";
@@ -55,7 +55,7 @@ const get = adminCommand({
     const candidates = originals.length > 0 ? originals : messages;
     if (new Set(candidates.map(({ message }) => message.messageId)).size > 1) {
       surroundings.complain(
-        `This is the last of ${candidates.length}; see \`rmq message find ${shellWord(key)}\`.\n`,
+        `This is the last of ${candidates.length}; see \`${rmqCommand`message find ${key}`}\`.\n`,
       );
     }
     const located = candidates.at(-1)!;

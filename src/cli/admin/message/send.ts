@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { readFileSync } from "node:fs";
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import type { OutgoingMessage } from "../../../client/outgoing_message.ts";
 import { Producer, type SendResult } from "../../../client/producer.ts";
 import { messageOf } from "../../../base/message_of.ts";
@@ -211,6 +212,8 @@ function resultLine(
   }
   const level = delayLevel === undefined ? "" : ` at delay level ${delayLevel}`;
   const due = dueMs === undefined ? "" : `, due at ${dueText(dueMs)}`;
-  const cancel = recallHandle === undefined ? "" : ` To cancel: rmq message recall ${topic} ${recallHandle}`;
+  const cancel = recallHandle === undefined
+    ? ""
+    : ` To cancel: ${rmqCommand`message recall ${topic} ${recallHandle}`}`;
   return `Scheduled ${messageId} on ${brokerName}${level}${due}${note}.${cancel}`;
 }

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Where a message is and what has become of it, as text and JSON. */
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import { printable } from "../../../base/text/printable.ts";
 import { messageJson } from "../../../admin/messages/message_json.ts";
 import type { Located } from "../../../admin/messages/message_locating.ts";
 import { FATE_NAMES, fateDetailTexts, whereaboutsTexts } from "../../../admin/messages/whereabouts_text.ts";
 import type { Output } from "../../command/output.ts";
-import { formatTime, shellWord } from "../../command/text.ts";
+import { formatTime } from "../../command/text.ts";
 
 /** What `locatedJson` adds to a message, for help texts. */
 export const WHEREABOUTS_JSON = `Each message also has these keys, as far as they apply:
@@ -43,7 +44,7 @@ export async function showWhereabouts(
   const { state, groups, hasMoreGroups, recallHandle, messageId = "" } = whereabouts;
   const say = (text: string) => out.line(indent + text);
   await say(printable(whereaboutsTexts(whereabouts, broker, formatTime)[0]));
-  if (recallHandle !== undefined) await say(`  rmq message recall ${shellWord(messageId)}`);
+  if (recallHandle !== undefined) await say(`  ${rmqCommand`message recall ${messageId}`}`);
   const width = Math.max(0, ...groups.map(({ group }) => group.length));
   for (const fate of groups) {
     const [name] = FATE_NAMES[fate.state];

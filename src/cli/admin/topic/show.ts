@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { brokersOf } from "../../../admin/cluster.ts";
 import { mqttSubscriberCount } from "../../../admin/mqtt.ts";
+import { rmqCommand } from "../../../base/text/command_line.ts";
 import { counted, formatAge, formatRate, listed } from "../../command/text.ts";
 import { adminCommand, brokerOptions, topicOperand } from "../command.ts";
 import { warnOfSeveralSets, windowsText } from "./dedup.ts";
@@ -174,7 +175,9 @@ const stats = adminCommand({
       ),
     );
     for (const [state, count] of Object.entries(waiting)) {
-      if (count) await out.line(`${count} more ${state}; see \`rmq message ${state} ${topic}\`.`);
+      if (count) {
+        await out.line(`${count} more ${state}; see \`${rmqCommand([`message ${state}`, ""], topic)}\`.`);
+      }
     }
   },
 });
