@@ -10,6 +10,7 @@ import { getLogger } from "@logtape/logtape";
 import { isDeepStrictEqual } from "node:util";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { GROUP_ATTRIBUTES } from "../../protocol/attributes.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import {
   FORBIDDEN_READ,
@@ -23,7 +24,7 @@ import { isJmsGroup } from "../../protocol/jms_groups.ts";
 import { boundTopicOf } from "../../protocol/lite.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Files } from "../../store/files/files.ts";
-import { alterAttributes, GROUP_ATTRIBUTES } from "../topics/attributes.ts";
+import { alterAttributes } from "../topics/attributes.ts";
 import { JournaledFile } from "../state/journaled_file.ts";
 import { groupNameProblem, isBrokerGroup, isLightName } from "../../protocol/topic_name.ts";
 import { type GroupRow, GROUPS_FORMAT, isEmptyRow } from "./groups_format.ts";

@@ -1,73 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Attributes of topics and groups. Requests use `+name` to set and `-name` to remove; tables store plain
- * names. [RMQ AttributeUtil, TopicAttributes, SubscriptionGroupAttributes]
+ * Changes attributes of topics and groups. Requests use `+name` to set and `-name` to remove; tables store plain
+ * names. [RMQ AttributeUtil]
  */
-import {
-  DELIVERIES,
-  DELIVERY,
-  MEMBER_TIMEOUT,
-  MEMBER_TIMEOUT_RANGE,
-  memberTimeoutMs,
-} from "../../protocol/broadcast.ts";
-import { DEDUP_WINDOW, DEDUP_WINDOW_RANGE, dedupWindowMs } from "../../protocol/dedup.ts";
-import { LiteAttribute } from "../../protocol/lite.ts";
-import { POP_FROM, popFromMs } from "../../protocol/pop_start.ts";
+import { type Attribute, TOPIC_ATTRIBUTES } from "../../protocol/attributes.ts";
+import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { refused } from "../../protocol/response_error.ts";
-import {
-  DLQ_RESERVE_TIME,
-  isDefaultRetention,
-  RESERVE_TIME,
-  RETENTION_FORMS,
-  retentionMsOf,
-} from "../../protocol/retention.ts";
-
-/** An attribute's valid values, and whether it can change after creation. */
-export interface AttributeRule {
-  readonly changeable: boolean;
-  /** Why a value is invalid; undefined if it is valid. */
-  problem(value: string): string | undefined;
-}
-
-export type AttributeRules = ReadonlyMap<string, AttributeRule>;
-
-export const TOPIC_ATTRIBUTES: AttributeRules = new Map([
-  ["queue.type", { changeable: false, problem: oneOf(["SimpleCQ", "BatchCQ"]) }],
-  ["cleanup.policy", { changeable: false, problem: oneOf(["DELETE", "COMPACTION"]) }],
-  ["message.type", {
-    changeable: true,
-    problem: oneOf(["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LITE", "MIXED"]),
-  }],
-  [LiteAttribute.EXPIRATION, { changeable: true, problem: between(-1, 43_200) }],
-  [DEDUP_WINDOW, {
-    changeable: true,
-    problem: (value) => dedupWindowMs(value) === undefined ? `is not ${DEDUP_WINDOW_RANGE}` : undefined,
-  }],
-  [RESERVE_TIME, { changeable: true, problem: retentionProblem }],
-]);
-
-export const GROUP_ATTRIBUTES: AttributeRules = new Map([
-  ["priority.factor", { changeable: true, problem: between(0, 100) }],
-  // rmq only: the definition of a durable JMS subscription.
-  ["jms.subscription", { changeable: true, problem: () => undefined }],
-  [DLQ_RESERVE_TIME, { changeable: true, problem: retentionProblem }],
-  [POP_FROM, {
-    changeable: true,
-    problem: (value) => Number.isNaN(popFromMs(value)) ? "is not first, now or a time in ms" : undefined,
-  }],
-  [DELIVERY, { changeable: true, problem: oneOf(DELIVERIES) }],
-  [MEMBER_TIMEOUT, {
-    changeable: true,
-    problem: (value) => memberTimeoutMs(value) === undefined ? `is not ${MEMBER_TIMEOUT_RANGE}` : undefined,
-  }],
-  [LiteAttribute.BIND_TOPIC, { changeable: true, problem: () => undefined }],
-  [LiteAttribute.MODEL, { changeable: true, problem: oneOf(["Shared", "Exclusive"]) }],
-  [LiteAttribute.RESET_WHEN_EXCLUDED, { changeable: true, problem: oneOf(["true", "false"]) }],
-  [LiteAttribute.RESET_WHEN_UNSUBSCRIBED, { changeable: true, problem: oneOf(["true", "false"]) }],
-  [LiteAttribute.CLIENT_QUOTA, { changeable: true, problem: between(-1, Infinity) }],
-  [LiteAttribute.MAX_EVENTS, { changeable: true, problem: between(10, Infinity) }],
-  [LiteAttribute.WILDCARD, { changeable: true, problem: () => undefined }],
-]);
 
 /**
  * Applies a request's changes; other attributes stay.
@@ -75,7 +13,7 @@ export const GROUP_ATTRIBUTES: AttributeRules = new Map([
  * @throws ResponseError SYSTEM_ERROR for an invalid change
  */
 export function alterAttributes(
-  rules: AttributeRules,
+  rules: ReadonlyMap<string, Attribute>,
   current: ReadonlyMap<string, string> | undefined,
   changes: ReadonlyMap<string, string>,
 ): ReadonlyMap<string, string> {
@@ -104,18 +42,11 @@ export function alterAttributes(
   return altered;
 }
 
-function retentionProblem(value: string): string | undefined {
-  if (isDefaultRetention(value) || retentionMsOf(value) !== undefined) return undefined;
-  return `is not -1, a number of hours or ${RETENTION_FORMS}`;
-}
-
-function oneOf(legal: readonly string[]): AttributeRule["problem"] {
-  return (value) => legal.includes(value) ? undefined : `is not one of ${legal.join(", ")}`;
-}
-
-function between(min: number, max: number): AttributeRule["problem"] {
-  return (value) => {
-    const number = /^[+-]?[0-9]{1,19}$/.test(value) ? Number(value) : NaN;
-    return number >= min && number <= max ? undefined : `is not in range(${min}, ${max})`;
-  };
+/** @param topic with `changes` applied @throws ResponseError if they set an attribute that is not for this topic */
+export function requireFitAttributes(topic: TopicConfig, changes: ReadonlyMap<string, string>): void {
+  for (const [name, attribute] of TOPIC_ATTRIBUTES) {
+    const value = changes.get(`+${name}`);
+    const unfit = value === undefined ? undefined : attribute.unfitTopics?.(topic, value);
+    if (unfit !== undefined) throw refused(`${name} is not for ${unfit}: ${topic.topicName}`);
+  }
 }

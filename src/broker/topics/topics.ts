@@ -9,15 +9,12 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { TOPIC_ATTRIBUTES } from "../../protocol/attributes.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import { isInheritable, Perm, type TopicConfig, topicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { TopicQueueMapping } from "../../protocol/bodies/topic_queue_mapping.ts";
-import { DEDUP_WINDOW } from "../../protocol/dedup.ts";
-import { refused } from "../../protocol/response_error.ts";
-import { RESERVE_TIME, retentionMsOf } from "../../protocol/retention.ts";
-import { isInternalTopic, isUserTopic } from "../../protocol/topic_rules.ts";
 import type { Files } from "../../store/files/files.ts";
-import { alterAttributes, TOPIC_ATTRIBUTES } from "./attributes.ts";
+import { alterAttributes, requireFitAttributes } from "./attributes.ts";
 import { Mappings } from "./static/mappings.ts";
 import { type SystemTopicOptions, systemTopics } from "./system_topics.ts";
 import { isLightName, SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, SystemTopic } from "../../protocol/topic_name.ts";
@@ -151,11 +148,8 @@ export class Topics {
     for (const wanted of requested) {
       const current = this.#table.get(wanted.topicName);
       const attributes = alterAttributes(TOPIC_ATTRIBUTES, current?.attributes, wanted.attributes);
-      if (wanted.attributes.has(`+${DEDUP_WINDOW}`) && !isUserTopic(wanted.topicName)) {
-        throw refused(`${DEDUP_WINDOW} is not for retry, dead-letter and system topics: ${wanted.topicName}`);
-      }
       const config = { ...wanted, attributes };
-      if (retentionMsOf(wanted.attributes.get(`+${RESERVE_TIME}`)) !== undefined) requireExpirable(config);
+      requireFitAttributes(config, wanted.attributes);
       if (current === undefined || !isSame(current, config)) changed.push(config);
     }
     this.#put(changed);
@@ -373,16 +367,6 @@ export class Topics {
 
   #notify(changed: readonly TopicConfig[]): void {
     for (const listener of this.#listeners) listener(changed);
-  }
-}
-
-/** @throws ResponseError */
-function requireExpirable({ topicName, attributes }: TopicConfig): void {
-  if (attributes.get("cleanup.policy") === "COMPACTION") {
-    throw refused(`${RESERVE_TIME} is not for compacted topics, which keep each key: ${topicName}`);
-  }
-  if (isInternalTopic(topicName)) {
-    throw refused(`${RESERVE_TIME} is not for the broker's own topics: ${topicName}`);
   }
 }
 

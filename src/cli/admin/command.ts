@@ -29,11 +29,6 @@ export const brokerOptions = {
   broker: { short: "b", value: "NAME", help: "Only this broker (name or address)" },
 } as const satisfies Options;
 
-export const attributeOptions = {
-  attribute: { value: "NAME=VALUE", multiple: true, help: "Set an attribute; may be repeated" },
-  "delete-attribute": { value: "NAME", multiple: true, help: "Delete an attribute; may be repeated" },
-} as const satisfies Options;
-
 /** Every destructive command has this option. */
 export const yesOption = {
   yes: { short: "y", help: "Skip the confirmation prompt" },

@@ -175,19 +175,6 @@ export function choiceFields(view: View): Field[] {
   }];
 }
 
-export function attributeFields({ t }: View): Field[] {
-  return [
-    {
-      name: "attributes",
-      label: t("Attributes to set", "要设置的属性"),
-      kind: "lines",
-      hint: t("One name=value per line", "每行一个 name=value"),
-      isRare: true,
-    },
-    { name: "deletedAttributes", label: t("Attributes to delete", "要删除的属性"), isRare: true },
-  ];
-}
-
 /** Yes, no, or left as it is. */
 export function switchField({ t, w }: View, name: string, label: string, current: boolean): Field {
   const now = current ? w.yes : w.no;

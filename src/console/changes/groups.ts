@@ -11,9 +11,10 @@ import {
   previewGroupPause,
   previewGroupUpdate,
 } from "../../admin/groups/group_changes.ts";
+import { GROUP_SETTINGS } from "../../admin/attribute_settings.ts";
+import { attributeChanges, changedAttributes } from "../../admin/config_change.ts";
 import { MAX_QUEUES } from "../../admin/topics/topic_changes.ts";
 import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
-import { DELIVERY, deliveryOf } from "../../protocol/broadcast.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { groupNameProblem } from "../../protocol/topic_name.ts";
 import { shortened } from "../text/body.ts";
@@ -22,9 +23,9 @@ import type { Text } from "../text/locale.ts";
 import { plural, UNKNOWN } from "../text/numbers.ts";
 import type { View } from "../view.ts";
 import { href } from "../web/href.ts";
+import { attributeFields, enteredAttributes } from "./attribute_fields.ts";
 import {
   answersOf,
-  attributeFields,
   type Change,
   type Changes,
   choiceFields,
@@ -69,8 +70,9 @@ export function topicField(view: View): Field {
   };
 }
 
-function settingFields(view: View, config: GroupConfig): Field[] {
+function settingFields(view: View, existing?: GroupConfig): Field[] {
   const { t } = view;
+  const config = existing ?? groupConfig("");
   const [retries, ...rare] = NUMBERS.map((name): Field => ({
     name,
     label: name,
@@ -80,53 +82,46 @@ function settingFields(view: View, config: GroupConfig): Field[] {
   }));
   return [
     { ...retries, label: t("Retries before a message is dead", "进入死信前的重试次数"), isRare: false },
-    {
-      name: DELIVERY,
-      label: t("Delivery", "投递方式"),
-      choices: [
-        ["", t(`unchanged (${deliveryOf(config)})`, `不变（${deliveryOf(config)}）`)],
-        ["shared", t("shared: one member gets each message", "shared：每条消息投递给一个成员")],
-        ["broadcast", t("broadcast: every member gets every message", "broadcast：每个成员收到全部消息")],
-      ],
-      isRare: true,
-    },
+    ...attributeFields(view, GROUP_SETTINGS, existing === undefined ? [] : [existing]),
     ...rare,
     ...SWITCHES.map((name) => switchField(view, name, name, config[name])),
-    ...attributeFields(view),
     ...choiceFields(view),
   ];
 }
 
-function settingsOf(input: Input): GroupSettings {
-  const attributes = new Map([...input.pairs("attributes")].map(([name, value]) => [`+${name}`, value]));
-  for (const name of input.words("deletedAttributes")) attributes.set(`-${name}`, "");
-  const delivery = input.text(DELIVERY);
-  if (delivery !== undefined) attributes.set(`+${DELIVERY}`, delivery);
+function settingsOf(view: View, input: Input): GroupSettings {
+  const { values, deleted } = enteredAttributes(view, GROUP_SETTINGS, input);
   return {
     ...Object.fromEntries(NUMBERS.map((name) => [name, input.number(name)])),
     ...Object.fromEntries(SWITCHES.map((name) => [name, input.flag(name)])),
     retryQueueNums: input.number("retryQueueNums", 0, MAX_QUEUES),
-    attributes,
+    attributes: attributeChanges(values, deleted),
   };
 }
 
 function valuesOf(config: GroupConfig) {
-  // A planned configuration holds only the changes to attributes, each with its sign.
-  const attributes = [...config.attributes].filter(([name]) => /^[+-]/.test(name));
   return Object.fromEntries([
     ...[...NUMBERS, ...SWITCHES].map((name) => [name, config[name]]),
-    ...attributes,
+    ...config.attributes,
   ]);
 }
 
 function planOf(change: GroupChange, [english, chinese]: Text): Plan {
   const where = namesOf(change.brokers.map(({ broker }) => broker));
+  // A planned configuration holds only the changes to attributes, each with its sign.
+  const outcomes = change.brokers.map(({ broker, before, after }) => {
+    return {
+      broker,
+      before,
+      after: { ...after, attributes: changedAttributes(before?.attributes, after.attributes) },
+    };
+  });
   return {
     effect: [
       `${english} group ${change.group} on ${where}`,
       `在 ${where} 上${chinese}消费组 ${change.group}`,
     ],
-    differences: differencesOf(change.brokers, valuesOf),
+    differences: differencesOf(outcomes, valuesOf),
     next: href("groups", change.group),
     apply: (cluster) => answersOf(applyGroupChange(cluster, change)),
   };
@@ -136,12 +131,12 @@ function create(view: View): Change {
   return {
     title: view.t("New group", "新建消费组"),
     back: "/groups",
-    fields: [{ name: "name", label: view.w.name, isRequired: true }, ...settingFields(view, groupConfig(""))],
+    fields: [{ name: "name", label: view.w.name, isRequired: true }, ...settingFields(view)],
     async plan(input, cluster) {
       const group = input.required("name");
       const problem = groupNameProblem(group);
       if (problem) throw input.invalid("name", problem, `名称无效（${problem}）`);
-      return planOf(await previewGroupCreate(cluster, group, settingsOf(input), input.choice), [
+      return planOf(await previewGroupCreate(cluster, group, settingsOf(view, input), input.choice), [
         "Create",
         "创建",
       ]);
@@ -155,7 +150,10 @@ function update(view: View): Change {
     title: view.t(`Settings of ${name}`, `${name} 的设置`),
     fields: settingFields(view, config),
     plan: async (input, cluster) =>
-      planOf(await previewGroupUpdate(cluster, name, settingsOf(input), input.choice), ["Change", "修改"]),
+      planOf(await previewGroupUpdate(cluster, name, settingsOf(view, input), input.choice), [
+        "Change",
+        "修改",
+      ]),
   };
 }
 

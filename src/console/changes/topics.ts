@@ -20,7 +20,6 @@ import type { View } from "../view.ts";
 import { href } from "../web/href.ts";
 import {
   answersOf,
-  attributeFields,
   type Change,
   type Changes,
   choiceFields,
@@ -32,10 +31,9 @@ import {
   namesOf,
   switchField,
 } from "./change.ts";
-import { DEFAULT_RETENTION, requireRetention } from "../../admin/topics/retention_setting.ts";
-import { RESERVE_TIME, retentionText } from "../../protocol/retention.ts";
-
-const MESSAGE_TYPES = ["NORMAL", "FIFO", "DELAY", "TRANSACTION"];
+import { TOPIC_SETTINGS } from "../../admin/attribute_settings.ts";
+import { DEDUP_WINDOW } from "../../protocol/dedup.ts";
+import { attributeFields, enteredAttributes } from "./attribute_fields.ts";
 
 export const TOPIC_CHANGES: Changes = {
   "/new/topic": create,
@@ -52,27 +50,10 @@ function settingFields(view: View, configs: readonly TopicConfig[]): Field[] {
   ], ["0", t("none", "禁止")]] as const;
   return [
     {
-      name: "type",
-      label: t("Message type", "消息类型"),
-      choices: [unset, ...MESSAGE_TYPES],
-      value: common(configs.map(({ attributes }) => attributes.get("message.type"))),
-    },
-    {
       name: "perm",
       label: t("Permissions", "权限"),
       choices: [unset, ...perms],
       value: common(configs.map(({ perm }) => perm)),
-    },
-    {
-      name: "retention",
-      label: t("Retention", "保留时间"),
-      value: common(
-        configs.map(({ attributes }) => retentionText(attributes.get(RESERVE_TIME)) ?? DEFAULT_RETENTION),
-      ),
-      hint: t(
-        "Such as 1h or 30d, or default. A shorter time may delete older messages for good.",
-        "例如 1h、30d 或 default。缩短后，更早的消息可能被永久删除。",
-      ),
     },
     ...choiceFields(view),
     switchField(
@@ -81,29 +62,23 @@ function settingFields(view: View, configs: readonly TopicConfig[]): Field[] {
       t("Keep queues fixed (order)", "固定队列（order）"),
       configs.some(({ order }) => order),
     ),
-    ...attributeFields(view),
+    ...attributeFields(view, TOPIC_SETTINGS, configs),
     { name: "sysFlag", label: "topicSysFlag", kind: "number", isRare: true },
   ];
 }
 
-function settingsOf(input: Input): TopicSettings {
+function settingsOf(view: View, input: Input): TopicSettings {
   const queues = (name: string) => input.number(name, 1, MAX_QUEUES);
-  const attributes = input.pairs("attributes");
-  if (input.text("type")) attributes.set("message.type", input.required("type"));
-  const retention = input.text("retention");
-  const hasOwn = attributes.has(RESERVE_TIME) || input.words("deletedAttributes").includes(RESERVE_TIME);
-  if (retention && retention !== DEFAULT_RETENTION && !hasOwn) {
-    attributes.set(RESERVE_TIME, requireRetention("Retention", retention));
-  }
+  const { values, deleted, cleared } = enteredAttributes(view, TOPIC_SETTINGS, input);
   return {
     readQueues: queues("readQueues") ?? queues("queues"),
     writeQueues: queues("writeQueues") ?? queues("queues"),
     perm: input.number("perm"),
     order: input.flag("order"),
     sysFlag: input.number("sysFlag"),
-    attributes,
-    deletedAttributes: input.words("deletedAttributes"),
-    clearedAttributes: retention === DEFAULT_RETENTION && !hasOwn ? [RESERVE_TIME] : [],
+    attributes: values,
+    deletedAttributes: deleted,
+    clearedAttributes: cleared,
   };
 }
 
@@ -127,6 +102,16 @@ function planOf(change: TopicChange) {
   };
 }
 
+/** A set knows only its own messages, and clients prefer another set for a retry. */
+function dedupWarning({ t, observer }: View, { topic, brokers }: TopicChange): string | false {
+  const holders = observer.topics.get(topic)?.configs.map(([{ name }]) => name) ?? [];
+  const sets = new Set([...holders, ...brokers.map(({ broker }) => broker.name)]);
+  return sets.size > 1 && brokers.some(({ after }) => after.attributes.has(DEDUP_WINDOW)) && t(
+    "A repeat is recognized only on the broker set that has the first try, and clients retry on another set. Keep the topic on one set, or send each message to a chosen queue.",
+    "只有收到首次发送的副本组才能识别重发，而客户端会向其他副本组重试。请把主题只放在一个副本组上，或把每条消息发往指定队列。",
+  );
+}
+
 function create(view: View): Change {
   const { t, w } = view;
   return {
@@ -146,11 +131,12 @@ function create(view: View): Change {
       const topic = input.required("name");
       const problem = topicNameProblem(topic);
       if (problem) throw input.invalid("name", problem, `名称无效（${problem}）`);
-      const change = await previewTopicCreate(cluster, topic, settingsOf(input), input.choice);
+      const change = await previewTopicCreate(cluster, topic, settingsOf(view, input), input.choice);
       const where = namesOf(change.brokers.map(({ broker }) => broker));
       return {
         ...planOf(change),
         effect: [`Create topic ${topic} on ${where}`, `在 ${where} 上创建主题 ${topic}`],
+        warnings: [dedupWarning(view, change)],
         apply: (cluster) => answersOf(applyTopicChange(cluster, change)),
       };
     },
@@ -180,13 +166,14 @@ function update(view: View): Change {
       ...settingFields(view, configs),
     ],
     async plan(input, cluster) {
-      const change = await previewTopicUpdate(cluster, topic, settingsOf(input), input.choice);
+      const change = await previewTopicUpdate(cluster, topic, settingsOf(view, input), input.choice);
       const { messages, groups } = await strandedBy(cluster, change);
       const where = namesOf(change.brokers.map(({ broker }) => broker));
       return {
         ...planOf(change),
         effect: [`Change topic ${topic} on ${where}`, `修改 ${where} 上的主题 ${topic}`],
         warnings: [
+          dedupWarning(view, change),
           messages > 0 &&
           t(
             `${groups.join(", ")} will miss ${plural(messages, "message")} in the removed queues.`,

@@ -20,7 +20,7 @@ import { askStatus, broadcastMembers, holdupNotice, statusFigures } from "./grou
 import { askMembers, memberTable, ownersOf, queueKey, type Reports } from "./members.tsx";
 import { groupOf, observed } from "./subjects.ts";
 import { groupTrouble, TroubleNotice } from "./troubles.tsx";
-import { DLQ_RESERVE_TIME, retentionText } from "../../protocol/retention.ts";
+import { GROUP_SETTINGS, settingSummaries } from "../../admin/attribute_settings.ts";
 
 const MAX_GUESSES = 5;
 /** Changes that act on the queues of the parent, which a lite group does not read. */
@@ -87,8 +87,7 @@ function pauseAction({ t }: View, isPaused = false): [label: string, action: str
 
 function head(view: View, group: GroupState, status: GroupStatus | undefined) {
   const { t, w } = view;
-  const { name, isPaused, config: { retryMaxTimes, attributes } } = group;
-  const retention = retentionText(attributes.get(DLQ_RESERVE_TIME));
+  const { name, isPaused, config: { retryMaxTimes } } = group;
   const online = group.membership?.online;
   const isLite = boundTopicOf(group.config) !== undefined;
   const links = [
@@ -112,7 +111,7 @@ function head(view: View, group: GroupState, status: GroupStatus | undefined) {
       <Title text={name} actions={<Actions view={view} links={links} />}>
         {badges.map((badge) => badge && <span class="badge">{badge}</span>)}
         {t(`Retries up to ${plural(retryMaxTimes, "time")}`, `最多重试 ${retryMaxTimes} 次`)}
-        {retention && t(` · dead letters kept for ${retention}`, ` · 死信保留 ${retention}`)}
+        {settingSummaries(GROUP_SETTINGS, [group.config]).map((summary) => ` · ${t(...summary)}`)}
       </Title>
       {status && statusFigures(view, status)}
       {notices(view, group, status)}

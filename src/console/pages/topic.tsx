@@ -18,8 +18,7 @@ import { live, once, type Screen } from "../ui/screen.tsx";
 import type { View } from "../view.ts";
 import { href } from "../web/href.ts";
 import { markShown, observed, topicOf } from "./subjects.ts";
-import { DEFAULT_RETENTION, retentionsText } from "../../admin/topics/retention_setting.ts";
-import { RESERVE_TIME } from "../../protocol/retention.ts";
+import { settingSummaries, TOPIC_SETTINGS } from "../../admin/attribute_settings.ts";
 
 const MAX_GROUPS = 20;
 const MAX_NUMBERED_QUEUES = 32;
@@ -63,14 +62,14 @@ function head(view: View, { name, configs, messageType, stored, extras, lastMess
     ["scheduled", t(`${count(extras.scheduled)} scheduled`, `定时 ${count(extras.scheduled)}`)],
     ["undecided", t(`${count(extras.undecided)} undecided`, `未决事务 ${count(extras.undecided)}`)],
   ] as const;
-  const retention = retentionsText(configs, RESERVE_TIME);
+  const summaries = settingSummaries(TOPIC_SETTINGS, configs.map(([, config]) => config));
   const facts = [
     t(
       `${plural(queues, "queue")} on ${plural(configs.length, "broker")}`,
       `${configs.length} 个 Broker，${queues} 个队列`,
     ),
     t(`${count(stored)} stored`, `存量 ${count(stored)}`),
-    ...retention === DEFAULT_RETENTION ? [] : [t(`kept for ${retention}`, `保留 ${retention}`)],
+    ...summaries.map((summary) => t(...summary)),
     ...lastMessageMs > 0 ? [t(`last message ${ago(lastMessageMs)}`, `最近消息 ${ago(lastMessageMs)}`)] : [],
   ];
   return (

@@ -1,11 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import {
-  alterAttributes,
-  GROUP_ATTRIBUTES,
-  TOPIC_ATTRIBUTES,
-} from "../../../src/broker/topics/attributes.ts";
+import { alterAttributes } from "../../../src/broker/topics/attributes.ts";
+import { GROUP_ATTRIBUTES, TOPIC_ATTRIBUTES } from "../../../src/protocol/attributes.ts";
 import { ResponseError } from "../../../src/protocol/response_error.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 

@@ -1,16 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Given } from "../../command/args.ts";
-import { parseMoment } from "../../../base/text/time_text.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import { counted, listed } from "../../command/text.ts";
 import { brokerNames } from "../../../admin/cluster.ts";
 import {
   adminCommand,
-  attributeOptions,
   brokerOptions,
   groupOperand,
   numberOption,
-  pairOption,
   topicOperand,
   yesOption,
 } from "../command.ts";
@@ -29,43 +26,19 @@ import {
 } from "../../../admin/groups/group_changes.ts";
 import { MAX_QUEUES } from "../../../admin/topics/topic_changes.ts";
 import { attributeChanges } from "../../../admin/config_change.ts";
-import {
-  DELIVERIES,
-  DELIVERY,
-  MEMBER_TIMEOUT,
-  MEMBER_TIMEOUT_RANGE,
-  memberTimeoutMs,
-} from "../../../protocol/broadcast.ts";
 import { parseJsonObject } from "../../../protocol/java_json.ts";
-import { POP_FROM } from "../../../protocol/pop_start.ts";
-import { DLQ_RESERVE_TIME } from "../../../protocol/retention.ts";
-import { requireRetention } from "../../../admin/topics/retention_setting.ts";
+import { GROUP_SETTINGS } from "../../../admin/attribute_settings.ts";
+import { attributeOptions, givenAttributes } from "../attribute_options.ts";
 
 const settingOptions = {
   retries: { short: "r", value: "N", help: "Retries before a message is dead-lettered (default 16)" },
-  "dlq-retention": {
-    value: "DURATION",
-    help: "Keep dead letters for this time, such as 14d; default undoes it",
-  },
   "retry-queues": { value: "N", help: "Number of queues in the retry topic (default 1)" },
   consume: { value: "on|off", help: "Allow the group to consume (default on)" },
-  delivery: {
-    value: "shared|broadcast",
-    help: "With broadcast, every gRPC or TypeScript member gets every message (default shared)",
-  },
-  "member-timeout": {
-    value: "DURATION",
-    help: "With --delivery broadcast, how long a member that has left can resume (default 5m)",
-  },
   broadcast: {
     value: "on|off",
     help: "Allow remoting clients to broadcast by their own setting (default on)",
   },
   orderly: { value: "on|off", help: "Make 5.x clients consume in order (default off)" },
-  from: {
-    value: "first|now|TIME",
-    help: "Where gRPC consumers start in a topic that is new to them (default now)",
-  },
   "from-min": { value: "on|off", help: "Apache's consumeFromMinEnable (default on)" },
   notify: { value: "on|off", help: "Tell consumers at once when a member joins or leaves (default on)" },
   "broker-id": { value: "ID", help: "Broker ID that consumers read from (default 0, the master)" },
@@ -74,7 +47,7 @@ const settingOptions = {
     value: "JSON",
     help: "Apache's groupRetryPolicy: the back-off of gRPC and JMS consumers",
   },
-  ...attributeOptions,
+  ...attributeOptions(GROUP_SETTINGS),
 } as const;
 
 const RESULT = `{"group", "brokers": [{"cluster", "broker", "consumeEnable", "consumeBroadcastEnable",
@@ -196,6 +169,7 @@ const mode = adminCommand({
 /** @throws UsageError */
 function settingsOf(given: Given<typeof settingOptions>): GroupSettings {
   const bounds = { max: 0x7fffffff };
+  const { values, deleted } = givenAttributes(GROUP_SETTINGS, given);
   return {
     retryMaxTimes: numberOption("--retries", given.retries, undefined, bounds),
     retryQueueNums: numberOption("--retry-queues", given["retry-queues"], undefined, { max: MAX_QUEUES }),
@@ -205,15 +179,7 @@ function settingsOf(given: Given<typeof settingOptions>): GroupSettings {
     consumeFromMinEnable: onOff("--from-min", given["from-min"]),
     notifyConsumerIdsChangedEnable: onOff("--notify", given.notify),
     groupRetryPolicy: retryPolicyOf(given["retry-policy"]),
-    attributes: attributeChanges(
-      [
-        ...given.attribute.map((text) => pairOption("--attribute", text)),
-        ...fromAttribute(given.from),
-        ...broadcastAttributes(given),
-        ...retentionAttribute(given["dlq-retention"]),
-      ],
-      given["delete-attribute"],
-    ),
+    attributes: attributeChanges(values, deleted),
     brokerId: numberOption("--broker-id", given["broker-id"], undefined, bounds),
     whichBrokerWhenConsumeSlowly: numberOption(
       "--slow-broker-id",
@@ -222,31 +188,6 @@ function settingsOf(given: Given<typeof settingOptions>): GroupSettings {
       bounds,
     ),
   };
-}
-
-function retentionAttribute(text: string | undefined): [string, string][] {
-  return text === undefined ? [] : [[DLQ_RESERVE_TIME, requireRetention("--dlq-retention", text)]];
-}
-
-function fromAttribute(text: string | undefined): [string, string][] {
-  if (text === undefined) return [];
-  const value = text === "first" || text === "now" ? text : parseMoment(text, Date.now());
-  if (value === undefined) {
-    throw new UsageError(`--from takes first, now, a time or a duration such as 2h, not ${text}.`);
-  }
-  return [[POP_FROM, String(value)]];
-}
-
-function broadcastAttributes(given: Given<typeof settingOptions>): [string, string][] {
-  const { delivery, "member-timeout": timeout } = given;
-  if (delivery !== undefined && !DELIVERIES.some((known) => known === delivery)) {
-    throw new UsageError(`--delivery takes shared or broadcast, not ${delivery}.`);
-  }
-  if (memberTimeoutMs(timeout) === undefined) {
-    throw new UsageError(`--member-timeout takes ${MEMBER_TIMEOUT_RANGE}, not ${timeout}.`);
-  }
-  const pairs = [[DELIVERY, delivery], [MEMBER_TIMEOUT, timeout]];
-  return pairs.filter((pair): pair is [string, string] => pair[1] !== undefined);
 }
 
 function retryPolicyOf(text: string | undefined): GroupSettings["groupRetryPolicy"] {

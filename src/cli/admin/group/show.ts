@@ -15,7 +15,7 @@ import { noteProxies } from "../proxy_note.ts";
 import { byName, matcher } from "../../../admin/names.ts";
 import { listed } from "../../command/text.ts";
 import { agreed } from "../../../admin/topics/topic_facts.ts";
-import { DEFAULT_RETENTION, retentionsText } from "../../../admin/topics/retention_setting.ts";
+import { changedSettings, GROUP_SETTINGS, settingText } from "../../../admin/attribute_settings.ts";
 import { DLQ_RESERVE_TIME, retentionMsOf } from "../../../protocol/retention.ts";
 
 const CONFIG_JSON = `{"cluster", "broker", "consumeEnable", "consumeBroadcastEnable",
@@ -157,7 +157,7 @@ const show = adminCommand({
     await showStatus(out, status);
     await showMembers(out, status);
     if (configs.length === 0) return;
-    const hasRetention = retentionsText(configs, DLQ_RESERVE_TIME) !== DEFAULT_RETENTION;
+    const changed = changedSettings(GROUP_SETTINGS, configs.map(([, config]) => config));
     await out.line();
     await out.table({
       columns: [
@@ -167,8 +167,7 @@ const show = adminCommand({
         { head: "ORDERLY" },
         { head: "RETRIES", isNumber: true },
         { head: "RETRY-QUEUES", isNumber: true },
-        ...status.isBroadcast ? [{ head: "DELIVERY" }] : [],
-        ...hasRetention ? [{ head: "DLQ-RETENTION" }] : [],
+        ...changed.map(({ option }) => ({ head: option.toUpperCase() })),
       ],
       rows: configs.map(([broker, config]) => [
         broker.name,
@@ -177,8 +176,7 @@ const show = adminCommand({
         yesNo(config.consumeMessageOrderly),
         config.retryMaxTimes,
         config.retryQueueNums,
-        ...status.isBroadcast ? [deliveryOf(config)] : [],
-        ...hasRetention ? [retentionsText([[broker, config]], DLQ_RESERVE_TIME)] : [],
+        ...changed.map((setting) => settingText(setting, config)),
       ]),
     });
   },

@@ -6,20 +6,18 @@ import { counted, listed } from "../../command/text.ts";
 import { brokerNames } from "../../../admin/cluster.ts";
 import {
   adminCommand,
-  attributeOptions,
   brokerOptions,
   type Context,
   numberOption,
-  pairOption,
   topicOperand,
   yesOption,
 } from "../command.ts";
 import { confirm } from "../../command/confirm.ts";
 import { configJson } from "../../../admin/topics/topic_facts.ts";
-import { DEDUP_WINDOW } from "../../../protocol/dedup.ts";
-import { NO_WINDOW, requireWindow, warnOfSeveralSets } from "./dedup.ts";
+import { warnOfSeveralSets } from "./dedup.ts";
 import { RESERVE_TIME, retentionMsOf } from "../../../protocol/retention.ts";
-import { DEFAULT_RETENTION, requireRetention } from "../../../admin/topics/retention_setting.ts";
+import { TOPIC_SETTINGS } from "../../../admin/attribute_settings.ts";
+import { attributeOptions, givenAttributes } from "../attribute_options.ts";
 import { createdText } from "../created_text.ts";
 import {
   applyTopicChange,
@@ -39,25 +37,11 @@ const settingOptions = {
   "read-queues": { value: "N", help: "Number of read queues per broker" },
   "write-queues": { value: "N", help: "Number of write queues per broker" },
   perm: { short: "p", value: "rw|r|w|none", help: "Client permissions (default rw)" },
-  type: {
-    value: "TYPE",
-    help: "Message type, checked by 5.x clients:\nNORMAL, FIFO, DELAY, TRANSACTION, PRIORITY or LITE",
-  },
   order: {
     help: "Ordered topic: keep the queue list fixed when brokers go offline\n(requires " +
       "orderMessageEnable=true on name servers)",
   },
-  "dedup-window": {
-    value: "DURATION|off",
-    help:
-      "Store a message only once if it is sent again within this time,\nsuch as 2m (1s to 1h; default off)",
-  },
-  retention: {
-    value: "DURATION|default",
-    help:
-      "Keep messages for this time, such as 1h or 30d, whether that is\nshorter or longer than the broker's default (fileReservedTime)",
-  },
-  ...attributeOptions,
+  ...attributeOptions(TOPIC_SETTINGS),
   "sys-flag": {
     value: "BITS",
     help: "Apache's topicSysFlag: 1 for a unit topic, 2 if it has unit subscribers",
@@ -193,26 +177,16 @@ function mayShortenRetention({ before, after }: TopicChange["brokers"][number]):
 /** @throws UsageError */
 function settingsOf(given: Given<typeof settingOptions>): TopicSettings {
   const both = numberOption("--queues", given.queues, undefined, { min: 1, max: MAX_QUEUES });
-  const attributes = new Map(given.attribute.map((text) => pairOption("--attribute", text)));
-  if (given.type !== undefined) attributes.set("message.type", given.type.toUpperCase());
-  const window = given["dedup-window"];
-  if (window !== undefined && window !== NO_WINDOW) attributes.set(DEDUP_WINDOW, requireWindow(window));
-  const { retention } = given;
-  if (retention !== undefined && retention !== DEFAULT_RETENTION) {
-    attributes.set(RESERVE_TIME, requireRetention("--retention", retention));
-  }
+  const { values, deleted, cleared } = givenAttributes(TOPIC_SETTINGS, given);
   return {
     readQueues: numberOption("--read-queues", given["read-queues"], both, { max: MAX_QUEUES }),
     writeQueues: numberOption("--write-queues", given["write-queues"], both, { max: MAX_QUEUES }),
     perm: given.perm === undefined ? undefined : permOf(given.perm),
     order: given.order || undefined,
     sysFlag: numberOption("--sys-flag", given["sys-flag"], undefined, { max: 3 }),
-    attributes,
-    deletedAttributes: given["delete-attribute"],
-    clearedAttributes: [
-      ...window === NO_WINDOW ? [DEDUP_WINDOW] : [],
-      ...retention === DEFAULT_RETENTION ? [RESERVE_TIME] : [],
-    ],
+    attributes: values,
+    deletedAttributes: deleted,
+    clearedAttributes: cleared,
   };
 }
 

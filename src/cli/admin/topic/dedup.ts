@@ -1,23 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/** How the topic commands set and show `dedup.window`. */
-import { UsageError } from "../../../base/usage_error.ts";
+/** What the topic commands warn of when a topic has a `dedup.window`. */
 import type { TopicFacts } from "../../../admin/topics/topic_facts.ts";
-import { DEDUP_WINDOW, DEDUP_WINDOW_RANGE, dedupWindowMs } from "../../../protocol/dedup.ts";
+import { DEDUP_WINDOW } from "../../../protocol/dedup.ts";
 import { listed } from "../../command/text.ts";
 import type { Context } from "../command.ts";
-
-export const NO_WINDOW = "off";
-
-/** @throws UsageError */
-export function requireWindow(text: string): string {
-  if (dedupWindowMs(text) !== undefined) return text;
-  throw new UsageError(`--dedup-window takes ${NO_WINDOW} or ${DEDUP_WINDOW_RANGE}, not ${text}.`);
-}
-
-/** Each different window of the brokers. */
-export function windowsText(configs: TopicFacts["configs"]): string {
-  return listed([...new Set(configs.map(([, { attributes }]) => attributes.get(DEDUP_WINDOW) ?? NO_WINDOW))]);
-}
 
 /** A set knows only its own messages, and clients prefer another set for a retry. */
 export async function warnOfSeveralSets(

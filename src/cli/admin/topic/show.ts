@@ -4,9 +4,8 @@ import { mqttSubscriberCount } from "../../../admin/mqtt.ts";
 import { rmqCommand } from "../../../base/text/command_line.ts";
 import { counted, formatAge, formatRate, listed } from "../../command/text.ts";
 import { adminCommand, brokerOptions, topicOperand } from "../command.ts";
-import { warnOfSeveralSets, windowsText } from "./dedup.ts";
-import { RESERVE_TIME } from "../../../protocol/retention.ts";
-import { retentionsText } from "../../../admin/topics/retention_setting.ts";
+import { warnOfSeveralSets } from "./dedup.ts";
+import { settingTexts, TOPIC_SETTINGS } from "../../../admin/attribute_settings.ts";
 import { byName } from "../../../admin/names.ts";
 import { configJson, oneTopic, shortPerm } from "../../../admin/topics/topic_facts.ts";
 import { topicExtras, topicGroups, topicQueues, waitingCounts } from "../../../admin/topics/topic_counts.ts";
@@ -47,8 +46,9 @@ const show = adminCommand({
     await out.facts([
       ["Topic", facts.topic],
       ["Messages", facts.messageType],
-      ["Retention", retentionsText(facts.configs, RESERVE_TIME)],
-      ["Dedup window", windowsText(facts.configs)],
+      ...TOPIC_SETTINGS.filter(({ summary }) => summary !== undefined).map((setting) =>
+        [setting.label[0], settingTexts(setting, facts.configs.map(([, config]) => config))] as const
+      ),
       ["Scheduled", waiting.scheduled ?? undefined],
       ["Undecided", waiting.undecided ?? undefined],
       ["Groups", listed(groups)],

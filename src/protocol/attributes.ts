@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Every attribute of topics and groups. An entry is all that the broker's check, the commands' options, `show` and
+ * the console need; the attribute's behaviour is the only other place. [RMQ TopicAttributes, SubscriptionGroupAttributes]
+ */
+import { parseMoment } from "../base/text/time_text.ts";
+import type { TopicConfig } from "./bodies/topic_config.ts";
+import { DELIVERIES, DELIVERY, MEMBER_TIMEOUT, MEMBER_TIMEOUT_RANGE, memberTimeoutMs } from "./broadcast.ts";
+import { DEDUP_WINDOW, DEDUP_WINDOW_RANGE, dedupWindowMs } from "./dedup.ts";
+import { LiteAttribute } from "./lite.ts";
+import { POP_FROM, popFromMs } from "./pop_start.ts";
+import {
+  DLQ_RESERVE_TIME,
+  isDefaultRetention,
+  RESERVE_TIME,
+  reserveTimeOf,
+  RETENTION_FORMS,
+  retentionMsOf,
+  retentionText,
+} from "./retention.ts";
+import { isInternalTopic, isUserTopic } from "./topic_rules.ts";
+
+type Texts = readonly [english: string, chinese: string];
+
+export interface Attribute {
+  /** Whether the value can change after the topic or group is created. */
+  readonly changeable: boolean;
+  /** Why a stored value is invalid; undefined if it is valid. */
+  problem(value: string): string | undefined;
+  /** Absent if only `--attribute NAME=VALUE` sets the attribute. */
+  readonly setting?: AttributeSetting;
+}
+
+export interface TopicAttribute extends Attribute {
+  /** The kind of topics that can't have this value, if `topic` is one of them. */
+  unfitTopics?(topic: TopicConfig, value: string): string | undefined;
+}
+
+/** How people set and see an attribute. */
+export interface AttributeSetting {
+  /** The name of the commands' option, and of the console's field. */
+  readonly option: string;
+  /** Stands for the option's value in `--help`. */
+  readonly placeholder: string;
+  readonly help: string;
+  readonly label: Texts;
+  readonly hint?: Texts;
+  /** The console offers these, with their labels, in place of a text field. */
+  readonly choices?: readonly (readonly [text: string, label: Texts])[];
+  /** Folded away in the console's form. */
+  readonly isRare?: true;
+  /** What tools show without the attribute. If `parse` has no value for it, typing it removes a topic's attribute. */
+  readonly defaultText: string;
+  /** What may be typed, for an error message. */
+  readonly takes: string;
+  /** The value to store; undefined if the text is invalid. */
+  parse(text: string, nowMs: number): string | undefined;
+  /** A stored value as people type it; undefined if it means the default. Without this function, the value itself. */
+  format?(value: string): string | undefined;
+  /** A phrase for the heading of the console's page. Absent if that page and `topic show` have their own display. */
+  summary?(text: string): Texts;
+}
+
+export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<string, TopicAttribute>([
+  ["queue.type", { changeable: false, problem: oneOf(["SimpleCQ", "BatchCQ"]) }],
+  ["cleanup.policy", { changeable: false, problem: oneOf(["DELETE", "COMPACTION"]) }],
+  ["message.type", {
+    changeable: true,
+    problem: oneOf(["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LITE", "MIXED"]),
+    setting: {
+      option: "type",
+      placeholder: "TYPE",
+      help: "Message type, checked by 5.x clients:\nNORMAL, FIFO, DELAY, TRANSACTION, PRIORITY or LITE",
+      label: ["Message type", "消息类型"],
+      choices: ["NORMAL", "FIFO", "DELAY", "TRANSACTION"].map((type) => [type, [type, type]]),
+      defaultText: "UNSPECIFIED",
+      takes: "a message type",
+      // The broker checks the type, because Apache's versions know different ones.
+      parse: (text) => text.toUpperCase(),
+    },
+  }],
+  [LiteAttribute.EXPIRATION, { changeable: true, problem: between(-1, 43_200) }],
+  [RESERVE_TIME, {
+    changeable: true,
+    problem: retentionProblem,
+    unfitTopics({ topicName, attributes }, value) {
+      if (isDefaultRetention(value)) return undefined;
+      if (attributes.get("cleanup.policy") === "COMPACTION") return "compacted topics, which keep each key";
+      return isInternalTopic(topicName) ? "the broker's own topics" : undefined;
+    },
+    setting: {
+      option: "retention",
+      placeholder: "DURATION|default",
+      help: "Keep messages for this time, such as 1h or 30d, whether that is\n" +
+        "shorter or longer than the broker's default (fileReservedTime)",
+      label: ["Retention", "保留时间"],
+      hint: [
+        "Such as 1h or 30d, or default. A shorter time may delete older messages for good.",
+        "例如 1h、30d 或 default。缩短后，更早的消息可能被永久删除。",
+      ],
+      defaultText: "default",
+      takes: `default or ${RETENTION_FORMS}`,
+      parse: reserveTimeOf,
+      format: retentionText,
+      summary: (time) => [`kept for ${time}`, `保留 ${time}`],
+    },
+  }],
+  [DEDUP_WINDOW, {
+    changeable: true,
+    problem: (value) => dedupWindowMs(value) === undefined ? `is not ${DEDUP_WINDOW_RANGE}` : undefined,
+    unfitTopics: ({ topicName }) =>
+      isUserTopic(topicName) ? undefined : "retry, dead-letter and system topics",
+    setting: {
+      option: "dedup-window",
+      placeholder: "DURATION|off",
+      help:
+        "Store a message only once if it is sent again within this time,\nsuch as 2m (1s to 1h; default off)",
+      label: ["Dedup window", "去重窗口"],
+      hint: [
+        "From 1s to 1h, or off. A message that is sent again within this time is stored once.",
+        "1s 到 1h，或 off。在此时间内重发的消息只存储一次。",
+      ],
+      defaultText: "off",
+      takes: `off or ${DEDUP_WINDOW_RANGE}`,
+      parse: (text) => dedupWindowMs(text) === undefined ? undefined : text,
+      summary: (time) => [`dedup window ${time}`, `去重窗口 ${time}`],
+    },
+  }],
+]);
+
+/** A group's setting stores its default like any other value, so its `parse` must accept `defaultText`. */
+export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, Attribute>([
+  ["priority.factor", { changeable: true, problem: between(0, 100) }],
+  // rmq only: the definition of a durable JMS subscription.
+  ["jms.subscription", { changeable: true, problem: () => undefined }],
+  [DELIVERY, {
+    changeable: true,
+    problem: oneOf(DELIVERIES),
+    setting: {
+      option: "delivery",
+      placeholder: "shared|broadcast",
+      help: "With broadcast, every gRPC or TypeScript member gets every message (default shared)",
+      label: ["Delivery", "投递方式"],
+      choices: [
+        ["shared", ["shared: one member gets each message", "shared：每条消息投递给一个成员"]],
+        ["broadcast", ["broadcast: every member gets every message", "broadcast：每个成员收到全部消息"]],
+      ],
+      isRare: true,
+      defaultText: "shared",
+      takes: "shared or broadcast",
+      parse: (text) => DELIVERIES.find((known) => known === text),
+    },
+  }],
+  [DLQ_RESERVE_TIME, {
+    changeable: true,
+    problem: retentionProblem,
+    setting: {
+      option: "dlq-retention",
+      placeholder: "DURATION",
+      help: "Keep dead letters for this time, such as 14d; default undoes it",
+      label: ["Retention of dead letters", "死信保留时间"],
+      hint: [
+        "Such as 14d, or default. A shorter time may delete older dead letters for good.",
+        "例如 14d 或 default。缩短后，更早的死信可能被永久删除。",
+      ],
+      defaultText: "default",
+      takes: `default or ${RETENTION_FORMS}`,
+      parse: (text) => text === "default" ? "-1" : reserveTimeOf(text),
+      format: retentionText,
+      summary: (time) => [`dead letters kept for ${time}`, `死信保留 ${time}`],
+    },
+  }],
+  [MEMBER_TIMEOUT, {
+    changeable: true,
+    problem: (value) => memberTimeoutMs(value) === undefined ? `is not ${MEMBER_TIMEOUT_RANGE}` : undefined,
+    setting: {
+      option: "member-timeout",
+      placeholder: "DURATION",
+      help: "With --delivery broadcast, how long a member that has left can resume (default 5m)",
+      label: ["Member timeout", "成员超时"],
+      hint: [
+        "With broadcast, how long a member that has left can resume: from 10s to 7d, by default 5m.",
+        "广播时，已离开的成员可在多久内恢复进度：10s 到 7d，默认 5m。",
+      ],
+      isRare: true,
+      defaultText: "5m",
+      takes: MEMBER_TIMEOUT_RANGE,
+      parse: (text) => memberTimeoutMs(text) === undefined ? undefined : text,
+      summary: (time) => [`members can resume for ${time}`, `成员可在 ${time} 内恢复`],
+    },
+  }],
+  [POP_FROM, {
+    changeable: true,
+    problem: (value) => Number.isNaN(popFromMs(value)) ? "is not first, now or a time in ms" : undefined,
+    setting: {
+      option: "from",
+      placeholder: "first|now|TIME",
+      help: "Where gRPC consumers start in a topic that is new to them (default now)",
+      label: ["Start in a new topic", "新主题的起始位置"],
+      hint: [
+        "For gRPC consumers: first, now (the default), or a time such as 2h or 2030-01-31T08:00Z.",
+        "用于 gRPC 消费者：first、now（默认），或 2h、2030-01-31T08:00Z 这样的时间。",
+      ],
+      isRare: true,
+      defaultText: "now",
+      takes: "first, now, a time or a duration such as 2h",
+      parse: (text, nowMs) =>
+        text === "first" || text === "now" ? text : parseMoment(text, nowMs)?.toString(),
+      format(value) {
+        const ms = popFromMs(value);
+        return ms === 0 ? "first" : ms ? new Date(ms).toISOString() : undefined;
+      },
+      summary: (start) => [`starts new topics at ${start}`, `新主题从 ${start} 开始`],
+    },
+  }],
+  [LiteAttribute.BIND_TOPIC, { changeable: true, problem: () => undefined }],
+  [LiteAttribute.MODEL, { changeable: true, problem: oneOf(["Shared", "Exclusive"]) }],
+  [LiteAttribute.RESET_WHEN_EXCLUDED, { changeable: true, problem: oneOf(["true", "false"]) }],
+  [LiteAttribute.RESET_WHEN_UNSUBSCRIBED, { changeable: true, problem: oneOf(["true", "false"]) }],
+  [LiteAttribute.CLIENT_QUOTA, { changeable: true, problem: between(-1, Infinity) }],
+  [LiteAttribute.MAX_EVENTS, { changeable: true, problem: between(10, Infinity) }],
+  [LiteAttribute.WILDCARD, { changeable: true, problem: () => undefined }],
+]);
+
+function retentionProblem(value: string): string | undefined {
+  if (isDefaultRetention(value) || retentionMsOf(value) !== undefined) return undefined;
+  return `is not -1, a number of hours or ${RETENTION_FORMS}`;
+}
+
+function oneOf(legal: readonly string[]): Attribute["problem"] {
+  return (value) => legal.includes(value) ? undefined : `is not one of ${legal.join(", ")}`;
+}
+
+function between(min: number, max: number): Attribute["problem"] {
+  return (value) => {
+    const number = /^[+-]?[0-9]{1,19}$/.test(value) ? Number(value) : NaN;
+    return number >= min && number <= max ? undefined : `is not in range(${min}, ${max})`;
+  };
+}
