@@ -30,6 +30,29 @@ export interface Call<R, Peer = Connection> {
   dropBody?(): void;
   /** Stops reading from a sender that may not wait for answers. @returns the function that reads on */
   pauseSender?(): (() => void) | undefined;
+  /** Set for a pull or pop to which a consume quota applies. */
+  readonly pace?: ReadPace;
+}
+
+/** The operation's first read is allowed already. */
+export interface ReadPace {
+  /** How many messages the next read may take. 0 if the call is to end empty. */
+  readonly maxCount: number;
+  /** Calls `read` once a long poll that was woken may read again. */
+  whenAllowed(read: () => void): void;
+  /** Counts what was read, if the answer comes later. */
+  count(records: readonly Uint8Array[]): void;
+}
+
+/** Serves a woken long poll, once its quotas allow. */
+export function resume({ pace }: Call<never>, serve: () => void): void {
+  if (pace === undefined) serve();
+  else pace.whenAllowed(serve);
+}
+
+/** The batch size of a read whose client wants `wantedCount`. 0 if the call is to end empty. */
+export function allowedCount({ pace }: Call<never>, wantedCount: number): number {
+  return Math.min(Math.max(1, wantedCount), pace?.maxCount ?? Infinity);
 }
 
 export function userOf(

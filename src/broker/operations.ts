@@ -226,9 +226,9 @@ function withQuotas(operations: Operations, parts: BrokerParts): Operations {
     send: meteredSend(quotas, holdings, operations.send),
     fastSend: meteredSend(quotas, holdings, operations.fastSend),
     encodedSend: meteredEncodedSend(quotas, operations.encodedSend),
-    pull: meteredRead(quotas, PULL_FIELDS, operations.pull),
-    pop: meteredRead(quotas, { count: "maxMsgNums", pollMs: "pollTime" }, operations.pop),
-    popLite: meteredRead(quotas, { count: "maxMsgNum", pollMs: "pollTime" }, operations.popLite),
+    pull: meteredRead(parts, PULL_FIELDS, operations.pull),
+    pop: meteredRead(parts, { count: "maxMsgNums", pollMs: "pollTime" }, operations.pop),
+    popLite: meteredRead(parts, { count: "maxMsgNum", pollMs: "pollTime" }, operations.popLite),
   };
 }
 

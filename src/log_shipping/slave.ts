@@ -182,7 +182,7 @@ export class ReplicationSlave {
     void this.#connect(attempt).catch((error) => {
       if (attempt !== this.#attempt) return;
       // A log that can't be flushed can't be compared either.
-      const { refusal } = this.#options.store;
+      const refusal = this.#options.store.refusalOf("copy");
       this.#onLost(refusal?.message ?? (error as Error).message, refusal !== undefined);
     });
   }
@@ -210,9 +210,10 @@ export class ReplicationSlave {
       this.#enter("SEEKING");
     }
     // Don't connect while the store is unwritable: each attempt would make sends on the master wait in vain.
-    if (store.refusal !== undefined) {
+    const refusal = store.refusalOf("copy");
+    if (refusal !== undefined) {
       compared.pipe?.close();
-      return this.#onLost(store.refusal.message, true);
+      return this.#onLost(refusal.message, true);
     }
     const pipe = compared.pipe ?? await connect(haAddress);
     if (isOver()) return pipe.close();

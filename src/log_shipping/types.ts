@@ -33,8 +33,8 @@ export interface ReplicaLog extends Log {
   readonly replicatedOffset: number;
   /** The offset of the last whole record; -1 if there is none. */
   readonly lastRecordOffset: number;
-  /** Why the store rejects writes; undefined if it is writable. */
-  readonly refusal: { readonly message: string } | undefined;
+  /** Why the store rejects a master's bytes; undefined if it accepts them. */
+  refusalOf(kind: "copy"): { readonly message: string } | undefined;
   /**
    * Accepts bytes from within one file of the master's log. Whole records are appended in memory unchanged,
    * for `writeReplicated`; a partial record is buffered.

@@ -25,6 +25,7 @@ import type { Tiers } from "./tiers/open.ts";
 import {
   type Appended,
   type AppendedBatch,
+  type AppendKind,
   type DeletionWatcher,
   type EncodedMessage,
   type EncodedParts,
@@ -145,9 +146,14 @@ export class MessageStore extends StoreReads {
 
   // Appending
 
-  /** Why appends are rejected; undefined while they are accepted. */
+  /** Why new messages are rejected; undefined while they are accepted. */
   get refusal(): CurrentRefusal | undefined {
     return this.#parts.refusal.now;
+  }
+
+  /** Like `refusal`, for any kind of append. */
+  refusalOf(kind: AppendKind): CurrentRefusal | undefined {
+    return this.#parts.refusal.of(kind);
   }
 
   /** Like `refusal`, for monitoring: stays set between write attempts on a full disk. */
@@ -159,8 +165,8 @@ export class MessageStore extends StoreReads {
    * Appends a message to log and queue, in memory; it is written at the end of this turn.
    * @throws StoreRefusedError, MessageIllegalError
    */
-  append(draft: MessageDraft): Appended {
-    this.#checkAppend();
+  append(draft: MessageDraft, kind?: AppendKind): Appended {
+    this.#checkAppend(kind);
     return this.#parts.appender.append(draft);
   }
 
@@ -387,9 +393,9 @@ export class MessageStore extends StoreReads {
     return this.#closed;
   }
 
-  #checkAppend(): void {
+  #checkAppend(kind?: AppendKind): void {
     this.#parts.wasAskedToAppend = true;
-    this.#parts.refusal.check();
+    this.#parts.refusal.check(kind);
     if (this.#parts.isCopy) {
       throw new StoreRefusedError("IS_COPY", "this broker is a slave and does not accept writes");
     }

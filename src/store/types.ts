@@ -141,6 +141,12 @@ export interface ReadableQueues {
   maxOffset(topic: string, queueId: number): number;
 }
 
+/**
+ * What an append is for. On a disk that fills up, new messages stop first, so that consumers can drain it. Then
+ * copies stop: retries, dead letters and a slave's log. The state of consumers stops last.
+ */
+export type AppendKind = "message" | "copy" | "state";
+
 /** Why the store rejects appends. */
 export type RefusalReason =
   | "SHUT_DOWN"

@@ -405,9 +405,7 @@ describe("a slave", () => {
       store.appendReplicated(0, bytes.subarray(0, 4000));
       store.writeReplicated();
       store.dropUnfinished();
-      Object.defineProperty(store, "refusal", {
-        value: { reason: "DISK_FULL", message: "the disk is full" },
-      });
+      store.refusalOf = () => ({ reason: "DISK_FULL", message: "the disk is full" });
       const probe = { ...probeOf(source), record: () => Promise.resolve(Buffer.from("another record")) };
       slave.follow({ haAddress: "10.0.0.9:10912", probe });
       await until(() => (clock.advance(1000), slave.state.phase === "REFUSING"));

@@ -50,10 +50,15 @@ export class Allowance {
   }
 
   add(account: string, amount: number, nowMs: number): void {
+    this.used += amount;
+    this.charge(account, amount, nowMs);
+  }
+
+  /** Like `add`, without counting the amount as used. A negative amount takes a charge back. */
+  charge(account: string, amount: number, nowMs: number): void {
     const accounts = this.#paidAtMs;
     const fromMs = Math.max(accounts.get(account) ?? -Infinity, nowMs - BURST_MS);
     accounts.set(account, fromMs + amount * 1000 / this.amount);
-    this.used += amount;
     if (accounts.size < this.#sweptAtSize) return;
     for (const [idle, paidAtMs] of accounts) if (paidAtMs <= nowMs - BURST_MS) accounts.delete(idle);
     this.#sweptAtSize = Math.max(MIN_SWEPT_ACCOUNTS, accounts.size * 2);

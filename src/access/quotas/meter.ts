@@ -55,6 +55,24 @@ export class Meter {
     }
   }
 
+  /** Holds messages against the rates until `settle`, so that reads which overlap can't all take the same room. */
+  reserve(messageCount: number): void {
+    this.#charge(messageCount);
+  }
+
+  /** Replaces a reservation with what was read. */
+  settle(reservedCount: number, messageCount: number, byteCount: number): void {
+    this.#charge(-reservedCount);
+    this.add(messageCount, byteCount);
+  }
+
+  #charge(messageCount: number): void {
+    const nowMs = this.#clock.monotonicMs();
+    for (const { allowance, name, countsBytes } of this.#accounts) {
+      if (!countsBytes) allowance.charge(name, messageCount, nowMs);
+    }
+  }
+
   /** @throws QuotaExceeded if a send would have to wait too long */
   requireSendable(): void {
     if (this.waitMs > MAX_SEND_DELAY_MS) throw this.reject(ResponseCode.SYSTEM_BUSY);

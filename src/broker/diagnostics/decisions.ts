@@ -111,7 +111,7 @@ export class Decisions {
   ): Promise<ResponseError | undefined> {
     const { durability } = this.#options;
     const body = encodeJson({ topic, group, queueId, action, offsets } satisfies Entry);
-    const { endOffset } = mapStoreErrors(() => this.#records.append(body));
+    const { endOffset } = mapStoreErrors(() => this.#records.appendState(body));
     const outcome = await new Promise<Outcome>((settle) => durability.when(endOffset, true, settle));
     if (outcome instanceof Error) throw asResponseError(outcome);
     if (outcome === "STORED") return undefined;

@@ -74,7 +74,7 @@ export class CommitRecords {
 
   /** @throws StoreRefusedError, MessageIllegalError */
   decide(decision: Decision): Appended {
-    return this.#decisions.append(Buffer.from(JSON.stringify(decision)));
+    return this.#decisions.appendState(Buffer.from(JSON.stringify(decision)));
   }
 
   decisionAt(queueOffset: number): Decision & { endOffset: number } | undefined {

@@ -7,7 +7,7 @@ import { isWildcardGroup } from "../../protocol/lite.ts";
 import { CURSOR_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { isCongested } from "../../remoting/connection.ts";
-import type { Call } from "../call.ts";
+import { allowedCount, type Call, resume } from "../call.ts";
 import { holderOf, leaseMsOf } from "../pop/cursors/cursor.ts";
 import { deliverWhenStored } from "../pop/deliver.ts";
 import { type HeldPop, holdTimes } from "../pop/hold.ts";
@@ -26,7 +26,7 @@ export function popLite(lite: LiteTopics, request: PopLiteRequest, call: Call<Po
   if (client?.lastAttempt !== undefined && client.lastAttempt.id === request.attemptId) {
     for (const queue of client.lastAttempt.queues) lite.offer(client.group, queue);
   }
-  new LitePop(lite, request, call).wake();
+  new LitePop(lite, request, call).serve();
 }
 
 /** One pop, served again each time that it is woken. */
@@ -56,6 +56,10 @@ class LitePop implements HeldPop {
   }
 
   wake(): void {
+    resume(this.#call, () => this.serve());
+  }
+
+  serve(): void {
     this.#serve().catch((error) => this.#call.fail(error));
   }
 
@@ -73,7 +77,7 @@ class LitePop implements HeldPop {
     const query = this.#query();
     const popped = new Popped();
     // Messages popped for a closed or congested connection would stay invisible.
-    const isUsable = !this.connection.closed && !isCongested(this.connection);
+    const isUsable = !this.connection.closed && !isCongested(this.connection) && query.maxCount > 0;
     if (client !== undefined && line !== undefined) {
       client.polledMs = clock.nowMs();
       client.renewedMs = clock.monotonicMs();
@@ -108,6 +112,7 @@ class LitePop implements HeldPop {
     lite.requireParent(topic);
     const config = lite.requireGroup(consumerGroup, topic);
     requirePopTarget(lite.options, { topic, consumerGroup, queueId: ALL_QUEUES, attemptId });
+    lite.options.pop.cursors.requireDisk();
     return isWildcardGroup(config);
   }
 
@@ -118,7 +123,7 @@ class LitePop implements HeldPop {
       group,
       invisibleMs: leaseMsOf(invisibleTime),
       attemptId,
-      maxCount: Math.max(1, maxMsgNum),
+      maxCount: allowedCount(this.#call, maxMsgNum),
       filter: undefined,
       order: "QUEUE",
       isRenewed: this.#request.renewed ?? false,

@@ -10,10 +10,11 @@ import type { Popped, PopQuery } from "./reader.ts";
 export function deliverWhenStored<R>(
   cursors: Cursors,
   { group, popTimeMs }: PopQuery,
-  { leased, byteCount }: Popped,
+  { leased, records, byteCount }: Popped,
   call: Call<R>,
   result: R,
 ): void {
+  call.pace?.count(records);
   cursors.undelivered.enter(byteCount);
   cursors.whenStored(false, (error) => {
     cursors.undelivered.leave(byteCount);

@@ -28,7 +28,7 @@ import type { Response } from "../../remoting/command.ts";
 import { isCongested } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { MessageFilter } from "../../store/types.ts";
-import { type Call, handlerOf, type Operation } from "../call.ts";
+import { allowedCount, type Call, handlerOf, type Operation, resume } from "../call.ts";
 import type { ConsumerFilters } from "../filter/consumer_filters.ts";
 import { Subscription } from "../filter/subscription.ts";
 import { popsByPriority } from "../send/priority.ts";
@@ -167,8 +167,10 @@ class Pop implements HeldPop {
   }
 
   wake(): void {
-    // Messages popped for a closed connection would stay invisible.
-    if (!this.connection.closed) this.serve();
+    resume(this.#call, () => {
+      // Messages popped for a closed connection would stay invisible.
+      if (!this.connection.closed) this.serve();
+    });
   }
 
   serve(): void {
@@ -180,7 +182,8 @@ class Pop implements HeldPop {
       const subscription = Subscription.parse(topic, exp, exp ? expType : undefined);
       this.#filter = this.#options.filters.filterOf(consumerGroup, topic, subscription);
       const popped = new Popped();
-      if (isCongested(this.connection)) return this.#answerUnread(this.#query(), popped);
+      const mayRead = !isCongested(this.connection) && this.#call.pace?.maxCount !== 0;
+      if (!mayRead) return this.#answerUnread(this.#query(), popped);
       const isStarted = this.#start(config);
       const query = this.#query();
       if (isStarted === false) return this.#answer(query, popped);
@@ -199,6 +202,7 @@ class Pop implements HeldPop {
   }
 
   async #serveAfter(start: Promise<void>): Promise<void> {
+    this.#call.pace?.count([]);
     await start;
     // The wait of a few seconds at most is the broker's, and does not make the request late.
     this.#sentMs = this.#options.clock.monotonicMs();
@@ -234,6 +238,7 @@ class Pop implements HeldPop {
         `the broker[${settings().advertisedHost}] pop message is forbidden because timerWheelEnable is false`,
       );
     }
+    this.#options.cursors.requireDisk();
     return requirePopTarget(this.#options, this.#header);
   }
 
@@ -263,7 +268,7 @@ class Pop implements HeldPop {
     return {
       topic,
       group: this.group,
-      maxCount: Math.max(1, maxMsgNums),
+      maxCount: allowedCount(this.#call, maxMsgNums),
       invisibleMs: leaseMsOf(invisibleTime),
       order: isOrdered ? kindOfOrder : "NONE",
       attemptId,
@@ -357,7 +362,7 @@ class Pop implements HeldPop {
     else answerAfterDeliveries(cursors, this.#call, result);
   }
 
-  /** The connection is congested: leave the messages to another pop. */
+  /** The connection is congested or the quota used up: leave the messages to another pop. */
   #answerUnread(query: PopQuery, popped: Popped): void {
     this.#options.hold.wakeOne(this.topic, this.group, this.queueId);
     this.#call.answer(this.#result(ResponseCode.POLLING_TIMEOUT, query, popped));

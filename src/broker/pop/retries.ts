@@ -218,7 +218,7 @@ export class Retries {
   /** Omits the added properties if they don't fit. @throws StoreRefusedError, MessageIllegalError */
   #append(draft: MessageDraft, record: MessageRecord): Appended {
     try {
-      return this.#options.store.append(draft);
+      return this.#options.store.append(draft, "copy");
     } catch (error) {
       if (!(error instanceof MessageIllegalError)) throw error;
       const propertyMap = parseProperties(record.properties);
@@ -226,7 +226,7 @@ export class Retries {
       const properties = propertyMap.delete(Property.ORIGIN_GROUP)
         ? encodeProperties(propertyMap)
         : record.properties;
-      return this.#options.store.append({ ...draft, properties, propertyMap });
+      return this.#options.store.append({ ...draft, properties, propertyMap }, "copy");
     }
   }
 }

@@ -14,7 +14,7 @@ import type { Response } from "../../remoting/command.ts";
 import { type Connection, isCongested } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { GetLimits, GetResult, GetStatus, MessageFilter, ReadableQueues } from "../../store/types.ts";
-import { type Call, handlerOf } from "../call.ts";
+import { allowedCount, type Call, handlerOf, resume } from "../call.ts";
 import { requireServedExpression, type Subscription } from "../filter/subscription.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
@@ -199,7 +199,8 @@ class Pull implements HeldPull {
       const { coldReads } = this.#options;
       this.#isCold = coldReads?.isCold(consumerGroup, topic, queueId, queueOffset) ?? false;
       if (this.#isCold && coldReads!.isOverLimit(consumerGroup)) return this.#throttle(config);
-      const maxCount = Math.min(Math.max(1, maxMsgNums), MAX_MESSAGES);
+      const maxCount = Math.min(allowedCount(this.#call, maxMsgNums), MAX_MESSAGES);
+      if (maxCount === 0) return this.#answerUnread(config);
       const limits: GetLimits = { maxCount, filter: this.#filter };
       if (isCongested(this.connection) && this.#hasMessages) return this.#answerUnread(config);
       const result = this.#options.store.getMessages(topic, queueId, queueOffset, limits);
@@ -217,7 +218,7 @@ class Pull implements HeldPull {
   wake(): void {
     this.#mayBeHeld = false;
     this.#hasWaited = true;
-    this.serve();
+    resume(this.#call, () => this.serve());
   }
 
   /** Waits for the next allowance of cold reads. A second wait could outlast the client's timeout. */

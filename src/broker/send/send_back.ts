@@ -105,7 +105,7 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
     );
   }
   const draft = retried ?? fittedDeadLetter(deadLetter(options, back, message));
-  const appended = mapStoreErrors(() => options.store.append(draft));
+  const appended = mapStoreErrors(() => options.store.append(draft, "copy"));
   options.statistics.onStored(draft.topic, 1, appended.endOffset - appended.physicalOffset);
   if (isDead) options.statistics.onDeadLetter(back.originTopic ?? message.topic, back.group);
   else options.statistics.onSentBack(back.originTopic ?? message.topic, back.group);
@@ -129,7 +129,7 @@ export function appendDeadLetter(
   message: MessageRecord,
 ): void {
   const draft = fittedDeadLetter(deadLetter(options, { group, cause }, message));
-  const appended = mapStoreErrors(() => options.store.append(draft));
+  const appended = mapStoreErrors(() => options.store.append(draft, "copy"));
   options.statistics.onStored(draft.topic, 1, appended.endOffset - appended.physicalOffset);
   options.statistics.onDeadLetter(originTopic, group);
 }

@@ -12,7 +12,7 @@ import { emptyFrame, type MessageRecord, type RecordFrame } from "../../protocol
 import { mapRecords, requireFrame, requireRecord } from "../../protocol/message/records.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { ownDraft } from "../../store/record_draft.ts";
-import type { Appended, StoredHost } from "../../store/types.ts";
+import type { Appended, AppendKind, StoredHost } from "../../store/types.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -62,12 +62,17 @@ export class PrivateQueue {
   }
 
   /** @throws StoreRefusedError, MessageIllegalError */
-  append(body: Uint8Array, propertyMap = NO_PROPERTIES): Appended {
+  append(body: Uint8Array, propertyMap = NO_PROPERTIES, kind?: AppendKind): Appended {
     const { store, clock, storeHost } = this.#options;
     const { topic, queueId } = this;
     const draft = ownDraft({ topic, queueId, body, propertyMap }, storeHost, clock.nowMs());
     draft.preparedTransactionOffset = this.#mark ?? 0;
-    return store.append(draft);
+    return store.append(draft, kind);
+  }
+
+  /** Like `append`, for the progress of consumers, which a disk takes even after sends have stopped. */
+  appendState(body: Uint8Array): Appended {
+    return this.append(body, NO_PROPERTIES, "state");
   }
 
   /** Undefined if the record has expired, is damaged or is foreign. @throws I/O errors */

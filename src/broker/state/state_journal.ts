@@ -190,7 +190,7 @@ export class StateJournal {
       const flags = (index === 0 ? Flag.FIRST : 0) | (isLast ? Flag.LAST : 0);
       const head = this.#head.integer(VERSION).integer(flags).integer(this.#base).take();
       const body = Buffer.concat([head, batch.subarray(index * partBytes, (index + 1) * partBytes)]);
-      const { physicalOffset, endOffset } = this.#queue.append(body);
+      const { physicalOffset, endOffset } = this.#queue.appendState(body);
       this.#endOffset = endOffset;
       this.#changeBytes += endOffset - physicalOffset;
       if (this.#snapshotDueOffset === Infinity) this.#snapshotDueOffset = this.#endOfFile(physicalOffset);
@@ -202,7 +202,7 @@ export class StateJournal {
     const { store } = this.#options;
     const isDue = store.maxPhysicalOffset > this.#snapshotDueOffset ||
       this.#changeBytes > Math.max(MIN_CHANGE_BYTES, this.#snapshotBytes);
-    if (!isDue || !this.#isOpen || this.#isSnapshotting || store.refusal !== undefined) return;
+    if (!isDue || !this.#isOpen || this.#isSnapshotting || store.refusalOf("state") !== undefined) return;
     this.#isSnapshotting = true;
     void this.#snapshot(this.#epoch);
   }

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import { type Files, usedPercent } from "../files/files.ts";
 import { allLogDirectories, type LogPlaces, writableLogDirectories } from "../files/log_directories.ts";
+import type { AppendKind } from "../types.ts";
+
+/** The state of consumers leaves this much of a disk, or 1 % of a small one, to queues and tables. */
+const LAST_RESERVE_BYTES = 16 << 20;
 
 /** Disk usage thresholds. */
 export interface DiskLimits extends LogPlaces {
@@ -9,7 +13,7 @@ export interface DiskLimits extends LogPlaces {
   diskMaxUsedPercent: number;
   /** Above this, files are deleted before they expire. */
   diskCleanForciblyPercent: number;
-  /** Above this, appends are rejected. */
+  /** Above this, new messages are rejected. */
   diskWarningPercent: number;
 }
 
@@ -17,6 +21,7 @@ export interface DiskCheck {
   cleanNow: boolean;
   cleanForcibly: boolean;
   isFull: boolean;
+  refusedKinds: AppendKind[];
   /** The text for the operator. */
   message: string;
 }
@@ -52,7 +57,12 @@ export class DiskSpace {
     const directory = commitLogPercent === percent
       ? this.#roomiestLog().directory
       : this.#limits.storeDirectory;
+    const refusedKinds: AppendKind[] = [];
+    if (percent > diskWarningPercent) refusedKinds.push("message");
+    if (percent > (diskWarningPercent + 100) / 2) refusedKinds.push("copy");
+    if (percent > 99 && this.#usableBytes(directory) < LAST_RESERVE_BYTES) refusedKinds.push("state");
     return {
+      refusedKinds,
       cleanNow: percent > diskMaxUsedPercent,
       cleanForcibly: percent > diskCleanForciblyPercent,
       isFull: percent > diskWarningPercent,
@@ -60,6 +70,14 @@ export class DiskSpace {
         `the disk of ${directory} is ${percent} % full; above ${diskWarningPercent} % (diskSpaceWarningLevelRatio) ` +
         "nothing is stored. Free disk space or lower fileReservedTime; sends resume automatically",
     };
+  }
+
+  #usableBytes(directory: string): number {
+    try {
+      return this.#files.space(directory).usableBytes;
+    } catch {
+      return 0;
+    }
   }
 
   /** New files go to the least full of the log's disks, so that disk counts. */

@@ -104,11 +104,10 @@ export class LogExpiry {
     });
   }
 
-  #refuseIfFull({ isFull, message }: DiskCheck): void {
+  #refuseIfFull({ isFull, refusedKinds, message }: DiskCheck): void {
     const { refusal } = this.#options;
-    if (!isFull) return refusal.accept("DISK_FULL");
-    if (refusal.now === undefined) logger.error("{message}", { message });
-    refusal.refuse("DISK_FULL", message, false);
+    if (isFull && refusal.now === undefined) logger.error("{message}", { message });
+    refusal.lackRoomFor(refusedKinds, message);
   }
 
   /**

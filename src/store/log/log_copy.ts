@@ -31,7 +31,7 @@ export class LogCopy {
    */
   append(physicalOffset: number, bytes: Buffer): void {
     const { refusal, replica, failures, appender } = this.#options;
-    refusal.check();
+    refusal.check("copy");
     try {
       replica.append(physicalOffset, bytes);
     } catch (error) {

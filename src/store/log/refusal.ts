@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { type RefusalReason, StoreRefusedError } from "../types.ts";
+import { type AppendKind, type RefusalReason, StoreRefusedError } from "../types.ts";
 
 /** When several reasons apply, the most severe is reported. */
 const WEIGHT: Record<RefusalReason, number> = {
@@ -22,10 +22,20 @@ export class Refusal {
   readonly #reasons = new Map<string, CurrentRefusal>();
   #now: CurrentRefusal | undefined;
   #isFinal = false;
+  #noRoom: { readonly kinds: readonly AppendKind[]; readonly refusal: CurrentRefusal } | undefined;
 
-  /** Undefined while appends are accepted. */
+  /** Undefined while new messages are accepted. */
   get now(): CurrentRefusal | undefined {
-    return this.#now;
+    return this.of("message");
+  }
+
+  of(kind: AppendKind): CurrentRefusal | undefined {
+    return this.#now ?? (this.#noRoom?.kinds.includes(kind) ? this.#noRoom.refusal : undefined);
+  }
+
+  /** Sets the kinds of append for which the disk is too full. */
+  lackRoomFor(kinds: readonly AppendKind[], message: string): void {
+    this.#noRoom = kinds.length === 0 ? undefined : { kinds, refusal: { reason: "DISK_FULL", message } };
   }
 
   /**
@@ -59,7 +69,8 @@ export class Refusal {
   }
 
   /** @throws StoreRefusedError while appends are rejected */
-  check(): void {
-    if (this.#now !== undefined) throw new StoreRefusedError(this.#now.reason, this.#now.message);
+  check(kind: AppendKind = "message"): void {
+    const refusal = this.of(kind);
+    if (refusal !== undefined) throw new StoreRefusedError(refusal.reason, refusal.message);
   }
 }

@@ -201,10 +201,8 @@ for (const [name, read] of [["pull", pull], ["pop", pop]] as const) {
       await advance(broker, 999);
       assert.deepEqual(alice.codes, []);
       await advance(broker, 1);
-      await until(() => alice.count(SUCCESS) === 2);
-      alice.tell(read("alice", "t"));
-      await advance(broker, 1000);
-      await until(() => alice.count(FLOW_CONTROL) === 1);
+      await until(() => alice.codes.length === 2);
+      assert.deepEqual([alice.count(SUCCESS), alice.count(FLOW_CONTROL)], [1, 1]);
     }));
 }
 
@@ -239,3 +237,41 @@ test("the waits of closed connections do not pile up during a long debt", () => 
   for (let count = 0; count < 10_000; count++) quotas.delay(meter, meter.waitMs, () => {}, { closed: true });
   assert.ok(meter.tightest.waitingCount <= 1024, `${meter.tightest.waitingCount} waits`);
 });
+
+const LONG_POLLS: Record<string, (offset: number) => OutgoingRequest> = {
+  pops: () => pop("g", "t", { pollTime: "20000" }),
+  pulls: (offset) =>
+    pull("g", "t", { sysFlag: "6", suspendTimeoutMillis: "20000", queueOffset: `${offset}` }),
+};
+
+for (const [name, requestAt] of Object.entries(LONG_POLLS)) {
+  test(`32 waiting ${name} get their rate evenly, and none is rejected`, () =>
+    withTeams(async (broker) => {
+      await broker.ask(signed("root", pop("g", "t")));
+      await setQuota(broker, "User", "alice", { consumeMessages: 20 });
+      const bySecond = Array<number>(15).fill(0);
+      const codes = new Set<number>();
+      let second = 0;
+      const consume = async (offset: number) => {
+        for (const connection = new MemoryConnection(); second < bySecond.length;) {
+          const response = await broker.ask(signed("alice", requestAt(offset)), connection);
+          if (second === bySecond.length) return;
+          const count = response.body ? messageCountOf([bodyBytes(response)]) : 0;
+          codes.add(response.code);
+          bySecond[second] += count;
+          offset += count;
+        }
+      };
+      for (let count = 0; count < 32; count++) void consume(1);
+      await turns(5);
+      await Promise.all(Array.from({ length: 600 }, () => broker.ask(signed("root", send("t")))));
+      for (; second < bySecond.length; second++) {
+        for (let step = 0; step < 10; step++) await advance(broker, 100);
+      }
+      assert.deepEqual([...codes], [SUCCESS]);
+      for (let from = 0; from + 5 <= bySecond.length; from++) {
+        const count = bySecond.slice(from, from + 5).reduce((sum, one) => sum + one);
+        assert.ok(count >= 75 && count <= 150, `${bySecond}`);
+      }
+    }));
+}

@@ -18,6 +18,7 @@ import { DELIVERY_TOPIC } from "../../../protocol/message/private_topics.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import { isMediumError } from "../../../store/files/files.ts";
+import type { CurrentRefusal } from "../../../store/log/refusal.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { StoredHost } from "../../../store/types.ts";
 import type { Durability, Outcome } from "../../durability/durability.ts";
@@ -129,13 +130,26 @@ export class Cursors implements OffsetMoves {
 
   /** Whether cursors can be changed now. */
   get isWritable(): boolean {
-    return this.#tryOpen() && (this.#options.isSlave || this.#options.log.refusal === undefined);
+    return this.#tryOpen() && this.#refusal === undefined;
+  }
+
+  get #refusal(): CurrentRefusal | undefined {
+    return this.#options.isSlave ? undefined : this.#options.log.refusalOf("state");
+  }
+
+  /**
+   * A pop waits through a start or a change of role, but a disk needs an operator.
+   * @throws ResponseError SERVICE_NOT_AVAILABLE if the disk can't take the journal
+   */
+  requireDisk(): void {
+    const reason = this.#refusal?.reason;
+    if (reason !== undefined && reason !== "REPLACED" && reason !== "SHUT_DOWN") this.requireWritable();
   }
 
   /** @throws ResponseError SERVICE_NOT_AVAILABLE */
   requireWritable(): void {
     if (this.isWritable) return;
-    const why = this.#options.log.refusal?.message ?? "the state of consumer groups is not loaded; try again";
+    const why = this.#refusal?.message ?? "the state of consumer groups is not loaded; try again";
     throw new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, `service not available now: ${why}`);
   }
 
@@ -432,7 +446,7 @@ export class Cursors implements OffsetMoves {
   /** @returns whether memory equals the journal */
   #tryOpen(): boolean {
     if (this.#state === "OPEN" || this.#state === "STOPPED") return this.#state === "OPEN";
-    if (this.#state === "LOST" && this.#options.log.refusal !== undefined) return false;
+    if (this.#state === "LOST" && this.#refusal !== undefined) return false;
     if (!this.#journal.isReadable) return false;
     const { log, offsets, isSlave, onOpened } = this.#options;
     this.#state = "UNREAD";
