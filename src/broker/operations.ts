@@ -94,6 +94,7 @@ interface BrokerView extends
   readonly groupTable: Pick<BrokerParts["groups"], "table" | "dataVersion">;
   /** Sends a request with this broker's own credentials. */
   readonly askBroker: RemotingClient["request"];
+  /** As `/readyz` answers. */
   isReady(): boolean;
   isSystemTopic(topic: string): boolean;
   messageAt(physicalOffset: number): MessageRecord | undefined;
@@ -256,7 +257,7 @@ function viewOf(parts: BrokerParts): BrokerView {
     groupTable: parts.groups,
     askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
     isSystemTopic: (topic) => parts.topics.isSystemTopic(topic),
-    isReady: () => store.trouble === undefined,
+    isReady: () => parts.health.obstacle === undefined,
     messageAt(physicalOffset) {
       const record = store.readMessage(physicalOffset);
       return record && store.isQueued(record) ? record : undefined;

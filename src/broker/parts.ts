@@ -119,7 +119,7 @@ export interface BrokerParts
   fastPuts: FastPuts;
   dedup: Dedup;
   slow: SlowRequests;
-  health: Pick<Health, "handlers">;
+  health: Pick<Health, "handlers" | "obstacle">;
 }
 
 const MAX_GROUPS_NAMED = 20;

@@ -119,3 +119,13 @@ grpcTest(
     assert.equal(call.stream.closed, false);
   },
 );
+
+grpcTest(
+  "the health service agrees with /readyz about a master whose sends lack their slave",
+  ["brokerRole=SYNC_MASTER", "metricsExporterType=PROM", "metricsPromExporterPort=0"],
+  async ({ client, cluster }) => {
+    const response = await fetch(`http://127.0.0.1:${cluster.broker.metricsPort}/readyz`);
+    assert.match(await response.text(), /slave/);
+    assert.deepEqual([response.status, await healthOf(client)], [503, Serving.NOT_SERVING]);
+  },
+);

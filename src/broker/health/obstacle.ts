@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What keeps a broker from serving: the one answer behind `/readyz`, `rmq_ready` and `rmq doctor`. */
+/** What keeps a broker from serving: the one answer behind `/readyz`, gRPC's health service, `rmq_ready` and `doctor`. */
 import type { Obstacle } from "../../protocol/bodies/broker_health.ts";
 import { slaveProblemTexts } from "../../protocol/bodies/slave_problem.ts";
 import type { MessageStore } from "../../store/message_store.ts";
