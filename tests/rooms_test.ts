@@ -110,7 +110,7 @@ const ORDER: Record<string, readonly string[]> = {
     "health",
     "replication/classic metrics",
     "diagnostics",
-    "lite jms quotas",
+    "lite jms quotas copies",
     "pop",
     "send",
     "replication/tables replication/slave_requests.ts transactions pull dedup",

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The effects of administrative requests that span several parts of the broker. */
+import { isSharedRetryTopic } from "../protocol/message/copies.ts";
 import { normalTopicOf } from "../protocol/message/retry_topic.ts";
 import { REQUEST_TRAITS, type SavedFirst } from "../protocol/request_traits.ts";
 import type { Response } from "../remoting/command.ts";
@@ -45,18 +46,28 @@ export function addQueues(
   }
 }
 
-/** Removes the offsets and the pop state of a deleted group. */
-export function removeOffsets({ offsets, pop, topics, store }: BrokerParts, group: string): void {
+/** Removes the offsets, the pop state and the POP retries of a deleted group. @throws ResponseError */
+export function removeOffsets(parts: BrokerParts, group: string): void {
+  const { offsets, pop, topics, groups, store } = parts;
+  const known = {
+    hasGroup: (name: string) => groups.has(name),
+    groupsOf: (name: string) => offsets.groupsOf(name),
+  };
   const retryTopics = offsets.topicsOf(group).filter((topic) => normalTopicOf(topic, group) !== topic);
   offsets.removeGroup(group);
   pop.forgetGroup(group);
-  // A recreated group starts after the old group's retries. The retry topics stay: checkpoints refer to their
-  // messages, and another group may have messages there.
   for (const topic of retryTopics) {
-    const queueCount = topics.get(topic)?.readQueueNums ?? 0;
-    for (let queueId = 0; queueId < queueCount; queueId++) {
-      offsets.commit(group, topic, queueId, store.maxOffset(topic, queueId));
+    if (isSharedRetryTopic(topic, group, known)) {
+      // A recreated group starts after the old group's retries.
+      for (const queueId of store.queueIdsOf(topic)) {
+        offsets.commit(group, topic, queueId, store.maxOffset(topic, queueId));
+      }
+      continue;
     }
+    forgetTopic(parts, topic);
+    // The table last: after a crash, a recreated topic must not find the old messages.
+    parts.deletedTopics.flush();
+    topics.delete(topic);
   }
 }
 

@@ -120,7 +120,8 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
   replicaSet.start();
   acting?.start();
   onStop(() => acting?.stop());
-  if (!parts.isSlave) [delay, timers, transactions, pop, parts.jmsCommits].forEach((one) => one.start());
+  const services = [delay, timers, transactions, pop, parts.leftovers, parts.jmsCommits];
+  if (!parts.isSlave) services.forEach((one) => one.start());
   const address = parts.address();
   logger.info("broker {name} serves at {address}", { name, address });
   return {

@@ -16,6 +16,8 @@ import { heartbeatHandlers } from "./clients/heartbeat.ts";
 import { LockQuorum } from "./clients/lock_quorum.ts";
 import { queueLockHandlers } from "./clients/lock_requests.ts";
 import { queryAssignmentHandlers } from "./clients/query_assignment.ts";
+import { cloneCopies } from "./copies/clone.ts";
+import { passRetries, resetEffectHandlers, resetQueue } from "./copies/reset.ts";
 import { adminGroupHandlers } from "./groups/admin_group.ts";
 import { orderForFifo } from "./groups/fifo_groups.ts";
 import { otherMembers } from "./replication/classic/cluster_members.ts";
@@ -151,6 +153,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       metadataPageCount,
       belongings: {
         groupsOf: (topic) => offsets.groupsOf(topic),
+        hasGroup: (group) => groups.has(group),
         forget: (topic) => forgetTopic(parts, topic),
         keepDeletions: () => void parts.deletedTopics.flush(),
         addQueues: (topic, fromId, endId) => addQueues(parts, topic, fromId, endId),
@@ -178,6 +181,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       queues: store,
       brokerAddress: parts.address,
       groupNames: () => parts.groups.table.groups.keys(),
+      cloneCopies: (from, to, topics) => cloneCopies(parts, from, to, topics),
       popProgressOf: (...queue) => parts.pop.members.progressOf(...queue),
       getTps: (topic, group) => statistics.groupGetTps(topic, group),
       deliveredCount: (topic, group) => statistics.deliveredCount(topic, group),
@@ -188,13 +192,9 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       groups,
       clients,
       queues: store,
-      offsets: {
-        query: (group, topic, queueId) => offsets.query(group, topic, queueId),
-        reset(group, topic, queueId, offset) {
-          offsets.reset(group, topic, queueId, offset);
-          parts.clients.move(group, topic, queueId, offset);
-        },
-      },
+      offsets,
+      resetQueue: (queue, offset, keepsPending) => resetQueue(parts, queue, offset, keepsPending),
+      passRetries: (group, topic) => passRetries(parts, group, topic),
       memberNamesOf: (group, topic) => parts.pop.members.of(group, topic).map(({ name }) => name),
       serverSide: () => settings().serverSideResetOffset,
       wakePulls: (topic) => {
@@ -202,6 +202,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
         parts.pop.hold.wakeTopic(topic);
       },
     }),
+    ...resetEffectHandlers(parts),
     ...diagnosticsHandlers(parts.diagnostics),
     ...adminBrokerHandlers({
       clock,

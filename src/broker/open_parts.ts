@@ -7,6 +7,7 @@ import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
+import { Leftovers } from "./copies/leftovers.ts";
 import { openDedup } from "./dedup/open.ts";
 import { openDurability } from "./durability/open.ts";
 import { appendTargets, openRole, type Role } from "./replication/acting_master/open.ts";
@@ -24,7 +25,7 @@ import { openOffsets } from "./offsets/open.ts";
 import { openPop } from "./pop/open.ts";
 import { openPull } from "./pull/open.ts";
 import { openRegistration } from "./registration/open.ts";
-import { TopicRetentions } from "./retention/rules.ts";
+import { defaultRetentionMs, TopicRetentions } from "./retention/rules.ts";
 import { openSchedule } from "./schedule/open.ts";
 import { FastPuts } from "./send/fast/fast_put.ts";
 import { fastIntakeOf } from "./send/intake.ts";
@@ -61,14 +62,15 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   // The store and the tables, which must agree with each other before anything else opens.
   const { store, topics, markRecovered } = await openStoreAndTopics(context);
   const groups = openGroups(context);
-  const retentions = new TopicRetentions(topics, groups);
+  const notes = openReplicaNotes(context, store);
+  const { resets, deletedTopics } = notes;
+  const offsets = openOffsets(context, notes);
+  const defaultMs = () => defaultRetentionMs(settings());
+  const retentions = new TopicRetentions({ topics, groups, offsets, defaultMs });
   store.retention.rules = retentions;
   // Recovery blocks the event loop; give a signal that arrived meanwhile its turn.
   if (stopping !== undefined) await setTimeout(1);
   stopping?.throwIfAborted();
-  const notes = openReplicaNotes(context, store);
-  const { resets, deletedTopics } = notes;
-  const offsets = openOffsets(context, notes);
   const access = await openBrokerAccess(
     context,
     { store, topics, offsets },
@@ -143,6 +145,20 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     pop,
   });
   onStop(() => lite.stop());
+  const copyParts = {
+    clock,
+    settings,
+    storeHost,
+    store,
+    topics,
+    groups,
+    offsets,
+    clients,
+    statistics,
+    delay,
+  };
+  const leftovers = new Leftovers({ ...copyParts, pop });
+  onStop(() => leftovers.stop());
   const jmsCommits = new JmsCommits({ offsets, durability, store, clock, storeHost });
   onStop(() => jmsCommits.stop());
 
@@ -263,6 +279,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     transactions,
     pop,
     lite,
+    leftovers,
     jmsCommits,
     replicaSet,
     hold,

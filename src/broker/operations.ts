@@ -210,8 +210,23 @@ export function openOperations(parts: BrokerParts): Operations {
     autoCreateTopic: (request) => autoCreateTopic(parts, request),
     route: (topic) => parts.route(topic),
   };
-  const metered = withQuotas(operations, parts);
+  const metered = withQuotas(notingReads(operations, parts), parts);
   return brokerRole === "SLAVE" ? slaveOperations(metered, parts) : metered;
+}
+
+/** Lets a group's retries follow the way in which it consumes. */
+function notingReads(operations: Operations, { leftovers }: BrokerParts): Operations {
+  return {
+    ...operations,
+    pull(query, call, isLite) {
+      leftovers.note(query.consumerGroup, query.topic, "pulled");
+      operations.pull(query, call, isLite);
+    },
+    pop(query, call) {
+      leftovers.note(query.consumerGroup, query.topic, "popped");
+      operations.pop(query, call);
+    },
+  };
 }
 
 function withQuotas(operations: Operations, parts: BrokerParts): Operations {

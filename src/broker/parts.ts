@@ -22,6 +22,7 @@ import type { Operation } from "./call.ts";
 import type { Clients } from "./clients/clients.ts";
 import type { ClusterQueues } from "./clients/cluster_queues.ts";
 import type { QueueLocks } from "./clients/queue_locks.ts";
+import type { Leftovers } from "./copies/leftovers.ts";
 import type { Dedup } from "./dedup/open.ts";
 import type { Durability } from "./durability/durability.ts";
 import type { ConsumerFilters } from "./filter/consumer_filters.ts";
@@ -86,6 +87,7 @@ export interface BrokerParts
   timers: Timers;
   pop: PopConsumption;
   lite: LiteTopics;
+  leftovers: Leftovers;
   jmsCommits: JmsCommits;
   diagnostics: Diagnostics;
   statistics: Statistics;

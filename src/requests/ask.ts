@@ -57,8 +57,13 @@ export async function askJson<T>(peer: AdminPeer, code: number, fields: Fields):
 }
 
 /** Like `askJson`, for a caller that has another way to its facts, whose rights the broker then checks. */
-export async function tryJson<T>(peer: AdminPeer, code: number, fields: Fields): Promise<T | undefined> {
-  const answer = await answerTo(peer, code, fields);
+export async function tryJson<T>(
+  peer: AdminPeer,
+  code: number,
+  fields: Fields,
+  body?: Uint8Array,
+): Promise<T | undefined> {
+  const answer = await answerTo(peer, code, fields, body);
   return isUnknownRequest(answer) ? undefined : parseJsonObject(successful(answer).body) as T;
 }
 

@@ -6,11 +6,19 @@ import {
   decodeConsumeStats,
   decodeConsumeStatsList,
 } from "../protocol/bodies/consume_stats.ts";
+import {
+  encodeResetTargets,
+  type ResetEffect,
+  resetEffectRequest,
+  type ResetTargets,
+} from "../protocol/bodies/reset_effect.ts";
+import type { HeaderOf } from "../protocol/header.ts";
 import { decodeResetOffset, type QueueOffsets } from "../protocol/bodies/reset_offset.ts";
 import {
   brokerConsumeStatsRequest,
   cloneOffsetRequest,
   consumeStatsRequest,
+  type ResetExtras,
   resetExtras,
   type ResetOffsetRequest,
   resetOffsetRequest,
@@ -25,7 +33,7 @@ import {
 import { groupRequest } from "../protocol/headers/admin_group.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
-import { type AdminPeer, ask } from "./ask.ts";
+import { type AdminPeer, ask, tryJson } from "./ask.ts";
 import { groupConfigs } from "./groups.ts";
 import { wholeOrInParts } from "./large_tables.ts";
 import { asTextList } from "../protocol/bodies/json_fields.ts";
@@ -45,7 +53,8 @@ export function consumeStats(broker: AdminPeer, group: string, topic?: string): 
   });
 }
 
-async function topicsOfGroup(broker: AdminPeer, group: string): Promise<string[]> {
+/** The topics in which a group has offsets, including its retry topics. */
+export async function topicsOfGroup(broker: AdminPeer, group: string): Promise<string[]> {
   const { body } = await ask(broker, RequestCode.QUERY_TOPICS_BY_CONSUMER, groupRequest.encode({ group }));
   return asTextList(parseJsonObject(body).topicList);
 }
@@ -84,10 +93,20 @@ async function askAllConsumeStats(broker: AdminPeer): Promise<Pick<ConsumeStatsL
 export async function resetOffset(
   broker: AdminPeer,
   reset: ResetOffsetRequest,
-  skipsRetries?: boolean,
+  extras: ResetExtras = { keepsPending: undefined, passesRetries: undefined },
 ): Promise<QueueOffsets> {
-  const fields = { ...resetOffsetRequest.encode(reset), ...resetExtras.encode({ skipsRetries }) };
+  const fields = { ...resetOffsetRequest.encode(reset), ...resetExtras.encode(extras) };
   return decodeResetOffset((await ask(broker, RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, fields)).body);
+}
+
+/** Undefined for Apache's brokers and older versions, whose resets never skip a retry when asked by this one. */
+export function resetEffect(
+  broker: AdminPeer,
+  request: HeaderOf<typeof resetEffectRequest>,
+  targets: ResetTargets,
+): Promise<ResetEffect | undefined> {
+  const fields = resetEffectRequest.encode(request);
+  return tryJson(broker, RequestCode.GET_RESET_EFFECT, fields, encodeResetTargets(targets));
 }
 
 /** Commits one offset as a consumer would. Online consumers keep using their own. */

@@ -234,9 +234,11 @@ export type DeletionWatcher = () => Promise<(isEarly: boolean) => Promise<void>>
 export interface RetentionRules {
   /** Undefined for a topic that is kept as long as the store keeps messages anyway. */
   msOf(topic: string): number | undefined;
+  /** Like `msOf`, but also for a retry topic that is kept as long as its originals. That hides no message. */
+  keptMsOf(topic: string): number | undefined;
   /** The highest `msOf`; 0 if no topic has any. */
   longestMs(): number;
-  /** Each topic that has a `msOf`, except lite topics. It is a new map after a change. */
+  /** Each topic that has a `keptMsOf`, except lite topics. It is a new map after a change. */
   all(): ReadonlyMap<string, number>;
   /** False for topics where a message's own time to live does not count, such as those in which it waits. */
   isDelivered(topic: string): boolean;

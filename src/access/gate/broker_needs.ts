@@ -244,6 +244,7 @@ function topicAndGroupNeeds(cluster: string): NeedsByName {
     QUERY_SUBSCRIPTION_BY_CONSUMER: inspect("group"),
     QUERY_CORRECTION_OFFSET: inspect("compareGroup"),
     INVOKE_BROKER_TO_RESET_OFFSET: groupAndTopic("group", "Update"),
+    GET_RESET_EFFECT: groupAndTopic("consumerGroup", "Get"),
     UPDATE_AND_GET_GROUP_FORBIDDEN: groupAndTopic("group", "Update"),
     CLONE_GROUP_OFFSET: groupAndTopic("destGroup", "Update"),
     SET_MESSAGE_REQUEST_MODE(_, body) {

@@ -15,10 +15,11 @@ import { groupStatus } from "./group_status.ts";
 import { deleteGroup, groupConfigOf, putGroup, setRequestMode } from "../../requests/groups.ts";
 import { deleteRoutes } from "../topics/topic_changes.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
-import { deleteTopic } from "../../requests/topics.ts";
+import { topicsOfGroup } from "../../requests/offsets.ts";
+import { deleteTopic, topicConfigOf } from "../../requests/topics.ts";
 import type { GroupRequestMode } from "../../protocol/bodies/request_mode.ts";
 import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
-import { dlqTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { dlqTopicOf, normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
 import { groupNameProblem } from "../../protocol/topic_name.ts";
 
@@ -126,12 +127,25 @@ export async function applyGroupDelete(
   cluster: Cluster,
   { group, brokers, topics, keepsOffsets }: GroupDeletion,
 ): Promise<Answers<Broker, void>> {
+  const [deleted, kept] = [new Set<string>(), new Set<string>()];
   const done = await cluster.each(brokers, async (broker) => {
+    // The broker deletes these itself, unless it is Apache's or another group shares the name.
+    const popRetries = keepsOffsets
+      ? []
+      : (await topicsOfGroup(broker, group)).filter((topic) => normalTopicOf(topic, group) !== topic);
     await deleteGroup(broker, group, !keepsOffsets);
     for (const topic of topics) await deleteTopic(broker, topic);
+    for (const topic of popRetries) (await isGone(broker, topic) ? deleted : kept).add(topic);
   });
-  for (const topic of topics) await deleteRoutes(cluster, topic, brokersOf(done));
+  for (const topic of [...topics, ...deleted.difference(kept)]) {
+    await deleteRoutes(cluster, topic, brokersOf(done));
+  }
   return done;
+}
+
+/** False if in doubt: the rights on a group need not cover its POP retry topics, and a route that stays does no harm. */
+function isGone(broker: Broker, topic: string): Promise<boolean> {
+  return topicConfigOf(broker, topic).then((config) => config === undefined, () => false);
 }
 
 export interface GroupModeChange {

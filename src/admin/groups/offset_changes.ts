@@ -21,9 +21,11 @@ import {
   maxOffset,
   minOffset,
   offsetByTime,
+  resetEffect,
   resetOffset,
   writeOffset,
 } from "../../requests/offsets.ts";
+import type { ResetEffect } from "../../protocol/bodies/reset_effect.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 
 export type Target = { readonly timeMs: number } | { readonly offset: number } | "earliest" | "latest";
@@ -45,12 +47,9 @@ export interface ResetRequest {
   readonly isRewindOnly?: boolean;
 }
 
-export interface OffsetReset extends ResetRequest {
+export interface OffsetReset extends ResetRequest, ResetEffect {
   /** Lacks the queues whose broker could not resolve the target; `Cluster.failures` has the reasons. */
   readonly moves: readonly Move[];
-  /** Messages that are consumed again. */
-  readonly replayed: number;
-  readonly skipped: number;
 }
 
 export async function previewOffsetReset(
@@ -70,9 +69,41 @@ export async function previewOffsetReset(
   }
   await cluster.willChange(choice, repeatOnlyThere);
   const moves = await movesOf(cluster, request, queues);
-  const replayed = moves.reduce((sum, { from, to }) => sum + Math.max(0, from - to), 0);
-  const skipped = moves.reduce((sum, { from, to }) => sum + Math.max(0, to - from), 0);
-  return { ...request, moves, replayed, skipped };
+  const effects = await cluster.each(
+    [...new Set(moves.map(({ broker }) => broker))],
+    (broker) => effectOn(broker, request, movesOn(broker, request, moves)),
+  );
+  const total = (key: keyof ResetEffect) => effects.reduce((sum, [, effect]) => sum + effect[key], 0);
+  return {
+    ...request,
+    moves: moves.filter(({ broker }) => brokersOf(effects).includes(broker)),
+    replayed: total("replayed"),
+    skipped: total("skipped"),
+    skippedRetries: total("skippedRetries"),
+  };
+}
+
+/** The moves that are sent to a broker. */
+function movesOn(broker: Broker, { isRewindOnly }: ResetRequest, moves: readonly Move[]): Move[] {
+  return moves.filter((move) => move.broker === broker && (!isRewindOnly || move.to < move.from));
+}
+
+/** Only a reset of all queues to their end skips retries, and one to a time keeps all that wait for one. */
+function extrasOf({ target, queueId, isRewindOnly }: ResetRequest) {
+  return {
+    keepsPending: typeof target === "object" && "timeMs" in target,
+    passesRetries: target === "latest" && queueId === undefined && !isRewindOnly,
+  };
+}
+
+async function effectOn(broker: Broker, request: ResetRequest, moves: readonly Move[]): Promise<ResetEffect> {
+  const asked = { consumerGroup: request.group, topic: request.topic, ...extrasOf(request) };
+  const targets = new Map(moves.map(({ queueId, to }) => [queueId, to]));
+  return await resetEffect(broker, asked, targets) ?? {
+    replayed: moves.reduce((sum, { from, to }) => sum + Math.max(0, from - to), 0),
+    skipped: moves.reduce((sum, { from, to }) => sum + Math.max(0, to - from), 0),
+    skippedRetries: 0,
+  };
 }
 
 async function movesOf(
@@ -119,18 +150,17 @@ export async function applyOffsetReset(cluster: Cluster, reset: OffsetReset): Pr
 
 async function resetOn(broker: Broker, reset: OffsetReset): Promise<void> {
   const { group, topic, isRewindOnly } = reset;
-  const moves = reset.moves.filter((move) =>
-    move.broker === broker && (!isRewindOnly || move.to < move.from)
-  );
+  const moves = movesOn(broker, reset, reset.moves);
   if (moves.length === 0) return;
   if ((await clientSettings(broker)).get("useServerSideResetOffset") === "true") {
+    const { keepsPending, passesRetries } = extrasOf(reset);
     for (const [index, { queueId, to }] of moves.entries()) {
       // Only with the first queue: later retries may be those of messages that this reset has delivered again.
-      const skipsRetries = index === 0 && reset.queueId === undefined && !isRewindOnly;
+      const extras = { keepsPending, passesRetries: passesRetries && index === 0 };
       await resetOffset(
         broker,
         { topic, group, queueId, offset: to, timestamp: -1, isForce: true },
-        skipsRetries,
+        extras,
       );
     }
     return;

@@ -3,15 +3,9 @@
 import type { GroupFate } from "../../protocol/bodies/whereabouts.ts";
 import { broadcasts, groupOfName } from "../../protocol/broadcast.ts";
 import { boundTopicOf, litePlaceOf, liteQueueOf } from "../../protocol/lite.ts";
+import { retryTopicsOf } from "../../protocol/message/copies.ts";
 import { Property } from "../../protocol/message/properties.ts";
-import {
-  DEAD_LETTER_CAUSE,
-  dlqTopicOf,
-  isDlqTopic,
-  popRetryTopicV1,
-  popRetryTopicV2,
-  retryTopicOf,
-} from "../../protocol/message/retry_topic.ts";
+import { DEAD_LETTER_CAUSE, dlqTopicOf, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { isWaitingTopic } from "../../protocol/topic_rules.ts";
 import { NO_KEY } from "../pop/cursors/cursor.ts";
@@ -71,9 +65,7 @@ async function copiesOf(diagnostics: Diagnostics, subject: Trace, group: string,
   const { origin, messageId, physicalOffset } = subject;
   const liteTopic = subject.propertyMap.get(Property.LITE_TOPIC);
   const topics = [
-    retryTopicOf(group),
-    popRetryTopicV1(origin, group),
-    popRetryTopicV2(origin, group),
+    ...retryTopicsOf(origin, group),
     dlqTopicOf(group),
     ...liteTopic === undefined ? [] : [liteQueueOf(origin, liteTopic)],
   ];

@@ -1,32 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds the records of a message: the original, those in which it has waited, and its groups' copies. */
 import type { RecordPlace } from "../../protocol/bodies/whereabouts.ts";
-import { liteAddresseeOf, parentOrSelf } from "../../protocol/lite.ts";
+import { type Origin, originOfRecord } from "../../protocol/message/copies.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
-import {
-  DLQ_PREFIX,
-  isCopyTopic,
-  isDlqTopic,
-  letterOriginOf,
-  normalTopicOf,
-  RETRY_PREFIX,
-} from "../../protocol/message/retry_topic.ts";
 import { messageExpiryOf } from "../../protocol/message/time_to_live.ts";
-import { isWaitingTopic } from "../../protocol/topic_rules.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 
 /** A record without its body. */
-export interface Trace extends RecordPlace, Pick<MessageRecord, "properties" | "reconsumeTimes"> {
+export interface Trace extends RecordPlace, Origin, Pick<MessageRecord, "properties" | "reconsumeTimes"> {
   readonly propertyMap: ReadonlyMap<string, string>;
   readonly messageId: string | undefined;
   /** The end of its time to live, or Infinity. */
   readonly expiresMs: number;
-  /** The topic that its producer has sent it to. */
-  readonly origin: string;
-  /** The group whose retry or dead letter it is. */
-  readonly group: string | undefined;
 }
 
 export function traceOf(record: MessageRecord): Trace {
@@ -44,26 +31,8 @@ export function traceOf(record: MessageRecord): Trace {
     reconsumeTimes,
     messageId: propertyMap.get(Property.UNIQ_KEY),
     expiresMs: messageExpiryOf(propertyMap, record),
-    ...originOf(topic, propertyMap),
+    ...originOfRecord(topic, propertyMap),
   };
-}
-
-function originOf(
-  storedTopic: string,
-  properties: ReadonlyMap<string, string>,
-): Pick<Trace, "origin" | "group"> {
-  const topic = isWaitingTopic(storedTopic)
-    ? properties.get(Property.REAL_TOPIC) ?? storedTopic
-    : storedTopic;
-  const addressee = liteAddresseeOf(topic, properties);
-  if (addressee !== undefined) return { origin: parentOrSelf(topic), group: addressee };
-  if (!isCopyTopic(topic)) return { origin: topic, group: undefined };
-  const popGroup = properties.get(Property.ORIGIN_GROUP);
-  if (popGroup !== undefined && normalTopicOf(topic, popGroup) !== topic) {
-    return { origin: normalTopicOf(topic, popGroup), group: popGroup };
-  }
-  const group = topic.slice((isDlqTopic(topic) ? DLQ_PREFIX : RETRY_PREFIX).length);
-  return { origin: letterOriginOf(properties, group) ?? topic, group };
 }
 
 export function placeOf({ topic, queueId, queueOffset, physicalOffset, storedMs }: Trace): RecordPlace {

@@ -7,8 +7,7 @@ import { boundTopicOf, liteQueueOf } from "../../protocol/lite.ts";
 import { encodeProperties, parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { DEAD_LETTER_CAUSE, retryTopicOf } from "../../protocol/message/retry_topic.ts";
-import { draftOfRecord } from "../../store/record_draft.ts";
-import { ensureTopic } from "../send/send_back.ts";
+import { appendCopy, storeForPops, storeForPulls } from "../copies/store_copy.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 
 /** Properties that describe the earlier attempts. */
@@ -48,41 +47,27 @@ export class Resender {
 
   /** @returns the topic of the copy @throws Error if the group would not get it, or the store refuses it */
   resend(letter: MessageRecord): string {
-    const { consumerGroup: group, topic } = this.#request;
+    const { consumerGroup: group, topic, dryRun } = this.#request;
     const propertyMap = parseProperties(letter.properties);
     for (const name of DROPPED_PROPERTIES) propertyMap.delete(name);
-    if (boundTopicOf(this.#diagnostics.groups.get(group))) return this.#toLiteTopic(letter, propertyMap);
-    return modeOf(this.#diagnostics, group, topic) === "pop"
-      ? this.#toPopRetries(letter, propertyMap)
-      : this.#toPullRetries(letter, propertyMap);
+    const copy = { ...letter, reconsumeTimes: 0, properties: encodeProperties(propertyMap) };
+    if (boundTopicOf(this.#diagnostics.groups.get(group))) return this.#toLiteTopic(copy, propertyMap);
+    if (modeOf(this.#diagnostics, group, topic) === "pop") return this.#toPopRetries(copy, propertyMap);
+    if (!dryRun) storeForPulls(this.#diagnostics, group, topic || undefined, copy);
+    return retryTopicOf(group);
   }
 
   #toPopRetries(letter: MessageRecord, propertyMap: Map<string, string>): string {
     const { consumerGroup: group, topic, dryRun } = this.#request;
-    const { groups, pop: { retries }, clock } = this.#diagnostics;
+    const { groups, pop: { retries } } = this.#diagnostics;
     // Each member that fails stores a letter of the message, and all members get each copy.
     const ids = [Property.UNIQ_KEY, Property.ORIGIN_MESSAGE_ID].map((name) => propertyMap.get(name));
     const key = JSON.stringify([...ids, letter.bodyCrc]);
     if (!dryRun && !this.#copied.has(key)) {
-      propertyMap.delete(Property.RETRY_TOPIC);
-      const copy = { ...letter, reconsumeTimes: 0, properties: encodeProperties(propertyMap) };
-      retries.store(
-        { topic, group, queueId: 0, popTimeMs: clock.nowMs(), attempts: 0, isLocal: false },
-        copy,
-      );
+      storeForPops(this.#diagnostics, group, topic, letter);
       if (broadcasts(groups.get(group))) this.#copied.add(key);
     }
     return retries.retryTopicOf(topic, group);
-  }
-
-  #toPullRetries(letter: MessageRecord, propertyMap: Map<string, string>): string {
-    const { consumerGroup: group, topic, dryRun } = this.#request;
-    const retryTopic = retryTopicOf(group);
-    if (dryRun) return retryTopic;
-    ensureTopic(this.#diagnostics, retryTopic, 1, false);
-    if (topic !== "") propertyMap.set(Property.RETRY_TOPIC, topic);
-    this.#append(letter, retryTopic, propertyMap);
-    return retryTopic;
   }
 
   /** Lite consumers read no retry topic; see `liteAddresseeOf`. */
@@ -103,15 +88,8 @@ export class Resender {
       throw new Error(`its lite topic has expired; ${TO_TOPIC}`);
     }
     for (const name of LITE_DROPPED_PROPERTIES) propertyMap.delete(name);
-    this.#append(letter, queue, propertyMap.set(Property.ORIGIN_GROUP, group), topic);
+    appendCopy(this.#diagnostics, letter, queue, propertyMap.set(Property.ORIGIN_GROUP, group), topic);
     return topic;
-  }
-
-  #append(letter: MessageRecord, topic: string, propertyMap: Map<string, string>, countedIn = topic): void {
-    const { store, statistics, storeHost } = this.#diagnostics;
-    const draft = draftOfRecord(letter, { topic, queueId: 0 }, propertyMap);
-    const { physicalOffset, endOffset } = store.append({ ...draft, storeHost, reconsumeTimes: 0 });
-    statistics.onStored(countedIn, 1, endOffset - physicalOffset);
   }
 }
 

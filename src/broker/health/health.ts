@@ -22,11 +22,11 @@ import type { PositionSources } from "../diagnostics/positions.ts";
 import type { Registration } from "../registration/registration.ts";
 import type { ReplicaRole } from "../replication/classic/replica_set.ts";
 import type { Statistics } from "../stats/statistics.ts";
+import { defaultRetentionMs } from "../retention/rules.ts";
 import { DeletedUnread } from "./deleted_unread.ts";
 import { GroupWatch } from "./group_watch.ts";
 import { obstacleOf, type ObstacleSources } from "./obstacle.ts";
 
-const HOUR_MS = 3_600_000;
 /** For each kind, a response holds the symptoms with the most messages. */
 const MAX_SYMPTOMS_PER_KIND = 1000;
 
@@ -106,7 +106,8 @@ export class Health {
       groups: parts.groups,
       lite: parts.lite,
       isCopy,
-      retentionMs: (topic = "") => parts.store.retention.rules.msOf(topic) ?? this.retentionMs ?? Infinity,
+      retentionMs: (topic = "") =>
+        parts.store.retention.rules.keptMsOf(topic) ?? this.retentionMs ?? Infinity,
     });
     onStop(() => this.groups.stop());
   }
@@ -117,8 +118,7 @@ export class Health {
 
   /** Undefined if tiered storage keeps messages forever. */
   get retentionMs(): number | undefined {
-    const { fileReservedHours, tiers } = this.#parts.settings();
-    const ms = Math.max(fileReservedHours * HOUR_MS, tiers?.retentionMs ?? 0);
+    const ms = defaultRetentionMs(this.#parts.settings());
     return Number.isFinite(ms) ? ms : undefined;
   }
 

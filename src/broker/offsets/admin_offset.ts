@@ -30,6 +30,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
+import { isRetryTopicOf } from "../../protocol/message/copies.ts";
 import { normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { slicedBody, withinFrame } from "../state/text_parts.ts";
 import type { MessageStore } from "../../store/message_store.ts";
@@ -57,6 +58,8 @@ export interface AdminOffsetOptions {
     consumerGroup(group: string): { readonly isBroadcast: boolean } | undefined;
   };
   queues: Pick<MessageStore, "minOffset" | "maxOffset" | "storeTimestampOf" | "earliestTimestampOf">;
+  /** Gives a group another's unfinished retries of these topics. */
+  cloneCopies: (from: string, to: string, topics: ReadonlySet<string>) => Promise<void>;
   /** Undefined unless the group pops from the queue. */
   popProgressOf: (topic: string, group: string, queueId: number) => PopProgress | undefined;
   /** Messages per second that a group gets from a topic. */
@@ -177,18 +180,22 @@ class OffsetAdmin {
     return { code: ResponseCode.SUCCESS, body: encodeConsumeTimeSpans(spans) };
   }
 
-  cloneOffset(request: Request): Response {
+  async cloneOffset(request: Request): Promise<Response> {
     const { srcGroup, destGroup, topic, offline } = cloneOffsetRequest.decode(request.fields);
     const { offsets, groups } = this.#options;
     if (broadcasts(groups?.get(destGroup))) {
       throw refused(`${destGroup} broadcasts, so each of its members has its own offsets`);
     }
-    for (const name of topic === "" ? offsets.topicsOf(srcGroup) : [topic]) {
+    const consumed = offsets.topicsOf(srcGroup).filter((name) => !isRetryTopicOf(name, srcGroup));
+    const cloned = new Set<string>();
+    for (const name of topic === "" ? consumed : [topic]) {
       if (this.#options.topics.get(name) === undefined) continue;
       if (!offline && !isStillSubscribed(this.#options.clients, srcGroup, name)) continue;
       offsets.clone(srcGroup, destGroup, name);
+      cloned.add(name);
       logger.info("cloned offsets in {name} from {srcGroup} to {destGroup}", { name, srcGroup, destGroup });
     }
+    await this.#options.cloneCopies(srcGroup, destGroup, cloned);
     return { code: ResponseCode.SUCCESS };
   }
 

@@ -17,7 +17,6 @@ import {
   resetOffsetRequest,
 } from "../../protocol/headers/admin_offset.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
-import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
@@ -33,7 +32,15 @@ export interface AdminResetOptions {
   brokerName: string;
   topics: { get(topic: string): TopicConfig | undefined };
   groups: { has(group: string): boolean };
-  offsets: Pick<ConsumerOffsets, "query" | "reset">;
+  offsets: Pick<ConsumerOffsets, "query">;
+  /** See `resetExtras` for the last argument. */
+  resetQueue(
+    queue: { topic: string; group: string; queueId: number },
+    offset: number,
+    keepsPending: boolean,
+  ): void;
+  /** Skips the POP retries that a group has of a topic. */
+  passRetries(group: string, topic: string): Promise<void>;
   clients: { consumerGroup(group: string): { members: readonly { connection: Connection }[] } | undefined };
   queues:
     & Pick<MessageStore, "minOffset" | "maxOffset" | "offsetByTime">
@@ -66,7 +73,7 @@ async function resetWithTiers(options: AdminResetOptions, request: Request): Pro
       ids.map(async (id) => found.set(id, await queues.offsetInTiers!(topic, id, timestamp, "LOWER"))),
     );
   }
-  return resetOffset({
+  return await resetOffset({
     ...options,
     queues: {
       minOffset: (...queue) => queues.minOffset(...queue),
@@ -76,16 +83,15 @@ async function resetWithTiers(options: AdminResetOptions, request: Request): Pro
   }, request);
 }
 
-function resetOffset(options: AdminResetOptions, request: Request): Response {
+async function resetOffset(options: AdminResetOptions, request: Request): Promise<Response> {
   const header = resetOffsetRequest.decode(request.fields);
   const { topic, group } = header;
   const config = options.topics.get(topic);
   if (config === undefined) {
     throw new ResponseError(ResponseCode.TOPIC_NOT_EXIST, `Topic ${topic} does not exist`);
   }
-  const { skipsRetries = header.queueId < 0 && header.isForce } = resetExtras.decode(request.fields);
   const offsets = options.serverSide()
-    ? resetHere(options, header, config, skipsRetries)
+    ? await resetHere(options, header, config, request)
     : resetAtClients(options, header, config, request);
   const positions = offsets.map(([{ queueId }, offset]) => [queueId, offset]);
   const peer = formatAddress(request.connection.remote);
@@ -95,44 +101,38 @@ function resetOffset(options: AdminResetOptions, request: Request): Response {
 
 type Positions = [MessageQueue, number][];
 
-function resetHere(
+async function resetHere(
   options: AdminResetOptions,
   header: ResetOffsetRequest,
   config: TopicConfig,
-  skipsRetries: boolean,
-): Positions {
-  const { topic, group, queueId } = header;
+  request: Request,
+): Promise<Positions> {
+  const { topic, group, queueId, timestamp, isForce } = header;
+  const {
+    keepsPending = timestamp >= 0 && (queueId < 0 || header.offset === -1),
+    passesRetries = timestamp < 0 && queueId < 0 && isForce,
+  } = resetExtras.decode(request.fields);
   if (!options.groups.has(group)) {
     throw new ResponseError(ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, `Group ${group} does not exist`);
   }
   if (queueId >= config.readQueueNums) {
     throw refused(`The topic ${topic} has no queue ${queueId}: it has ${config.readQueueNums} read queues`);
   }
-  const reset = (name: string): Positions => {
-    const positions: Positions = queueId >= 0
+  const positionsOf = (name: string): Positions =>
+    queueId >= 0
       ? [[{ brokerName: options.brokerName, queueId, topic }, targetOf(options, header)]]
       : queuesOf(config.readQueueNums).map((id) => positionByTime(options, { ...header, group: name }, id));
-    for (const [queue, offset] of positions) options.offsets.reset(name, topic, queue.queueId, offset);
-    return positions;
-  };
-  const offsets = reset(group);
-  if (offsets.length === 0) throw refused("No queues to reset.");
-  for (const name of options.memberNamesOf?.(group, topic) ?? []) reset(name);
-  if (skipsRetries) skipRetries(options, topic, group);
-  options.wakePulls(topic);
-  return offsets;
-}
-
-/** The retries of a popping group are copies of messages that a reset of all queues skips or delivers again. */
-function skipRetries(options: AdminResetOptions, topic: string, group: string): void {
-  const { topics, offsets, queues } = options;
-  for (const retryTopic of [popRetryTopicV1(topic, group), popRetryTopicV2(topic, group)]) {
-    const names = [group, ...options.memberNamesOf?.(group, retryTopic) ?? []];
-    for (const queueId of queuesOf(topics.get(retryTopic)?.readQueueNums ?? 0)) {
-      const endOffset = queues.maxOffset(retryTopic, queueId);
-      for (const name of names) offsets.reset(name, retryTopic, queueId, endOffset);
+  const names = [group, ...options.memberNamesOf?.(group, topic) ?? []];
+  const positions = names.map(positionsOf);
+  if (positions[0].length === 0) throw refused("No queues to reset.");
+  if (passesRetries) await options.passRetries(group, topic);
+  for (const [index, name] of names.entries()) {
+    for (const [{ queueId }, offset] of positions[index]) {
+      options.resetQueue({ topic, group: name, queueId }, offset, keepsPending);
     }
   }
+  options.wakePulls(topic);
+  return positions[0];
 }
 
 /** The target offset for a reset of a single queue. */

@@ -193,6 +193,11 @@ export class ConsumerOffsets {
     return this.#committed.groupsOf(topic);
   }
 
+  /** The pairs of a group and a topic that have offsets. */
+  get rowCount(): number {
+    return this.#committed.rowCount;
+  }
+
   /** The groups that have any offset. */
   groups(): string[] {
     return this.#committed.groups();

@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Tells the store how long each topic is kept, from the attributes of topics and groups. */
+import { isDeepStrictEqual } from "node:util";
+import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { groupOfName } from "../../protocol/broadcast.ts";
 import { parseLiteQueue } from "../../protocol/lite.ts";
-import { DLQ_PREFIX, isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { isRetryTopicOf, retryTopicsOf } from "../../protocol/message/copies.ts";
+import { DLQ_PREFIX, isDlqTopic, isRetryTopic, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { DLQ_RESERVE_TIME, RESERVE_TIME, retentionMsOf } from "../../protocol/retention.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import { isInternalTopic } from "../../protocol/topic_rules.ts";
@@ -10,18 +14,52 @@ import type { Groups } from "../groups/groups.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import type { Topics } from "../topics/topics.ts";
 
+const HOUR_MS = 3_600_000;
+
 type Attributes = ReadonlyMap<string, string>;
 
+/** How long the store keeps a topic that has no retention. Infinity if tiered storage keeps it forever. */
+export function defaultRetentionMs({ fileReservedHours, tiers }: BrokerSettings): number {
+  return Math.max(fileReservedHours * HOUR_MS, tiers?.retentionMs ?? 0);
+}
+
+export interface RetentionSources {
+  readonly topics: Topics;
+  readonly groups: Groups;
+  /** Says which groups consume a topic. */
+  readonly offsets: {
+    readonly dataVersion: object;
+    readonly rowCount: number;
+    groupsOf(topic: string): string[];
+    topicsOf(group: string): string[];
+  };
+  /** See `defaultRetentionMs`. */
+  readonly defaultMs: () => number;
+}
+
+/** The retentions that are set in attributes. */
+interface Configured {
+  readonly all: ReadonlyMap<string, number>;
+  readonly longestMs: number;
+  readonly ofTopics: object;
+  readonly ofGroups: object;
+}
+
 export class TopicRetentions implements RetentionRules {
+  readonly #sources: RetentionSources;
   readonly #topics: Topics;
   readonly #groups: Groups;
   /** Tables replace an attribute map when it changes. */
   readonly #parsed = new WeakMap<Attributes, number | undefined>();
-  #known: { all: Map<string, number>; longestMs: number; ofTopics: object; ofGroups: object } | undefined;
+  #known: Configured | undefined;
+  #all: ReadonlyMap<string, number> = new Map();
+  /** What `#all` was derived from. */
+  #allInputs: readonly unknown[] = [];
 
-  constructor(topics: Topics, groups: Groups) {
-    this.#topics = topics;
-    this.#groups = groups;
+  constructor(sources: RetentionSources) {
+    this.#sources = sources;
+    this.#topics = sources.topics;
+    this.#groups = sources.groups;
   }
 
   msOf(topic: string): number | undefined {
@@ -36,19 +74,48 @@ export class TopicRetentions implements RetentionRules {
     return parent === undefined ? undefined : this.msOf(parent);
   }
 
+  keptMsOf(topic: string): number | undefined {
+    return isRetryTopic(topic) ? this.all().get(topic) : this.msOf(topic);
+  }
+
   longestMs(): number {
     return this.#current().longestMs;
   }
 
   all(): ReadonlyMap<string, number> {
-    return this.#current().all;
+    const { offsets, defaultMs } = this.#sources;
+    const inputs = [this.#current(), offsets.dataVersion, offsets.rowCount, defaultMs()];
+    if (inputs.every((input, index) => input === this.#allInputs[index])) return this.#all;
+    this.#allInputs = inputs;
+    const all = new Map([...this.#ofRetryTopics(), ...this.#current().all]);
+    if (!isDeepStrictEqual(all, this.#all)) this.#all = all;
+    return this.#all;
+  }
+
+  /** A retry must last as long as its original would, and a resent letter as long as its dead letter would. */
+  #ofRetryTopics(): Map<string, number> {
+    const { offsets, defaultMs } = this.#sources;
+    const kept = new Map<string, number>();
+    const keep = (retryTopics: readonly string[], ms: number) => {
+      for (const topic of retryTopics) {
+        if (this.#topics.table.has(topic)) kept.set(topic, Math.max(ms, kept.get(topic) ?? 0));
+      }
+    };
+    for (const [topic, ms] of this.#current().all) {
+      if (ms <= defaultMs()) continue;
+      for (const name of offsets.groupsOf(topic)) keep(retryTopicsOf(topic, groupOfName(name)), ms);
+      if (!isDlqTopic(topic)) continue;
+      const group = topic.slice(DLQ_PREFIX.length);
+      keep([retryTopicOf(group), ...offsets.topicsOf(group).filter((one) => isRetryTopicOf(one, group))], ms);
+    }
+    return kept;
   }
 
   isDelivered(topic: string): boolean {
     return !isInternalTopic(topic) && !isDlqTopic(topic);
   }
 
-  #current() {
+  #current(): Configured {
     const [ofTopics, ofGroups] = [this.#topics.dataVersion, this.#groups.dataVersion];
     if (this.#known?.ofTopics === ofTopics && this.#known.ofGroups === ofGroups) return this.#known;
     const all = new Map<string, number>();

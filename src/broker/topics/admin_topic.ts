@@ -35,7 +35,7 @@ import { refused, ResponseError } from "../../protocol/response_error.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import { metadataPage } from "../state/metadata_page.ts";
 import { slicedJsonResponse } from "../state/text_parts.ts";
-import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { isSharedRetryTopic, popRetryTopicsOf } from "../../protocol/message/copies.ts";
 import { requireTopicName } from "../../protocol/topic_name.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { isCompacted } from "./compaction.ts";
@@ -48,6 +48,7 @@ const logger = getLogger(["rmq", "broker"]);
 export interface TopicDependents {
   /** Groups that have consumed the topic. */
   groupsOf(topic: string): Iterable<string>;
+  hasGroup(group: string): boolean;
   /** Deletes a topic's consumer offsets, queues and statistics. */
   forget(topic: string): void;
   /** Makes it durable that the forgotten topics' messages are deleted. @throws ResponseError */
@@ -186,7 +187,7 @@ function deleteTopics(options: AdminTopicOptions, request: Request, topics: read
     if (topic.trim() === "") throw invalid("The specified topic is blank.");
     if (options.protectSystemTopics() && options.topics.isSystemTopic(topic)) throw conflict(topic);
   }
-  const names = topics.flatMap((topic) => [topic, ...popRetryTopicsOf(options, topic)]);
+  const names = topics.flatMap((topic) => [topic, ...ownRetryTopics(options, topic)]);
   // The table last: after a crash, a recreated topic must find neither old offsets nor old messages.
   for (const name of names) options.belongings.forget(name);
   options.belongings.keepDeletions?.();
@@ -197,11 +198,13 @@ function deleteTopics(options: AdminTopicOptions, request: Request, topics: read
   return SUCCESS;
 }
 
-/** The retry topics that hold this topic's popped but unacknowledged messages. */
-function popRetryTopicsOf({ topics, belongings }: AdminTopicOptions, topic: string): string[] {
-  return [...belongings.groupsOf(topic)]
-    .flatMap((group) => [`${retryTopicOf(group)}_${topic}`, `${retryTopicOf(group)}+${topic}`])
-    .filter((name) => topics.get(name) !== undefined);
+/** The retry topics that hold this topic's popped but unacknowledged messages, and no others. */
+function ownRetryTopics({ topics, belongings }: AdminTopicOptions, topic: string): string[] {
+  return [...belongings.groupsOf(topic)].flatMap((group) =>
+    popRetryTopicsOf(topic, group).filter((name) =>
+      topics.get(name) !== undefined && !isSharedRetryTopic(name, group, belongings)
+    )
+  );
 }
 
 async function allTopicConfig(options: AdminTopicOptions, request: Request): Promise<Response> {

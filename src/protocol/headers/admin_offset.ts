@@ -41,8 +41,11 @@ export const cloneOffsetRequest = header({
   offline: bool,
 });
 
-/**
- * An rmq extension to INVOKE_BROKER_TO_RESET_OFFSET, ignored by Apache: whether the group's POP retries of the
- * topic are skipped. By default they are, if the request forces all queues.
- */
-export const resetExtras = header({ skipsRetries: optional(bool) });
+/** An rmq extension to INVOKE_BROKER_TO_RESET_OFFSET, ignored by Apache. */
+export const resetExtras = header({
+  /** Earlier messages that are popped and not acknowledged stay. By default they do, in a reset to a time. */
+  keepsPending: optional(bool),
+  /** The group's POP retries of the topic are skipped. By default they are, if all queues are forced to their end. */
+  passesRetries: optional(bool),
+});
+export type ResetExtras = HeaderOf<typeof resetExtras>;

@@ -19,6 +19,7 @@ const MAX_STALE_MS = 60_000;
 
 const NO_RULES: RetentionRules = {
   msOf: () => undefined,
+  keptMsOf: () => undefined,
   longestMs: () => 0,
   all: () => new Map(),
   isDelivered: () => false,

@@ -39,7 +39,7 @@ export class RetentionNote {
   }
 
   msOf(topic: string): number | undefined {
-    return this.#lost.get(topic)?.ms ?? this.#options.rules().msOf(topic);
+    return this.#lost.get(topic)?.ms ?? this.#options.rules().keptMsOf(topic);
   }
 
   get longestMs(): number {
@@ -62,7 +62,7 @@ export class RetentionNote {
       throw error;
     });
     for (const [topic, ms] of parse(text, objects)) {
-      const foundMs = rules().msOf(topic);
+      const foundMs = rules().keptMsOf(topic);
       if (ms > (foundMs ?? retentionMs)) this.#lost.set(topic, { ms, foundMs });
     }
     this.#savedText = text;
@@ -86,7 +86,7 @@ export class RetentionNote {
     if (clock.monotonicMs() >= this.#lostUntilMs) this.#lost.clear();
     this.#longestLostMs = 0;
     for (const [topic, { ms, foundMs }] of this.#lost) {
-      if (rules().msOf(topic) !== foundMs) this.#lost.delete(topic);
+      if (rules().keptMsOf(topic) !== foundMs) this.#lost.delete(topic);
       else this.#longestLostMs = Math.max(this.#longestLostMs, ms);
     }
   }

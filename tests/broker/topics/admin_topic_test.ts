@@ -43,6 +43,7 @@ function started(given: { metadataPageCount: number | undefined } = { metadataPa
     topics,
     belongings: {
       groupsOf: (topic) => topic === "T" ? ["G"] : [],
+      hasGroup: (group) => group === "G",
       forget: (topic) => events.push(`forget ${topic} ${topics.has(topic)}`),
       addQueues: () => {},
     },

@@ -19,6 +19,7 @@ export async function open(
   const store = await site.open(name, given, tierMs);
   store.retention.rules = {
     msOf: (topic) => retentions.get(topic),
+    keptMsOf: (topic) => retentions.get(topic),
     longestMs: () => Math.max(0, ...retentions.values()),
     all: () => retentions,
     isDelivered: () => true,

@@ -7,12 +7,13 @@ import type { Clock } from "../../../base/loop/clock.ts";
 import type { TopicConfig } from "../../../protocol/bodies/topic_config.ts";
 import { broadcasts, isReadByEach } from "../../../protocol/broadcast.ts";
 import { PopInitMode, type PopRequest } from "../../../protocol/headers/pop.ts";
-import { popRetryTopicV1, popRetryTopicV2 } from "../../../protocol/message/retry_topic.ts";
+import { popRetryTopicsOf } from "../../../protocol/message/copies.ts";
 import { POP_FROM, popFromMs } from "../../../protocol/pop_start.ts";
 import type { Groups } from "../../groups/groups.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import { NO_OFFSET } from "../../offsets/offset_table.ts";
 import { isCompacted } from "../../topics/compaction.ts";
+import type { GroupQueue, Leased } from "../cursors/cursor.ts";
 import type { Cursors } from "../cursors/cursors.ts";
 import { firstSince, type GroupStartsOptions } from "../group_starts.ts";
 import type { BroadcastMember, Members } from "./members.ts";
@@ -59,9 +60,9 @@ export function startMember(
   const { group, name } = member;
   if (offsets.queuesOf(name, topic) === undefined) {
     if (!cursors.isWritable) return undefined;
-    startInTopic(options, config, member, startMsOf(options, config, request, sentMs));
+    startInTopic(options, config, member, request, sentMs);
   }
-  for (const retryTopic of [popRetryTopicV1(topic, group), popRetryTopicV2(topic, group)]) {
+  for (const retryTopic of popRetryTopicsOf(topic, group)) {
     const retryConfig = topics.get(retryTopic);
     if (retryConfig === undefined || offsets.queuesOf(name, retryTopic) !== undefined) continue;
     if (!cursors.isWritable) return undefined;
@@ -71,54 +72,90 @@ export function startMember(
 }
 
 function startInTopic(
-  { store, cursors, members }: MemberStartOptions,
-  { topicName: topic, readQueueNums }: TopicConfig,
+  options: MemberStartOptions,
+  config: TopicConfig,
   { group, name }: BroadcastMember,
-  timeMs: number,
+  request: Joining,
+  sentMs: number,
 ): void {
+  const { clock, store, cursors, members } = options;
+  const { topicName: topic, readQueueNums } = config;
+  const queueIds = Array.from({ length: readQueueNums }, (_, queueId) => queueId);
   // What the group had left to do when it began to broadcast goes to its first member.
   const isFirst = members.of(group, topic).length === 0;
-  const starts = Array.from({ length: readQueueNums }, (_, queueId) => {
-    const left = isFirst ? cursors.floorOf(topic, group, queueId) : NO_OFFSET;
-    const offset = left === NO_OFFSET ? firstSince(store, topic, queueId, timeMs) : left;
-    return Math.min(offset, store.maxOffset(topic, queueId));
-  });
-  starts.forEach((offset, queueId) => cursors.open({ topic, group: name, queueId }, offset));
+  if (isFirst) {
+    const offsets = queueIds.map((queueId) => cursors.nextOf(topic, group, queueId));
+    members.noteTakeover(group, topic, { timeMs: clock.nowMs(), offsets });
+  }
+  const joinedMs = joinedMsOf(options, request, sentMs);
+  const timeMs = Math.min(joinedMs, historyMsOf(options, config, request));
+  // A client that was there while the group shared must not get again what the group got then.
+  const takeover = members.takeoverOf(group, topic);
+  const wasThere = takeover !== undefined && joinedMs + MARGIN_MS < takeover.timeMs;
+  const popped = wasThere && !isCompacted(config) ? takeover.offsets : [];
+  for (const queueId of queueIds) {
+    const queue = { topic, group: name, queueId };
+    if (isFirst && cursors.floorOf(topic, group, queueId) !== NO_OFFSET) takeOver(options, queue, [group]);
+    else {
+      const offset = Math.max(firstSince(store, topic, queueId, timeMs), popped[queueId] ?? 0);
+      cursors.open(queue, Math.min(offset, store.maxOffset(topic, queueId)));
+    }
+  }
   if (isFirst) members.follow(group, topic);
 }
 
+/** Gives a member exactly the messages of a queue that one of the `readers`, a group or members, has not finished. */
+function takeOver(options: MemberStartOptions, queue: GroupQueue, readers: readonly string[]): void {
+  const { clock, store, cursors } = options;
+  const { topic, queueId } = queue;
+  const nexts = readers.map((name) => Math.max(0, cursors.nextOf(topic, name, queueId)));
+  const next = Math.min(store.maxOffset(topic, queueId), ...nexts);
+  const theirs = readers.flatMap((name) => cursors.find(topic, name, queueId) ?? []);
+  // The earlier holders can't acknowledge for this member, so their leases end, and cost no attempt.
+  const ended = { dueMs: clock.monotonicMs(), isSuspended: true, renewalMs: 0, inherited: undefined };
+  const leases = [...new Map(theirs.flatMap(({ pending }) => [...pending]))]
+    .filter(([offset]) => offset < next)
+    .sort(([one], [other]) => one - other)
+    .map(([offset, lease]): Leased => [offset, { ...lease, ...ended }]);
+  const cursor = cursors.open(queue, leases[0]?.[0] ?? next);
+  if (leases.length === 0) return;
+  cursor.isOrdered = theirs[0].isOrdered;
+  cursors.lease(cursor, next, leases);
+}
+
 /**
- * A retry topic holds resent dead letters, and the retries from when the group shared. A member gets those that the
- * slowest one has not finished. All members of `origin` start together, so that a quick one takes none from the others.
+ * A retry topic holds resent dead letters, and the retries from when the group shared. A member gets those that
+ * another has not finished. All members of `origin` start together, so that a quick one takes none from the others.
  */
 function startInRetries(
-  { store, offsets, cursors, members }: MemberStartOptions,
+  options: MemberStartOptions,
   { topicName: topic, readQueueNums }: TopicConfig,
   group: string,
   origin: string,
 ): void {
+  const { offsets, members } = options;
   const counted = members.counted(group, topic).map(({ name }) => name);
   const readers = counted.length > 0 ? counted : [group];
   const starting = members.of(group, origin).filter(({ name }) => !offsets.queuesOf(name, topic));
   for (let queueId = 0; queueId < readQueueNums; queueId++) {
-    const floor = Math.min(...readers.map((name) => cursors.floorOf(topic, name, queueId)));
-    const offset = Math.min(Math.max(0, floor), store.maxOffset(topic, queueId));
-    for (const { name } of starting) cursors.open({ topic, group: name, queueId }, offset);
+    for (const { name } of starting) takeOver(options, { topic, group: name, queueId }, readers);
   }
   members.follow(group, topic);
 }
 
-function startMsOf(
-  { clock, groups }: MemberStartOptions,
-  config: TopicConfig,
-  { consumerGroup, joinedTime, bornTime, initMode }: Joining,
+/** The time from which the request or the group asks for earlier messages; Infinity if neither does. */
+function historyMsOf({ groups }: MemberStartOptions, config: TopicConfig, request: Joining): number {
+  if (request.initMode === PopInitMode.MIN || isCompacted(config)) return 0;
+  return popFromMs(groups.get(request.consumerGroup)?.attributes.get(POP_FROM)) ?? Infinity;
+}
+
+function joinedMsOf(
+  { clock }: MemberStartOptions,
+  { joinedTime, bornTime }: Joining,
   sentMs: number,
 ): number {
-  if (initMode === PopInitMode.MIN || isCompacted(config)) return 0;
   const sentTimeMs = clock.nowMs() - Math.ceil(clock.monotonicMs() - sentMs);
   // Both times of the request are by its sender's clock.
   const ageMs = joinedTime === undefined ? 0 : (bornTime || sentTimeMs) - joinedTime;
-  const joinedMs = sentTimeMs - Math.min(Math.max(0, ageMs), MAX_AGE_MS) - MARGIN_MS;
-  const fromMs = popFromMs(groups.get(consumerGroup)?.attributes.get(POP_FROM)) ?? Infinity;
-  return fromMs < joinedMs ? fromMs : joinedMs;
+  return sentTimeMs - Math.min(Math.max(0, ageMs), MAX_AGE_MS) - MARGIN_MS;
 }

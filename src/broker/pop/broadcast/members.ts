@@ -62,11 +62,20 @@ export interface BroadcastMember {
   graceMs: number;
 }
 
+/** Where a group that shared had come to in a topic when its first member began to read it. */
+export interface Takeover {
+  readonly timeMs: number;
+  /** By queue id: the first offset that the group had not popped, or `NO_OFFSET`. */
+  readonly offsets: readonly number[];
+}
+
 export class Members {
   readonly #options: MembersOptions;
   /** The members, by group and client id. */
   readonly #groups = new Map<string, Map<string, BroadcastMember>>();
   readonly #clientIds = new WeakMap<Clients, ReadonlySet<string>>();
+  /** By a group's members, and topic. A restart forgets them, which only repeats messages. */
+  readonly #takeovers = new WeakMap<object, Map<string, Takeover>>();
   #count = 0;
   #sweepCount = 0;
   #timer: Timer | undefined;
@@ -119,6 +128,17 @@ export class Members {
     member.seenMs = this.#options.clock.monotonicMs();
     member.graceMs = this.#isConnected(member) ? 0 : member.graceMs || POLL_MS;
     return member;
+  }
+
+  /** @param group must have a member */
+  noteTakeover(group: string, topic: string, takeover: Takeover): void {
+    const members = this.#groups.get(group)!;
+    this.#takeovers.set(members, (this.#takeovers.get(members) ?? new Map()).set(topic, takeover));
+  }
+
+  takeoverOf(group: string, topic: string): Takeover | undefined {
+    const members = this.#groups.get(group);
+    return members && this.#takeovers.get(members)?.get(topic);
   }
 
   /** Notes that these clients are connected to a proxy. */

@@ -39,7 +39,9 @@ const show = adminCommand({
 const clone = adminCommand({
   name: "clone",
   summary: "Copy consumer offsets from one group to another",
-  help: "Stop the consumers of TO first, or they will overwrite the copied offsets.",
+  help:
+    "Stop the consumers of TO first, or they will overwrite the copied offsets. On rmq's brokers, TO also " +
+    "gets the retries that FROM has not finished.",
   operands: [
     { name: "FROM", kind: "group" },
     { name: "TO", kind: "group" },

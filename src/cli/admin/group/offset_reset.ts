@@ -39,7 +39,8 @@ export const offsetResetCommand = adminCommand({
   summary: "Reset a group's consumer offsets in a topic",
   help: "Shows the new offsets before asking to confirm. On 5.x brokers (with useServerSideResetOffset, " +
     "the default) consumers can stay connected. Apache 4.9 can reset connected consumers only by time " +
-    "and for a whole topic; for anything else, stop them first.",
+    "and for a whole topic; for anything else, stop them first. Retries stay, " +
+    "unless all queues go to latest; resent dead letters always do.",
   operands: [groupOperand, topicOperand],
   options,
   examples: [
@@ -47,7 +48,8 @@ export const offsetResetCommand = adminCommand({
     ["offset reset billing orders --to latest --dry-run", "Show how many messages would be skipped"],
     ["offset reset billing orders --to 1207 --queue 3 -b broker-a", "Set the offset of one queue"],
   ],
-  json: `{"group", "topic", "isDryRun", "queues": [{"broker", "queueId", "from", "to"}], "failures"}`,
+  json: `{"group", "topic", "isDryRun", "queues": [{"broker", "queueId", "from", "to"}],
+  "replayed", "skipped", "skippedRetries", "failures"}`,
   run: reset,
 });
 
@@ -59,9 +61,9 @@ async function reset(context: Context<typeof options>): Promise<void> {
   const queueId = numberOption("--queue", given.queue, undefined);
   const request = { group, topic, target, queueId, isRewindOnly: given["rewind-only"] };
   const plan = await previewOffsetReset(cluster, request, given);
-  const { moves } = plan;
+  const { moves, replayed, skipped, skippedRetries } = plan;
   const isDryRun = given["dry-run"];
-  const json = { group, topic, isDryRun, queues: moves.map(moveJson) };
+  const json = { group, topic, isDryRun, queues: moves.map(moveJson), replayed, skipped, skippedRetries };
   if (!out.isJson && moves.length > 0) await showPlan(context, plan);
   // The plan is empty if no broker could resolve the target; `failures` has the reasons.
   if (isDryRun || moves.length === 0) {
@@ -94,7 +96,7 @@ function moveJson({ broker, queueId, from, to }: Move) {
 
 async function showPlan(
   { out }: Context<typeof options>,
-  { moves, replayed, skipped }: OffsetReset,
+  { moves, replayed, skipped, skippedRetries }: OffsetReset,
 ): Promise<void> {
   await out.table({
     columns: [
@@ -108,5 +110,8 @@ async function showPlan(
       return [broker.name, queueId, from, to, to === from ? "-" : to > from ? `+${to - from}` : to - from];
     }),
   });
-  await out.line(out.colour(`${counted(replayed, "message")} to replay, ${skipped} to skip`, "dim"));
+  const retries = skippedRetries > 0 ? `, including ${skippedRetries} in retry topics` : "";
+  await out.line(
+    out.colour(`${counted(replayed, "message")} to replay, ${skipped} to skip${retries}`, "dim"),
+  );
 }

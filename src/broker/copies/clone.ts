@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A group that takes over another's offsets also needs its unfinished copies, whose originals lie before them. */
+import { popRetryTopicsOf } from "../../protocol/message/copies.ts";
+import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
+import { asResponseError } from "../durability/put_outcome.ts";
+import type { CopyParts } from "./parts.ts";
+import { storeForPops, storeForPulls } from "./store_copy.ts";
+import { copiesIn, type Unfinished, unfinishedRetries } from "./unfinished.ts";
+
+/**
+ * Call it in the turn in which the offsets are cloned: the source may be running.
+ * @param topics those whose offsets were cloned
+ * @throws ResponseError, and read errors
+ */
+export async function cloneCopies(
+  parts: CopyParts,
+  from: string,
+  to: string,
+  topics: ReadonlySet<string>,
+): Promise<void> {
+  if (from === to || topics.size === 0) return;
+  const popped = unfinishedRetries(
+    parts,
+    from,
+    [...topics].flatMap((topic) => popRetryTopicsOf(topic, from)),
+  );
+  const pulled = [...unfinishedRetries(parts, from, [retryTopicOf(from)]), ...delayedRetries(parts, from)];
+  let count = 0;
+  try {
+    for (const [queues, storeCopy] of [[popped, storeForPops], [pulled, storeForPulls]] as const) {
+      for (const queue of queues) {
+        for await (const { record, origin } of copiesIn(parts, queue)) {
+          if (origin === undefined || !topics.has(origin)) continue;
+          storeCopy(parts, to, origin, record);
+          count++;
+        }
+      }
+    }
+    if (count > 0) await parts.pop.cursors.flush();
+  } catch (error) {
+    throw asResponseError(error);
+  }
+}
+
+/** The retries of a group that pulls wait out their delay among all other messages with a delay level. */
+function delayedRetries({ topics, delay }: CopyParts, group: string): Unfinished[] {
+  if (!topics.has(retryTopicOf(group))) return [];
+  return delay.progress().map(({ level, offset, maxOffset }) => (
+    { topic: SCHEDULE_TOPIC, group, queueId: level - 1, pending: [], next: offset, end: maxOffset }
+  ));
+}

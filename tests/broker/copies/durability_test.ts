@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Copies outlast the log as their originals do. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type BrokerSet, newBrokerSet } from "../../harness/broker_set.ts";
+import { eventually } from "../../harness/until.ts";
+import { expire, EXPIRING } from "../retention/steps.ts";
+import { Copies } from "./steps.ts";
+
+function onMaster(run: (copies: Copies, set: BrokerSet) => Promise<void>) {
+  return async () => {
+    const set = await newBrokerSet(...EXPIRING, "messageDelayLevel=1s");
+    const copies = new Copies(set.nameServer.address, set.master.address, "broker-a");
+    try {
+      await set.master.start();
+      await run(copies, set);
+    } finally {
+      copies.close();
+      await set.stop();
+    }
+  };
+}
+
+async function restart({ master }: BrokerSet): Promise<void> {
+  await master.stop();
+  await master.start();
+}
+
+test(
+  "retries of a topic with a long retention outlast the log, and other retries don't",
+  onMaster(async (copies, set) => {
+    await copies.create("kept", "--retention", "365d");
+    await copies.create("plain");
+    for (const topic of ["kept", "plain"]) await copies.failPopped(topic, ["popped"]);
+    await copies.sendBack("kept", ["pulled"], 1, "pulling");
+    await eventually(async () => await copies.storedCount("%RETRY%pulling") === 1);
+    await expire(set, set.master);
+    await restart(set);
+    await expire(set, set.master);
+    assert.deepEqual([await copies.drain("kept"), await copies.drain("plain")], [["popped", "pulled"], []]);
+    assert.deepEqual(await copies.pull(1, "kept", "pulling"), ["kept pulled"]);
+  }),
+);
+
+test(
+  "resent dead letters last as long as the letters do",
+  onMaster(async (copies, set) => {
+    await copies.create("orders");
+    await copies.rmq.ok("group", "update", "orders", "--dlq-retention", "30d");
+    await copies.sendBack("orders", ["letter"], -1);
+    await copies.rmq.ok("dlq", "resend", "orders", "--all", "-y");
+    await expire(set, set.master);
+    assert.deepEqual(await copies.drain("orders"), ["letter"]);
+  }),
+);

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What resets, clones, changes of mode and deletions do with a group's retries and resent dead letters. */
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { RequestCode } from "../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
+import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
+import { eventually, until } from "../../harness/until.ts";
+import { Copies } from "./steps.ts";
+
+let clusters: TestCluster[];
+let a: Copies;
+let b: Copies;
+
+before(async () => {
+  const levels = "messageDelayLevel=1s 1h";
+  const first = await startTestCluster(levels);
+  const nameServers = first.nameServer.address;
+  clusters = [first, await startTestCluster(levels, "brokerName=second", `namesrvAddr=${nameServers}`)];
+  [a, b] = clusters.map(({ broker }) => new Copies(nameServers, broker.address, broker.name));
+});
+
+after(async () => {
+  for (const one of [a, b]) one.close();
+  for (const cluster of clusters.reverse()) await cluster.stop();
+});
+
+/** A time after all messages so far, and before all later ones. */
+async function now(): Promise<number> {
+  const timeMs = Date.now() + 1;
+  await until(() => Date.now() > timeMs);
+  return timeMs;
+}
+
+const reset = (name: string, ...options: string[]) =>
+  a.rmq.ok("offset", "reset", name, name, "-y", ...options);
+
+function resetLikeMqadmin(name: string, timestamp: number) {
+  const fields = { topic: name, group: name, timestamp: String(timestamp), isForce: "true" };
+  return a.requests.ask(RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, fields);
+}
+
+async function resendLetters(name: string, bodies: string[]): Promise<void> {
+  await a.sendBack(name, bodies, -1);
+  await a.rmq.ok("dlq", "resend", name, "--all", "-y");
+}
+
+describe("a reset", () => {
+  test("to a time after the originals keeps their retries, on every set", async () => {
+    await a.create("time");
+    for (const one of [a, b]) await one.failPopped("time", ["x", "y"]);
+    assert.match(await reset("time", "--to", `@${await now()}`), /0 messages to replay, 0 to skip\n/);
+    for (const one of [a, b]) assert.deepEqual(await one.drain("time"), ["x", "y"]);
+  });
+
+  test("by Apache's tools keeps retries, unless it is to the end", async () => {
+    await a.create("apache");
+    await a.failPopped("apache", ["kept"]);
+    await resetLikeMqadmin("apache", await now());
+    assert.deepEqual(await a.drain("apache"), ["kept"]);
+    await a.failPopped("apache", ["skipped"]);
+    await resetLikeMqadmin("apache", -1);
+    assert.deepEqual(await a.drain("apache"), []);
+  });
+
+  for (const tool of ["rmq", "mqadmin"]) {
+    test(`by ${tool} to a time keeps an earlier message that waits out its delay`, async () => {
+      await a.create(tool);
+      await a.requests.send(tool, ["failed", "done"]);
+      const timeMs = await now();
+      await a.requests.send(tool, ["again"]);
+      const [failed, ...others] = await a.pop(tool);
+      for (const message of others) await a.requests.ack(message, tool);
+      if (tool === "mqadmin") await resetLikeMqadmin(tool, timeMs);
+      else assert.match(await reset(tool, "--to", `@${timeMs}`), /1 message to replay, 0 to skip/);
+      assert.deepEqual(await a.drain(tool), ["again"]);
+      await a.requests.changeInvisibleTime(failed, tool, 0);
+      assert.deepEqual(await a.drainUntil(1, tool), ["failed"]);
+    });
+  }
+
+  test("to an offset skips the unfinished messages before it, and counts only these", async () => {
+    await a.create("offset");
+    await a.requests.send("offset", ["stuck", "done", "again"]);
+    for (const message of (await a.pop("offset")).slice(1)) await a.requests.ack(message, "offset");
+    assert.match(await reset("offset", "--to", "2", "-b", a.brokerName), /1 message to replay, 1 to skip/);
+    assert.deepEqual(await a.drain("offset"), ["again"]);
+    assert.equal((await a.rmq.json("group", "lag", "offset")).lag, 0);
+  });
+
+  test("to the end skips retries and says so, but keeps resent dead letters", async () => {
+    await a.create("end");
+    for (const one of [a, b]) await one.failPopped("end", ["x", "y"]);
+    await resendLetters("end", ["letter"]);
+    const { skipped, skippedRetries } = await a.rmq.json(
+      "offset",
+      "reset",
+      "end",
+      "end",
+      "--to",
+      "latest",
+      "--dry-run",
+    );
+    assert.deepEqual([skipped, skippedRetries], [4, 4]);
+    assert.match(await reset("end", "--to", "latest"), /4 to skip, including 4 in retry topics/);
+    assert.match(await reset("end", "--to", "latest"), / 0 to skip\n/);
+    assert.deepEqual([await a.drain("end"), await b.drain("end")], [["letter"], []]);
+  });
+});
+
+describe("a clone", () => {
+  test("gets the retries and resent letters that its source has not finished", async () => {
+    await a.create("source");
+    await a.failPopped("source", ["done"]);
+    await a.drain("source");
+    for (const one of [a, b]) await one.failPopped("source", ["retry"]);
+    await resendLetters("source", ["letter"]);
+    await a.rmq.ok("offset", "clone", "source", "clone", "-y");
+    for (const group of ["clone", "source"]) {
+      assert.deepEqual(await a.drain("source", group), ["letter", "retry"]);
+      assert.deepEqual(await b.drain("source", group), ["retry"]);
+    }
+    assert.equal((await a.rmq.json("group", "lag", "clone")).lag, 0);
+  });
+
+  test("of a group that pulls gets the retries of the topic, also those that wait out their delay", async () => {
+    await a.create("pulled");
+    await a.create("other");
+    await a.sendBack("pulled", ["due"], 1);
+    await a.sendBack("other", ["of another topic"], 1, "pulled");
+    await a.sendBack("pulled", ["delayed"], 2);
+    await eventually(async () => await a.storedCount("%RETRY%pulled") === 2);
+    await a.rmq.ok("offset", "clone", "pulled", "pulling", "pulled", "-y");
+    assert.equal(await a.storedCount("%RETRY%pulling"), 2);
+    assert.deepEqual(await a.pull(2, "pulled", "pulling"), ["pulled delayed", "pulled due"]);
+  });
+});
+
+describe("a group that changes its way to consume", () => {
+  test("pulls the retries that it has left as a group that pops, on every set", async () => {
+    await a.create("toPull");
+    await a.failPopped("toPull", ["held", "done"]);
+    await a.requests.ack((await a.pop("toPull"))[1], "toPull");
+    await b.failPopped("toPull", ["waiting"]);
+    await a.rmq.ok("group", "mode", "toPull", "toPull", "pull");
+    assert.deepEqual(await a.pull(2, "toPull"), ["toPull held", "toPull waiting"]);
+    await eventually(async () => (await a.rmq.json("group", "lag", "toPull")).lag === 0);
+  });
+
+  test("pops the retries that it has left as a group that pulls", async () => {
+    await a.create("toPop");
+    await a.create("gone");
+    await a.sendBack("gone", ["orphan"], 1, "toPop");
+    await a.sendBack("toPop", ["x", "y"], 1);
+    await a.rmq.ok("topic", "delete", "gone", "-y");
+    assert.deepEqual(await a.drainUntil(2, "toPop"), ["x", "y"]);
+    await eventually(async () => (await a.rmq.json("group", "lag", "toPop")).lag === 0);
+    assert.equal(await a.storedCount("%DLQ%toPop"), 1);
+  });
+
+  test("broadcasts what was unfinished, and nothing that was acknowledged", async () => {
+    await a.create("toAll");
+    const joinedTime = String(Date.now());
+    await a.failPopped("toAll", ["retry held", "retry done"]);
+    await a.requests.send("toAll", ["held", "done"]);
+    for (const message of await a.pop("toAll")) {
+      if (message.body.endsWith("done")) await a.requests.ack(message, "toAll");
+    }
+    await a.rmq.ok("group", "update", "toAll", "--delivery", "broadcast");
+    await a.requests.send("toAll", ["new"]);
+    const popAs = async (receiver: string) =>
+      (await a.pop("toAll", "toAll", { receiver, joinedTime, initMode: "1" })).map(({ body }) => body).sort();
+    assert.deepEqual(await popAs("first"), ["held", "new", "retry held"]);
+    assert.deepEqual(await popAs("second"), ["new", "retry held"]);
+  });
+});
+
+describe("a deletion", () => {
+  const exists = async (topic: string) =>
+    (await a.requests.ask(RequestCode.GET_TOPIC_CONFIG, { topic })).code === ResponseCode.SUCCESS;
+
+  test("of a group removes its retry topics and their routes, unless its offsets stay", async () => {
+    await a.create("deleted");
+    await a.failPopped("deleted", ["kept"]);
+    await a.rmq.ok("group", "delete", "deleted", "--keep-offsets", "-y");
+    assert.deepEqual(await a.drain("deleted"), ["kept"]);
+    await a.failPopped("deleted", ["dropped"]);
+    await a.rmq.ok("group", "delete", "deleted", "-y");
+    assert.equal(await exists("%RETRY%deleted_deleted"), false);
+    assert.doesNotMatch(await a.rmq.ok("topic", "list", "--all"), /%RETRY%deleted/);
+  });
+
+  for (const kind of ["group", "topic"]) {
+    test(`of a ${kind} leaves a retry topic whose name is also another group's`, async () => {
+      const other = `${kind}_${kind}`;
+      await a.create(kind);
+      await a.failPopped(kind, ["popped"]);
+      await a.create(other);
+      await a.sendBack(other, ["pulled"], 1);
+      await eventually(async () => await a.storedCount(`%RETRY%${other}`) === 2);
+      await a.rmq.ok(kind, "delete", kind, "-y");
+      assert.equal(await a.storedCount(`%RETRY%${other}`), 2);
+    });
+  }
+});
