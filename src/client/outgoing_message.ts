@@ -45,7 +45,7 @@ export interface SendResult {
 /** W3C Trace Context and Baggage, under the names that OpenTelemetry's instrumentation of the Java clients uses. */
 export const TRACE_PROPERTIES: readonly string[] = ["traceparent", "tracestate", "baggage"];
 
-const NUMBERS = ["delayMs", "deliverAtMs", "queueId"] as const;
+const NUMBERS = ["delayMs", "deliverAtMs", "ttlMs", "queueId"] as const;
 const FIELDS: readonly string[] = [
   "topic",
   "body",
@@ -57,11 +57,19 @@ const FIELDS: readonly string[] = [
   "delayLevel",
   ...NUMBERS,
 ];
+/** The names that other clients have for our fields. */
+const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
+  ["delay", "delayMs"],
+  ["deliveryTimestamp", "deliverAtMs"],
+  ["expiration", "ttlMs"],
+  ["headers", "properties"],
+  ["ttl", "ttlMs"],
+]);
 const MAX_SEEN_NAMES = 100;
 /** The fields that need no further warning. */
 const seenNames = new Set<string>();
 
-/** Programs send received messages on, so an unknown field only warns, if it looks misspelt. @throws TypeError */
+/** Programs send received messages and their own objects, so an unknown field only warns. @throws TypeError */
 function checkMessage(message: OutgoingMessage): void {
   if (typeof message.topic !== "string") throw new TypeError("the message's topic must be a string");
   for (const name of NUMBERS) {
@@ -71,21 +79,27 @@ function checkMessage(message: OutgoingMessage): void {
       throw new TypeError(`the message's ${name} must be a number`);
     }
   }
-  // Its entries would be dropped. That of a received message holds the broker's own properties too.
+  // The broker would keep such a message for ever, as it does one with a property of that name and another meaning.
+  if (isGiven(message.ttlMs) && message.ttlMs <= 0) {
+    throw new TypeError("the message's ttlMs must be above 0");
+  }
+  // A Map's entries would be dropped. The Map of a received message holds the broker's own properties too.
   if (message.properties instanceof Map) {
     warnOnce("properties", "a message's properties are ignored: they must be an object, not a Map");
   }
   for (const name in message) {
     if (FIELDS.includes(name) || seenNames.has(name)) continue;
-    const meant = name === "delay" ? "delayMs" : nearestName(name, FIELDS);
-    warnOnce(name, meant && `a message has the unknown field ${name}; did you mean ${meant}?`);
+    const meant = OTHER_NAMES.get(name) ?? nearestName(name, FIELDS);
+    const problem = `a message has the unknown field ${name}`;
+    if (meant !== undefined) warnOnce(name, `${problem}; did you mean ${meant}?`);
+    else if (!("messageId" in message)) warnOnce(name, `${problem}, which is ignored`);
   }
 }
 
-function warnOnce(name: string, warning: string | undefined): void {
+function warnOnce(name: string, warning: string): void {
   if (seenNames.has(name) || seenNames.size >= MAX_SEEN_NAMES) return;
   seenNames.add(name);
-  if (warning !== undefined) process.emitWarning(warning);
+  process.emitWarning(warning);
 }
 
 /**
@@ -98,15 +112,23 @@ export function propertiesOf(message: OutgoingMessage): Map<string, string> {
   properties.set(Property.UNIQ_KEY, newUniqueKey());
   properties.set(Property.WAIT, "true");
   if (message.tags) properties.set(Property.TAGS, message.tags);
-  if (message.keys !== undefined) properties.set(Property.KEYS, [message.keys].flat().join(" "));
-  if (message.messageGroup !== undefined) properties.set(Property.SHARDING_KEY, message.messageGroup);
+  if (isGiven(message.keys)) properties.set(Property.KEYS, [message.keys].flat().join(" "));
+  if (isGiven(message.messageGroup)) properties.set(Property.SHARDING_KEY, message.messageGroup);
   if (message.delayLevel) properties.set(Property.DELAY, String(message.delayLevel));
-  if (message.delayMs !== undefined) properties.set(Property.TIMER_DELAY_MS, String(message.delayMs));
-  if (message.deliverAtMs !== undefined) {
-    properties.set(Property.TIMER_DELIVER_MS, String(message.deliverAtMs));
-  }
-  if (message.ttlMs !== undefined) properties.set(Property.TTL_MS, String(message.ttlMs));
+  if (isGiven(message.delayMs)) properties.set(Property.TIMER_DELAY_MS, wholeMs(message.delayMs));
+  if (isGiven(message.deliverAtMs)) properties.set(Property.TIMER_DELIVER_MS, wholeMs(message.deliverAtMs));
+  if (isGiven(message.ttlMs)) properties.set(Property.TTL_MS, wholeMs(message.ttlMs));
   return properties;
+}
+
+/** Callers without types pass null for an absent field. */
+export function isGiven<T>(value: T | null | undefined): value is T {
+  return value !== undefined && value !== null;
+}
+
+/** Brokers take whole numbers only, and a delay with jitter has a fraction. */
+function wholeMs(ms: number): string {
+  return String(Math.ceil(ms));
 }
 
 /** @throws Error for any other type from an untyped caller, which would leave a frame half written */

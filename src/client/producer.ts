@@ -21,9 +21,10 @@ import { successful } from "../requests/answer.ts";
 import { AutoBatch } from "./auto_batch.ts";
 import { EventSource } from "./events.ts";
 import { HEARTBEAT_MS, newClientId } from "../requests/heartbeats.ts";
-import { atLeast, callback, checkOptions, CONNECTION, flag } from "./options.ts";
+import { anyText, atLeast, callback, checkOptions, CONNECTION, flag, required } from "./options.ts";
 import {
   bytesOf,
+  isGiven,
   newUniqueKey,
   type OutgoingMessage,
   propertiesOf,
@@ -34,7 +35,7 @@ import type { ReceivedMessage } from "../requests/received_message.ts";
 import { Replies, type Reply, ReplyProperty } from "./replies.ts";
 import { type RoutedQueue, Routes } from "../requests/routes.ts";
 import { type Destination, Sender, type Sent } from "./sender.ts";
-import { checkHandler, type Decide, type Decision, endRequest } from "./transactions.ts";
+import { checkedDecision, checkHandler, type Decide, type Decision, endRequest } from "./transactions.ts";
 
 export type { SendResult };
 
@@ -57,7 +58,10 @@ export interface ProducerOptions {
   compressOverBytes?: number | undefined;
   /** Adds the caller's trace context to each message: `(carrier) => propagation.inject(context.active(), carrier)`. */
   injectTraceContext?: ((carrier: Record<string, string>) => void) | undefined;
-  /** Answers transaction checks. Without it, the answer is UNKNOWN and the broker checks again. */
+  /**
+   * Answers transaction checks. With it, the producer registers with every master at once, so that it is asked about
+   * the group's open transactions. Without it, the answer is UNKNOWN and the broker checks again.
+   */
   decide?: Decide;
   /** Needed if the cluster has access control. */
   credentials?: Credentials | undefined;
@@ -67,6 +71,7 @@ export interface ProducerOptions {
 
 const KINDS = {
   ...CONNECTION,
+  group: required(anyText),
   timeoutMs: atLeast(1),
   retries: atLeast(0),
   failoverTimeoutMs: atLeast(0),
@@ -134,7 +139,19 @@ export class Producer extends EventSource {
       ),
     });
     this.#batches = options.autoBatch ? new AutoBatch(this.#sender) : undefined;
-    this.#heartbeat = setInterval(() => this.#sender.registerAgain(), HEARTBEAT_MS);
+    this.#heartbeat = setInterval(() => {
+      this.#sender.registerAgain();
+      this.#registerForChecks();
+    }, HEARTBEAT_MS);
+    this.#registerForChecks();
+  }
+
+  /** Brokers ask only registered producers, and a producer that has restarted may not send for a long time. */
+  #registerForChecks(): void {
+    if (!this.#options.decide) return;
+    this.#sender.registerWithMasters().catch((error) => {
+      if (!this.#isStopping) this.report("cannot register for transaction checks; retrying", error);
+    });
   }
 
   /**
@@ -151,7 +168,7 @@ export class Producer extends EventSource {
         return this.#batches.add(message, properties, body, sendAlone);
       }
       // It must not overtake earlier sends to its queue.
-      if (message.queueId !== undefined) this.#batches?.flush();
+      if (isGiven(message.queueId)) this.#batches?.flush();
       return sendAlone();
     };
     return await abortable(this.#pending(() => this.#inOrder(message, send)), signal);
@@ -160,7 +177,8 @@ export class Producer extends EventSource {
   /**
    * Stores a half message and then runs `execute`. Consumers receive the message only after a COMMIT. If the
    * decision is UNKNOWN or is lost, the broker later checks with `decide` of any producer in the group.
-   * @throws like `send`, before `execute` runs; or the error of `execute`, after which the broker checks
+   * @throws like `send`, before `execute` runs; or the error of `execute`, or a TypeError if it
+   * returns no decision; the broker then checks
    */
   sendInTransaction(
     message: OutgoingMessage,
@@ -177,7 +195,9 @@ export class Producer extends EventSource {
       sysFlag: SysFlag.TRANSACTION_PREPARED,
     });
     // Don't run the transaction unless the half message is durable.
-    const decision: Decision = result.status === "SEND_OK" ? await execute(result) : "ROLLBACK";
+    const decision: Decision = result.status === "SEND_OK"
+      ? checkedDecision(await execute(result), "the transaction")
+      : "ROLLBACK";
     // No need to send UNKNOWN: the broker checks anyway, and Apache would not respond.
     if (decision === "UNKNOWN") return { result, decision };
     const request = endRequest(decision, {
@@ -230,7 +250,7 @@ export class Producer extends EventSource {
   }
 
   /** Replies to a received request. @throws ResponseError if the requester has disconnected */
-  async reply(request: ReceivedMessage, body: Uint8Array | string): Promise<void> {
+  async reply(request: Pick<ReceivedMessage, "properties">, body: Uint8Array | string): Promise<void> {
     const asked = request.properties;
     const cluster = asked.get(Property.CLUSTER);
     if (cluster === undefined || !asked.has(ReplyProperty.CORRELATION_ID)) {
@@ -358,7 +378,7 @@ export class Producer extends EventSource {
 
   /** A send waits for the previous one of its message group, whose retry it could otherwise overtake. */
   #inOrder<T>({ topic, messageGroup }: OutgoingMessage, send: () => Promise<T>): Promise<T> {
-    if (messageGroup === undefined) return send();
+    if (!isGiven(messageGroup)) return send();
     const key = `${topic} ${messageGroup}`;
     const sent = this.#lastInGroup.get(key)?.then(send) ?? send();
     const ended = sent.catch(() => {}).finally(() => {

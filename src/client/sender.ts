@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Chooses the queue of each attempt at a send, and decides whether to try again. */
 import { DEFAULT_TOPIC } from "../protocol/bodies/topic_config.ts";
-import { mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
+import { MASTER_ID, mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import { fifoQueueOf } from "../protocol/fifo_queue.ts";
 import {
   encodeSendV2,
@@ -61,7 +61,7 @@ export class Sender {
   readonly #client: RemotingClient;
   readonly #routes: Routes;
   readonly #options: SenderOptions;
-  readonly #steady: RememberedBrokers;
+  readonly #remembered: RememberedBrokers;
   #next = Math.floor(Math.random() * 1000);
   /** The first heartbeat to each broker, by address. */
   readonly #brokers = new Map<string, Promise<void>>();
@@ -72,7 +72,7 @@ export class Sender {
     this.#client = client;
     this.#routes = routes;
     this.#options = options;
-    this.#steady = new RememberedBrokers(options.failoverTimeoutMs);
+    this.#remembered = new RememberedBrokers(options.failoverTimeoutMs);
   }
 
   /**
@@ -103,8 +103,8 @@ export class Sender {
         endMs ??= performance.now() + failoverTimeoutMs;
         if (!isPassing) doubts++;
         if (failures < retries) continue;
-        const isPatient = this.#hasReachedBroker && performance.now() < endMs && !this.#client.isClosed;
-        if (!isPatient || doubts > retries) throw error;
+        const mayWait = this.#hasReachedBroker && performance.now() < endMs && !this.#client.isClosed;
+        if (!mayWait || doubts > retries) throw error;
         await backOff(failures - retries, signal);
         signal?.throwIfAborted();
       }
@@ -139,11 +139,15 @@ export class Sender {
    * @param failed the broker of the previous attempt, avoided if possible
    */
   async queue(destination: Destination, failed?: string): Promise<RoutedQueue> {
-    const { topic, queueId, messageGroup } = destination;
+    const { topic } = destination;
+    const queueId = destination.queueId ?? undefined;
+    const messageGroup = destination.messageGroup ?? undefined;
     const own = await this.#routes.route(topic);
     // Don't auto-create an existing topic elsewhere just because its brokers are not writable.
     const route = own ?? await this.#routes.route(DEFAULT_TOPIC);
-    const known = own && messageGroup !== undefined ? this.#steady.queuesOf(topic, own) : route?.queueDatas;
+    const known = own && messageGroup !== undefined
+      ? this.#remembered.queuesOf(topic, own)
+      : route?.queueDatas;
     const only = destination.brokerName ??
       (known && messageGroup !== undefined ? brokerOfGroup(known, messageGroup) : undefined);
     const masters = (route ? mastersOf(route) : []).filter(({ brokerName }) =>
@@ -190,6 +194,15 @@ export class Sender {
     // Sends wait only for the first heartbeat, or an unreachable broker would delay them repeatedly.
     if (!this.#brokers.has(address)) this.#brokers.set(address, sent);
     return sent;
+  }
+
+  /** Sends a heartbeat to each master that has had none. Rejects if no name server responds. */
+  async registerWithMasters(): Promise<void> {
+    const { brokerAddrTable } = await this.#routes.ask((nameServer) => nameServer.clusterInfo());
+    for (const { brokerAddrs } of brokerAddrTable.values()) {
+      const address = brokerAddrs.get(MASTER_ID);
+      if (address !== undefined) void this.registered(address);
+    }
   }
 
   /** Repeats the heartbeat to one broker that has had one, or to all. */

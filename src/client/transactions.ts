@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The producer's side of transactions: ending them and answering transaction checks. */
+import { inspect } from "node:util";
 import {
   checkTransactionStateRequest,
   type EndTransactionRequest,
@@ -27,6 +28,12 @@ const BITS: Readonly<Record<Decision, number>> = {
   UNKNOWN: 0,
 };
 
+/** @param who names the callback that has returned `value` @throws TypeError */
+export function checkedDecision(value: unknown, who: string): Decision {
+  if (typeof value === "string" && Object.hasOwn(BITS, value)) return value as Decision;
+  throw new TypeError(`${who} must return "COMMIT", "ROLLBACK" or "UNKNOWN", not ${inspect(value)}`);
+}
+
 export function endRequest(
   decision: Decision,
   header: Omit<EndTransactionRequest, "commitOrRollback">,
@@ -45,7 +52,7 @@ export function checkHandler(decide: Decide | undefined, report: Report): [numbe
     void (async () => {
       let decision: Decision = "UNKNOWN";
       try {
-        if (decide !== undefined) decision = await decide(message);
+        if (decide) decision = checkedDecision(await decide(message), "decide");
       } catch (error) {
         report(`transaction check of ${message.messageId} failed and will repeat`, error);
       }

@@ -28,6 +28,13 @@ export class Held {
     return this.#ready.size > 0;
   }
 
+  /** Whether the application is still working on a message. */
+  get awaitsDecision(): boolean {
+    return [...this.#all].some(({ handedMs, isDecided, isAbandoned }) =>
+      handedMs !== undefined && !isDecided && !isAbandoned
+    );
+  }
+
   /** Resolves when a message is ready, taken or removed, and on `wake`. */
   changed(): Promise<void> {
     this.#change ??= Promise.withResolvers();
@@ -111,6 +118,15 @@ export class Held {
       if (this.#all.size > 0) await this.changed();
     }
     await Promise.all(givenBack);
+  }
+
+  /** Forgets all messages without telling the broker. They come again when their leases end. */
+  loseAll(reason: string): void {
+    for (const lease of this.#all) lease.lose(reason);
+    this.#all.clear();
+    this.#ready.clear();
+    this.#lanes.clear();
+    this.wake();
   }
 
   async #release(leases: readonly Lease[]): Promise<void> {

@@ -22,6 +22,8 @@ export class Lease {
   endMs: number;
   /** The application has called one of the three methods for this attempt. */
   isDecided = false;
+  /** The loop that got the message was left, so a decision may never come. */
+  isAbandoned = false;
   /** The lease's last request is on its way, or the lease is lost. It is not renewed from then on. */
   isEnding = false;
   #receipt: PopReceipt;

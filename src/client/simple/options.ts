@@ -32,7 +32,7 @@ export interface SimpleConsumerOptions {
   maxHandlingMs?: number | undefined;
   /** How long an acknowledgement waits for a broker to come back. Default: 30 s. */
   failoverTimeoutMs?: number | undefined;
-  /** Stops the consumer. */
+  /** Stops the consumer. A loop may still settle the message in hand, for up to `leaseMs`. */
   signal?: AbortSignal | undefined;
   /** Needed if the cluster has access control. */
   credentials?: Credentials | undefined;

@@ -14,16 +14,17 @@ import {
   unregisterConsumerRequest,
 } from "../../requests/heartbeats.ts";
 import { atLeast, checkOptions } from "../options.ts";
-import { isUnavailable } from "../reconnect_backoff.ts";
+import { abortable, isUnavailable, pause } from "../reconnect_backoff.ts";
 import type { Receiver } from "../../requests/pop_api.ts";
 import { Routes } from "../../requests/routes.ts";
 import { RememberedBrokers } from "../remembered_brokers.ts";
 import { subscriptionOf } from "../../requests/subscription.ts";
 import { Delivery, type Message, type Surroundings } from "./delivery.ts";
 import { Held } from "./held.ts";
+import type { Lease } from "./lease.ts";
 import { settingsOf, type SimpleConsumerOptions } from "./options.ts";
 import { Polling } from "./polling.ts";
-import { Source } from "./source.ts";
+import { Source, STOP_TIMEOUT_MS } from "./source.ts";
 
 /** How often the cached routes are checked for new brokers. */
 const DISCOVER_MS = 1000;
@@ -49,7 +50,7 @@ export class SimpleConsumer extends EventSource {
   readonly #client: RemotingClient;
   readonly #routes: Routes;
   /** Polls of a broker that has left keep the route fresh, so that its return is noticed at once. */
-  readonly #steady: RememberedBrokers;
+  readonly #remembered: RememberedBrokers;
   readonly #subscriptions: SubscriptionData[];
   /** The sources, by name. */
   #sources = new Map<string, Source>();
@@ -66,7 +67,10 @@ export class SimpleConsumer extends EventSource {
   #stopping: Promise<void> | undefined;
   #isPaused = false;
   #seekCount = 0;
-  readonly #onAbort = () => void this.stop();
+  #stoppingSinceMs = Infinity;
+  /** Ends every wait of a stop. */
+  readonly #stopNow = new AbortController();
+  readonly #onAbort = () => void this.#beginStop(true);
 
   /** @throws TypeError for an unknown or invalid option */
   constructor(options: SimpleConsumerOptions) {
@@ -85,7 +89,7 @@ export class SimpleConsumer extends EventSource {
       },
     });
     this.#routes = new Routes(this.#client, options.nameServers);
-    this.#steady = new RememberedBrokers(settings.failoverTimeoutMs);
+    this.#remembered = new RememberedBrokers(settings.failoverTimeoutMs);
     this.#subscriptions = Object.entries(options.subscriptions)
       .map(([topic, filter]) => subscriptionOf(topic, filter, Date.now()));
     if (options.signal?.aborted) this.#onAbort();
@@ -126,7 +130,18 @@ export class SimpleConsumer extends EventSource {
     while (this.#stopping === undefined) {
       const lease = this.#isWanted ? held.take() : undefined;
       if (lease === undefined) await held.changed();
-      else yield new Delivery(lease, this.#around);
+      else yield* this.#handOut(lease);
+    }
+  }
+
+  *#handOut(lease: Lease): Generator<Message, void> {
+    let isLoopLeft = true;
+    try {
+      yield new Delivery(lease, this.#around);
+      isLoopLeft = false;
+    } finally {
+      lease.isAbandoned = isLoopLeft;
+      if (isLoopLeft) this.#around.held.wake();
     }
   }
 
@@ -208,27 +223,55 @@ export class SimpleConsumer extends EventSource {
 
   /**
    * Waits for the handlers of `run` and for decisions on their way, gives back all other messages, and closes the
-   * connections. Awaiting it inside a handler of `run` deadlocks. Never rejects.
+   * connections. A broker that is down gets 5 s. Awaiting it inside a handler of `run` deadlocks. Never rejects.
+   * @param options.signal closes the connections sooner; unsettled messages come again when their leases end
    */
-  stop(): Promise<void> {
-    this.#stopping ??= Promise.resolve().then(() => this.#stop());
-    return this.#stopping;
+  async stop(options?: { signal?: AbortSignal | undefined }): Promise<void> {
+    const stopping = this.#beginStop(false);
+    await abortable(stopping, options?.signal).catch(() => this.#stopNow.abort());
+    await stopping;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
   }
 
-  async #stop(): Promise<void> {
-    const { held, settings } = this.#around;
+  /** @param waitsForLoops false for a call of `stop`, which may come from inside a loop that holds a message */
+  #beginStop(waitsForLoops: boolean): Promise<void> {
+    this.#stopping ??= Promise.resolve().then(() => this.#stop(waitsForLoops));
+    return this.#stopping;
+  }
+
+  async #stop(waitsForLoops: boolean): Promise<void> {
+    const { signal } = this.#stopNow;
+    this.#stoppingSinceMs = performance.now();
     this.#options.signal?.removeEventListener("abort", this.#onAbort);
-    await this.#starting?.catch(() => {});
-    await this.#adjustPolling();
-    await Promise.allSettled(this.#workers);
+    const pollsEnded = Promise.allSettled([this.#starting]).then(() => this.#adjustPolling());
+    const handled = Promise.allSettled([...this.#workers, waitsForLoops && this.#messagesDecided()]);
+    await abortable(handled, signal).catch(() => {});
+    const deadline = setTimeout(() => this.#stopNow.abort(), STOP_TIMEOUT_MS);
+    await abortable(pollsEnded.then(() => this.#leave()), signal).catch(() => {});
+    clearTimeout(deadline);
+    this.#stopNow.abort();
+    for (const timer of this.#timers) clearInterval(timer);
+    this.#around.held.loseAll("the consumer has stopped");
+    this.#client.close();
+  }
+
+  /** Waits for at most one lease, because an application may never decide. */
+  async #messagesDecided(): Promise<void> {
+    const { held, settings } = this.#around;
+    const decided = async () => {
+      while (held.awaitsDecision) await held.changed();
+    };
+    await Promise.race([decided(), pause(settings.leaseMs, this.#stopNow.signal)]);
+  }
+
+  async #leave(): Promise<void> {
+    const { held, settings } = this.#around;
     await held.drain();
     for (const timer of this.#timers) clearInterval(timer);
     await this.#broadcast(this.#masters, unregisterConsumerRequest(this.#receiver.clientId, settings.group));
-    this.#client.close();
   }
 
   get #isWanted(): boolean {
@@ -262,6 +305,7 @@ export class SimpleConsumer extends EventSource {
       routes: this.#routes,
       settings: this.#around.settings,
       receiver: this.#receiver,
+      stoppingSinceMs: () => this.#stoppingSinceMs,
     };
     const sources = new Map<string, Source>();
     const masters = new Set<string>();
@@ -270,7 +314,7 @@ export class SimpleConsumer extends EventSource {
       const route = await this.#routes.route(topic);
       if (route === undefined) this.#onMissing(topic);
       for (const { address } of route ? mastersOf(route) : []) masters.add(address);
-      for (const { brokerName } of route ? this.#steady.queuesOf(topic, route) : []) {
+      for (const { brokerName } of route ? this.#remembered.queuesOf(topic, route) : []) {
         const source = new Source(shared, subscription, brokerName);
         sources.set(source.name, this.#sources.get(source.name) ?? source);
       }

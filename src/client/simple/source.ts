@@ -20,12 +20,17 @@ const TIMEOUT_MS = 5000;
 const DEFAULT_RETRIES = 16;
 const GROUP_FRESH_MS = 60_000;
 
+/** How long a consumer that is stopping waits for a broker. Orchestrators kill a process after 10 or 30 s. */
+export const STOP_TIMEOUT_MS = 5000;
+
 /** What all sources of a consumer have in common. */
 interface Shared {
   readonly client: RemotingClient;
   readonly routes: Routes;
   readonly settings: Settings;
   readonly receiver: Receiver;
+  /** When the consumer began to stop, by `performance.now()`; Infinity until then. */
+  stoppingSinceMs(): number;
 }
 
 export class Source {
@@ -33,12 +38,13 @@ export class Source {
   readonly #client: RemotingClient;
   readonly #routes: Routes;
   readonly #settings: Settings;
+  readonly #stoppingSinceMs: () => number;
   /** The acknowledgements of this turn. */
   #acks: { receipts: PopReceipt[]; sent: Promise<void> } | undefined;
   #groupRetries: { count: Promise<number>; askedMs: number } | undefined;
 
   constructor(
-    { client, routes, settings, receiver }: Shared,
+    { client, routes, settings, receiver, stoppingSinceMs }: Shared,
     readonly subscription: SubscriptionData,
     readonly brokerName: string,
   ) {
@@ -46,6 +52,7 @@ export class Source {
     this.#client = client;
     this.#routes = routes;
     this.#settings = settings;
+    this.#stoppingSinceMs = stoppingSinceMs;
   }
 
   get name(): string {
@@ -67,12 +74,16 @@ export class Source {
 
   /** Like `call`, through a restart or failover. The request must be safe to repeat. */
   async persist<T>(request: (broker: AdminPeer) => Promise<T>): Promise<T> {
-    const endMs = performance.now() + this.#settings.failoverTimeoutMs;
+    const startMs = performance.now();
     for (let failures = 0;; failures++) {
       try {
         return await this.call(request);
       } catch (error) {
         const isPassing = isUnavailable(error) || error instanceof RemotingIoError;
+        const endMs = Math.min(
+          startMs + this.#settings.failoverTimeoutMs,
+          Math.max(startMs, this.#stoppingSinceMs()) + STOP_TIMEOUT_MS,
+        );
         if (!isPassing || performance.now() >= endMs || this.#client.isClosed) throw error;
         await backOff(failures);
       }
