@@ -361,7 +361,7 @@ export class MessageStore extends StoreReads {
 
   /** There is one watcher. */
   watchDeletions(watcher: DeletionWatcher): void {
-    this.#parts.beforeDeletion = watcher;
+    this.#parts.deletions.watcher = watcher;
   }
 
   /** See `hangingSync`. */

@@ -6,6 +6,7 @@
 import { BackgroundRounds } from "./background_rounds.ts";
 import { DerivedFlusher } from "./checkpoint/derived_flusher.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
+import { Deletions } from "./cleaning/deletions.ts";
 import { DiskSpace } from "./cleaning/disk_space.ts";
 import { LogExpiry } from "./cleaning/log_expiry.ts";
 import { CompactedTopics } from "./compaction/compacted_topics.ts";
@@ -32,7 +33,7 @@ import { Retention, type StoredQueues } from "./retention/retention.ts";
 import type { StoreOptions } from "./store_options.ts";
 import { localTierOf, logRetentionMsOf } from "./tier_choice.ts";
 import type { Tiers, TiersFactory } from "./tiers/open.ts";
-import type { DeletionWatcher, GetLimits, GetResult } from "./types.ts";
+import type { GetLimits, GetResult } from "./types.ts";
 
 export type QueueRestartListener = (queue: Pick<AnyQueue, "topic" | "queueId" | "lastPhysicalEnd">) => void;
 
@@ -57,7 +58,7 @@ export class StoreParts {
   /** Whether this store has served as a master's since it was opened. */
   wasAskedToAppend = false;
   readonly expiry: LogExpiry;
-  beforeDeletion: DeletionWatcher = async () => async () => {};
+  readonly deletions = new Deletions();
   readonly disk: DiskSpace;
   readonly derived: DerivedFlusher;
   readonly dirtyQueues = new Set<AnyQueue>();
@@ -183,9 +184,10 @@ export class StoreParts {
       derived: this.derived,
       disk: this.disk,
       limits: options,
-      beforeDeletion: () => this.beforeDeletion(),
+      beginDeletion: () => this.deletions.begin("log"),
       deletePauseMs: options.commitLogDeletePauseMs,
       uploadedOffset: () => options.tiers && this.tiers?.uploadedOffset,
+      keepsOldFiles: () => this.#keepsOldFiles,
       keepOldestFile: () => this.#keepOldestFile(),
     });
     this.tiers = openTiers && this.#tiersFrom(openTiers);
@@ -209,7 +211,7 @@ export class StoreParts {
       lookup,
       rules: () => this.retention.rules,
       isCopy: () => this.isCopy,
-      beforeDeletion: () => this.beforeDeletion(),
+      beginDeletion: () => this.deletions.begin("tier"),
       isExpiring: () => this.expiry.isExpiring,
     });
   }
@@ -222,9 +224,14 @@ export class StoreParts {
     return this.tiers;
   }
 
+  /** Whether the store has a local tier, or needs one. */
+  get #keepsOldFiles(): boolean {
+    return this.tiers?.isLocal ?? this.retention.rules.longestMs() > logRetentionMsOf(this.options);
+  }
+
   async #keepOldestFile(): Promise<void> {
-    if (this.retention.rules.longestMs() > logRetentionMsOf(this.options)) await this.openLocalTier();
-    if (this.tiers?.isLocal) await this.tiers.archive.keepOldestFile();
+    await this.openLocalTier();
+    await this.tiers?.archive.keepOldestFile();
   }
 
   /** Queues in the log, in compacted copies and in tiered storage. */

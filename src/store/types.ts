@@ -224,11 +224,19 @@ export function blankMessage(storeHost: StoredHost): EncodedMessage {
   };
 }
 
+/** Resolves when the earlier deletions have ended, and their watcher is ready for the next. */
+export type BeginDeletion = () => Promise<EndDeletion>;
+
+/** Call once, when queues have their new start or the deletion has failed. Never rejects. */
+export type EndDeletion = (isEarly: boolean) => Promise<void>;
+
+export type DeletionPlace = "log" | "tier";
+
 /**
  * Awaited before old messages are deleted. The function that it returns is called once queues have their new start;
- * `isEarly` if messages were deleted before they expired. Neither may reject.
+ * `isEarly` if messages were deleted before they expired. Neither may reject. Deletions never overlap.
  */
-export type DeletionWatcher = () => Promise<(isEarly: boolean) => Promise<void>>;
+export type DeletionWatcher = (place: DeletionPlace) => Promise<EndDeletion>;
 
 /** How long topics are kept. The answers may change at any time. */
 export interface RetentionRules {

@@ -135,7 +135,7 @@ test("with tiered storage, messages are lost only when they expire there", () =>
     const bucket = join(site.directory, "bucket");
     mkdirSync(bucket);
     const tiers = [`tieredStoreUrl=${bucket}`, "tieredStoreFileReservedTime=200"];
-    // The tier's deletion then falls into the log's, and both see the same loss.
+    // The tier's deletion then becomes due during the log's. Only one of them may count the loss.
     const pauseMs = 2000;
     const pause = `deleteCommitLogFilesInterval=${pauseMs}`;
     const broker = await site.broker("broker-a", ...CLEANS_SOON, ...tiers, pause);

@@ -17,7 +17,6 @@ import type { BrokerContext } from "../context.ts";
 import { ConfigFileError, type JsonFile } from "../state/json_file.ts";
 import { positionOf, positionsOf, type PositionSources } from "../diagnostics/positions.ts";
 import { isStillSubscribed } from "../offsets/admin_offset.ts";
-import { queueKey } from "../pop/queue_key.ts";
 import { type GroupTopic, isWatched, keyOf, reportedTopic, watchedGroups } from "./group_queues.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -51,25 +50,19 @@ export interface DeletedUnreadOptions extends PositionSources, Pick<BrokerContex
 export class DeletedUnread {
   readonly #options: DeletedUnreadOptions;
   readonly #losses: Map<string, Loss>;
-  /** By group and queue: the offset up to which losses are counted. The log's and the tier's deletions can overlap. */
-  readonly #countedOffsets = new Map<string, number>();
-  #deletionCount = 0;
   #isStopped = false;
 
   constructor(options: DeletedUnreadOptions) {
     this.#options = options;
     this.#losses = new Map(load(options.file).map((loss) => [`${loss.cause} ${keyOf(loss)}`, loss]));
     // A full disk must be cleaned even if its queues can't be read.
-    options.store.watchDeletions(async () => {
-      if (this.#deletionCount++ === 0) this.#countedOffsets.clear();
+    options.store.watchDeletions(async (place) => {
       const behind = await this.#queuesBehind().catch(complain) ?? [];
-      const mqtt = options.isCopy() ? undefined : options.protocols.get("mqtt");
+      // MQTT reads only the log.
+      const mqtt = options.isCopy() || place !== "log" ? undefined : options.protocols.get("mqtt");
       const lostByMqtt = await mqtt?.beforeDeletion?.().catch(complain);
-      return async (isEarly) => {
-        const cause = isEarly ? "deletedForSpace" : "expired";
-        await this.#count(behind, lostByMqtt?.() ?? [], cause).catch(complain);
-        this.#deletionCount--;
-      };
+      return (isEarly) =>
+        this.#count(behind, lostByMqtt?.() ?? [], isEarly ? "deletedForSpace" : "expired").catch(complain);
     });
     options.store.retention.onExpiry = (...expired) => this.#countExpired(...expired);
   }
@@ -157,13 +150,10 @@ export class DeletedUnread {
   #lostIn({ group, topic, queueId, floor, next }: Behind): number {
     const { store, pop } = this.#options;
     const start = store.minOffset(topic, queueId);
-    const key = queueKey(topic, group, queueId);
-    const counted = this.#countedOffsets.get(key) ?? 0;
-    this.#countedOffsets.set(key, start);
-    let count = Math.max(0, start - Math.max(next, counted, store.retention.reportedOffset(topic, queueId)));
+    let count = Math.max(0, start - Math.max(next, store.retention.reportedOffset(topic, queueId)));
     for (const offset of pop.cursors.find(topic, group, queueId)?.pending.keys() ?? []) {
       if (offset >= Math.min(start, next)) break;
-      if (offset >= Math.max(floor, counted)) count++;
+      if (offset >= floor) count++;
     }
     return count;
   }

@@ -9,7 +9,7 @@ import type { MessageIndex } from "../index/message_index.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import type { Refusal } from "../log/refusal.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
-import type { DeletionWatcher } from "../types.ts";
+import type { BeginDeletion, EndDeletion } from "../types.ts";
 import { Cleaner, type CleanOptions } from "./cleaner.ts";
 import type { DiskCheck, DiskSpace } from "./disk_space.ts";
 
@@ -31,9 +31,11 @@ export interface LogExpiryOptions {
   deletePauseMs: number;
   /** With tiered storage: files that end after this offset are not uploaded yet. */
   uploadedOffset?: () => number | undefined;
-  /** Saves the topics that must outlast the file. If it rejects, the file stays even on a full disk. */
-  keepOldestFile?: () => Promise<void>;
-  beforeDeletion?: DeletionWatcher;
+  /** Whether some topics must outlast their log files, in the local tier. */
+  keepsOldFiles: () => boolean;
+  /** Saves those topics. If it rejects, the file stays even on a full disk. */
+  keepOldestFile: () => Promise<void>;
+  beginDeletion: BeginDeletion;
 }
 
 export class LogExpiry {
@@ -60,18 +62,32 @@ export class LogExpiry {
   /** Called periodically. @throws I/O errors */
   round = async (): Promise<void> => {
     const { disk, clock, deletePauseMs, derived, refusal, limits } = this.#options;
+    const { log, beginDeletion, keepsOldFiles, keepOldestFile } = this.#options;
     let state = disk.check();
     this.#refuseIfFull(state);
     // Inodes or a quota can be used up while the disk has bytes left.
     const hasNoRoom = derived.needsRoom || refusal.now?.reason === "DISK_FULL";
     if (!this.cleaner.isDue({ ...state, cleanNow: state.cleanNow || hasNoRoom })) return;
     let deleted = 0;
-    let afterDeletion: Awaited<ReturnType<DeletionWatcher>> | undefined;
-    let wasEarly = false;
+    let deletion: { readonly end: EndDeletion; readonly logStart: number; isEarly: boolean } | undefined;
+    const endDeletion = async () => {
+      if (deletion === undefined) return;
+      const { end, logStart, isEarly } = deletion;
+      deletion = undefined;
+      try {
+        if (log.minOffset > logStart) await this.#dropExpiredEntries();
+      } finally {
+        await end(isEarly);
+      }
+    };
     const announce = async (isEarly: boolean) => {
-      if (!this.#options.log.lacksOldestFile) await this.#options.keepOldestFile?.();
-      afterDeletion ??= await this.#options.beforeDeletion?.();
-      wasEarly ||= isEarly;
+      if (!log.lacksOldestFile && keepsOldFiles()) {
+        // The tier may be waiting to delete, and would then never take the file.
+        await endDeletion();
+        await keepOldestFile();
+      }
+      deletion ??= { end: await beginDeletion(), logStart: log.minOffset, isEarly };
+      deletion.isEarly ||= isEarly;
     };
     this.#isDeleting = true;
     try {
@@ -92,7 +108,7 @@ export class LogExpiry {
       }
     } finally {
       this.#isDeleting = false;
-      if (deleted > 0) await this.#dropExpiredEntries().finally(() => afterDeletion?.(wasEarly));
+      await endDeletion();
     }
   };
 

@@ -14,11 +14,11 @@ import { serially } from "../../base/loop/serially.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
 import { readLong } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
+import type { BeginDeletion } from "../types.ts";
 import { tiersNotePath } from "../checkpoint/store_contents.ts";
 import { type Files, isMediumError } from "../files/files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import { LINK_BYTES, linkOf } from "../log/log_link.ts";
-import type { DeletionWatcher } from "../types.ts";
 import { type Anchor, Catalog, chainBefore, loadContents, saveContents } from "./catalog.ts";
 import { contentsKey, parseSegmentName, type SegmentName, segmentName, segmentOfKey } from "./format.ts";
 import { Lifetimes, type LifetimesOptions } from "./lifetimes.ts";
@@ -52,7 +52,7 @@ export interface ArchiveOptions extends LifetimesOptions, RetentionNoteOptions {
   readonly storeDirectory: string;
   readonly cleanIntervalMs: number;
   readonly isCopy: () => boolean;
-  readonly beforeDeletion?: DeletionWatcher;
+  readonly beginDeletion: BeginDeletion;
 }
 
 export class Archive {
@@ -338,13 +338,25 @@ export class Archive {
     if (anchor === undefined && start > 0) return;
     const chain = anchor === undefined ? [] : chainBefore(anchor, [...this.#listed.values()]);
     const expiredCount = chain.findIndex((one) => !this.lifetimes.hasExpired(one));
-    const afterDeletion = this.#hasExpiredSegments ? await this.#options.beforeDeletion?.() : undefined;
+    if (this.#hasExpiredSegments) {
+      const keptAt = this.catalog.segments.findIndex((one) => !this.lifetimes.hasExpired(one));
+      await this.#asDeletion(() => this.catalog.dropOldest(keptAt < 0 ? Infinity : keptAt));
+    }
     const known = this.#isRewritten ? new Catalog() : this.catalog;
     this.catalog = await known.following(expiredCount < 0 ? [] : chain.slice(expiredCount), objects);
     this.#isRewritten = false;
     this.#catalogEnd = start;
     this.#leftOut = expiredCount < 0 ? chain.at(-1) : chain[expiredCount - 1];
-    await afterDeletion?.(false);
+  }
+
+  /** Makes a change to the catalog that takes messages from consumers. */
+  async #asDeletion(change: () => void): Promise<void> {
+    const end = await this.#options.beginDeletion();
+    try {
+      change();
+    } finally {
+      await end(false);
+    }
   }
 
   async #deleteExpired(): Promise<void> {
@@ -363,7 +375,7 @@ export class Archive {
 
   /** Takes expired topics out of the segments that must stay. A slave follows what its master has taken out. */
   async #prune(): Promise<void> {
-    const { objects, beforeDeletion } = this.#options;
+    const { objects } = this.#options;
     const { lifetimes } = this;
     const due = lifetimes.mayDiffer
       ? this.catalog.firstSegments((segment, topic) => lifetimes.hasTopicExpired(segment, topic))
@@ -372,22 +384,16 @@ export class Archive {
       ...this.catalog.segments.filter(({ name }) => this.#suspects.delete(name)),
       ...due,
     ]);
-    if (segments.size === 0) return;
-    const afterDeletion = await beforeDeletion?.();
-    try {
-      for (const segment of [...segments].slice(0, DELETES_PER_ROUND)) {
-        const { name } = segment;
-        const hasExpired = (topic: string) => lifetimes.hasTopicExpired(segment, topic);
-        await this.#rewriting(async () => {
-          let contents = await loadContents(objects, name);
-          if (this.#isOwner && due.includes(segment)) {
-            contents = await pruneSegment(objects, name, contents, hasExpired);
-          }
-          await this.#serially(async () => this.catalog.revise(name, contents));
-        });
-      }
-    } finally {
-      await afterDeletion?.(false);
+    for (const segment of [...segments].slice(0, DELETES_PER_ROUND)) {
+      const { name } = segment;
+      const hasExpired = (topic: string) => lifetimes.hasTopicExpired(segment, topic);
+      await this.#rewriting(async () => {
+        let contents = await loadContents(objects, name);
+        if (this.#isOwner && due.includes(segment)) {
+          contents = await pruneSegment(objects, name, contents, hasExpired);
+        }
+        await this.#serially(() => this.#asDeletion(() => this.catalog.revise(name, contents)));
+      });
     }
   }
 

@@ -79,7 +79,7 @@ export class Catalog {
     const isContinued = gone >= 0 &&
       this.segments.slice(gone).every(({ name }, at) => name === chain[at]?.name);
     const catalog = isContinued ? this : new Catalog();
-    if (isContinued && gone > 0) this.#dropOldest(gone);
+    if (isContinued && gone > 0) this.dropOldest(gone);
     while (catalog.segments.length < chain.length) {
       const next = chain.slice(catalog.segments.length, catalog.segments.length + LOADS_AT_ONCE);
       const loaded = await Promise.all(next.map(({ name }) => loadContents(objects, name)));
@@ -132,7 +132,7 @@ export class Catalog {
     }
   }
 
-  #dropOldest(count: number): void {
+  dropOldest(count: number): void {
     const gone = new Set(this.segments.splice(0, count));
     for (const [topic, queues] of this.#topics) {
       for (const [queueId, spans] of queues) {
