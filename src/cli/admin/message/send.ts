@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { readFileSync } from "node:fs";
 import { rmqCommand } from "../../../base/text/command_line.ts";
+import { printable } from "../../../base/text/printable.ts";
 import type { OutgoingMessage } from "../../../client/outgoing_message.ts";
 import { Producer, type SendResult } from "../../../client/producer.ts";
 import { messageOf } from "../../../base/message_of.ts";
@@ -27,7 +28,9 @@ const options = {
   queue: { short: "q", value: "QUEUE", help: "Send to this queue ID instead of round-robin" },
   file: { short: "f", value: "FILE", help: "Read the body from FILE" },
   lines: { short: "l", help: "Send each line as a separate message" },
-  import: { help: "Read JSON lines with body, tags, keys and properties, as the console exports them" },
+  import: {
+    help: "Read JSON lines or an array: body, tags, keys, messageGroup, properties; as the console exports",
+  },
   repeat: { value: "COUNT", help: "Send COUNT times" },
 } as const;
 
@@ -48,11 +51,10 @@ export const messageSendCommand = adminCommand({
  "recallHandle", "dueMs"}`,
   async run({ cluster, given, operands, out, surroundings }) {
     const [topic, body] = operands;
-    const bodies = await bodiesOf(body, given.file, given.lines || given.import, surroundings);
-    if (given.import && bodies.length === 0) throw new UsageError("there is no message to import.");
+    const bodies = await bodiesOf(body, given.file, given.lines && !given.import, surroundings);
+    const contents = given.import ? imported(bodies[0], surroundings) : bodies.map((body) => ({ body }));
     // Typically a script with empty standard input.
     if (bodies.every(({ length }) => length === 0)) throw new UsageError("the body is empty.");
-    const contents: Imported[] = given.import ? importedMessages(bodies) : bodies.map((body) => ({ body }));
     const count = numberOption("--repeat", given.repeat, 1, { min: 1 });
     const message: Omit<OutgoingMessage, "body"> = {
       topic,
@@ -83,8 +85,8 @@ export const messageSendCommand = adminCommand({
           sent++;
           dueMs = await dueMsOn(result.brokerName);
           if (out.isJson) await out.jsonLine({ ...resultJson(result), dueMs: dueMs ?? null });
-          else if (bodies.length * count <= MAX_LISTED) await out.line(resultLine(message, result, dueMs));
-          else surroundings.showProgress?.(`${sent} of ${bodies.length * count} sent`);
+          else if (contents.length * count <= MAX_LISTED) await out.line(resultLine(message, result, dueMs));
+          else surroundings.showProgress?.(`${sent} of ${contents.length * count} sent`);
         }
       }
     } catch (error) {
@@ -94,7 +96,7 @@ export const messageSendCommand = adminCommand({
       surroundings.showProgress?.("");
       producer.stop();
     }
-    if (!out.isJson && bodies.length * count > MAX_LISTED) {
+    if (!out.isJson && contents.length * count > MAX_LISTED) {
       await out.line(
         `Sent ${counted(sent, "message")}${
           dueMs === undefined ? "" : `, the last due at ${dueText(dueMs)}`
@@ -128,6 +130,17 @@ async function bodiesOf(
   } catch (cause) {
     throw new Error(`cannot read the lines of ${file ?? "standard input"}: ${messageOf(cause)}.`, { cause });
   }
+}
+
+/** @throws UsageError, and as `importedMessages` */
+function imported(content: Uint8Array, { complain }: Surroundings): Imported[] {
+  const { messages, ignoredFields } = importedMessages(content);
+  if (messages.length === 0) throw new UsageError("there is no message to import.");
+  if (ignoredFields.length > 0) {
+    const names = printable(ignoredFields.slice(0, MAX_LISTED).join(", "));
+    complain(`rmq message send: these fields are ignored: ${names}\n`);
+  }
+  return messages;
 }
 
 /** When a message is to be delivered. @throws UsageError */

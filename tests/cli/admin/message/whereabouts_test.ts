@@ -197,7 +197,7 @@ describe("where a message is", () => {
       ["message", "send", "target", "--import"],
       input(Buffer.from(`${exported}{"failures":[]}`)),
     );
-    assert.match(broken.err, /message 3 can't be imported, so nothing was sent: .*incomplete/);
+    assert.match(broken.err, /line 3 can't be imported, so nothing was sent: .*incomplete/);
     await rmq.run(["message", "send", "target", "--import"], input(Buffer.from(exported)));
     const contents = async (topic: string) =>
       (await rmq.jsonLines("message", "tail", topic)).map((
