@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * The configuration of `rmq broker --enable-proxy`. As in Apache's local mode, `rmq-proxy.json` applies to the gRPC
- * port alone. The file can add checks to that port, but never removes one that the broker's configuration sets.
+ * port and the proxy's remoting port alone. The file can add checks to them, but never removes one that the
+ * broker's configuration sets.
  */
 import { loadBrokerConfiguration } from "./broker_config.ts";
 import type { BrokerSettings } from "./broker_settings.ts";
 import { ConfigError } from "./config_error.ts";
 import { grpcArea } from "./keys/grpc.ts";
 import type { Loaded, LoadOptions } from "./load.ts";
-import { asBrokerKeys, proxyFileSource } from "./proxy_config.ts";
+import { asBrokerKeys, proxyContradiction, proxyFileSource } from "./proxy_config.ts";
+import { type ProxySettings, type RemotingPortSettings, takeRemotingPort } from "./proxy_settings.ts";
+import type { Source } from "./sources.ts";
 
 const SWITCHES = ["authenticationEnabled", "authorizationEnabled", "aclEnable"] as const;
 const WHITE_LISTS = ["authenticationWhitelist", "authorizationWhitelist"];
@@ -32,6 +35,8 @@ export interface GrpcSecurity {
 
 export interface LoadedWithProxy extends Loaded<BrokerSettings> {
   readonly grpcSecurity?: GrpcSecurity;
+  /** The settings of the proxy for remoting clients, if `remotingListenPort` asks for one. */
+  readonly remotingProxy?: ProxySettings | undefined;
   /** Warnings in addition to those of `configuration`. */
   readonly proxyWarnings?: readonly string[];
 }
@@ -41,8 +46,42 @@ export function loadBrokerWithProxy(
   options: Omit<LoadOptions, "presets">,
   proxyFile: string | undefined,
 ): LoadedWithProxy {
-  const file = proxyFileSource(proxyFile, options);
-  if (file === undefined) return loadBrokerConfiguration(options);
+  const read = proxyFileSource(proxyFile, options);
+  const warnings: string[] = [];
+  const files = read === undefined ? [] : [read];
+  const { remotingPort, others } = takeRemotingPort([...files, ...options.overriding ?? []], warnings);
+  const rest = { ...options, overriding: others.slice(files.length) };
+  const loaded: LoadedWithProxy = read === undefined
+    ? loadBrokerConfiguration(rest)
+    : loadWithFile(rest, others[0]);
+  const remotingProxy = remotingPort && remotingProxyOf(loaded, remotingPort, warnings);
+  return { ...loaded, remotingProxy, proxyWarnings: [...loaded.proxyWarnings ?? [], ...warnings] };
+}
+
+/** The port has the checks of the gRPC port. It stays closed if a proxy can't apply them. */
+function remotingProxyOf(
+  { configuration, grpcSecurity }: LoadedWithProxy,
+  remotingPort: RemotingPortSettings,
+  warnings: string[],
+): ProxySettings | undefined {
+  const checks = grpcSecurity?.checks ?? configuration.settings;
+  const isOpen = SWITCHES.every((key) => !checks[key]);
+  const settings = {
+    ...checks,
+    tls: grpcSecurity?.tls ?? configuration.settings.tls,
+    // A proxy without checks must not lend the broker's user.
+    innerCredentials: isOpen ? undefined : checks.innerCredentials,
+    metrics: undefined,
+    grpcPort: undefined,
+    remotingPort,
+  };
+  const problem = proxyContradiction(settings);
+  if (problem === undefined) return settings;
+  warnings.push(`remotingListenPort stays closed: ${problem}`);
+  return undefined;
+}
+
+function loadWithFile(options: Omit<LoadOptions, "presets">, file: Source): LoadedWithProxy {
   const warnings: string[] = [];
   const { name, entries } = asBrokerKeys(file, warnings);
   const shared = entries.filter(({ key }) => Object.hasOwn(grpcArea.keys, key) || USER_KEYS.includes(key));

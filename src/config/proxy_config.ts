@@ -75,7 +75,7 @@ export function loadProxyConfiguration(
     risks: (values) => [...tlsRisks(values), ...accessRisks(values)],
   };
   const { settings, warnings: more } = load(role, { ...options, overriding: sources }, "").configuration;
-  const problem = contradiction(settings);
+  const problem = proxyContradiction(settings);
   if (problem !== undefined) throw configError(read?.name, problem);
   if (settings.authenticationEnabled && !settings.authorizationEnabled) {
     warnings.push("authorizationEnabled is off, so every user may send to and consume from all topics.");
@@ -117,7 +117,7 @@ function requireClusterMode(sources: readonly Source[]): void {
   if (mode === undefined || mode.value.toUpperCase() === "CLUSTER") return;
   throw configError(
     placeOf(deciding!.name, mode.line),
-    "proxyMode must be CLUSTER; for LOCAL, run `rmq broker --enable-proxy`.",
+    "proxyMode must be CLUSTER; for LOCAL, add -pm local or run `rmq broker --enable-proxy`.",
   );
 }
 
@@ -150,7 +150,8 @@ export function asBrokerKeys({ name, entries }: Source, warnings: string[]): Sou
   };
 }
 
-function contradiction(settings: BrokerSettings): string | undefined {
+/** Why a proxy can't run with these settings. */
+export function proxyContradiction(settings: BrokerSettings): string | undefined {
   const checksUsers = settings.authenticationEnabled || settings.authorizationEnabled;
   if (settings.nameServerAddresses.length === 0) {
     return "no name server is named: set -n, namesrvAddr or NAMESRV_ADDR.";

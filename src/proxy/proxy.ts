@@ -25,7 +25,8 @@ import { RemotingPort } from "./remoting/port.ts";
 const SENDS_SHARE = 1 / 4;
 
 export interface RunningProxy {
-  readonly port: number;
+  /** Undefined if gRPC clients are not served. */
+  readonly port: number | undefined;
   /** Set while remoting clients are served. */
   readonly remotingPort: number | undefined;
   /** Set if metrics are served for Prometheus. */
@@ -34,8 +35,12 @@ export interface RunningProxy {
   stop(): Promise<void>;
 }
 
-/** Starts even while the cluster is unreachable. @throws an error with a message for the operator */
-export async function startProxy(settings: ProxySettings, port: number): Promise<RunningProxy> {
+/**
+ * Starts even while the cluster is unreachable.
+ * @param port for gRPC clients; undefined beside a broker that serves them itself
+ * @throws an error with a message for the operator
+ */
+export async function startProxy(settings: ProxySettings, port: number | undefined): Promise<RunningProxy> {
   applyBudget(settings.memory);
   const dispatch = new Dispatch();
   const asProxy = { dispatch, tls: settings.tls.client, credentials: settings.innerCredentials };
@@ -103,7 +108,7 @@ export async function startProxy(settings: ProxySettings, port: number): Promise
   const listen = async () => {
     metrics = settings.metrics &&
       await (await import("./metrics.ts")).startProxyMetrics(settings.metrics, backend, presence, remoting);
-    return await listenGrpc(backend, port);
+    return port === undefined ? undefined : await listenGrpc(backend, port);
   };
   const server = await listen().catch(async (error) => {
     await close();
@@ -112,14 +117,14 @@ export async function startProxy(settings: ProxySettings, port: number): Promise
   // Last, so that it takes no port that the others need.
   await remoting?.open();
   return {
-    port: server.port,
+    port: server?.port,
     get remotingPort() {
       return remoting?.port;
     },
     metricsPort: metrics?.port,
     async stop() {
       endPolls(polls);
-      await Promise.all([server.close(), remoting?.close()]).finally(close);
+      await Promise.all([server?.close(), remoting?.close()]).finally(close);
     },
   };
 }

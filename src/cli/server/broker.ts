@@ -8,6 +8,7 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { Configuration } from "../../config/configuration.ts";
 import type { GrpcSecurity, LoadedWithProxy } from "../../config/local_proxy.ts";
 import { type Source, sourceOfKey, sourceOfPairs } from "../../config/sources.ts";
+import type { RunningProxy } from "../../proxy/proxy.ts";
 import { describeOptions, type Given, parseOptions } from "../command/args.ts";
 import { allLogDirectories, type LogPlaces } from "../../store/files/log_directories.ts";
 import { UsageError } from "../../base/usage_error.ts";
@@ -84,7 +85,7 @@ signal exits immediately. To manage running brokers, use \`rmq broker list\`, \`
     await configureLogging(given, "broker", surroundings);
     const [file] = given.configFile;
     const sources = { file, overriding: overridingOf(given) };
-    const { configuration, readFile, grpcSecurity, proxyWarnings = [] }: LoadedWithProxy =
+    const { configuration, readFile, grpcSecurity, remotingProxy, proxyWarnings = [] }: LoadedWithProxy =
       given["enable-proxy"]
         ? (await import("../../config/local_proxy.ts")).loadBrokerWithProxy(sources, given.proxyConfigPath)
         : loadBrokerConfiguration(sources);
@@ -114,12 +115,15 @@ signal exits immediately. To manage running brokers, use \`rmq broker list\`, \`
       grpcSecurity,
     });
     if (broker === undefined) return 0;
+    let proxy: RunningProxy | undefined;
     try {
       const { settings } = configuration;
+      proxy = remotingProxy &&
+        await (await import("../../proxy/proxy.ts")).startProxy(remotingProxy, undefined);
       const running = await openOwnConsole(settings, settings.nameServerAddresses);
       await serve(running, `broker ${broker.name} serves at ${broker.address}`, surroundings);
     } finally {
-      await broker.stop();
+      await Promise.resolve(proxy?.stop()).finally(() => broker.stop());
     }
     return 0;
   },

@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
 import { getLogger } from "@logtape/logtape";
+import { UsageError } from "../../base/usage_error.ts";
 import { sourceOfKey, sourceOfPairs } from "../../config/sources.ts";
-import { describeOptions, parseOptions } from "../command/args.ts";
+import { describeOptions, type Given, parseOptions } from "../command/args.ts";
 import type { Command } from "../command/command.ts";
 import { printHelp } from "../command/help_text.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
@@ -16,17 +20,44 @@ const options = {
     value: "FILE",
     help: "Configuration file (JSON, with Apache's keys; default: $ROCKETMQ_HOME/conf/rmq-proxy.json)",
   },
+  brokerConfigPath: {
+    value: "FILE",
+    help:
+      "With -pm local: the broker's configuration file (also -bc; default: $ROCKETMQ_HOME/conf/broker.conf)",
+  },
   set: { value: "KEY=VALUE", multiple: true, help: "Set a key, overriding the file; may be repeated" },
   ...logOptions,
   help: { short: "h", help: "Show this help" },
 } as const;
 
+const MODE = "proxyMode=";
 /** The two-letter options of Apache's `mqproxy`. */
+const APACHE_OPTIONS = new Map([["-pc", "-c"], ["-pm", "--set"], ["-bc", "--brokerConfigPath"]]);
+
 function withoutApacheOptions(args: readonly string[]): string[] {
   return args.flatMap((arg, at) => {
-    if (args[at - 1] === "-pm") return [`proxyMode=${arg}`];
-    return [arg === "-pc" ? "-c" : arg === "-pm" ? "--set" : arg];
+    if (args[at - 1] === "-pm") return [`${MODE}${arg}`];
+    return [APACHE_OPTIONS.get(arg) ?? arg];
   });
+}
+
+/** Apache's local mode is a broker and its proxy in one process. */
+function asBrokerArgs(given: Given<typeof options>): string[] {
+  const inHome = join(process.env.ROCKETMQ_HOME ?? "", "conf", "broker.conf");
+  const hasDefault = Boolean(process.env.ROCKETMQ_HOME) && existsSync(inHome);
+  const values = {
+    "-c": given.brokerConfigPath ?? (hasDefault ? inHome : undefined),
+    "-pc": given.proxyConfigPath,
+    "-n": given.namesrvAddr,
+    ...Object.fromEntries(
+      Object.keys(logOptions).map((name) => [`--${name}`, given[name as keyof typeof logOptions]]),
+    ),
+  };
+  return [
+    "--enable-proxy",
+    ...Object.entries(values).flatMap(([option, value]) => value === undefined ? [] : [option, value]),
+    ...given.set.filter((pair) => !pair.startsWith(MODE)).flatMap((pair) => ["--set", pair]),
+  ];
 }
 
 export const proxyCommand: Command = {
@@ -47,6 +78,13 @@ docs/deploy/proxy.md lists its keys. SIGTERM or SIGINT stops it.
     if (given.help) {
       printHelp(surroundings, proxyCommand.help);
       return 0;
+    }
+    const mode = given.set.findLast((pair) => pair.startsWith(MODE))?.slice(MODE.length);
+    if (mode?.toUpperCase() === "LOCAL") {
+      return await (await import("./broker.ts")).brokerCommand.run(asBrokerArgs(given), surroundings);
+    }
+    if (given.brokerConfigPath !== undefined && mode === undefined) {
+      throw new UsageError("-bc configures a broker: add -pm local.");
     }
     await configureLogging(given, "proxy", surroundings);
     const { namesrvAddr } = given;
