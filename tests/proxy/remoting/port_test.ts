@@ -218,7 +218,8 @@ grpcTest("the TypeScript client works through the port", [
     nameServers,
     group: "p",
     timeoutMs: PATIENCE_MS,
-    decide: () => "COMMIT",
+    // On a busy machine, a check arrives before the producer's own decision.
+    decide: (message) => text(message).startsWith("ROLLBACK") ? "ROLLBACK" : "COMMIT",
   });
   world.defer(() => producer.stop());
   const wanted = [];
@@ -247,9 +248,7 @@ grpcTest("the TypeScript client works through the port", [
     if (got.simple.add(text(message)).size === wanted.length) break;
   }
   await until(() => Object.values(got).every(({ size }) => size >= wanted.length));
-  // On a busy machine, a check can commit a transaction before its rollback arrives.
-  const kept = (set) => [...set].filter((body) => !body.startsWith("ROLLBACK")).sort();
-  for (const set of Object.values(got)) assert.deepEqual(kept(set), wanted.sort());
+  for (const set of Object.values(got)) assert.deepEqual([...set].sort(), wanted.sort());
 });
 
 grpcTest("brokers list each client with its own language and, with a PROXY header, its address", [

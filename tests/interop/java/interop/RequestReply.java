@@ -16,9 +16,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 public final class RequestReply implements Scenario {
     @Override
     public void run(Run run) throws Exception {
-        DefaultMQProducer replier = run.configure(new DefaultMQProducer("r_" + run.topic(), run.hook()));
-        run.atEnd(replier::shutdown);
-        replier.start();
+        DefaultMQProducer replier = run.replier();
         DefaultMQPushConsumer consumer = run.pushConsumer(run.group());
         consumer.subscribe(run.topic(), "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {

@@ -167,7 +167,16 @@ public final class Run implements AutoCloseable {
     }
 
     public DefaultMQProducer producer() throws MQClientException {
-        DefaultMQProducer producer = configure(new DefaultMQProducer(text("producerGroup", "p_" + topic()), hook()));
+        return started(new DefaultMQProducer(text("producerGroup", "p_" + topic()), hook()));
+    }
+
+    /** With the default timeout of 3 s, a busy machine makes a client give up a reply before it has sent it. */
+    public DefaultMQProducer replier() throws MQClientException {
+        return started(new DefaultMQProducer("r_" + topic(), hook()));
+    }
+
+    private DefaultMQProducer started(DefaultMQProducer producer) throws MQClientException {
+        configure(producer);
         producer.setSendMsgTimeout(20_000); // a retry after a timeout would store a message twice
         atEnd(producer::shutdown);
         producer.start();

@@ -191,9 +191,7 @@ public final class ThroughKill implements Scenario {
 
     /** Requests before and after. */
     private void reply() throws Exception {
-        DefaultMQProducer replier = run.configure(new DefaultMQProducer("r_" + run.topic()));
-        run.atEnd(replier::shutdown);
-        replier.start();
+        DefaultMQProducer replier = run.replier();
         DefaultMQPushConsumer consumer = run.pushConsumer(run.group());
         consumer.subscribe(run.topic(), "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
