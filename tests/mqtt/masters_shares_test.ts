@@ -122,3 +122,43 @@ mastersTest("a member learns that the share's master has no room for it", [], as
   while (worker.messages.length === 0) await publisher.publish("t", "x");
   assert.equal(await worker.subscribe(SHARE), 1);
 });
+
+for (const place of ["its own", "another"]) {
+  mastersTest(
+    `a member that returns to a share on ${place} master gets its message again, with DUP and the same id`,
+    [],
+    async ({ a, b }) => {
+      const home = place === "another" ? b : a;
+      const founder = await connect(a, "founder");
+      await founder.subscribe(SHARE);
+      const first = await connect(home, "worker", KEPT);
+      for (const filter of [SHARE, "own"]) await first.subscribe(filter);
+      await founder.disconnect();
+      const publisher = await connect(home, "p");
+      await publisher.publish("t", "acknowledged");
+      await first.received(1);
+      first.acknowledges = false;
+      await publisher.publish("t", "held");
+      await first.received(2);
+      await first.disconnect();
+      await until(() => metric(a, "connections") + metric(b, "connections") === 1);
+      await publisher.publishAll("own", numbered(3));
+      await publisher.publish("t", "later");
+
+      const back = await connect(home, "worker", { ...KEPT, acknowledges: false });
+      await back.received(5);
+      const repeated = back.messages.filter(({ dup }) => dup);
+      assert.deepEqual(repeated.map(({ payload, messageId }) => [String(payload), messageId]), [
+        ["held", first.messages[1].messageId],
+      ]);
+      assert.deepEqual(back.payloads.filter((text) => text.length > 1), ["held", "later"]);
+      assert.equal(new Set(back.messages.map(({ messageId }) => messageId)).size, 5);
+
+      const other = await connect(a, "other");
+      await other.subscribe(SHARE);
+      await back.disconnect();
+      assert.deepEqual(await other.received(2), ["held", "later"]);
+      assert.ok(other.messages.every(({ dup }) => !dup));
+    },
+  );
+}

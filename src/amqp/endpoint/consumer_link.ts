@@ -2,6 +2,7 @@
 /** A link on which the broker sends: a JMS consumer, subscriber or browser. */
 import { ANY_TOPIC } from "../../access/access.ts";
 import { MAY_CONSUME, onMessage } from "../../access/copies.ts";
+import { nextTurn } from "../../base/loop/slices.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { withPlainBody } from "../../requests/received_message.ts";
 import { encodeProperties } from "../../protocol/message/properties.ts";
@@ -45,7 +46,7 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
   #unsettledBytes = 0;
   /** The drain that the peer waits for. */
   #drain: { readonly deliveryCount: number; isSearching: boolean } | undefined;
-  /** Set while the broker checks the right on the topic of a dead letter, or delays for a quota. */
+  /** Set while the broker checks the right on the topic of a dead letter or delays for a quota, or until the next turn. */
   #awaited: Promise<void> | undefined;
 
   get room(): number {
@@ -68,9 +69,13 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
         `can't deliver the message ${held.message.messageId} of ${held.message.topic}: ${messageOf(error)}`,
       );
       held.rejection = `it can't be delivered: ${messageOf(error)}`;
+      this.#yieldTurn();
       return this.session.track(held.feed.settle(held, "rejected"));
     }
-    if (payload.length > this.#maxMessageBytes) return this.#skipOversized(held, payload.length);
+    if (payload.length > this.#maxMessageBytes) {
+      this.#yieldTurn();
+      return this.#skipOversized(held, payload.length);
+    }
     held.holder = this.session.connection.clientId;
     this.#credit--;
     this.#deliveryCount = (this.#deliveryCount + 1) >>> 0;
@@ -80,6 +85,14 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
     if (this.#isPresettled) return this.session.track(held.feed.settle(held, "accepted"));
     this.#unsettled.add(id);
     this.#unsettledBytes += held.byteCount;
+  }
+
+  /** A message that is not sent uses no credit, so the feed would unpack all its messages at once. */
+  #yieldTurn(): void {
+    this.#awaited = nextTurn().then(() => {
+      this.#awaited = undefined;
+      this.resume();
+    });
   }
 
   #pace({ message }: UnsettledMessage): void {

@@ -64,6 +64,7 @@ export class Membership {
   readonly #context: MembershipContext;
   readonly #member: MqttMaster;
   readonly #onHere: () => void;
+  readonly #packetIds = new Map<number, number>();
   #visit: Visit | undefined;
 
   /** @param onHere makes it an ordinary subscription, because the share is here or is new */
@@ -152,7 +153,13 @@ export class Membership {
     const socket = await tickets.visit(home, visit.guest);
     if (this.#visit !== visit) return void socket.destroy();
     const { text, options } = this;
-    const wanted = { clientId: this.#standInId, expirySeconds: this.#member.expirySeconds, text, options };
+    const wanted = {
+      clientId: this.#standInId,
+      expirySeconds: this.#member.expirySeconds,
+      text,
+      options,
+      packetIds: this.#packetIds,
+    };
     visit.standIn = new RemoteShareClient(clock, socket, visit.outbox, wanted, onJoined);
     await visit.standIn.ended;
   }

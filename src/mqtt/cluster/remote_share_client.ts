@@ -15,6 +15,7 @@ const KEEP_ALIVE_SECONDS = 15;
 const PING_MS = 5000;
 const MAX_UNANSWERED_PINGS = 3;
 const LINGER_MS = 2000;
+const DUP_FLAG = 8;
 
 /** The answers that don't pass by themselves, with the reason that a SUBACK may give for each. */
 const REFUSALS = new Map<number, ReasonName>([
@@ -33,6 +34,8 @@ interface Wanted {
   readonly expirySeconds: number;
   readonly text: string;
   readonly options: SubscriptionOptions;
+  /** The real client's packet ids of unacknowledged messages, by the stand-in's. It outlives the connections. */
+  readonly packetIds: Map<number, number>;
 }
 
 export class RemoteShareClient {
@@ -42,12 +45,16 @@ export class RemoteShareClient {
   readonly #socket: Socket;
   readonly #outbox: Outbox;
   readonly #subscriptionId: number;
+  readonly #packetIds: Map<number, number>;
   readonly #onSubscribed: () => void;
   readonly #output: Output;
   readonly #framer = new Framer();
   readonly #timer: Timer;
   /** A message for which there was no room. */
   #waiting: Publish | undefined;
+  #isWaitingDuplicate = false;
+  /** The entries of `packetIds` from earlier connections, until the share has repeated all that it will. */
+  readonly #formerIds: Set<number>;
   #isOpen = true;
   #pingCount = 0;
   #failure: unknown;
@@ -58,6 +65,8 @@ export class RemoteShareClient {
     this.#socket = socket;
     this.#outbox = outbox;
     this.#subscriptionId = id;
+    this.#packetIds = wanted.packetIds;
+    this.#formerIds = new Set(wanted.packetIds.keys());
     this.#onSubscribed = onSubscribed;
     this.#output = new Output(socket, { onRoom() {} });
     this.#timer = clock.every(PING_MS, () => this.#ping());
@@ -116,6 +125,7 @@ export class RemoteShareClient {
     const type = bytes[start] >> 4;
     if (type === PacketType.PUBLISH) {
       this.#waiting = readPublish(this.#framer, 5);
+      this.#isWaitingDuplicate = (bytes[start] & DUP_FLAG) !== 0;
       // A resumed session's backlog precedes the SUBACK, and has no room until the real client has its own.
       this.#onSubscribed();
     } else if (type === PacketType.CONNACK) requireSuccess(bytes[bodyStart + 1]);
@@ -134,10 +144,24 @@ export class RemoteShareClient {
     if (!this.#outbox.mayReceive(publish)) throw new Error(`it may not receive ${publish.topic}`);
     const { packetId } = publish;
     this.#waiting = undefined;
-    this.#outbox.passOn(publish, this.#subscriptionId, () => {
-      if (this.#isOpen) writeAck(this.#output, PacketType.PUBACK, packetId, 0);
+    const formerId = this.#takeFormerId(packetId);
+    const clientsId = this.#outbox.passOn(publish, this.#subscriptionId, formerId, () => {
+      if (!this.#isOpen) return;
+      this.#packetIds.delete(packetId);
+      writeAck(this.#output, PacketType.PUBACK, packetId, 0);
     });
+    if (clientsId !== 0) this.#packetIds.set(packetId, clientsId);
     return true;
+  }
+
+  #takeFormerId(packetId: number): number | undefined {
+    if (this.#isWaitingDuplicate) {
+      return this.#formerIds.delete(packetId) ? this.#packetIds.get(packetId) : undefined;
+    }
+    // Repeated messages come first, so other members have got the rest.
+    for (const formerId of this.#formerIds) this.#packetIds.delete(formerId);
+    this.#formerIds.clear();
+    return undefined;
   }
 
   #ping(): void {

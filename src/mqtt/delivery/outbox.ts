@@ -8,7 +8,9 @@ import { Buffer } from "node:buffer";
 import { setImmediate } from "node:timers";
 import type { Quotas } from "../../access/quotas/quotas.ts";
 import { atEndOfTurn } from "../../base/loop/turn.ts";
+import { garbage } from "../../base/memory/garbage.ts";
 import { MAX_MQTT_EXPIRY_SECONDS } from "../../protocol/message/bridged_fields.ts";
+import type { Counts } from "../counts.ts";
 import type { Message } from "../messages/message.ts";
 import type { Retained } from "../messages/retained.ts";
 import { matchesFilter } from "../messages/topics.ts";
@@ -20,17 +22,20 @@ import { NO_BYTES, PacketType } from "../wire/framer.ts";
 import type { Output } from "../wire/output.ts";
 import { encodeForwarded } from "../wire/properties.ts";
 import { type Publish, writeAck, writePublish } from "../wire/publish.ts";
+import { MAX_PLAIN_BODY_BYTES } from "../../protocol/plain_body.ts";
 import { type MqttError, Reason } from "../wire/reasons.ts";
 import { CAUGHT_UP, READING } from "./feed.ts";
 import type { AfterFeeds } from "./filters.ts";
 import type { Handshakes, Waiting } from "./handshakes.ts";
-import { type Delivery, sendingRow } from "./in_flight.ts";
+import { type Delivery, type Returned, sendingRow } from "./in_flight.ts";
 import { Loader } from "./loader.ts";
 import { type DeliveryContext, MESSAGES_PER_TURN, type Receiver, type Subscription } from "./subscription.ts";
 
 /** In each direction. */
 export const MAX_TOPIC_ALIASES = 64;
 const NO_IDS: readonly number[] = [];
+/** A skipped message takes no room in the socket, but reading and unpacking it takes memory and time. */
+const MAX_SKIPPED_BYTES_PER_TURN = 1 << 20;
 
 /** A share, here or on another master. */
 interface Source {
@@ -50,6 +55,8 @@ export interface Deliveries {
   readonly subscriptions: { readonly size: number };
   /** By packet id, in the order of sending. */
   inFlight: Map<number, Delivery> | undefined;
+  /** The next connection continues the numbering, which leaves the ids of unacknowledged messages free. */
+  lastPacketId: number;
   /** The retained messages that new subscriptions still get. */
   retained: Map<Subscription, Iterator<Message | undefined>> | undefined;
   toRow(): SessionRow;
@@ -78,7 +85,7 @@ export class Outbox implements Receiver {
   /** The message that the router is offering, and the subscriptions that have taken it so far. */
   #gathering: { readonly message: Message; readonly subscriptions: Subscription[] } | undefined;
   #aliases: Map<string, number> | undefined;
-  #lastPacketId = 0;
+  #skippedBytes = 0;
   #isHeld = true;
   /** Waits for a quota. */
   #isDelayed = false;
@@ -97,7 +104,12 @@ export class Outbox implements Receiver {
     const sentCount = (this.#session.inFlight?.size ?? 0) - (this.#toResend?.size ?? 0) +
       Number(this.#gathering !== undefined) + (this.#passed?.size ?? 0);
     return !this.#isHeld && !this.#isDelayed && sentCount < this.#options.receiveMaximum &&
-      this.#options.output.hasRoom;
+      this.#options.output.hasRoom && this.#skippedBytes < MAX_SKIPPED_BYTES_PER_TURN;
+  }
+
+  /** A share's new messages must not overtake those that are sent again. */
+  get hasRoomForShare(): boolean {
+    return this.#toResend === undefined && this.hasRoom;
   }
 
   get receiveMaximum(): number {
@@ -119,11 +131,23 @@ export class Outbox implements Receiver {
 
   add(subscription: Subscription): void {
     subscription.attach();
-    if (subscription.share !== undefined) this.addSource(subscription.share);
-    else if (!subscription.feed.isCaughtUp) {
+    if (subscription.share !== undefined) {
+      this.addSource(subscription.share);
+      for (const returned of subscription.share.reclaim(subscription)) this.#resendLater(returned);
+    } else if (!subscription.feed.isCaughtUp) {
       this.#behind ??= new Set();
       this.#behind.add(subscription);
     }
+  }
+
+  /** A session gets its own unacknowledged message again with the same packet id, and with DUP. [MQTT-4.4.0-1] */
+  #resendLater({ packetId: formerId, delivery }: Returned): void {
+    const packetId = this.#freePacketId(formerId);
+    this.#session.inFlight ??= new Map();
+    this.#session.inFlight.set(packetId, delivery);
+    this.#context.counts.unacknowledged++;
+    this.#toResend ??= new Set();
+    this.#toResend.add(packetId);
   }
 
   addSource(source: Source): void {
@@ -144,12 +168,16 @@ export class Outbox implements Receiver {
   /** Gives the unacknowledged messages of shared subscriptions to other members. */
   close(): void {
     this.#isHeld = true;
-    for (const [packetId, { subscriptions, offset, bytes }] of this.#session.inFlight ?? []) {
-      const share = subscriptions[0]?.share;
-      if (share === undefined) continue;
-      this.#forget(packetId);
-      share.giveBack(offset, bytes);
-    }
+    for (const [packetId, delivery] of this.#session.inFlight ?? []) this.#giveBack(packetId, delivery);
+  }
+
+  /** False unless the message is a share's. */
+  #giveBack(packetId: number, delivery: Delivery): boolean {
+    const share = delivery.subscriptions[0]?.share;
+    if (share === undefined) return false;
+    this.#forget(packetId);
+    share.giveBack({ packetId, delivery });
+    return true;
   }
 
   onPuback(packetId: number): void {
@@ -251,7 +279,7 @@ export class Outbox implements Receiver {
   #pump(): void {
     this.#isAwake = false;
     // Taking turns keeps a backlog of one kind from starving the other.
-    const sharesFirst = !this.#servesSharesFirst;
+    const sharesFirst = !this.#servesSharesFirst && this.#toResend === undefined;
     this.#servesSharesFirst = sharesFirst;
     if (sharesFirst) this.#pumpShares();
     for (let count = 0; this.hasRoom && this.#sendNext(); count++) {
@@ -321,6 +349,8 @@ export class Outbox implements Receiver {
     if (message === "reading") return false;
     const isAllowed = message !== "gone" && this.mayReceive(message);
     if (this.#isHeld) return false;
+    // Another member may have the right that this one has lost.
+    if (message !== "gone" && !isAllowed && this.#giveBack(packetId, delivery)) return true;
     this.#onResent(packetId);
     const qos = delivery.awaits === "PUBACK" ? 1 : 2;
     if (isAllowed && this.#write(delivery.subscriptions, message, qos, packetId, true)) {
@@ -360,8 +390,20 @@ export class Outbox implements Receiver {
     message: Message,
     reason: "expired" | "not_authorized",
   ): void {
-    this.#context.counts.skipped[reason]++;
+    this.#countSkipped(reason, message.stored.totalBytes);
     settle(subscriptions, message.stored.physicalOffset);
+  }
+
+  #countSkipped(reason: keyof Counts["skipped"], byteCount: number): void {
+    this.#context.counts.skipped[reason]++;
+    garbage.onTraffic(byteCount);
+    if (this.#skippedBytes === 0 && byteCount > 0) {
+      setImmediate(() => {
+        this.#skippedBytes = 0;
+        this.wake();
+      });
+    }
+    this.#skippedBytes += byteCount;
   }
 
   mayReceive({ topic }: Pick<Message, "topic">): boolean {
@@ -395,7 +437,7 @@ export class Outbox implements Receiver {
     if (qos === 2 && offset >= 0 && subscriptions.some(({ feed }) => offset < feed.sentEnd)) {
       return settle(subscriptions, offset);
     }
-    const packetId = qos > 0 ? this.#nextPacketId() : 0;
+    const packetId = qos > 0 ? this.#freePacketId() : 0;
     if (!this.#write(subscriptions, message, qos, packetId, false) || packetId === 0) {
       return settle(subscriptions, offset);
     }
@@ -420,38 +462,47 @@ export class Outbox implements Receiver {
     }
   }
 
-  /** Sends a message of a share on another master, which has counted it. Needs room and the right to receive it. */
+  /**
+   * Sends a message of a share on another master, which has counted it. Needs room and the right to receive it.
+   * @param formerId the packet id with which an earlier connection got the message
+   * @returns its packet id; 0 if no PUBACK is awaited
+   */
   passOn(
     { topic, qos, retain, properties, payload }: Publish,
     subscriptionId: number,
+    formerId: number | undefined,
     onPuback: () => void,
-  ): void {
+  ): number {
     const { version, output, maxPacketBytes } = this.#options;
-    const packetId = qos > 0 ? this.#nextPacketId() : 0;
+    const packetId = qos > 0 ? this.#freePacketId(formerId) : 0;
     const fits = writePublish(output, {
       topic: Buffer.from(topic),
       payload,
       qos,
       packetId,
       retain,
-      isDuplicate: false,
+      isDuplicate: packetId === formerId,
       forwarded: version === 5 ? encodeForwarded(properties ?? { user: [] }) : undefined,
       expirySeconds: properties?.expirySeconds ?? Infinity,
       subscriptionIds: subscriptionId === 0 ? NO_IDS : [subscriptionId],
       topicAlias: 0,
     }, maxPacketBytes);
-    if (!fits) this.#context.counts.skipped.too_large++;
-    if (qos === 0) return;
-    if (!fits) return onPuback();
+    if (!fits) this.#countSkipped("too_large", payload.length);
+    if (!fits && qos > 0) onPuback();
+    if (!fits || qos === 0) return 0;
     this.#passed ??= new Map();
     this.#passed.set(packetId, onPuback);
+    return packetId;
   }
 
-  #nextPacketId(): number {
-    do this.#lastPacketId = this.#lastPacketId % 0xffff + 1; while (
-      this.#session.inFlight?.has(this.#lastPacketId) || this.#passed?.has(this.#lastPacketId)
-    );
-    return this.#lastPacketId;
+  #freePacketId(preferredId?: number): number {
+    const session = this.#session;
+    let packetId = preferredId;
+    while (packetId === undefined || session.inFlight?.has(packetId) || this.#passed?.has(packetId)) {
+      session.lastPacketId = session.lastPacketId % 0xffff + 1;
+      packetId = session.lastPacketId;
+    }
+    return packetId;
   }
 
   /** False if the client can't take the message. */
@@ -467,7 +518,7 @@ export class Outbox implements Receiver {
     const { topic, expiresAtMs } = message;
     const payload = this.#context.payloads.of(message);
     if (payload === null) {
-      counts.skipped.unreadable++;
+      this.#countSkipped("unreadable", MAX_PLAIN_BODY_BYTES);
       return false;
     }
     const knownAlias = this.#aliases?.get(topic);
@@ -488,7 +539,7 @@ export class Outbox implements Receiver {
       topicAlias,
     }, maxPacketBytes);
     if (!fits) {
-      counts.skipped.too_large++;
+      this.#countSkipped("too_large", payload.length);
       return false;
     }
     if (topicAlias > aliasCount) {

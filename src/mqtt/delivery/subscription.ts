@@ -7,6 +7,7 @@ import type { Message } from "../messages/message.ts";
 import { splitShare } from "../messages/topics.ts";
 import { Feed, type FeedContext, type FeedReader, READING } from "./feed.ts";
 import type { AfterFeeds } from "./filters.ts";
+import type { Returned } from "./in_flight.ts";
 import type { LargeFilters } from "./large_filters.ts";
 import { Loader, type LoaderContext } from "./loader.ts";
 import type { Payloads } from "./payloads.ts";
@@ -48,7 +49,7 @@ export function subscriptionOptions(
 
 /** The sending side of a connection. */
 export interface Receiver {
-  readonly hasRoom: boolean;
+  readonly hasRoomForShare: boolean;
   mayReceive(message: Message): boolean;
   /** Sends one copy or skips the message, and settles it in the feeds. Needs room and the right to receive it. */
   send(subscriptions: readonly Subscription[], message: Message): void;
@@ -154,8 +155,8 @@ export class Share implements FeedReader {
   readonly #kept = new Set<Subscription>();
   /** The member whose turn it is comes first. */
   readonly #online = new Set<Subscription>();
-  /** The lengths, by offset, of the messages that members left unacknowledged. */
-  readonly #returned = new Map<number, number>();
+  /** By log offset. */
+  readonly #returned = new Map<number, Returned>();
   #isAwake = false;
 
   constructor(context: DeliveryContext, text: string, position: number) {
@@ -210,9 +211,17 @@ export class Share implements FeedReader {
   }
 
   /** Takes back a message for another member. */
-  giveBack(offset: number, bytes: number): void {
-    this.#returned.set(offset, bytes);
+  giveBack(returned: Returned): void {
+    this.#returned.set(returned.delivery.offset, returned);
     this.wake();
+  }
+
+  /** Takes out the messages that a member has left unacknowledged, and that no other member has got meanwhile. */
+  reclaim(member: Subscription): Returned[] {
+    if (this.#returned.size === 0 || this.feed.pauseIfUnreadable()) return [];
+    const own = [...this.#returned.values()].filter(({ delivery }) => delivery.subscriptions[0] === member);
+    for (const { delivery } of own) this.#returned.delete(delivery.offset);
+    return own;
   }
 
   offer(message: Message): boolean {
@@ -238,10 +247,10 @@ export class Share implements FeedReader {
     if (feed.pauseIfUnreadable()) return;
     for (let count = 0; hasRoom(this.#online); count++) {
       if (count === MESSAGES_PER_TURN) return void setImmediate(() => this.wake());
-      const [returned] = this.#returned;
-      const offset = returned?.[0] ?? feed.peek();
+      const returned = this.#returned.values().next().value?.delivery;
+      const offset = returned?.offset ?? feed.peek();
       if (offset === READING || !Number.isFinite(offset)) return;
-      const message = this.#loader.load(offset, returned?.[1] ?? feed.peekedBytes, feed.filter.text);
+      const message = this.#loader.load(offset, returned?.bytes ?? feed.peekedBytes, feed.filter.text);
       if (message === "reading") return;
       if (message === "gone") {
         this.#context.counts.skipped.unreadable++;
@@ -255,14 +264,14 @@ export class Share implements FeedReader {
     let denied: Set<Subscription> | undefined;
     for (const member of this.#online) {
       const outbox = member.subscriber.outbox!;
-      if (!outbox.hasRoom) continue;
+      if (!outbox.hasRoomForShare) continue;
       if (outbox.mayReceive(message)) {
         this.#online.delete(member);
         this.#online.add(member);
         outbox.send([member], message);
         return true;
       }
-      if (outbox.hasRoom) {
+      if (outbox.hasRoomForShare) {
         denied ??= new Set();
         denied.add(member);
       }
@@ -283,6 +292,6 @@ export class Share implements FeedReader {
 }
 
 function hasRoom(members: Iterable<Subscription>): boolean {
-  for (const { subscriber } of members) if (subscriber.outbox!.hasRoom) return true;
+  for (const { subscriber } of members) if (subscriber.outbox!.hasRoomForShare) return true;
   return false;
 }

@@ -49,6 +49,7 @@ export class Session implements Subscriber, Deliveries {
   /** By packet id: the checksums of the QoS 2 messages that are stored but not released. */
   received: Map<number, number> | undefined = undefined;
   inFlight: Map<number, Delivery> | undefined = undefined;
+  lastPacketId = 0;
   retained: Map<Subscription, Iterator<Message | undefined>> | undefined = undefined;
   client: Client | undefined = undefined;
   outbox: Outbox | undefined = undefined;
