@@ -2,6 +2,7 @@
 /** CONNECT: admits a client and opens its session. */
 import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
+import { ASSIGNED_ID_PREFIX } from "./cluster/known_clients.ts";
 import { isStandIn, STAND_IN_PREFIX } from "./cluster/membership.ts";
 import type { Guest } from "./cluster/questions.ts";
 import { MAX_TOPIC_ALIASES, Outbox } from "./delivery/outbox.ts";
@@ -35,7 +36,8 @@ export function mayBeElsewhere(state: State, { remote, version }: InboxConnectio
   if (state.peers.isAlone || given.clientId === "") return false;
   const clientId = clientIdOf(given, version);
   new Rights(state, remote, given).requireUser();
-  return !state.homes.isHere(`session ${clientId}`);
+  // Opening the session would publish its will, which is wrong if the client has connected elsewhere since.
+  return !state.homes.isHere(`session ${clientId}`) || state.sessions.table.get(clientId)?.will !== undefined;
 }
 
 /** @param member whom the session stands for @throws MqttError */
@@ -83,6 +85,7 @@ export function connect(
   const outbox = new Outbox(state, session, { ...options, quotas: state.quotas });
   session.outbox = outbox;
   session.client = connection;
+  session.connectedMs = connection.connectedMs;
   session.source = remote;
   for (const subscription of session.subscriptions.values()) {
     outbox.add(subscription);
@@ -122,7 +125,7 @@ function clientIdOf({ clientId, username = "", isCleanStart }: Connect, version:
   if (Buffer.byteLength(username) > MAX_NAME_BYTES) {
     throw new MqttError("bad_credentials", `the user name is longer than ${MAX_NAME_BYTES} bytes`);
   }
-  if (clientId === "" && (isCleanStart || version === 5)) return `auto-${randomUUID()}`;
+  if (clientId === "" && (isCleanStart || version === 5)) return ASSIGNED_ID_PREFIX + randomUUID();
   if (isStorable(clientId) && Buffer.byteLength(clientId) <= MAX_NAME_BYTES) return clientId;
   throw new MqttError(
     "client_id_invalid",

@@ -289,11 +289,11 @@ export class MqttConnection implements InboxConnection {
     let home: Peer | undefined;
     await homes.find(`session ${given.clientId}`, (found) => {
       ({ home } = found);
+      // A master that was frozen finds the CONNECTs of clients that have given up, and may be elsewhere by now.
+      if (this.#hasEnded && !this.#framer.hasMore) this.close();
       if (home !== undefined || !this.isOpen || this.#isStopping) return;
-      if (found.awaited === undefined || given.isCleanStart) this.#open(given);
-      else {this.#turnAway(
-          `${found.awaited.name} may have its session, and is absent (mqttMasterWaitSeconds)`,
-        );}
+      if (found.awaited === undefined || given.isCleanStart) return this.#open(given);
+      this.#turnAway(`${found.awaited.name} may have its session, and is absent (mqttMasterWaitSeconds)`);
     });
     if (home === undefined || !this.isOpen) return;
     const { remote: { host, port }, isSecure } = this;
@@ -367,7 +367,7 @@ export class MqttConnection implements InboxConnection {
     if (peers.isAlone) return this.#reply(connected, subscribe(connected, this.#framer));
     const packet = copyOf(this.#framer);
     this.#pauseFor(
-      peers.catchUp().then(() => {
+      peers.catchUpWithRetained().then(() => {
         if (this.isOpen && !this.#isStopping) this.#reply(connected, subscribe(connected, packet));
       }),
     );

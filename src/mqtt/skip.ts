@@ -8,7 +8,7 @@ import { mqttNameOf } from "../protocol/mqtt_groups.ts";
 import { refused } from "../protocol/response_error.ts";
 import type { Feed } from "./delivery/feed.ts";
 import { restoredDelivery } from "./delivery/in_flight.ts";
-import { firstInMemory, listedOffsets } from "./delivery/unread.ts";
+import { firstUnfinished } from "./delivery/unread.ts";
 import { deliveriesOf, readersOf } from "./diagnostics.ts";
 import type { Session } from "./sessions/session.ts";
 import type { State } from "./state.ts";
@@ -29,7 +29,7 @@ export async function skip(
   const { sessions, handshakes } = state;
   const { feeds: all, members, shares } = readersOf(state, mqttNameOf(group)!);
   const feeds = new Set<Feed>();
-  for (const feed of all) if (await firstOf(state, feed) === physicalOffset) feeds.add(feed);
+  for (const feed of all) if (await firstUnfinished(state.backlog, feed) === physicalOffset) feeds.add(feed);
   if (feeds.size === 0) {
     throw refused(`${group} can skip only the first unfinished message of a subscription`);
   }
@@ -73,11 +73,4 @@ function endDelivery(state: State, session: Session, feeds: ReadonlySet<Feed>, p
     }
   }
   if (inFlight.size === 0) session.inFlight = undefined;
-}
-
-async function firstOf({ backlog }: State, feed: Feed): Promise<number | undefined> {
-  const known = firstInMemory(feed);
-  if (known !== undefined) return known;
-  for await (const [first] of listedOffsets(backlog, feed)) if (first !== undefined) return first;
-  return undefined;
 }

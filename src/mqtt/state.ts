@@ -5,10 +5,12 @@ import { coalesced } from "../base/loop/coalesced.ts";
 import { eachSliced } from "../base/loop/slices.ts";
 import { TurnValue } from "../base/loop/turn_value.ts";
 import type { Broker } from "./broker_view.ts";
+import { OwnFilters } from "./cluster/filter_list.ts";
 import { SessionOwners } from "./cluster/session_owners.ts";
 import { Peers } from "./cluster/peers.ts";
 import { ShareMoves } from "./cluster/share_moves.ts";
 import { Tickets } from "./cluster/tickets.ts";
+import { WillChecks } from "./cluster/will_checks.ts";
 import { Confirmations } from "./confirmations.ts";
 import type { Counts } from "./counts.ts";
 import { Backlog } from "./delivery/backlog.ts";
@@ -29,7 +31,7 @@ import { readJournal } from "./sessions/read_journal.ts";
 import { Restoration } from "./sessions/restoration.ts";
 import type { Session } from "./sessions/session.ts";
 import { Sessions } from "./sessions/sessions.ts";
-import { publishWill } from "./sessions/wills.ts";
+import { publishWill, type WillTiming } from "./sessions/wills.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -73,6 +75,8 @@ export class State implements Broker {
   readonly peers: Peers;
   readonly homes: SessionOwners = new SessionOwners(this);
   readonly shareMoves: ShareMoves = new ShareMoves(this);
+  readonly willChecks: WillChecks = new WillChecks(this);
+  readonly ownFilters: OwnFilters = new OwnFilters(this);
   readonly tickets: Tickets = new Tickets(this);
   readonly subscribedSinceMs: number;
   /** Resolves when `sessions` has all sessions. */
@@ -113,7 +117,7 @@ export class State implements Broker {
       broker.isSystemTopic,
     );
     this.peers = new Peers(this, recovered.replay.peers.values());
-    this.filters = new Filters(this.mapping, ({ namedTopic }) => this.peers.onSubscribed(namedTopic));
+    this.filters = new Filters(this.mapping, (filter) => this.peers.onSubscribed(filter));
     this.backlog = new Backlog(broker);
     this.router = new Router(broker, this.filters, this.backlog, this.mapping);
     this.retained = new Retained(this);
@@ -142,12 +146,14 @@ export class State implements Broker {
     });
   }
 
-  readonly publishWill = (session: Session, will: WillRow): boolean => publishWill(this, session, will);
+  readonly publishWill = (session: Session, will: WillRow, timing?: WillTiming): boolean =>
+    publishWill(this, session, will, timing);
 
   /** Called several times a second. */
   onTick(): void {
     this.backlog.flush();
     this.sessions.settleDue();
+    void this.willChecks.check();
     this.confirmations.retry();
   }
 
@@ -161,13 +167,16 @@ export class State implements Broker {
     this.placement.forgetMissing();
     if (this.store.refusal === undefined) this.sessions.savePositions();
     // A snapshot would hold many sessions twice: as a row, and then as a session.
-    if (this.restoration.isDone) this.journal.maintain();
+    if (!this.restoration.isDone) return;
+    // Snapshots would write the arriving retained messages again and again.
+    if (!this.retained.hasArrivals || this.journal.hasGaps) this.journal.maintain();
   }
 
   /** The connections must be closed. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.restoration.stop();
+    this.willChecks.stop();
     this.peers.stop();
     this.router.advance();
     this.router.stop();

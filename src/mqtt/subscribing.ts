@@ -149,8 +149,9 @@ function add({ sessions, retained, homes }: State, session: Session, wanted: Wan
   const getsRetained = retainHandling === 0 || (retainHandling === 1 && isNew);
   const options = subscriptionOptions(wanted.qos, id, noLocal, retainAsPublished);
   const { subscription, change } = sessions.subscribe(session, filter, options);
+  subscription.getsRetained = retainHandling !== 2;
   if (isNew && subscription.share?.members.size === 1 && isStandIn(session.clientId)) {
-    homes.onBegunByStandIn(filter);
+    homes.compareShare(filter);
   }
   if (getsRetained && subscription.share === undefined && retained.mayMatch(filter)) {
     session.retained ??= new Map();

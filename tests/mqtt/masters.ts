@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Operations } from "../../src/broker/operations.ts";
 import { mqttServers } from "../../src/cli/server/mqtt.ts";
+import type { Question, ReadQuestion } from "../../src/mqtt/cluster/questions.ts";
+import type { Command } from "../../src/remoting/command.ts";
 import { type BrokerSet, type Member, newBrokerSet } from "../harness/broker_set.ts";
 import { Client, type ConnectOptions } from "./client.ts";
 import { PATIENT } from "./served.ts";
@@ -41,6 +43,64 @@ export async function startWith(master: Member, prepare: (operations: Operations
       (operations, dispatch) => mqttServers(operations.settings())[0](operations, dispatch),
       async (operations) => void await prepare(operations),
     ],
+  });
+}
+
+export type Interceptor = (
+  question: Question | ReadQuestion,
+  pass: () => Promise<Command>,
+) => Promise<Command>;
+
+/** Starts a master whose questions to the others pass through `intercept`. */
+export function startIntercepted(master: Member, intercept: Interceptor): Promise<void> {
+  return startWith(master, (operations) => {
+    const { askBroker } = operations;
+    const asking: Operations["askBroker"] = (address, request, timeoutMs) =>
+      intercept(JSON.parse(String(request.body)), () => askBroker(address, request, timeoutMs));
+    Object.assign(operations, { askBroker: asking });
+  });
+}
+
+export interface Network {
+  /** Starts a master, whose questions `intercept` sees. */
+  add(name: string, intercept?: Interceptor): Promise<Member>;
+  /** No question or answer passes between this master and the others. Open relays are not cut. */
+  isolate(master: Member): void;
+  heal(): void;
+}
+
+export function networkTest(name: string, pairs: string[], run: (network: Network) => Promise<void>): void {
+  test(name, PATIENT, async () => {
+    const set = await newBrokerSet("mqttPort=0", ...pairs);
+    let isolated: string | undefined;
+    const inFlight = new Set<() => void>();
+    const guarded: Interceptor = ({ from, to }, pass) =>
+      new Promise((resolve, reject) => {
+        const isCut = () => isolated === from || isolated === to;
+        const check = () => isCut() && reject(new Error("partitioned"));
+        if (isCut()) return check();
+        inFlight.add(check);
+        pass().then(resolve, reject).finally(() => inFlight.delete(check));
+      });
+    try {
+      await run({
+        async add(name, intercept = (_, pass) => pass()) {
+          const master = await set.member(name, `brokerName=broker-${name}`);
+          await startIntercepted(
+            master,
+            (question, pass) => intercept(question, () => guarded(question, pass)),
+          );
+          return master;
+        },
+        isolate({ name }) {
+          isolated = `broker-${name}`;
+          for (const check of inFlight) check();
+        },
+        heal: () => isolated = undefined,
+      });
+    } finally {
+      await set.stop();
+    }
   });
 }
 

@@ -5,7 +5,6 @@ import { Buffer } from "node:buffer";
 import { cpSync } from "node:fs";
 import type { Operations } from "../../src/broker/operations.ts";
 import { STATE_TOPIC } from "../../src/mqtt/broker_view.ts";
-import type { Question, ReadQuestion } from "../../src/mqtt/cluster/questions.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Command } from "../../src/remoting/command.ts";
@@ -13,7 +12,15 @@ import type { MessageStore } from "../../src/store/message_store.ts";
 import { type BrokerSet, type Member, newBrokerSet } from "../harness/broker_set.ts";
 import { until } from "../harness/until.ts";
 import { KEPT } from "./client.ts";
-import { connect, mastersTest, metric, retainedAt, startWith } from "./masters.ts";
+import {
+  connect,
+  type Interceptor,
+  mastersTest,
+  metric,
+  retainedAt,
+  startIntercepted,
+  startWith,
+} from "./masters.ts";
 import { mqttTest, type World } from "./world.ts";
 
 async function read(world: World, more: object = {}) {
@@ -49,18 +56,9 @@ mastersTest(
 );
 
 /** Starts a master whose questions to the others pass through `ask`. */
-async function addAsking(
-  set: BrokerSet,
-  name: string,
-  ask: (question: Question | ReadQuestion, pass: () => Promise<Command>) => Promise<Command>,
-): Promise<Member> {
+async function addAsking(set: BrokerSet, name: string, ask: Interceptor): Promise<Member> {
   const master = await set.member(name, `brokerName=broker-${name}`);
-  await startWith(master, (operations) => {
-    const { askBroker } = operations;
-    const asking: Operations["askBroker"] = (address, request, timeoutMs) =>
-      ask(JSON.parse(String(request.body)), () => askBroker(address, request, timeoutMs));
-    Object.assign(operations, { askBroker: asking });
-  });
+  await startIntercepted(master, ask);
   return master;
 }
 

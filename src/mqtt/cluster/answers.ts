@@ -8,8 +8,10 @@ import type { Response } from "../../remoting/command.ts";
 import type { Request } from "../../remoting/request.ts";
 import type { Broker } from "../broker_view.ts";
 import type { State } from "../state.ts";
+import { mayRead } from "../permissions.ts";
 import { LogSource, type Run } from "./log_source.ts";
 import type { Question, ReadQuestion } from "./questions.ts";
+import { RetainedPages } from "./retained_transfer.ts";
 
 /** The MQTT server of this master. */
 export interface Host {
@@ -22,6 +24,7 @@ export class Answers {
   readonly #settings: Broker["settings"];
   readonly #host: Host | undefined;
   readonly #source: LogSource;
+  readonly #retainedPages = new RetainedPages();
 
   constructor(broker: Broker, run: Run, host: Host | undefined) {
     this.#settings = broker.settings;
@@ -52,10 +55,12 @@ export class Answers {
   async #answerOf(question: Question, state: State | undefined): Promise<unknown> {
     switch (question.ask) {
       case "find":
+        state?.homes.onNamedBy(question.from, question.keys);
         // What the client has published on its last master then precedes what it publishes on its next.
         await state?.peers.catchUp();
         return question.keys.map((key) => state?.homes.holdingOf(key, question.from) ?? "none");
       case "compare":
+        state?.homes.onNamedBy(question.from, question.held.map(([key]) => key));
         return state?.homes.compare(question.held, question.from) ?? [];
       case "admit":
         if (state === undefined) throw refused("this master has no MQTT port");
@@ -67,6 +72,16 @@ export class Answers {
       case "dismiss":
         state?.homes.dismiss(question.clientId);
         return null;
+      case "clients":
+        await state?.restored;
+        if (!state?.restoration.isDone) throw refused("this master has no MQTT sessions now");
+        return await state.homes.clientHashes();
+      case "connected":
+        return question.clientIds.map((clientId) => state?.sessions.table.get(clientId)?.connectedMs ?? null);
+      case "retained":
+        if (state === undefined) throw refused("this master has no MQTT port");
+        if (!mayRead(state, undefined)) throw refused("the broker is not readable (brokerPermission)");
+        return this.#retainedPages.pageFor(question.from, question.page, state.retained);
       default:
         throw refused("unknown question");
     }

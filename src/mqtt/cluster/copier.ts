@@ -29,7 +29,7 @@ export interface CopierContext extends Broker {
   readonly mapping: TopicMapping;
   readonly filters: Filters;
   readonly retained: Retained;
-  readonly journal: Pick<Journal, "write">;
+  readonly journal: Pick<Journal, "write" | "hasGaps">;
   readonly counts: Counts;
 }
 
@@ -49,29 +49,38 @@ export class Copier {
     this.#savedOffset = row?.offset ?? 0;
   }
 
-  /** @throws Error if the store takes no copy now; the position is then before that message */
+  /**
+   * @param skippedOffsets the records that are not copied
+   * @throws Error if the store takes no copy now; the position is then before that message
+   */
   apply(
     from: Pick<PeerRow, "name" | "address" | "ownAddress">,
     answer: ReadAnswer,
     records: Uint8Array,
+    skippedOffsets: ReadonlySet<number>,
   ): void {
     const { runMs, fromOffset, nextOffset, mark, hasPort, unreadable } = answer;
     const { store, retained } = this.#context;
     const old = this.row;
-    const row = { ...from, runMs, offset: fromOffset, mark, hasPort, unreadable };
+    const hasMoreRetained = hasPort && (answer.hasMoreRetained || old?.hasMoreRetained) || undefined;
+    const row = { ...from, runMs, offset: fromOffset, mark, hasPort, unreadable, hasMoreRetained };
     this.row = row;
-    if (!isDeepStrictEqual({ ...old, offset: fromOffset, mark }, row)) this.#save();
+    if (!isDeepStrictEqual({ hasMoreRetained: undefined, ...old, offset: fromOffset, mark }, row)) {
+      this.#save();
+    }
     this.#unsafe = this.#unsafe.filter(([endOffset]) => endOffset > store.dispatchedOffset);
     const unsafeCount = this.#unsafe.length;
     const messages: [Buffer, number][] = [];
+    const retainedRows: RetainedRow[][] = [];
     mapRecords([records], (bytes, at) => {
       const frame = requireFrame(bytes, at);
       const topic = storedTopicOf(bytes, frame);
-      if (topic === STATE_TOPIC) retained.adopt(retainedRowsOf(bytes, frame));
-      else if (this.#hasSubscriber(bytes, frame, topic)) {
+      if (topic === STATE_TOPIC) retainedRows.push(retainedRowsOf(bytes, frame));
+      else if (!skippedOffsets.has(frame.physicalOffset) && this.#hasSubscriber(bytes, frame, topic)) {
         messages.push([bytes.subarray(at, at + frame.totalBytes), frame.physicalOffset]);
       }
     });
+    retained.adopt(retainedRows.flat());
     // After the retained messages, because a restart continues behind the last copy.
     for (const [message, offset] of messages) this.#copy(row, message, offset);
     this.row = { ...row, offset: nextOffset };
@@ -110,6 +119,13 @@ export class Copier {
     if (at < 0) return;
     const [[, offset]] = this.#unsafe.splice(at);
     this.row = { ...this.row!, offset };
+  }
+
+  /** Does nothing before the first contact. */
+  amendRow(fields: Pick<PeerRow, "hasMoreRetained" | "clientHashes">): void {
+    if (this.row === undefined) return;
+    this.row = { ...this.row, ...fields };
+    this.#save();
   }
 
   saveIfMoved(): void {

@@ -3,28 +3,27 @@
  * Gives other masters the messages that were stored here, and the retained messages that were set here. Each keeps
  * its own position, so nothing is saved for it. Only the visible log is read, which no controlled failover removes.
  */
-import { Buffer } from "node:buffer";
+import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { Slices } from "../../base/loop/slices.ts";
-import type { RecordFrame } from "../../protocol/message/record.ts";
-import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import { refused } from "../../protocol/response_error.ts";
-import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
-import { type Broker, isDeleted, STATE_TOPIC } from "../broker_view.ts";
-import { LogWalker, type Visit } from "../delivery/log_walker.ts";
-import { storedTopicOf } from "../delivery/router.ts";
-import { isPlain } from "../messages/message.ts";
+import type { Broker } from "../broker_view.ts";
+import { LogWalker } from "../delivery/log_walker.ts";
 import { TopicMapping } from "../messages/topics.ts";
 import { mayRead } from "../permissions.ts";
+import { PeerFilters } from "./filter_list.ts";
+import { LogTail, type TailWaiter } from "./log_tail.ts";
 import { firstAfterMark, hasMark } from "./lost_tail.ts";
-import { type Mark, READ_WAIT_MS, type ReadAnswer, type ReadQuestion } from "./questions.ts";
+import {
+  type Mark,
+  MAX_ASKING_MASTERS,
+  READ_WAIT_MS,
+  type ReadAnswer,
+  type ReadQuestion,
+} from "./questions.ts";
+import { ReadBatch } from "./read_batch.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
-
-/** An answer must fit a frame, also with a few smaller records. */
-const MAX_RECORD_BYTES = MAX_FRAME_BYTES - (1 << 20);
-const RETAIN = Buffer.from(MqttProperty.RETAIN);
-const MAX_READERS = 256;
 
 export interface Run {
   readonly startMs: number;
@@ -34,11 +33,12 @@ export interface Run {
 
 type Read = Omit<ReadAnswer, "hasPort"> & { readonly records: Buffer[] };
 
-type Range = Pick<ReadAnswer, "fromOffset" | "endOffset">;
+type Range = Pick<ReadAnswer, "fromOffset" | "endOffset" | "hasMoreRetained">;
 
 /** One other master. It has one read at a time. */
 interface Reader {
   readonly walker: LogWalker;
+  readonly filters: PeerFilters;
   question: ReadQuestion | undefined;
   reading: Promise<unknown>;
   wake: (() => void) | undefined;
@@ -53,15 +53,16 @@ export class LogSource {
   readonly #run: Run;
   readonly #announceRetained: () => Promise<unknown>;
   readonly #mapping: TopicMapping;
+  readonly #tail: LogTail;
   readonly #readers = new Map<string, Reader>();
 
-  /** @param announceRetained writes all retained messages to the log again */
+  /** @param announceRetained writes all retained messages to the log again, for a master of 0.2.0 */
   constructor(broker: Broker, run: Run, announceRetained: () => Promise<unknown>) {
     this.#broker = broker;
     this.#run = run;
     this.#announceRetained = announceRetained;
     this.#mapping = new TopicMapping(broker.settings().mqttDefaultTopic, broker.isSystemTopic);
-    broker.store.onWatermark(() => this.#readers.forEach(({ wake }) => wake?.()));
+    this.#tail = new LogTail(broker.store, this.#mapping);
   }
 
   /** @throws ResponseError, I/O errors */
@@ -97,18 +98,25 @@ export class LogSource {
   #readerOf(name: string): Reader {
     const readers = this.#readers;
     if (!readers.has(name)) {
-      if (readers.size === MAX_READERS) readers.delete(readers.keys().next().value!);
+      if (readers.size === MAX_ASKING_MASTERS) readers.delete(readers.keys().next().value!);
       const walker = new LogWalker(this.#broker.store);
-      readers.set(name, { walker, question: undefined, reading: Promise.resolve(), wake: undefined });
+      readers.set(name, {
+        walker,
+        filters: new PeerFilters(),
+        question: undefined,
+        reading: Promise.resolve(),
+        wake: undefined,
+      });
     }
     return readers.get(name)!;
   }
 
   async #read(reader: Reader, question: ReadQuestion): Promise<Read> {
     const { clock } = this.#broker;
-    const { walker } = reader;
-    const { fromOffset, endOffset } = await this.#rangeOf(reader, question);
-    const batch = new Batch(this.#broker, this.#mapping, question);
+    const { walker, filters } = reader;
+    const { fromOffset, endOffset, hasMoreRetained } = await this.#rangeOf(reader, question);
+    const isFiltered = question.filters !== undefined && filters.apply(question.filters);
+    const batch = new ReadBatch(this.#broker, this.#mapping, question, isFiltered ? filters : undefined);
     const slices = new Slices(clock);
     // Also while it walks through a long log with nothing to give.
     const endMs = clock.monotonicMs() + READ_WAIT_MS;
@@ -119,7 +127,7 @@ export class LogSource {
         await walker.step(batch.visit);
         if (slices.isOver) await slices.pause();
       } else if (batch.records.length > 0) break;
-      else await this.#waitForLog(reader, endMs);
+      else await this.#waitForLog(reader, batch, endMs);
     }
     const { records, topics, mark = this.#unmovedMark(question) } = batch;
     const unreadable = [...topics].filter((topic) => !mayRead(this.#broker, topic));
@@ -130,6 +138,8 @@ export class LogSource {
       mark,
       endOffset: Math.min(endOffset, this.#readableEnd),
       unreadable,
+      hasMoreRetained,
+      knownFilters: filters.position,
       records,
     };
   }
@@ -156,7 +166,7 @@ export class LogSource {
     return reader.searched.offset;
   }
 
-  async #rangeOf(reader: Reader, { position, sinceMs, from }: ReadQuestion): Promise<Range> {
+  async #rangeOf(reader: Reader, { position, sinceMs, from, fetchesRetained }: ReadQuestion): Promise<Range> {
     const { store } = this.#broker;
     const key = JSON.stringify([position, sinceMs]);
     const { announced } = reader;
@@ -176,75 +186,35 @@ export class LogSource {
         from,
       });
     }
+    if (fetchesRetained) return { fromOffset, endOffset: visibleEnd, hasMoreRetained: true };
     await this.#announceRetained();
     reader.announced = { key, range: { fromOffset, endOffset: store.maxPhysicalOffset } };
     return reader.announced.range;
   }
 
-  async #waitForLog(reader: Reader, endMs: number): Promise<void> {
-    const { clock } = this.#broker;
+  /** Moves the reader past the new records that it does not want. */
+  async #waitForLog(reader: Reader, batch: ReadBatch, endMs: number): Promise<void> {
+    const { clock, store } = this.#broker;
+    const { walker } = reader;
+    // A reader is behind while the broker is not readable.
+    const isAtEnd = walker.offset >= store.dispatchedOffset;
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = clock.after(endMs - clock.monotonicMs(), resolve);
+    const waiter: TailWaiter = {
+      wants: (record) => !isAtEnd || batch.wants(record),
+      pass(mark, endOffset) {
+        if (endOffset <= walker.offset) return;
+        walker.offset = endOffset;
+        batch.mark = mark;
+      },
+      wake: resolve,
+    };
     reader.wake = resolve;
+    this.#tail.add(waiter);
     await promise;
+    this.#tail.remove(waiter);
     reader.wake = undefined;
     timer.cancel();
-  }
-}
-
-/** The records of one answer. */
-class Batch {
-  readonly records: Buffer[] = [];
-  readonly topics: Set<string>;
-  readonly #ignored: Set<string>;
-  #lastOffset: number | undefined;
-  #lastStoredMs = 0;
-  #bytes = 0;
-  /** The last record is a retained message. Its row follows, and a subscription between the two would miss both. */
-  #awaitsRow = false;
-
-  constructor(readonly broker: Broker, readonly mapping: TopicMapping, question: ReadQuestion) {
-    this.topics = new Set(question.unreadable);
-    this.#ignored = new Set(question.ignored);
-  }
-
-  /** Of the last visited record, wanted or not. */
-  get mark(): Mark | undefined {
-    return this.#lastOffset === undefined ? undefined : [this.#lastOffset, this.#lastStoredMs];
-  }
-
-  get isComplete(): boolean {
-    return this.records.length > 0 && !(this.#awaitsRow && this.#bytes < MAX_RECORD_BYTES / 3);
-  }
-
-  readonly visit: Visit = (bytes, frame, at) => {
-    const { physicalOffset, totalBytes, propertiesAt, propertiesBytes } = frame;
-    const topic = storedTopicOf(bytes, frame);
-    this.#lastOffset = physicalOffset;
-    this.#lastStoredMs = frame.storeTimestampMs;
-    this.#awaitsRow = false;
-    // Of the journal's records, only the announced ones have a property.
-    const isWanted = topic === STATE_TOPIC ? propertiesBytes > 0 : this.#isWanted(topic, frame);
-    if (!isWanted) return;
-    if (this.#bytes + totalBytes > MAX_RECORD_BYTES) {
-      return logger.warn(
-        "the record at offset {physicalOffset} is too large for MQTT subscribers on other masters",
-        {
-          physicalOffset,
-        },
-      );
-    }
-    this.records.push(Buffer.from(bytes.subarray(at, at + totalBytes)));
-    this.#bytes += totalBytes;
-    this.topics.add(topic);
-    this.#awaitsRow = bytes.subarray(propertiesAt, propertiesAt + propertiesBytes).includes(RETAIN);
-  };
-
-  #isWanted(topic: string, { sysFlag, physicalOffset, storeTimestampMs }: RecordFrame): boolean {
-    const { mapping, broker } = this;
-    return !this.#ignored.has(topic) && (topic === mapping.defaultTopic || mapping.isFirstLevel(topic)) &&
-      isPlain(sysFlag) && !isDeleted(broker, topic, physicalOffset) &&
-      !broker.store.retention.hides({ topic, storeTimestampMs });
   }
 }
 

@@ -19,6 +19,13 @@ import { Refusal, RemoteShareClient } from "./remote_share_client.ts";
 import type { Tickets } from "./tickets.ts";
 
 export const STAND_IN_PREFIX = "$member/";
+/**
+ * A stand-in is a kept session also if its member's is not, so that the share outlives a restart of its master. The
+ * end of the member's session dismisses it; the expiry is for a member whose master has crashed.
+ */
+export const MIN_STAND_IN_SECONDS = 60;
+/** A new member's SUBSCRIBE fails after this many attempts to join. */
+const MAX_FIRST_ATTEMPTS = 3;
 const MAX_NAMED_LENGTH = 200;
 const RETRY_MS = 500;
 
@@ -84,7 +91,7 @@ export class Membership {
     return standInIdOf(this.#context.settings().brokerName, this.#member.clientId, this.text);
   }
 
-  /** Resolves once the first attempt to join has ended, with the refusal if the share's master refused the latest. */
+  /** Resolves once a new member has joined, or an earlier one has tried to, or else with the refusal. */
   get refusal(): Promise<MqttError | undefined> | undefined {
     const visit = this.#visit;
     return visit?.tried.promise.then(() => this.#visit === visit ? visit.refusal : undefined);
@@ -116,14 +123,16 @@ export class Membership {
   async #keepJoined(visit: Visit, isNew: boolean): Promise<void> {
     const { clock, counts } = this.#context;
     let loggedProblem: string | undefined;
+    let isMember = !isNew;
     const onJoined = () => {
+      isMember = true;
       visit.refusal = undefined;
       loggedProblem = undefined;
       visit.tried.resolve();
     };
-    for (let mayWait = !isNew; this.#visit === visit; mayWait = true) {
+    for (let attempt = 1; this.#visit === visit; attempt++) {
       try {
-        await this.#join(visit, mayWait, onJoined);
+        await this.#join(visit, isMember, onJoined);
       } catch (error) {
         visit.refusal = error instanceof Refusal ? error : undefined;
         const problem = visit.refusal ?? new MqttError("server_unavailable", messageOf(error));
@@ -132,9 +141,13 @@ export class Membership {
         }
         loggedProblem = problem.message;
       }
-      visit.tried.resolve();
+      if (!isMember && attempt >= MAX_FIRST_ATTEMPTS) {
+        visit.refusal ??= new MqttError("unspecified", "the master that has the share can't be reached");
+      }
+      if (isMember || visit.refusal !== undefined) visit.tried.resolve();
       if (this.#visit === visit) await sleep(clock, RETRY_MS);
     }
+    visit.tried.resolve();
   }
 
   /** Resolves when the connection to the share's home has ended, or none is needed. */
@@ -155,7 +168,7 @@ export class Membership {
     const { text, options } = this;
     const wanted = {
       clientId: this.#standInId,
-      expirySeconds: this.#member.expirySeconds,
+      expirySeconds: Math.max(this.#member.expirySeconds, MIN_STAND_IN_SECONDS),
       text,
       options,
       packetIds: this.#packetIds,

@@ -8,11 +8,17 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Command } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
+import { ConnectError } from "../../remoting/errors.ts";
+import { maxRowBytes } from "../broker_view.ts";
 import type { PeerRow } from "../sessions/changes.ts";
 import { NO_BYTES } from "../wire/framer.ts";
+import { MqttError } from "../wire/reasons.ts";
 import { Copier, type CopierContext } from "./copier.ts";
+import type { OwnFilters } from "./filter_list.ts";
+import { KnownClients } from "./known_clients.ts";
 import {
   type Envelope,
+  type FilterListPosition,
   type Holding,
   type Key,
   type Questions,
@@ -20,18 +26,23 @@ import {
   type ReadAnswer,
   type ReadQuestion,
 } from "./questions.ts";
+import { fetchRetained, type RetainedFetchContext } from "./retained_transfer.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
 const TIMEOUT_MS = 5000;
-/** The other master first writes all its retained messages. */
-const FIRST_TIMEOUT_MS = 60_000;
+/** For questions that wait until the other master has restored its state, or has written all retained messages. */
+const SLOW_TIMEOUT_MS = 60_000;
 const RETRY_MS = 500;
 /** For Apache's brokers and older versions. */
 const UNSUPPORTED_RETRY_MS = 30_000;
 const KEYS_PER_QUESTION = 1000;
+/** After this many reads in a row that new filters have outdated, one asks for all messages, which none outdates. */
+const MAX_OUTDATED_READS = 2;
 
-export interface PeerContext extends CopierContext {
+export interface PeerContext extends CopierContext, Pick<RetainedFetchContext, "sessions"> {
+  readonly ownFilters: OwnFilters;
+  readonly willChecks: { outdatedAmong(records: Uint8Array, origin: Peer): Promise<Set<number>> };
   /** See `ReadQuestion.sinceMs`. */
   readonly subscribedSinceMs: number;
   readonly homes: { onReached(peer: Peer): Promise<void> };
@@ -45,10 +56,17 @@ interface CatchUp {
 
 export class Peer {
   readonly copier: Copier;
+  readonly clients: KnownClients;
   /** By the monotonic clock; undefined while it answers. */
   absentSinceMs: number | undefined;
   /** Whether the last attempt has failed. */
   isDown = false;
+  /** Whether its host has refused the last connection, so that its process is not running. */
+  hasStopped = false;
+  /** When the last read that it answered was sent; undefined before the first in this run. */
+  reachedMs: number | undefined;
+  /** Set while its retained messages are fetched. Never rejects. */
+  fetchingRetained: Promise<void> | undefined;
   /** Undefined until a name server lists it. */
   address: string | undefined;
   readonly #context: PeerContext;
@@ -63,6 +81,11 @@ export class Peer {
   /** Ends the wait for an answer or for the next attempt. */
   #interrupt = () => {};
   #isWaiting = false;
+  /** Undefined until it has shown that it can filter. */
+  #knownFilters: FilterListPosition | undefined;
+  /** The `OwnFilters.version` of the read in progress; undefined if that asks for all messages. */
+  #filtersVersion: number | undefined;
+  #outdatedCount = 0;
   #sought: { key: Key; resolve(holding: Holding | undefined): void }[] = [];
   #isSeeking = false;
 
@@ -75,6 +98,7 @@ export class Peer {
     // A store that runs elsewhere may be a restored backup, which must not act in the cluster of its original.
     this.address = row?.ownAddress === this.#ownAddress ? row.address : undefined;
     this.copier = new Copier(context, row);
+    this.clients = new KnownClients(() => this.ask("clients", {}, SLOW_TIMEOUT_MS), row?.clientHashes);
     this.absentSinceMs = context.clock.monotonicMs();
   }
 
@@ -95,6 +119,7 @@ export class Peer {
       try {
         await this.#read(interrupted);
       } catch (error) {
+        this.#filtersVersion = undefined;
         this.#onFailure(error);
         await atMost(this.#context.clock, this.#isSupported ? RETRY_MS : UNSUPPORTED_RETRY_MS, interrupted);
       }
@@ -127,7 +152,11 @@ export class Peer {
     const { size } = ignored;
     if (topic === undefined) ignored.clear();
     else ignored.delete(topic);
-    if (ignored.size < size) this.#interrupt();
+    if (ignored.size < size || this.#hasNewFilters) this.#interrupt();
+  }
+
+  get #hasNewFilters(): boolean {
+    return this.#filtersVersion !== undefined && this.#filtersVersion !== this.#context.ownFilters.version;
   }
 
   /** Resolves once all that it has acknowledged so far is copied, or it fails to answer. */
@@ -143,7 +172,10 @@ export class Peer {
 
   async #read(interrupted: Promise<undefined>): Promise<void> {
     const { copier, name, address } = this;
+    const { store, clock, ownFilters, willChecks } = this.#context;
     const { row } = copier;
+    const known = this.#outdatedCount < MAX_OUTDATED_READS ? this.#knownFilters : undefined;
+    const filters = known && ownFilters.updateFor(known);
     const waits = this.#catchUps.length === 0 && this.absentSinceMs === undefined;
     const question: Omit<ReadQuestion, keyof Envelope> = {
       ask: "read",
@@ -152,18 +184,29 @@ export class Peer {
       ignored: [...copier.ignored],
       unreadable: row?.unreadable ?? [],
       waits,
+      fetchesRetained: true,
+      filters,
     };
+    const askedMs = clock.nowMs();
+    this.#filtersVersion = filters && ownFilters.version;
     const catchUps = [...this.#catchUps];
     this.#nextCatchUp = undefined;
     this.#isWaiting = waits;
     const ignoredCount = copier.ignored.size;
-    const timeoutMs = row === undefined ? FIRST_TIMEOUT_MS : READ_WAIT_MS + TIMEOUT_MS;
+    const timeoutMs = row === undefined ? SLOW_TIMEOUT_MS : READ_WAIT_MS + TIMEOUT_MS;
     const response = await Promise.race([interrupted, this.#request(question, timeoutMs)]);
     this.#isWaiting = false;
-    const isCurrent = copier.row === row && copier.ignored.size === ignoredCount && !this.#isStopped;
+    const records = response?.body ?? NO_BYTES;
+    const outdatedWills = await willChecks.outdatedAmong(records, this);
+    if (this.#hasNewFilters) return void this.#outdatedCount++;
+    const isCurrent = copier.row?.offset === row?.offset && copier.ignored.size === ignoredCount &&
+      this.address === address && !this.#isStopped;
     if (response === undefined || !isCurrent) return;
     const answer: ReadAnswer = JSON.parse(response.fields!.answer);
-    const { store, clock } = this.#context;
+    this.#filtersVersion = undefined;
+    this.#outdatedCount = 0;
+    this.#knownFilters = answer.knownFilters;
+    this.reachedMs = askedMs;
     if (store.refusal !== undefined) {
       // The messages wait there, and the other master is not absent for that.
       this.#onPresent();
@@ -173,7 +216,8 @@ export class Peer {
     copier.apply(
       { name, address: address!, ownAddress: this.#ownAddress },
       answer,
-      response.body ?? NO_BYTES,
+      records,
+      outdatedWills,
     );
     // The end moves back when the other master becomes unreadable.
     for (const catchUp of catchUps) {
@@ -182,7 +226,25 @@ export class Peer {
     if (answer.runMs !== row?.runMs) this.#isCompared = false;
     this.#onPresent();
     this.#compareOnce();
+    if (copier.row?.hasMoreRetained) this.fetchingRetained ??= this.#fetchRetained();
     this.#endCatchUps(answer.nextOffset);
+  }
+
+  async #fetchRetained(): Promise<void> {
+    try {
+      await fetchRetained(this.#context, async (page) => {
+        const answer = await this.ask("retained", { page }, SLOW_TIMEOUT_MS);
+        if (this.#isStopped) throw new Error("this master is stopping");
+        return answer;
+      });
+      if (!this.#isStopped) this.copier.amendRow({ hasMoreRetained: undefined });
+    } catch (error) {
+      const problem = new MqttError("server_unavailable", messageOf(error));
+      if (!this.#isStopped) {
+        this.#context.counts.refuse(`the retained messages of ${this.name} are incomplete`, problem);
+      }
+    }
+    this.fetchingRetained = undefined;
   }
 
   #endCatchUps(offset: number): void {
@@ -202,12 +264,14 @@ export class Peer {
     }
     this.absentSinceMs = undefined;
     this.isDown = false;
+    this.hasStopped = false;
     this.#isSupported = true;
   }
 
   #compareOnce(): void {
     if (this.#isCompared || !this.hasPort) return;
     this.#isCompared = true;
+    void this.clients.refresh();
     this.#context.homes.onReached(this).catch(() => {
       this.#isCompared = false;
     });
@@ -221,10 +285,21 @@ export class Peer {
         problem: messageOf(error),
       });
     }
+    if (this.absentSinceMs === undefined && !this.#isStopped) this.#saveClients();
     this.isDown = true;
+    this.hasStopped = error instanceof ConnectError &&
+      (error.cause as { code?: string }).code === "ECONNREFUSED";
     this.#isCompared = false;
     this.absentSinceMs ??= this.#context.clock.monotonicMs();
     this.#endCatchUps(Infinity);
+  }
+
+  /** For a restart of this master while the other is absent. */
+  #saveClients(): void {
+    const clientHashes = this.clients.toSaved();
+    if (clientHashes !== undefined && clientHashes.length < maxRowBytes(this.#context)) {
+      this.copier.amendRow({ clientHashes });
+    }
   }
 
   /** Undefined if it does not answer. The keys of clients that connect together share a question. */
@@ -239,23 +314,33 @@ export class Peer {
     this.#isSeeking = true;
     while (this.#sought.length > 0) {
       const sought = this.#sought.splice(0, KEYS_PER_QUESTION);
-      const holdings = this.isDown
-        ? []
-        : await this.ask("find", { keys: sought.map(({ key }) => key) }).catch((error) => {
-          this.#onFailure(error);
-          this.#interrupt();
-          return [];
-        });
-      sought.forEach(({ resolve }, index) => resolve(holdings[index]));
+      const holdings = await this.askIfPresent("find", { keys: sought.map(({ key }) => key) });
+      sought.forEach(({ resolve }, index) => resolve(holdings?.[index]));
     }
     this.#isSeeking = false;
+  }
+
+  /** Undefined if it is down or fails to answer, after which it is down. */
+  async askIfPresent<Ask extends keyof Questions>(
+    ask: Ask,
+    question: Questions[Ask]["question"],
+  ): Promise<Questions[Ask]["answer"] | undefined> {
+    if (this.isDown) return undefined;
+    try {
+      return await this.ask(ask, question);
+    } catch (error) {
+      this.#onFailure(error);
+      this.#interrupt();
+      return undefined;
+    }
   }
 
   async ask<Ask extends keyof Questions>(
     ask: Ask,
     question: Questions[Ask]["question"],
+    timeoutMs = TIMEOUT_MS,
   ): Promise<Questions[Ask]["answer"]> {
-    const { body } = await this.#request({ ask, ...question }, TIMEOUT_MS);
+    const { body } = await this.#request({ ask, ...question }, timeoutMs);
     return JSON.parse(new TextDecoder().decode(body!));
   }
 

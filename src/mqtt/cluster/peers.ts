@@ -4,6 +4,7 @@
  * master with MQTT clients reads the logs of all others, and copies what its subscriptions match.
  */
 import { atMost } from "../../base/loop/at_most.ts";
+import type { Filter } from "../delivery/filters.ts";
 import type { Change, PeerRow } from "../sessions/changes.ts";
 import { afterLastCopy } from "./copies.ts";
 import { Peer, type PeerContext } from "./peer.ts";
@@ -21,6 +22,7 @@ export class Peers {
   /** Set while a listing may add a master that has clients already. */
   #expectsNews = false;
   #secondsUntilListing = 0;
+  #lastAbsenceMs = -Infinity;
 
   constructor(context: PeerContext, rows: Iterable<PeerRow>) {
     this.#context = context;
@@ -60,15 +62,37 @@ export class Peers {
   }
 
   /** Resolves once the messages that the cluster has acknowledged so far are here, or that takes too long. */
-  async catchUp(): Promise<void> {
-    const { clock } = this.#context;
-    if (this.#expectsNews) await atMost(clock, CATCH_UP_MS, this.#listing!);
-    await atMost(clock, CATCH_UP_MS, Promise.all(this.all.map((peer) => peer.catchUp())));
+  catchUp(): Promise<void> {
+    return this.#waitForEach((peer) => peer.catchUp());
   }
 
-  /** @param topic the one that a new filter names; undefined for a wildcard */
-  onSubscribed(topic: string | undefined): void {
-    for (const peer of this.#peers.values()) peer.onSubscribed(topic);
+  /** Like `catchUp`, also for the retained messages of a master that is read for the first time. */
+  catchUpWithRetained(): Promise<void> {
+    return this.#waitForEach((peer) => peer.catchUp()?.then(() => peer.fetchingRetained));
+  }
+
+  async #waitForEach(work: (peer: Peer) => Promise<void> | undefined): Promise<void> {
+    const { clock } = this.#context;
+    if (this.#expectsNews) await atMost(clock, CATCH_UP_MS, this.#listing!);
+    await atMost(clock, CATCH_UP_MS, Promise.all(this.all.map(work)));
+  }
+
+  named(name: string): Peer | undefined {
+    return this.#peers.get(name);
+  }
+
+  onSubscribed({ text, namedTopic }: Filter): void {
+    this.#context.ownFilters.onAdded(text);
+    for (const peer of this.#peers.values()) peer.onSubscribed(namedTopic);
+  }
+
+  /** Whether a master that has an MQTT port has been absent within the last `durationMs`. */
+  hasMissedAny(durationMs: number): boolean {
+    return this.#isAnyAbsent || this.#context.clock.monotonicMs() - this.#lastAbsenceMs < durationMs;
+  }
+
+  get #isAnyAbsent(): boolean {
+    return this.all.some(({ hasPort, absentSinceMs }) => hasPort && absentSinceMs !== undefined);
   }
 
   onAskedBy(name: string): void {
@@ -84,6 +108,7 @@ export class Peers {
   }
 
   onSecond(): void {
+    if (this.#isAnyAbsent) this.#lastAbsenceMs = this.#context.clock.monotonicMs();
     const isAwaited = this.all.some(({ isDown }) => isDown);
     if (--this.#secondsUntilListing <= 0 || isAwaited) this.#list(false);
   }

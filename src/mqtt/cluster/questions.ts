@@ -1,5 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What masters ask each other with ASK_MQTT_MASTER. A request's body is a question in JSON. */
+/**
+ * What masters ask each other with ASK_MQTT_MASTER. A request's body is a question in JSON. A master of 0.2.0 ignores
+ * the fields that are marked "since 0.3.0", and refuses such questions.
+ */
+import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
+import type { RetainedRow } from "../messages/retained.ts";
 
 /** Part of every question. */
 export interface Envelope {
@@ -34,6 +39,23 @@ export interface ReadQuestion extends Envelope {
   readonly unreadable: readonly string[];
   /** Whether the answer waits until there is a record for it. */
   readonly waits: boolean;
+  /** Since 0.3.0. The asking master fetches missing retained messages itself, so they need not be in the log again. */
+  readonly fetchesRetained?: true;
+  /** Since 0.3.0. If set, messages that match none of the asking master's filters are left out. */
+  readonly filters?: FilterUpdate | undefined;
+}
+
+/** The start of a `FilterList`. */
+export interface FilterListPosition {
+  readonly listId: string;
+  readonly count: number;
+}
+
+/** Continues a `FilterList` after the `count` hashes that the other master has. */
+export interface FilterUpdate extends FilterListPosition {
+  readonly hashesBase64: string;
+  /** All of the list's wildcard patterns. */
+  readonly patterns: readonly string[];
 }
 
 /** In the response's field `answer`. */
@@ -49,6 +71,10 @@ export interface ReadAnswer {
   readonly hasPort: boolean;
   /** The topics without read permission, among those of the question and of the records. */
   readonly unreadable: readonly string[];
+  /** Since 0.3.0. The log from `fromOffset` on lacks retained messages, which the question "retained" lists. */
+  readonly hasMoreRetained?: boolean | undefined;
+  /** Since 0.3.0. The asking master's filters that are known here. */
+  readonly knownFilters?: FilterListPosition | undefined;
 }
 
 /** A session or a share, each of which lives on one master. */
@@ -57,8 +83,14 @@ export type Key = `session ${string}` | `share ${string}`;
 /** "seeks" means that the master is looking for it too, and gets it unless a third one has it. */
 export type Holding = "has" | "seeks" | "none";
 
-/** With a higher rank, a session has been used more recently. */
-export type Held = readonly [key: Key, rank: number, username: string | null];
+/** Of two sessions or shares with one key, the one that connected last stays, or else the one with the higher rank. */
+export type Held = readonly [
+  key: Key,
+  rank: number,
+  username: string | null,
+  /** Since 0.3.0. Null for a share, and for a session that has had no connection since the master started. */
+  connectedMs?: number | null,
+];
 
 /** Whom a master vouches for when it connects to the MQTT port of another. */
 export interface Guest {
@@ -86,11 +118,23 @@ export interface Questions {
   enrol: { question: { members: readonly Enrolment[] }; answer: null };
   /** Ends the session that stands for a member of a share. */
   dismiss: { question: { clientId: string }; answer: null };
+  /** Since 0.3.0. The hashes of the client ids of all sessions, in base64. */
+  clients: { question: Record<never, never>; answer: string };
+  /** Since 0.3.0. When each client last connected; null if that is unknown. */
+  connected: { question: { clientIds: readonly string[] }; answer: (number | null)[] };
+  /** Since 0.3.0. Lists the retained messages and their removals. Pages are asked in order, from 0. */
+  retained: { question: { page: number }; answer: { rows: RetainedRow[]; isLast: boolean } };
 }
 
 export type Question = {
   [Ask in keyof Questions]: Envelope & { readonly ask: Ask } & Questions[Ask]["question"];
 }[keyof Questions];
+
+/** The largest record or retained message in an answer, which must fit a frame with a few smaller ones. */
+export const MAX_RECORD_BYTES = MAX_FRAME_BYTES - (1 << 20);
+
+/** The answering master forgets the oldest of the asking ones beyond this. */
+export const MAX_ASKING_MASTERS = 256;
 
 /** How long a read waits for a record. */
 export const READ_WAIT_MS = 5000;

@@ -4,9 +4,11 @@
  * all others before it creates one. If an absent master turns out to have it too, one of the two gives it up.
  */
 import { getLogger } from "@logtape/logtape";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { printable } from "../../base/text/printable.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Share } from "../delivery/subscription.ts";
+import { encodeHashes, hashOf } from "../hashes.ts";
 import type { Restoration } from "../sessions/restoration.ts";
 import type { Session } from "../sessions/session.ts";
 import type { Sessions } from "../sessions/sessions.ts";
@@ -60,6 +62,10 @@ export class SessionOwners {
     const searches = this.#searches.get(key) ?? new Set();
     this.#searches.set(key, searches.add(search));
     try {
+      if (key.startsWith("session") && this.isHere(key)) {
+        await this.compareWithAll([key]);
+        if (this.isHere(key)) return use({});
+      }
       await peers.catchUp();
       for (;;) {
         const asked = peers.all.filter(({ mayHavePort }) => mayHavePort).sort((a, b) =>
@@ -71,7 +77,10 @@ export class SessionOwners {
         if (holdings.includes("has")) return use({ home: asked[holdings.indexOf("has")] });
         const home = asked[holdings.indexOf("seeks")];
         if (home === undefined && search.isContested) continue;
-        const awaited = asked.find((peer, index) => holdings[index] === undefined && this.#isAwaited(peer));
+        const awaited = asked.find((peer, index) =>
+          holdings[index] === undefined && this.isAwaited(peer) &&
+          (key.startsWith("share") || peer.clients.mayHave(nameOf(key)))
+        );
         return use({ home, awaited });
       }
     } finally {
@@ -80,9 +89,24 @@ export class SessionOwners {
     }
   }
 
-  #isAwaited({ absentSinceMs = Infinity }: Peer): boolean {
+  /** Whether a master has been absent for less than `mqttMasterWaitSeconds`. */
+  isAwaited({ absentSinceMs = Infinity }: Peer): boolean {
     const { clock, settings } = this.#context;
     return clock.monotonicMs() - absentSinceMs < settings().mqttMasterWaitSeconds * 1000;
+  }
+
+  /** Another master has these keys, or is looking for them. */
+  onNamedBy(master: string, keys: readonly Key[]): void {
+    const peer = this.#context.peers.named(master);
+    for (const key of keys) if (key.startsWith("session")) peer?.clients.note(nameOf(key));
+  }
+
+  /** Lists the sessions that are here, or that a search in progress may create here. */
+  async clientHashes(): Promise<string> {
+    const { clock, sessions } = this.#context;
+    const hashes = [...this.#searches.keys()].map((key) => hashOf(nameOf(key)));
+    await eachSliced(clock, sessions.table.keys(), (clientId) => void hashes.push(hashOf(clientId)));
+    return encodeHashes(hashes);
   }
 
   /** Of two masters that search at once, the one with the lower name goes first. */
@@ -104,12 +128,21 @@ export class SessionOwners {
     return this.#compareWith(peer, this.#keys());
   }
 
-  /** A stand-in has begun this share, without a search from here. */
-  onBegunByStandIn(text: string): void {
-    for (const peer of this.#context.peers.all.filter(({ hasPort }) => hasPort)) {
-      // An absent master is compared when it returns.
-      this.#compareWith(peer, [`share ${text}` as const].values()).catch(() => {});
-    }
+  /** For a share that another master may have too. An absent master is compared when it returns. */
+  compareShare(text: string): void {
+    void this.compareWithAll([`share ${text}`]);
+  }
+
+  /** Gives up the keys that another master keeps. Never rejects. @returns the masters that have not answered */
+  async compareWithAll(keys: readonly Key[]): Promise<Peer[]> {
+    const asked = this.#context.peers.all.filter(({ mayHavePort }) => mayHavePort);
+    const held = keys.map((key) => this.#heldAs(key)).filter((one) => one !== undefined);
+    const answers = await Promise.all(asked.map(async (peer) => {
+      const lostKeys = await peer.askIfPresent("compare", { held });
+      for (const key of lostKeys ?? []) this.#giveUp(key, peer.name);
+      return lostKeys;
+    }));
+    return asked.filter((_, index) => answers[index] === undefined);
   }
 
   async #compareWith(peer: Peer, keys: Iterator<Key>): Promise<void> {
@@ -126,11 +159,13 @@ export class SessionOwners {
 
   /** @returns what the other master must give up */
   compare(others: readonly Held[], master: string): Key[] {
-    return others.filter(([key, otherRank, otherUser]) => {
-      const [, rank, user] = this.#heldAs(key) ?? [];
+    return others.filter(([key, otherRank, otherUser, otherConnectedMs]) => {
+      const [, rank, user, connectedMs] = this.#heldAs(key) ?? [];
       // No user ends the session of another.
       if (rank === undefined || user !== otherUser) return false;
-      const staysHere = rank === otherRank ? this.#goesBefore(master) : rank > otherRank;
+      // A connection that its client has abandoned may still seem open.
+      const lead = connectedMs && otherConnectedMs ? connectedMs - otherConnectedMs : rank - otherRank;
+      const staysHere = lead === 0 ? this.#goesBefore(master) : lead > 0;
       if (!staysHere) this.#giveUp(key, master);
       return staysHere;
     }).map(([key]) => key);
@@ -146,8 +181,12 @@ export class SessionOwners {
     const { shares, shareMoves } = this.#context;
     const name = nameOf(key);
     if (!this.isHere(key)) return;
-    logger.info("MQTT: {master} has the {key} too, and keeps it", { master, key: printable(key) });
-    if (key.startsWith("share")) shareMoves.begin(shares.get(name)!, master);
+    const share = key.startsWith("share") ? shares.get(name) : undefined;
+    // A stalled share asks again and again.
+    if (share === undefined || shareMoves.rankOf(share) === 0) {
+      logger.info("MQTT: {master} has the {key} too, and keeps it", { master, key: printable(key) });
+    }
+    if (share !== undefined) shareMoves.begin(share, master);
     else this.#discard(this.#sessionOf(name)!, `the client id has a later session on ${master}`);
   }
 
@@ -169,15 +208,18 @@ export class SessionOwners {
     const { shares, shareMoves, clock } = this.#context;
     if (key.startsWith("share")) {
       const share = shares.get(nameOf(key));
-      return share === undefined || shareMoves.has(share) ? undefined : [key, 0, null];
+      return share === undefined || shareMoves.has(share)
+        ? undefined
+        : [key, shareMoves.rankOf(share), null, null];
     }
     const session = this.#sessionOf(nameOf(key));
     if (session === undefined) return undefined;
-    const { client, wasInterrupted, offlineSinceMs, expiresAtMs, will, username = null } = session;
-    if (client !== undefined) return [key, CONNECTED_RANK + client.connectedMs, username];
+    const { client, wasInterrupted, offlineSinceMs, expiresAtMs, will, username = null, connectedMs = null } =
+      session;
+    if (client !== undefined) return [key, CONNECTED_RANK + client.connectedMs, username, connectedMs];
     if (will === undefined && expiresAtMs <= clock.nowMs()) return undefined;
     // A restart has reset the time of an interrupted session.
-    return [key, wasInterrupted ? 0 : offlineSinceMs ?? 0, username];
+    return [key, wasInterrupted ? 0 : offlineSinceMs ?? 0, username, connectedMs];
   }
 
   #sessionOf(clientId: string): Session | undefined {

@@ -6,16 +6,19 @@
 import type { Broker } from "../broker_view.ts";
 import type { Confirmations } from "../confirmations.ts";
 import type { Counts } from "../counts.ts";
+import type { Backlog } from "../delivery/backlog.ts";
 import { type Share, type Subscription, subscriptionOptions } from "../delivery/subscription.ts";
+import { firstUnfinished } from "../delivery/unread.ts";
 import type { Restoration } from "../sessions/restoration.ts";
 import type { Sessions } from "../sessions/sessions.ts";
 import { MqttError } from "../wire/reasons.ts";
-import { isStandIn, standInIdOf } from "./membership.ts";
+import { isStandIn, MIN_STAND_IN_SECONDS, standInIdOf } from "./membership.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
 import type { Enrolment } from "./questions.ts";
 
 const MEMBERS_PER_QUESTION = 1000;
+const MAX_STALLED_SECONDS = 3;
 
 export interface ShareMovesContext extends Pick<Broker, "settings" | "clock" | "store"> {
   readonly peers: Peers;
@@ -23,22 +26,28 @@ export interface ShareMovesContext extends Pick<Broker, "settings" | "clock" | "
   readonly restoration: Restoration;
   readonly confirmations: Confirmations;
   readonly counts: Counts;
-  readonly homes: { dismiss(clientId: string): void; onBegunByStandIn(text: string): void };
+  readonly homes: { dismiss(clientId: string): void; compareShare(text: string): void };
+  readonly router: { readonly offset: number };
+  readonly backlog: Backlog;
   readonly shares: ReadonlyMap<string, Share>;
 }
 
 interface Move {
   /** The name of the master that keeps the share. */
   readonly to: string;
-  /** The share must deliver the log up to this offset. */
-  endOffset: number;
+  /** The share must deliver the log up to this offset. Undefined until the others' messages are copied. */
+  endOffset: number | undefined;
   readonly enrolled: WeakSet<Subscription>;
-  isAsking: boolean;
+  /** For how long it has had a backlog and no connected member. */
+  stalledSeconds: number;
+  isBusy: boolean;
 }
 
 export class ShareMoves {
   readonly #context: ShareMovesContext;
   readonly #moves = new Map<Share, Move>();
+  /** The shares whose move has stalled. */
+  readonly #stalled = new Set<Share>();
 
   constructor(context: ShareMovesContext) {
     this.#context = context;
@@ -49,47 +58,86 @@ export class ShareMoves {
   }
 
   begin(share: Share, to: string): void {
-    const endOffset = this.#context.store.maxPhysicalOffset;
-    this.#moves.set(share, { to, endOffset, enrolled: new WeakSet(), isAsking: false });
+    this.#moves.set(share, {
+      to,
+      endOffset: undefined,
+      enrolled: new WeakSet(),
+      stalledSeconds: 0,
+      isBusy: false,
+    });
+  }
+
+  /** The share with the higher rank stays. */
+  rankOf(share: Share): number {
+    return Number(this.#stalled.has(share) && !share.isConnected);
   }
 
   onSecond(): void {
-    for (const [share, move] of this.#moves) {
-      if (move.isAsking || (share.members.size > 0 && share.feed.position < move.endOffset)) continue;
+    for (const share of this.#stalled) {
+      if (share.isConnected || share.members.size === 0) this.#stalled.delete(share);
+    }
+    for (const [share, move] of this.#moves) if (!move.isBusy) void this.#advance(share, move);
+  }
+
+  async #advance(share: Share, move: Move): Promise<void> {
+    const peer = this.#context.peers.named(move.to);
+    // The shares are compared again when that master is listed.
+    if (peer === undefined || share.members.size === 0) return void this.#moves.delete(share);
+    move.isBusy = true;
+    try {
+      if (move.endOffset === undefined) await this.#catchUp(move, peer);
+      const hasDelivered = await this.#hasDelivered(share, move);
+      if (this.#moves.get(share) !== move) return;
+      if (!hasDelivered) return this.#noteBacklog(share, move);
       const kept = [...share.members].filter((one) => one.keptAs !== undefined && !move.enrolled.has(one));
-      const peer = this.#context.peers.all.find(({ name }) => name === move.to);
       if (kept.length === 0) this.#finish(share);
-      // The shares are compared again when that master is listed.
-      else if (peer === undefined) this.#moves.delete(share);
-      else if (!peer.isDown) void this.#handOver(move, peer, kept);
+      else if (!peer.isDown) await this.#handOver(move, peer, kept);
+    } catch {
+      // The share goes on delivering here, and the next second repeats the step.
+    } finally {
+      move.isBusy = false;
     }
   }
 
-  async #handOver(move: Move, peer: Peer, members: Subscription[]): Promise<void> {
+  /** The other share lacks the messages from before its start, so this one must copy them all. */
+  async #catchUp(move: Move, peer: Peer): Promise<void> {
     const { peers, store } = this.#context;
+    await Promise.all(peers.all.map((one) => one.catchUp()));
+    if (peer.isDown || store.refusal !== undefined) throw new Error("the messages are not copied");
+    move.endOffset = store.maxPhysicalOffset;
+  }
+
+  async #hasDelivered({ feed }: Share, { endOffset = Infinity }: Move): Promise<boolean> {
+    const { router, backlog } = this.#context;
+    return router.offset >= endOffset && (await firstUnfinished(backlog, feed) ?? Infinity) >= endOffset;
+  }
+
+  /** Members on other masters join the share that stays, so a backlog that no member takes reverses the move. */
+  #noteBacklog(share: Share, move: Move): void {
+    move.stalledSeconds = share.isConnected ? 0 : move.stalledSeconds + 1;
+    if (move.stalledSeconds < MAX_STALLED_SECONDS) return;
+    this.#moves.delete(share);
+    this.#stalled.add(share);
+    this.#context.homes.compareShare(share.text);
+  }
+
+  async #handOver(move: Move, peer: Peer, members: Subscription[]): Promise<void> {
     const enrolments = members.map((member) => this.#enrolmentOf(member));
-    move.isAsking = true;
-    try {
-      while (enrolments.length > 0) {
-        await peer.ask("enrol", { members: enrolments.splice(0, MEMBERS_PER_QUESTION) });
-      }
-      await peers.catchUp();
-      for (const member of members) move.enrolled.add(member);
-      move.endOffset = store.maxPhysicalOffset;
-    } catch {
-      // The share goes on delivering here, and the next second repeats the question.
+    while (enrolments.length > 0) {
+      await peer.ask("enrol", { members: enrolments.splice(0, MEMBERS_PER_QUESTION) });
     }
-    move.isAsking = false;
+    await this.#catchUp(move, peer);
+    for (const member of members) move.enrolled.add(member);
   }
 
   #enrolmentOf({ clientId, text, options: { qos } }: Subscription): Enrolment {
     const { sessions, settings, clock } = this.#context;
     const { username, expirySeconds, expiresAtMs } = sessions.table.get(clientId)!;
-    const secondsLeft = Math.max(1, Math.ceil((expiresAtMs - clock.nowMs()) / 1000));
+    const secondsLeft = Math.ceil((expiresAtMs - clock.nowMs()) / 1000);
     return {
       clientId: isStandIn(clientId) ? clientId : standInIdOf(settings().brokerName, clientId, text),
       username,
-      expirySeconds: Math.min(expirySeconds, secondsLeft),
+      expirySeconds: Math.max(Math.min(expirySeconds, secondsLeft), MIN_STAND_IN_SECONDS),
       text,
       qos,
     };
@@ -121,12 +169,14 @@ export class ShareMoves {
   #enrol({ clientId, username, expirySeconds, text, qos }: Enrolment): void {
     const { sessions, restoration, shares, homes } = this.#context;
     restoration.restore(clientId);
+    const share = shares.get(text);
+    // Both masters have given way, because a rank has changed between their questions.
+    if (share !== undefined && this.#moves.delete(share)) homes.compareShare(text);
     if (!isStandIn(clientId) || sessions.table.has(clientId)) return;
-    const isBegun = !shares.has(text);
     const request = { clientId, username, isCleanStart: true, keepAliveSeconds: 0 };
     const { session } = sessions.open({ ...request, sessionExpirySeconds: expirySeconds }, undefined);
     sessions.subscribe(session, text, subscriptionOptions(qos, 0, false, false));
     sessions.detach(session);
-    if (isBegun) homes.onBegunByStandIn(text);
+    if (share === undefined) homes.compareShare(text);
   }
 }

@@ -58,7 +58,7 @@ export interface Deliveries {
   /** The next connection continues the numbering, which leaves the ids of unacknowledged messages free. */
   lastPacketId: number;
   /** The retained messages that new subscriptions still get. */
-  retained: Map<Subscription, Iterator<Message | undefined>> | undefined;
+  retained: Map<Subscription, Generator<Message | undefined>> | undefined;
   toRow(): SessionRow;
 }
 
@@ -367,7 +367,7 @@ export class Outbox implements Receiver {
     return retained ?? this.#context.retained.get(topic) ?? "gone";
   }
 
-  #sendRetained(all: Map<Subscription, Iterator<Message | undefined>>): boolean {
+  #sendRetained(all: Map<Subscription, Generator<Message | undefined>>): boolean {
     for (const [subscription, messages] of all) {
       const { done, value } = messages.next();
       if (!done) return value === undefined || this.#sendIfAllowed([subscription], value);

@@ -70,6 +70,8 @@ export interface Subscriber {
 export class Subscription implements FeedReader {
   readonly feed: Feed;
   readonly share: Share | undefined;
+  /** False if its SUBSCRIBE has declined retained messages. A restart forgets that. */
+  getsRetained = true;
   readonly #largeFilters: LargeFilters;
   #options: SubscriptionOptions;
 
@@ -147,10 +149,11 @@ export class Subscription implements FeedReader {
 /** Hands each message of one feed to one of the connected members, in turns. */
 export class Share implements FeedReader {
   readonly feed: Feed;
+  /** `$share/GROUP/FILTER` */
+  readonly text: string;
   readonly name: string;
   readonly members = new Set<Subscription>();
   readonly #context: DeliveryContext;
-  readonly #text: string;
   readonly #loader: Loader;
   readonly #kept = new Set<Subscription>();
   /** The member whose turn it is comes first. */
@@ -161,7 +164,7 @@ export class Share implements FeedReader {
 
   constructor(context: DeliveryContext, text: string, position: number) {
     this.#context = context;
-    this.#text = text;
+    this.text = text;
     this.name = splitShare(text).group!;
     this.#loader = new Loader(context, this);
     this.feed = new Feed(context, splitShare(text).filter, this, position);
@@ -198,7 +201,7 @@ export class Share implements FeedReader {
     this.update(member);
     if (this.members.size > 0) return;
     this.feed.close();
-    this.#context.shares.delete(this.#text);
+    this.#context.shares.delete(this.text);
   }
 
   /** The log offsets of the messages that members have left unacknowledged, and no other has taken. */

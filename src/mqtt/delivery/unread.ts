@@ -37,6 +37,14 @@ export function firstInMemory(feed: Feed): number | undefined {
   return feed.unread.count > 0 || feed.position < feed.unreadFrom ? feed.position : undefined;
 }
 
+/** The log offset of the first message that is not acknowledged. @throws I/O errors */
+export async function firstUnfinished(backlog: Backlog, feed: Feed): Promise<number | undefined> {
+  const known = firstInMemory(feed);
+  if (known !== undefined) return known;
+  for await (const [first] of listedOffsets(backlog, feed)) if (first !== undefined) return first;
+  return undefined;
+}
+
 export function mayLag(feed: Feed): boolean {
   return firstInMemory(feed) !== undefined || feed.unread.listedFrom !== undefined;
 }

@@ -93,12 +93,13 @@ export function retainedRowOf(
   { retained, store }: Pick<Broker, "store"> & { readonly retained: Retained },
   { topic, properties, payload }: Draft,
   user: string | undefined,
+  publishedMs?: number,
 ): RetainedRow {
   const row = [
     topic,
     properties,
     payload.toString("base64"),
-    retained.nextTimeMs(topic),
+    retained.nextTimeMs(topic, publishedMs),
     store.maxPhysicalOffset,
   ] as const;
   return user === undefined ? row : [...row, user];

@@ -39,7 +39,7 @@ export interface RetainedContext
   readonly mapping: TopicMapping;
   readonly counts: Counts;
   readonly journal: {
-    write(change: readonly ["retain", RetainedRow]): Error | undefined;
+    writeAll(changes: readonly (readonly ["retain", RetainedRow])[]): Error | undefined;
     announce(rows: readonly RetainedRow[]): Error | undefined;
   };
 }
@@ -48,6 +48,8 @@ export class Retained {
   readonly #context: RetainedContext;
   readonly #tree = new TopicTree<RetainedRow>();
   readonly #removals = new Removals();
+  /** For each running `fetchRetained`, the rows that it has adopted. Subscriptions get them when it ends. */
+  readonly #arriving = new Set<WeakSet<RetainedRow>>();
 
   constructor(context: RetainedContext) {
     this.#context = context;
@@ -98,8 +100,8 @@ export class Retained {
   }
 
   /** The time for a new message of a topic: after the last one, whatever the clock of that one's master said. */
-  nextTimeMs(topic: string): number {
-    return Math.max(this.#context.clock.nowMs(), this.#timeMsOf(topic) + TICK_MS);
+  nextTimeMs(topic: string, publishedMs = this.#context.clock.nowMs()): number {
+    return Math.max(publishedMs, this.#timeMsOf(topic) + TICK_MS);
   }
 
   #timeMsOf(topic: string): number {
@@ -112,10 +114,12 @@ export class Retained {
     return this.#context.journal.announce([row]);
   }
 
-  /** Retains what another master has announced, unless a later message is known. */
-  adopt(rows: readonly RetainedRow[]): void {
+  /** Retains what another master has announced, unless a later message is known. @returns the new rows */
+  adopt(rows: readonly RetainedRow[]): RetainedRow[] {
     const { store, journal, counts } = this.#context;
-    for (const announced of rows.filter((row) => this.#isLater(row))) {
+    const adopted: RetainedRow[] = [];
+    for (const announced of rows) {
+      if (!this.#isLater(announced)) continue;
       let row = announced.with(4, store.maxPhysicalOffset) as unknown as RetainedRow;
       const refusal = this.refusalOf(row);
       if (refusal !== undefined) {
@@ -124,8 +128,25 @@ export class Retained {
         row = removalOf(row[0], row[STORED_MS] - TICK_MS / 2);
       }
       this.put(row);
-      journal.write(["retain", row]);
+      adopted.push(row);
     }
+    journal.writeAll(adopted.map((row) => ["retain", row]));
+    return adopted;
+  }
+
+  /** `messagesOf` leaves out the rows that the caller adds to the result. */
+  beginArrivals(): WeakSet<RetainedRow> {
+    const arrivals = new WeakSet<RetainedRow>();
+    this.#arriving.add(arrivals);
+    return arrivals;
+  }
+
+  endArrivals(arrivals: WeakSet<RetainedRow>): void {
+    this.#arriving.delete(arrivals);
+  }
+
+  get hasArrivals(): boolean {
+    return this.#arriving.size > 0;
   }
 
   /** At the same time, all masters prefer the same one: a removal, or else by the content. */
@@ -136,7 +157,7 @@ export class Retained {
     return known !== undefined && (payload === "" || properties + payload > known[1] + known[2]);
   }
 
-  /** For a master that knows none of them. @throws Error if the journal rejects them */
+  /** Writes all to the log again, for a master of 0.2.0 that lacks them. @throws Error if the journal rejects them */
   async announceAll(): Promise<void> {
     const { clock, journal } = this.#context;
     const slices = new Slices(clock);
@@ -146,21 +167,24 @@ export class Retained {
       if (error !== undefined) throw error;
       [rows, bytes] = [[], 0];
     };
-    for (const source of [this.rows(), this.removals()]) {
-      for (const row of source) {
-        if (row[2] !== "" && this.removeIfGone(row)) continue;
-        rows.push(row);
-        bytes += bytesOf(row) || row[0].length + LEVEL_BYTES;
-        if (bytes < ANNOUNCED_BYTES_PER_RECORD) continue;
-        // Nothing is held back across the pause, where it could become stale.
-        flush();
-        if (slices.isOver) await slices.pause();
-      }
+    for (const row of this.rowsAndRemovals()) {
+      rows.push(row);
+      bytes += bytesOf(row) || row[0].length + LEVEL_BYTES;
+      if (bytes < ANNOUNCED_BYTES_PER_RECORD) continue;
+      // Nothing is held back across the pause, where it could become stale.
+      flush();
+      if (slices.isOver) await slices.pause();
     }
     flush();
   }
 
-  /** Those within the time for which logs are kept. */
+  /** All that another master must know. */
+  *rowsAndRemovals(): Generator<RetainedRow> {
+    for (const row of this.rows()) if (!this.removeIfGone(row)) yield row;
+    yield* this.removals();
+  }
+
+  /** The removals within the time for which logs are kept. */
   *removals(): Generator<RetainedRow> {
     const { clock, settings } = this.#context;
     const sinceMs = clock.nowMs() - settings().fileReservedHours * 3_600_000;
@@ -189,9 +213,19 @@ export class Retained {
   }
 
   /** Each message is looked up when its turn comes. Undefined is a step of the search that found none. */
-  *messagesOf(filter: string): Generator<Message | undefined> {
+  messagesOf(filter: string): Generator<Message | undefined> {
+    const arriving = [...this.#arriving];
+    return this.#messagesOf(filter, (row) => !arriving.some((arrivals) => arrivals.has(row)));
+  }
+
+  /** Like `messagesOf`, for the rows that have arrived from another master since. */
+  arrivalsOf(filter: string, arrivals: WeakSet<RetainedRow>): Generator<Message | undefined> {
+    return this.#messagesOf(filter, (row) => arrivals.has(row));
+  }
+
+  *#messagesOf(filter: string, isWanted: (row: RetainedRow) => boolean): Generator<Message | undefined> {
     for (const row of this.#tree.topicsOf(filter)) {
-      yield this.#messageOf(row);
+      yield row && isWanted(row) ? this.#messageOf(row) : undefined;
     }
   }
 

@@ -59,6 +59,10 @@ export interface PeerRow {
   readonly mark?: Mark | undefined;
   readonly hasPort: boolean;
   readonly unreadable: readonly string[];
+  /** Set until its retained messages are fetched. */
+  readonly hasMoreRetained?: true | undefined;
+  /** Set while it is absent; see `KnownClients`. */
+  readonly clientHashes?: string | undefined;
 }
 
 /** Stands for the "session" changes in a pack, which take effect at the pack's place in the log. */

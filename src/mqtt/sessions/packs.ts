@@ -4,22 +4,15 @@
  * A start reads only the hashes of the client ids, and finds the pack of a client that connects through them.
  */
 import { Buffer } from "node:buffer";
-import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
 import type { Slices } from "../../base/loop/slices.ts";
 import { asBuffer, type MessageRecord } from "../../protocol/message/record.ts";
 import type { Broker } from "../broker_view.ts";
+import { encodeHashes, hashOf } from "../hashes.ts";
 import type { PackedChange, PackPlace, SessionRow } from "./changes.ts";
 import { HashIndex } from "./hash_index.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
-
-const HASH_BYTES = 4;
-
-/** Part of the stored format. */
-function hashOf(clientId: string): number {
-  return crc32(clientId) | 0;
-}
 
 /** Whether a restore can leave the row alone at first. */
 export function isPackable(
@@ -50,9 +43,7 @@ export class PackWriter {
   }
 
   changeAt(place: PackPlace): PackedChange {
-    const hashes = Buffer.allocUnsafe(this.#clientIds.length * HASH_BYTES);
-    this.#clientIds.forEach((clientId, index) => hashes.writeInt32BE(hashOf(clientId), index * HASH_BYTES));
-    return ["packed", place, hashes.toString("base64"), this.#firstPosition];
+    return ["packed", place, encodeHashes(this.#clientIds.map(hashOf)), this.#firstPosition];
   }
 }
 

@@ -28,6 +28,8 @@ export class Session implements Subscriber, Deliveries {
   username: string | undefined = undefined;
   expirySeconds = 0;
   keepAliveSeconds = 0;
+  /** When its last connection began; undefined if it has had none since the broker started. */
+  connectedMs: number | undefined = undefined;
   /** Undefined while it is connected. */
   offlineSinceMs: number | undefined = undefined;
   will: WillRow | undefined = undefined;
@@ -50,7 +52,7 @@ export class Session implements Subscriber, Deliveries {
   received: Map<number, number> | undefined = undefined;
   inFlight: Map<number, Delivery> | undefined = undefined;
   lastPacketId = 0;
-  retained: Map<Subscription, Iterator<Message | undefined>> | undefined = undefined;
+  retained: Map<Subscription, Generator<Message | undefined>> | undefined = undefined;
   client: Client | undefined = undefined;
   outbox: Outbox | undefined = undefined;
 

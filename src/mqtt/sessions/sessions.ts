@@ -3,7 +3,12 @@
 import { getLogger } from "@logtape/logtape";
 import { printable } from "../../base/text/printable.ts";
 import type { Broker } from "../broker_view.ts";
-import { Membership, type MembershipContext } from "../cluster/membership.ts";
+import {
+  isStandIn,
+  Membership,
+  type MembershipContext,
+  MIN_STAND_IN_SECONDS,
+} from "../cluster/membership.ts";
 import { restoredDelivery } from "../delivery/in_flight.ts";
 import {
   type DeliveryContext,
@@ -19,6 +24,7 @@ import type { Journal } from "./journal.ts";
 import { LargeWills } from "./large_wills.ts";
 import { requireSessionMemory } from "./session_memory.ts";
 import { Session, subscriptionBytesOf, subscriptionRow } from "./session.ts";
+import type { WillTiming } from "./wills.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -38,7 +44,8 @@ export interface SessionsContext
   readonly peers: MembershipContext["peers"];
   readonly journal: Pick<Journal, "write" | "writeAll">;
   /** @returns false if it should be tried again */
-  publishWill(session: Session, will: WillRow): boolean;
+  publishWill(session: Session, will: WillRow, timing?: WillTiming): boolean;
+  readonly willChecks: { defers(session: Session, will: WillRow): boolean };
 }
 
 export type SessionRequest = Pick<
@@ -134,7 +141,7 @@ export class Sessions {
     const old = this.table.get(clientId);
     if (old === undefined) return undefined;
     if (old.wasInterrupted && old.willDueMs > this.#context.clock.nowMs()) old.will = undefined;
-    this.#settle(old);
+    this.#settleNow(old);
     if (!this.table.has(clientId)) return undefined;
     if (!isCleanStart && old.expiresAtMs > this.#context.clock.nowMs()) return old;
     return void this.end(old);
@@ -182,14 +189,32 @@ export class Sessions {
       (wasInterrupted ? Math.max(delayMs, keepAliveSeconds * 1500, MIN_RETURN_MS) : delayMs);
   }
 
-  /** Publishes a will that is due, and ends an expired session. @returns whether the session was saved or ended */
+  /** Like `#settleNow`, but a will that is due first waits for the other masters. */
   #settle(session: Session): boolean {
-    const nowMs = this.#context.clock.nowMs();
+    const { clock, willChecks } = this.#context;
+    const { will, willDueMs } = session;
+    const isDeferred = will !== undefined && willDueMs <= clock.nowMs() && willChecks.defers(session, will);
+    if (!isDeferred) return this.#settleNow(session);
+    this.#soon.delete(session);
+    return false;
+  }
+
+  onWillChecked(session: Session, timing: WillTiming): void {
+    this.#settleNow(session, timing);
+  }
+
+  /** Publishes a will that is due, and ends an expired session. @returns whether the session was saved or ended */
+  #settleNow(session: Session, timing?: WillTiming): boolean {
+    const { clock, peers } = this.#context;
+    const nowMs = clock.nowMs();
     const { will } = session;
     if (will !== undefined && session.willDueMs <= nowMs) {
-      if (this.#context.publishWill(session, will)) session.will = undefined;
+      if (this.#context.publishWill(session, will, timing)) session.will = undefined;
       else session.willDueMs = nowMs + WILL_RETRY_MS;
     }
+    // The member may be connected to a master that can't reach this one.
+    const isExpiredStandIn = session.expiresAtMs <= nowMs && session.isKept && isStandIn(session.clientId);
+    if (isExpiredStandIn && peers.hasMissedAny(MIN_STAND_IN_SECONDS * 1000)) session.offlineSinceMs = nowMs;
     if (session.will === undefined) session.source = undefined;
     if (session.will === undefined && session.expiresAtMs <= nowMs) {
       this.end(session);

@@ -41,7 +41,7 @@ export class WildcardPatterns {
 }
 
 /** Undefined for a filter without a wildcard. */
-function patternOf(text: string): string | undefined {
+export function patternOf(text: string): string | undefined {
   const { filter } = splitShare(text);
   return /[+#]/.test(filter) ? filter.replace(/[^/+#]+/g, "") : undefined;
 }

@@ -2,6 +2,8 @@
 /** Turns wills into stored rows, and those into messages. */
 import { Buffer } from "node:buffer";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
+import { propertyItem, PropertyText } from "../../protocol/message/properties.ts";
+import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import { hostAddress } from "../../remoting/host_address.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
@@ -13,6 +15,17 @@ import { FormerRights } from "../rights.ts";
 import { MqttError } from "../wire/reasons.ts";
 import type { WillRow } from "./changes.ts";
 import type { Session } from "./session.ts";
+
+/** Set on an unverified will: when its client connected. MQTT clients neither set nor get a name with this prefix. */
+export const CONNECTED_TIME_PROPERTY = "INNER_MQTT_CONNECTED_TIME";
+
+/** What the other masters have told about a will; see `WillChecks`. */
+export interface WillTiming {
+  /** The client had not moved by this time. A retained will counts as published then, so a later message stays. */
+  readonly asOfMs: number;
+  /** Set if a master has not answered. */
+  readonly unverifiedConnectedMs: number | undefined;
+}
 
 export interface WillContext extends Broker {
   readonly mapping: TopicMapping;
@@ -43,7 +56,12 @@ function draftOfWill(context: WillContext, session: Session, will: WillRow): Dra
 }
 
 /** @returns false if the store can't take it now */
-export function publishWill(context: WillContext, session: Session, will: WillRow): boolean {
+export function publishWill(
+  context: WillContext,
+  session: Session,
+  will: WillRow,
+  timing?: WillTiming,
+): boolean {
   const { clientId } = session;
   const { counts, retained, storeHost } = context;
   let draft: Draft;
@@ -54,7 +72,13 @@ export function publishWill(context: WillContext, session: Session, will: WillRo
     counts.refuse(`the will of ${clientId} is not published`, error);
     return true;
   }
-  const row = will.retain ? retainedRowOf(context, draft, session.username) : undefined;
+  // The expiry of a message counts from its time.
+  const expires = new PropertyText(will.properties).has(MqttProperty.EXPIRY_SECONDS);
+  const publishedMs = expires ? undefined : timing?.asOfMs;
+  const row = will.retain ? retainedRowOf(context, draft, session.username, publishedMs) : undefined;
+  if (timing?.unverifiedConnectedMs !== undefined) {
+    draft.properties += propertyItem(CONNECTED_TIME_PROPERTY, timing.unverifiedConnectedMs);
+  }
   let failure: MqttError | undefined;
   store(context, draft, {
     connection: { remote: storeHost, user: session.username },

@@ -75,6 +75,11 @@ export class Framer implements Frame {
     return this.bytes.length;
   }
 
+  /** Whether bytes follow the last packet. */
+  get hasMore(): boolean {
+    return this.#filled > this.end;
+  }
+
   push(chunk: Buffer): void {
     const unread = this.#filled - this.end;
     if (unread === 0) {

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Selects the records of one answer to another master's read. */
+import { Buffer } from "node:buffer";
+import { getLogger } from "@logtape/logtape";
+import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
+import { type Broker, isDeleted, STATE_TOPIC } from "../broker_view.ts";
+import type { Visit } from "../delivery/log_walker.ts";
+import { isPlain } from "../messages/message.ts";
+import type { TopicMapping } from "../messages/topics.ts";
+import type { PeerFilters } from "./filter_list.ts";
+import { VisitedRecord } from "./log_tail.ts";
+import { type Mark, MAX_RECORD_BYTES, type ReadQuestion } from "./questions.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
+
+export class ReadBatch {
+  readonly records: Buffer[] = [];
+  /** The topics whose read permission the answer reports. */
+  readonly topics: Set<string>;
+  /** Marks the last visited record, wanted or not. */
+  mark: Mark | undefined;
+  readonly #broker: Broker;
+  readonly #mapping: TopicMapping;
+  readonly #ignored: Set<string>;
+  readonly #filters: PeerFilters | undefined;
+  #bytes = 0;
+  /** The last record is a retained message. Its row follows, and a subscription between the two would miss both. */
+  #awaitsRow = false;
+
+  /** @param filters undefined if the other master's are not known */
+  constructor(
+    broker: Broker,
+    mapping: TopicMapping,
+    question: ReadQuestion,
+    filters: PeerFilters | undefined,
+  ) {
+    this.#broker = broker;
+    this.#mapping = mapping;
+    this.topics = new Set(question.unreadable);
+    this.#ignored = new Set(question.ignored);
+    this.#filters = filters;
+  }
+
+  get isComplete(): boolean {
+    return this.records.length > 0 && !(this.#awaitsRow && this.#bytes < MAX_RECORD_BYTES / 3);
+  }
+
+  readonly visit: Visit = (bytes, frame, at) => {
+    const { physicalOffset, totalBytes } = frame;
+    const record = new VisitedRecord(bytes, frame, this.#mapping);
+    this.mark = [physicalOffset, frame.storeTimestampMs];
+    this.#awaitsRow = false;
+    if (!this.wants(record)) return;
+    if (this.#bytes + totalBytes > MAX_RECORD_BYTES) {
+      const problem =
+        "the record at offset {physicalOffset} is too large for MQTT subscribers on other masters";
+      return logger.warn(problem, { physicalOffset });
+    }
+    this.records.push(Buffer.from(bytes.subarray(at, at + totalBytes)));
+    this.#bytes += totalBytes;
+    this.topics.add(record.topic);
+    this.#awaitsRow = record.properties.has(MqttProperty.RETAIN);
+  };
+
+  wants(record: VisitedRecord): boolean {
+    const { topic, frame: { sysFlag, physicalOffset, storeTimestampMs, propertiesBytes } } = record;
+    // Of the journal's records, only the announced ones have a property.
+    if (topic === STATE_TOPIC) return propertiesBytes > 0;
+    const mapping = this.#mapping;
+    return !this.#ignored.has(topic) && (topic === mapping.defaultTopic || mapping.isFirstLevel(topic)) &&
+      isPlain(sysFlag) && this.#passesFilters(record) && !isDeleted(this.#broker, topic, physicalOffset) &&
+      !this.#broker.store.retention.hides({ topic, storeTimestampMs });
+  }
+
+  #passesFilters(record: VisitedRecord): boolean {
+    const filters = this.#filters;
+    if (filters === undefined || record.properties.has(MqttProperty.RETAIN)) return true;
+    return !filters.isEmpty && record.mqttTopics.some((topic) => filters.mayMatch(topic));
+  }
+}
