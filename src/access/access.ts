@@ -6,6 +6,7 @@ import { DLQ_PREFIX, isDlqTopic, isRetryTopic, RETRY_PREFIX } from "../protocol/
 import { ResponseCode } from "../protocol/response_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import type { HostAddress } from "../remoting/connection.ts";
+import type { Lender } from "./lending.ts";
 
 /** A right that a request needs. */
 export interface Need {
@@ -44,7 +45,7 @@ export type UserStatus = "enabled" | "disabled" | "deleted";
 /** @param keepsStatuses true if `statusOf` is the same as before for every user who was enabled */
 export type ChangeListener = (keepsStatuses?: boolean) => void;
 
-export interface Access {
+export interface Access extends Lender {
   /** False if every request passes. It may change while the server runs. */
   readonly isEnabled: boolean;
   /** True while `check` throws `AccessSuspended` for clients. */
@@ -52,10 +53,9 @@ export interface Access {
   /**
    * Authenticates the caller, then authorizes every need. Refusals are counted and logged.
    * @param needs called only after authentication
-   * @returns "waived" if only a dry run lets the request pass
    * @throws AccessDenied
    */
-  check(caller: Caller, needs: () => readonly Need[]): "waived" | void;
+  check(caller: Caller, needs: () => readonly Need[]): void;
   /**
    * Like `check`, for a request that is served after it has waited. The user must still exist, be enabled and have
    * the password that the connection has proven.
@@ -93,6 +93,7 @@ export class AccessSuspended extends AccessDenied {
 /** Lets every request pass. */
 export const OPEN_ACCESS: Access = {
   isEnabled: false,
+  mayLend: () => false,
   check() {},
   recheck() {},
   provenUser: () => undefined,

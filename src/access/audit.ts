@@ -5,6 +5,7 @@ import type { Clock } from "../base/loop/clock.ts";
 import { printable } from "../base/text/printable.ts";
 import type { Request } from "../remoting/request.ts";
 import type { Admitted } from "./access.ts";
+import { Waivers } from "./lending.ts";
 import { type Refusal, REFUSAL_REASONS, shown } from "./scheme.ts";
 
 const logger = getLogger(["rmq", "audit"]);
@@ -22,16 +23,19 @@ export function auditChange({ fields, connection }: Request, change: string): vo
 /** Counts every refusal, and logs each distinct one once per window. */
 export class Refusals {
   readonly counts: Map<Refusal["reason"], number> = new Map(REFUSAL_REASONS.map((reason) => [reason, 0]));
+  readonly waivers: Waivers;
   readonly #clock: Clock;
   readonly #logged = new Set<string>();
   #windowEndMs = -Infinity;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.waivers = new Waivers(clock);
   }
 
   add(caller: Admitted, refusal: Refusal, isDryRun: boolean): void {
     this.counts.set(refusal.reason, this.counts.get(refusal.reason)! + 1);
+    if (isDryRun) this.waivers.note(caller.request);
     const nowMs = this.#clock.monotonicMs();
     if (nowMs >= this.#windowEndMs) {
       this.#logged.clear();

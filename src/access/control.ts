@@ -18,6 +18,7 @@ import {
 import { Refusals } from "./audit.ts";
 import { GUESS_WINDOW_MS, GuessLimit } from "./guess_limit.ts";
 import type { AccessLease } from "./lease.ts";
+import type { ClientPort } from "./lending.ts";
 import { type AuthenticationFailure, type Refusal, type Scheme, shown } from "./scheme.ts";
 
 const THROTTLED: Refusal = {
@@ -56,12 +57,14 @@ export class AccessControl implements Access {
     return this.#lease !== undefined && !this.#lease.isHeld;
   }
 
-  check(caller: Caller, needsOf: () => readonly Need[]): "waived" | void {
+  check(caller: Caller, needsOf: () => readonly Need[]): void {
     if (this.isSuspended && !this.#needsNoLease(caller)) throw new AccessSuspended();
     const refusal = this.#judge(caller, needsOf, () => this.authenticate(caller));
-    if (refusal === undefined) return;
-    this.#refuse(caller, needsOf, refusal);
-    return "waived";
+    if (refusal !== undefined) this.#refuse(caller, needsOf, refusal);
+  }
+
+  mayLend(port: ClientPort): boolean {
+    return !this.isDryRun() || !this.refusals.waivers.hasRecent(port);
   }
 
   recheck(caller: Admitted, needsOf: () => readonly Need[]): void {

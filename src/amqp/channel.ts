@@ -35,7 +35,7 @@ export interface WorkerSettings extends Pick<BrokerSettings, typeof WORKER_SETTI
   readonly quotaVersion: string | undefined;
   readonly clientTls: BrokerSettings["tls"]["client"];
   /** See `Lending`. */
-  readonly maySign: boolean;
+  readonly mayLend: boolean;
 }
 
 /** A master that has a topic. The counts are 0 if its permissions forbid reading or writing. */

@@ -90,6 +90,7 @@ export async function openBrokerAccess(
     consumes,
     isDryRun: () => context.settings().accessDryRun,
   });
+  context.lending.lender = control ?? OPEN_ACCESS;
   const watch = lease?.watch(() => gate?.onLapse());
   context.onStop(() => watch?.cancel());
   if (control !== undefined && context.isSlave && settings.innerCredentials === undefined) {

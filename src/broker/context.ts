@@ -2,6 +2,7 @@
 /** What every folder of a broker is given when it opens. */
 import { lookup } from "node:dns/promises";
 import { join } from "node:path";
+import { type Lender, LentClient } from "../access/lending.ts";
 import type { AcceptCounts } from "../base/tls/accept_counts.ts";
 import type { Clock } from "../base/loop/clock.ts";
 import type { Family } from "../base/metric_family.ts";
@@ -59,13 +60,17 @@ export interface BrokerContext {
   readonly storeHost: HostAddress & { port: number };
   /** The `host:port` that clients are given. */
   readonly address: () => string;
-  /** Sends requests to name servers and other brokers. */
+  /** Sends the broker's own requests to name servers and other brokers. */
   readonly client: RemotingClient;
+  /** Sends the requests that a client has caused, or that carry its data. */
+  readonly lentClient: LentClient;
+  /** Set once access control is open. */
+  readonly lending: { lender?: Lender };
   /** Filled as they open. */
   readonly remotingPorts: { readonly connections?: Iterable<SocketConnection> }[];
   readonly grpc: GrpcReport;
-  /** Answers the MQTT servers of other masters. Also set if this master has no MQTT port. */
-  readonly mqttMaster: { answer?: Handler };
+  /** Asks and answers the MQTT servers of other masters. `answer` is also set if this master has no MQTT port. */
+  readonly mqttMaster: { readonly client: LentClient; answer?: Handler };
   /** The open ports, by protocol name in lower case. */
   readonly protocols: Map<string, ProtocolReport>;
   /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
@@ -77,6 +82,9 @@ export async function openContext(
 ): Promise<BrokerContext> {
   const { advertisedHost, listenPort, storeDirectory, brokerRole } = given.settings();
   const storeHost = await resolveHost(advertisedHost, listenPort);
+  const { tls, innerCredentials: credentials } = given.settings();
+  const clientOptions = { clock: given.clock, tls: tls.client, credentials };
+  const lending: BrokerContext["lending"] = {};
   return {
     ...given,
     directory: join(storeDirectory, "config"),
@@ -84,14 +92,12 @@ export async function openContext(
     storeHost,
     remotingPorts: [],
     grpc: {},
-    mqttMaster: {},
+    mqttMaster: { client: new LentClient("mqtt", () => lending.lender, clientOptions) },
     protocols: new Map(),
     address: () => formatAddress({ host: advertisedHost, port: storeHost.port }),
-    client: new RemotingClient({
-      clock: given.clock,
-      tls: given.settings().tls.client,
-      credentials: given.settings().innerCredentials,
-    }),
+    client: new RemotingClient(clientOptions),
+    lentClient: new LentClient("any", () => lending.lender, clientOptions),
+    lending,
   };
 }
 

@@ -135,7 +135,12 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
     ...queueOffsetHandlers(store, parts.topics),
     ...queueLockHandlers({
       locks: parts.locks,
-      quorum: new LockQuorum({ clock: parts.clock, client, settings: parts.settings, others }),
+      quorum: new LockQuorum({
+        clock: parts.clock,
+        client: parts.lentClient,
+        settings: parts.settings,
+        others,
+      }),
     }),
   ];
 }

@@ -79,7 +79,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     options.keptUsers,
   );
   const { quotas, mayProduce, isGenuine, accessCopySteps, takeUsers } = access;
-  onStop(() => context.client.close());
+  onStop(() => [context.client, context.lentClient, context.mqttMaster.client].forEach((one) => one.close()));
   const tables = { store, topics, groups, offsets, ...notes };
   await reconcileTables(context, tables, { network, givesUpSlaveLog, stopping, takeUsers });
   const { clients, locks, filters } = openClients(context, store);

@@ -92,7 +92,7 @@ interface BrokerView extends
   readonly durability: Pick<BrokerParts["durability"], "when">;
   readonly groups: Pick<BrokerParts["groups"], "get" | "find">;
   readonly groupTable: Pick<BrokerParts["groups"], "table" | "dataVersion">;
-  /** Sends a request with this broker's own credentials. */
+  /** Asks another broker where its ports are. A request for a client needs a `LentClient`. */
   readonly askBroker: RemotingClient["request"];
   /** As `/readyz` answers. */
   isReady(): boolean;

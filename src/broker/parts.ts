@@ -56,9 +56,11 @@ import type { RetentionRules } from "../store/types.ts";
 /** The key of the runtime table from which other brokers learn this one's gRPC address. */
 export const GRPC_ADDRESS = "grpcAddress";
 
-export interface BrokerParts
-  extends
-    Pick<BrokerContext, "client" | "remotingPorts" | "grpc" | "protocols" | "mqttMaster" | "acceptCounts"> {
+export interface BrokerParts extends
+  Pick<
+    BrokerContext,
+    "client" | "lentClient" | "remotingPorts" | "grpc" | "protocols" | "mqttMaster" | "acceptCounts"
+  > {
   access: Access;
   grpcAccess: Access;
   quotas: Quotas;

@@ -3,7 +3,7 @@
 import { strictPolicy } from "../base/loop/refreshed.ts";
 import type { Operations } from "../broker/operations.ts";
 import type { MessageRecord } from "../protocol/message/record.ts";
-import type { RemotingClient } from "../remoting/client.ts";
+import type { LentRequests } from "../access/lending.ts";
 import { type RoutePolicy, TopicRoutes } from "./topic_routes.ts";
 
 /**
@@ -45,9 +45,7 @@ export interface Backend extends Shared {
   readonly local: Operations | undefined;
   readonly routes: TopicRoutes;
   /** Sends the requests to other brokers that are made for a client. */
-  readonly forwarder: Pick<RemotingClient, "request">;
-  /** See `Lending.onWaived`. */
-  readonly onWaived?: () => void;
+  readonly forwarder: LentRequests;
   /** Fetches what `topics` and `groups` must know of these names. Undefined if there is nothing to wait for. */
   load(topic: string, group?: string): Promise<void> | undefined;
   /** Where to receive a loaded topic's messages: from the broker that the client names, if possible. */

@@ -23,7 +23,7 @@ export type Broker = Pick<
   | "isSystemTopic"
   | "access"
   | "quotas"
-  | "askBroker"
+  | "mqttMaster"
   | "clusterInfo"
 >;
 

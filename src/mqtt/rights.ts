@@ -12,6 +12,7 @@ import {
 } from "../access/access.ts";
 import { isSamePassword } from "../access/passwords.ts";
 import type { HostAddress } from "../remoting/connection.ts";
+import type { Broker } from "./broker_view.ts";
 import { splitShare, type TopicMapping } from "./messages/topics.ts";
 import type { Connect } from "./wire/connect.ts";
 import { NO_BYTES } from "./wire/framer.ts";
@@ -126,6 +127,11 @@ export class FormerRights extends Rights {
   override get provenUser(): string | undefined {
     return this.username;
   }
+}
+
+/** Whether the broker refuses the clients that lack a right. */
+export function isEnforcing({ access, settings }: Pick<Broker, "access" | "settings">): boolean {
+  return access.isEnabled && !settings().accessDryRun;
 }
 
 /** For a refusal of `Quotas`. */

@@ -27,6 +27,7 @@ import { Retained, type RetainedRow } from "./messages/retained.ts";
 import { TopicMapping } from "./messages/topics.ts";
 import type { Change, WillRow } from "./sessions/changes.ts";
 import { Journal, type Recovered } from "./sessions/journal.ts";
+import { sendLateRetained } from "./sessions/late_retained.ts";
 import { readJournal } from "./sessions/read_journal.ts";
 import { Restoration } from "./sessions/restoration.ts";
 import type { Session } from "./sessions/session.ts";
@@ -50,7 +51,7 @@ export class State implements Broker {
   readonly isSystemTopic: Broker["isSystemTopic"];
   readonly access: Broker["access"];
   readonly quotas: Broker["quotas"];
-  readonly askBroker: Broker["askBroker"];
+  readonly mqttMaster: Broker["mqttMaster"];
   readonly clusterInfo: Broker["clusterInfo"];
   readonly counts: Counts;
   readonly mapping: TopicMapping;
@@ -104,7 +105,7 @@ export class State implements Broker {
     ({ durability: this.durability, fastSend: this.fastSend, topics: this.topics, access: this.access } =
       broker);
     this.quotas = broker.quotas;
-    this.askBroker = broker.askBroker;
+    this.mqttMaster = broker.mqttMaster;
     this.clusterInfo = broker.clusterInfo;
     this.subscribedSinceMs = recovered.lastChangeMs ?? broker.clock.nowMs();
     this.isSystemTopic = broker.isSystemTopic;
@@ -148,6 +149,10 @@ export class State implements Broker {
 
   readonly publishWill = (session: Session, will: WillRow, timing?: WillTiming): boolean =>
     publishWill(this, session, will, timing);
+
+  sendLateRetained(arrivals: WeakSet<RetainedRow>): Promise<unknown> {
+    return sendLateRetained(this, arrivals);
+  }
 
   /** Called several times a second. */
   onTick(): void {

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The parts of a proxy that a broker's own gRPC port uses to reach other masters. They outlive a role change. */
-import { Lending } from "../access/lending.ts";
+import { LentClient } from "../access/lending.ts";
 import { sleep } from "../base/loop/clock.ts";
 import type { Operations } from "../broker/operations.ts";
 import { type Backend, brokerBackend } from "../grpc/backend.ts";
 import type { Forwarding, ServedBackend } from "../grpc/forwarding.ts";
 import { mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
-import { RemotingClient } from "../remoting/client.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import { Catalog } from "./catalog.ts";
 import { type ClusterView, clusterView } from "./cluster_view.ts";
@@ -26,9 +25,8 @@ interface MemberViews {
 
 export class BrokerGateway {
   readonly #dispatch = new Dispatch();
-  readonly #connect: () => RemotingClient;
-  readonly #client: RemotingClient;
-  readonly #lending: Lending;
+  readonly #connect: () => LentClient;
+  readonly #client: LentClient;
   readonly #polls: Upstream["polls"] = new Set();
   /** Only a member of a controlled set has these views. */
   readonly #views: MemberViews | undefined;
@@ -41,24 +39,15 @@ export class BrokerGateway {
     const { clock } = operations;
     const { innerCredentials: credentials, tls, controllerMode } = operations.settings();
     this.#operations = operations;
-    this.#lending = new Lending(clock, () => ({
-      isChecked: this.#operations.grpcAccess.isEnabled,
-      isDryRun: this.#operations.settings().accessDryRun,
-    }));
-    const maySign = () => this.#lending.isAllowed;
-    this.#connect = () =>
-      new RemotingClient({ clock, dispatch: this.#dispatch, tls: tls.client, credentials, maySign });
+    const options = { clock, dispatch: this.#dispatch, tls: tls.client, credentials };
+    this.#connect = () => new LentClient("grpc", () => this.#operations.grpcAccess, options);
     this.#client = this.#connect();
     this.#views = controllerMode ? this.#openViews() : undefined;
   }
 
   /** What the port serves for this opening of the broker. */
   attach(operations: Operations): ServedBackend {
-    const { onWaived } = this.#lending;
-    const own = {
-      ...brokerBackend({ ...operations, access: operations.grpcAccess }, this.#client),
-      onWaived,
-    };
+    const own = brokerBackend({ ...operations, access: operations.grpcAccess }, this.#client);
     const { routes } = own;
     const upstream = {
       client: this.#client,

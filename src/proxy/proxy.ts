@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq proxy`: serves gRPC and remoting clients at one address, and forwards their calls to the cluster's brokers. */
-import { Lending } from "../access/lending.ts";
+import { LentClient } from "../access/lending.ts";
 import { applyBudget } from "../base/memory/apply_budget.ts";
 import { systemClock as clock } from "../base/loop/system_clock.ts";
 import { AcceptCounts } from "../base/tls/accept_counts.ts";
@@ -53,11 +53,7 @@ export async function startProxy(settings: ProxySettings, port: number | undefin
     ownClient,
     nameServers,
   );
-  const lending = new Lending(
-    clock,
-    () => ({ isChecked: access.isEnabled, isDryRun: settings.accessDryRun }),
-  );
-  const connect = () => new RemotingClient({ ...asProxy, maySign: () => lending.isAllowed });
+  const connect = () => new LentClient("grpc", () => access, asProxy);
   const client = connect();
   const catalog = new Catalog({
     clock,
@@ -72,7 +68,6 @@ export async function startProxy(settings: ProxySettings, port: number | undefin
     settings: () => settings,
     clock,
     access,
-    onWaived: lending.onWaived,
     quotas,
     isReady,
     grpc: {},

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Forwards the requests of consumers to one master of a topic. */
+import type { LentClient } from "../access/lending.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { Call, Operation } from "../broker/call.ts";
 import type { PopResult } from "../broker/operations.ts";
@@ -24,7 +25,6 @@ import { decodePoppedQueues, encodeReceipt } from "../protocol/pop_receipt.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { refused } from "../protocol/response_error.ts";
-import type { RemotingClient } from "../remoting/client.ts";
 import type { Command } from "../remoting/command.ts";
 import type { Catalog } from "./catalog.ts";
 
@@ -37,7 +37,7 @@ const EMPTY_CODES: readonly number[] = [
 ];
 
 export interface Upstream {
-  readonly client: RemotingClient;
+  readonly client: LentClient;
   readonly catalog: Pick<Catalog, "load" | "topics">;
   /** Pops that brokers still hold. */
   readonly polls: Set<Call<PopResult>>;

@@ -3,6 +3,7 @@
  * Chooses the broker of each message and forwards it. Clients repeat a failed send at once, and so use up their
  * attempts within a failover. A send that finds no master therefore waits for one.
  */
+import type { LentClient } from "../access/lending.ts";
 import { QuotaExceeded } from "../access/quotas/allowance.ts";
 import { type Clock, sleep } from "../base/loop/clock.ts";
 import { messageOf } from "../base/message_of.ts";
@@ -19,7 +20,6 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { refused, ResponseError } from "../protocol/response_error.ts";
 import { writableQueueCount } from "../protocol/topic_rules.ts";
 import { CURRENT_VERSION } from "../protocol/version.ts";
-import type { RemotingClient } from "../remoting/client.ts";
 import { ConnectError } from "../remoting/errors.ts";
 
 const SEND_TIMEOUT_MS = 5000;
@@ -43,7 +43,7 @@ type Origin = SendCall["connection"];
 
 export class ProxySender {
   readonly #clock: Clock;
-  readonly #client: RemotingClient;
+  readonly #client: LentClient;
   readonly #topics: TopicRoutes;
   readonly #ownMaster: OwnMaster;
   /** By topic: the pause of the sends that wait for a master. They go on in the order in which they joined it. */
@@ -56,7 +56,7 @@ export class ProxySender {
 
   constructor(
     clock: Clock,
-    client: RemotingClient,
+    client: LentClient,
     topics: TopicRoutes,
     ownMaster: OwnMaster,
     shareBytes: number,

@@ -53,11 +53,10 @@ export type Interceptor = (
 
 /** Starts a master whose questions to the others pass through `intercept`. */
 export function startIntercepted(master: Member, intercept: Interceptor): Promise<void> {
-  return startWith(master, (operations) => {
-    const { askBroker } = operations;
-    const asking: Operations["askBroker"] = (address, request, timeoutMs) =>
-      intercept(JSON.parse(String(request.body)), () => askBroker(address, request, timeoutMs));
-    Object.assign(operations, { askBroker: asking });
+  return startWith(master, ({ mqttMaster: { client } }) => {
+    const send = client.request.bind(client);
+    client.request = (address, request, timeoutMs) =>
+      intercept(JSON.parse(String(request.body)), () => send(address, request, timeoutMs));
   });
 }
 

@@ -2,9 +2,9 @@
 /** Two masters on in-memory disks, of which one copies from the other, and either loses the end of its log. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Operations } from "../../src/broker/operations.ts";
 import { COPIES_TOPIC } from "../../src/mqtt/broker_view.ts";
 import { originalOf } from "../../src/mqtt/cluster/copies.ts";
+import type { IncomingRequest } from "../harness/memory_connection.ts";
 import { bodyOf } from "../harness/requests.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { eventually } from "../harness/until.ts";
@@ -31,10 +31,10 @@ class Follower extends World {
         brokerAddrTable: new Map([["origin", origin]]),
         clusterAddrTable: new Map([[clusterName, ["origin"]]]),
       }),
-      askBroker: ((_, request) =>
-        this.isCutOff ? Promise.reject(new Error("cut off")) : this.origin.ask(request)) as Operations[
-          "askBroker"
-        ],
+    });
+    Object.assign(this.operations.mqttMaster.client, {
+      request: (_: string, request: IncomingRequest) =>
+        this.isCutOff ? Promise.reject(new Error("cut off")) : this.origin.ask(request),
     });
   }
 }

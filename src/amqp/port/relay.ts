@@ -6,7 +6,6 @@
 import type { Socket } from "node:net";
 import { Worker } from "node:worker_threads";
 import { getLogger } from "@logtape/logtape";
-import { Lending } from "../../access/lending.ts";
 import { atMost } from "../../base/loop/at_most.ts";
 import { eachSliced } from "../../base/loop/slices.ts";
 import { BufferUsage } from "../../base/memory/client_buffers.ts";
@@ -78,7 +77,6 @@ export class Relay {
   readonly #dispatch: Dispatch;
   readonly #program: string;
   readonly #counts: PortCounts;
-  readonly #lending: Lending;
   readonly #clients = new Map<number, Client>();
   /** The questions about holders that the worker has not answered. */
   readonly #calls = new Map<number, (holders: JmsHolder[]) => void>();
@@ -93,10 +91,6 @@ export class Relay {
     this.#dispatch = dispatch.unguarded();
     this.#program = program;
     this.#counts = counts;
-    this.#lending = new Lending(broker.clock, () => ({
-      isChecked: broker.access.isEnabled,
-      isDryRun: broker.settings().accessDryRun,
-    }));
     broker.quotas.onChange(() => {
       this.#postedSettings = undefined;
       if (this.#running !== undefined) this.#postSettings(this.#running);
@@ -108,7 +102,7 @@ export class Relay {
     const { post } = this.#running;
     const id = ++this.#lastId;
     const remote = hostAddress(host, port);
-    const rights = new Rights(this.#broker.access, remote, this.#onWaived);
+    const rights = new Rights(this.#broker.access, remote, this.#onChecked);
     const connectedMs = this.#broker.clock.nowMs();
     const quotas = new ClientQuotas(this.#broker.quotas);
     const [requests, responses] = [new BufferUsage("requests", socket), new BufferUsage("responses", socket)];
@@ -301,18 +295,17 @@ export class Relay {
     });
   }
 
-  /** The worker learns of it before it gets the result of the check. */
-  readonly #onWaived = (): void => {
-    this.#lending.onWaived();
+  /** The worker learns of a waiver before it gets the result of the check. */
+  readonly #onChecked = (): void => {
     if (this.#running !== undefined) this.#postSettings(this.#running);
   };
 
   #postSettings({ post }: Running): void {
     const all = this.#broker.settings();
-    const maySign = this.#lending.isAllowed;
-    if (all === this.#postedSettings && maySign === this.#wasLending) return;
+    const mayLend = this.#broker.access.mayLend("amqp");
+    if (all === this.#postedSettings && mayLend === this.#wasLending) return;
     this.#postedSettings = all;
-    this.#wasLending = maySign;
+    this.#wasLending = mayLend;
     const picked = Object.fromEntries(WORKER_SETTINGS.map((name) => [name, all[name]]));
     const { isActive, version } = this.#broker.quotas;
     const quotaVersion = isActive ? version : undefined;
@@ -320,7 +313,7 @@ export class Relay {
       ...picked,
       address: this.#broker.address(),
       clientTls: all.tls.client,
-      maySign,
+      mayLend,
       quotaVersion,
     };
     post({ kind: "settings", settings: settings as WorkerSettings });

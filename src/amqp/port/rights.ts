@@ -8,14 +8,14 @@ import type { Login } from "../channel.ts";
 
 export class Rights {
   readonly #access: Access;
-  readonly #onWaived: () => void;
+  readonly #onChecked: () => void;
   #caller: Caller;
   /** Undefined until the first check has passed. */
   #granted: Map<string, Need> | undefined;
 
-  /** @param onWaived called when only a dry run lets a check pass */
-  constructor(access: Access, source: HostAddress, onWaived: () => void) {
-    this.#onWaived = onWaived;
+  /** @param onChecked called when a check has passed, perhaps only because of a dry run */
+  constructor(access: Access, source: HostAddress, onChecked: () => void) {
+    this.#onChecked = onChecked;
     this.#access = access;
     this.#caller = { username: undefined, source, request: "amqp", isSignedWith: () => false };
   }
@@ -51,7 +51,8 @@ export class Rights {
 
   #refusal(needs: readonly Need[]): string | undefined {
     try {
-      if (this.#access.check(this.#caller, () => needs) === "waived") this.#onWaived();
+      this.#access.check(this.#caller, () => needs);
+      this.#onChecked();
       return undefined;
     } catch (error) {
       return messageOf(error);

@@ -3,13 +3,13 @@
  * `lockInStrictMode`: a queue lock counts only if most of `totalReplicas` brokers grant it, so the broker that
  * takes over from a master does not give the queue to a second client. [RMQ AdminBrokerProcessor.lockBatchMQ]
  */
+import type { LentRequests } from "../../access/lending.ts";
 import type { Clock } from "../../base/loop/clock.ts";
 import { successful } from "../../requests/answer.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { decodeLockedQueues, encodeLockBatch, type LockBatch } from "../../protocol/bodies/lock_batch.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
-import type { RemotingClient } from "../../remoting/client.ts";
 
 /** Clients wait for one second. */
 const TIMEOUT_MS = 800;
@@ -17,7 +17,7 @@ const MEMBERS_FRESH_MS = 5000;
 
 export interface LockQuorumOptions {
   clock: Clock;
-  client: Pick<RemotingClient, "request">;
+  client: LentRequests;
   /** The addresses of the other brokers with this name; undefined if no name server responds. Never rejects. */
   others: () => Promise<readonly string[] | undefined>;
   settings: () => Pick<BrokerSettings, "locksNeedMajority" | "totalReplicas">;

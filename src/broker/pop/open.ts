@@ -26,7 +26,12 @@ export function openPop(
   },
   target: AppendTarget,
 ): PopConsumption {
-  const others = { client: context.client, route: parts.route, brokerName: context.settings().brokerName };
+  const others = {
+    client: context.client,
+    lentClient: context.lentClient,
+    route: parts.route,
+    brokerName: context.settings().brokerName,
+  };
   const isAlone = () => parts.nameServers().length === 0;
   const pop: PopConsumption = new PopConsumption({
     files: context.files,
@@ -54,7 +59,7 @@ export function openPop(
       return Promise.all([askOtherStarts(others, topic, group), definition]).then(([starts]) => starts);
     },
     askDefinitions: (topic, group) => isAlone() ? undefined : askOtherDefinitions(others, topic, group),
-    remote: remoteMessages({ client: context.client, route: parts.route }),
+    remote: remoteMessages({ client: context.lentClient, route: parts.route }),
   });
   context.onStop(() => pop.stop());
   return pop;

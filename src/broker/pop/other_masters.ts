@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Asks a topic's other masters what they know of a group. Neither function rejects. */
+import type { LentRequests } from "../../access/lending.ts";
 import { decodeGroupConfig, type GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import type { TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 import { groupRequest } from "../../protocol/headers/admin_group.ts";
@@ -15,6 +16,8 @@ const MASTER_ID = 0;
 
 export interface OtherMastersOptions {
   readonly client: Pick<RemotingClient, "request">;
+  /** For a request that may create the client's group there. */
+  readonly lentClient: LentRequests;
   readonly route: (topic: string) => Promise<TopicRouteData | undefined>;
   readonly brokerName: string;
 }
@@ -51,7 +54,7 @@ export async function askOtherDefinitions(
   const request = { code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, fields: groupRequest.encode({ group }) };
   const configs: GroupConfig[] = [];
   const failure = await askEach(options, topic, async (address) => {
-    const { code, body } = await options.client.request(address, request, TIMEOUT_MS);
+    const { code, body } = await options.lentClient.request(address, request, TIMEOUT_MS);
     if (code === ResponseCode.SUCCESS) configs.push(decodeGroupConfig(body));
   });
   return { configs, failure };

@@ -15,7 +15,7 @@ import { StatusError } from "./status.ts";
  * @throws AccessDenied, QuotaExceeded, StatusError
  */
 export function authorize(
-  { access, quotas, onWaived }: Backend,
+  { access, quotas }: Backend,
   call: GrpcCall,
   request: { typeName: string },
   needs: () => readonly Need[],
@@ -31,7 +31,7 @@ export function authorize(
     request: request.typeName,
     isSignedWith: (secret) => isSignedWith(call, secret),
   };
-  if (access.check(caller, needs) === "waived") onWaived?.();
+  access.check(caller, needs);
   const user = access.provenUser(caller);
   const refusal = user === undefined ? undefined : quotas.connect(user, call.peer.closing);
   if (refusal !== undefined) throw refusal;

@@ -7,10 +7,11 @@ import { refused } from "../../protocol/response_error.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Request } from "../../remoting/request.ts";
 import type { Broker } from "../broker_view.ts";
+import { isEnforcing } from "../rights.ts";
 import type { State } from "../state.ts";
 import { mayRead } from "../permissions.ts";
 import { LogSource, type Run } from "./log_source.ts";
-import type { Question, ReadQuestion } from "./questions.ts";
+import type { Envelope, Question, ReadQuestion } from "./questions.ts";
 import { RetainedPages } from "./retained_transfer.ts";
 
 /** The MQTT server of this master. */
@@ -21,13 +22,13 @@ export interface Host {
 }
 
 export class Answers {
-  readonly #settings: Broker["settings"];
+  readonly #broker: Broker;
   readonly #host: Host | undefined;
   readonly #source: LogSource;
   readonly #retainedPages = new RetainedPages();
 
   constructor(broker: Broker, run: Run, host: Host | undefined) {
-    this.#settings = broker.settings;
+    this.#broker = broker;
     this.#host = host;
     const announceRetained = async () => await (await host?.state())?.retained.announceAll();
     this.#source = new LogSource(broker, run, announceRetained);
@@ -36,10 +37,11 @@ export class Answers {
   async answer(request: Request): Promise<Response> {
     const question = parseJsonObject(request.body) as unknown as Question | ReadQuestion;
     if (typeof question.from !== "string") throw refused("the question does not name its master");
-    const { brokerName, clusterName } = this.#settings();
+    const { brokerName, clusterName } = this.#broker.settings();
     if (question.to !== brokerName || question.cluster !== clusterName) {
       throw refused(`this is ${brokerName} of the cluster ${clusterName}`);
     }
+    this.#requireSameEnforcement(question);
     // Reads must not wait for the sessions.
     void this.#host?.state().then((state) => state?.peers.onAskedBy(question.from), () => {});
     request.release();
@@ -48,8 +50,23 @@ export class Answers {
       return { code: ResponseCode.SUCCESS, body: Buffer.from(JSON.stringify(answer)) };
     }
     const { records, ...read } = await this.#source.read(question);
+    // A dry run may have begun while the read waited.
+    this.#requireSameEnforcement(question);
     const answer = JSON.stringify({ ...read, hasPort: this.#host !== undefined });
     return { code: ResponseCode.SUCCESS, fields: { answer }, body: Buffer.concat(records) };
+  }
+
+  /**
+   * Copies and retained messages outlast the check of any client, and a master stores what it reads. So a master that
+   * serves strangers would let them read and write the topics of one that does not, even if it signed for none.
+   */
+  #requireSameEnforcement(question: Envelope): void {
+    const own = isEnforcing(this.#broker);
+    if ((question.isEnforcing ?? own) === own) return;
+    const [strict, open] = own ? [question.to, question.from] : [question.from, question.to];
+    throw refused(
+      `${strict} enforces access control, and ${open} has none or is in a dry run (accessDryRun)`,
+    );
   }
 
   async #answerOf(question: Question, state: State | undefined): Promise<unknown> {

@@ -10,6 +10,7 @@ import type { Command } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { ConnectError } from "../../remoting/errors.ts";
 import { maxRowBytes } from "../broker_view.ts";
+import { isEnforcing } from "../rights.ts";
 import type { PeerRow } from "../sessions/changes.ts";
 import { NO_BYTES } from "../wire/framer.ts";
 import { MqttError } from "../wire/reasons.ts";
@@ -40,7 +41,7 @@ const KEYS_PER_QUESTION = 1000;
 /** After this many reads in a row that new filters have outdated, one asks for all messages, which none outdates. */
 const MAX_OUTDATED_READS = 2;
 
-export interface PeerContext extends CopierContext, Pick<RetainedFetchContext, "sessions"> {
+export interface PeerContext extends CopierContext, Pick<RetainedFetchContext, "sendLateRetained"> {
   readonly ownFilters: OwnFilters;
   readonly willChecks: { outdatedAmong(records: Uint8Array, origin: Peer): Promise<Set<number>> };
   /** See `ReadQuestion.sinceMs`. */
@@ -345,15 +346,19 @@ export class Peer {
   }
 
   async #request(question: object, timeoutMs: number): Promise<Command> {
-    const { askBroker, settings } = this.#context;
+    const { mqttMaster, settings } = this.#context;
     if (this.address === undefined) throw new Error("no name server lists it");
     const envelope: Envelope = {
       cluster: settings().clusterName,
       from: settings().brokerName,
       to: this.name,
+      isEnforcing: isEnforcing(this.#context),
     };
     const body = Buffer.from(JSON.stringify({ ...question, ...envelope }));
-    const response = await askBroker(this.address, { code: RequestCode.ASK_MQTT_MASTER, body }, timeoutMs);
+    const response = await mqttMaster.client.request(this.address, {
+      code: RequestCode.ASK_MQTT_MASTER,
+      body,
+    }, timeoutMs);
     if (response.code === ResponseCode.SUCCESS) return response;
     this.#isSupported = response.code !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED;
     throw new Error(response.remark ?? `code ${response.code}`);

@@ -13,6 +13,8 @@ export interface Envelope {
   readonly from: string;
   /** The name of the master that is meant, whose address another may have by now. */
   readonly to: string;
+  /** Since 0.3.0. Whether the asking master refuses the clients that lack a right. */
+  readonly isEnforcing?: boolean;
 }
 
 /**

@@ -4,12 +4,10 @@
  * It fetches them from the other's memory, a page at a time, and stores only those that it lacks.
  */
 import { getLogger } from "@logtape/logtape";
-import { eachSliced } from "../../base/loop/slices.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Retained, RetainedRow } from "../messages/retained.ts";
 import type { Journal } from "../sessions/journal.ts";
-import type { Session } from "../sessions/session.ts";
 import { MAX_ASKING_MASTERS, MAX_RECORD_BYTES, type Questions } from "./questions.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
@@ -49,10 +47,10 @@ export class RetainedPages {
   }
 }
 
-export interface RetainedFetchContext extends Pick<Broker, "clock" | "store"> {
+export interface RetainedFetchContext extends Pick<Broker, "store"> {
   readonly retained: Retained;
   readonly journal: Pick<Journal, "hasGaps">;
-  readonly sessions: { readonly table: ReadonlyMap<string, Session> };
+  sendLateRetained(arrivals: WeakSet<RetainedRow>): Promise<unknown>;
 }
 
 /** Resolves once the journal has them all. Existing subscriptions get the new ones, also after a failure. */
@@ -75,27 +73,6 @@ export async function fetchRetained(
     if (journal.hasGaps) throw new Error("the log has not taken them all");
   } finally {
     retained.endArrivals(arrivals);
-    if (adoptedCount > 0) await sendArrivals(context, arrivals);
+    if (adoptedCount > 0) await context.sendLateRetained(arrivals);
   }
-}
-
-function sendArrivals(
-  { clock, sessions, retained }: RetainedFetchContext,
-  arrivals: WeakSet<RetainedRow>,
-): Promise<unknown> {
-  return eachSliced(clock, sessions.table.values(), (session) => {
-    for (const subscription of session.subscriptions.values()) {
-      if (subscription.share !== undefined || !subscription.getsRetained) continue;
-      if (!retained.mayMatch(subscription.text)) continue;
-      session.retained ??= new Map();
-      const earlier = session.retained.get(subscription) ?? [];
-      session.retained.set(subscription, chained(earlier, retained.arrivalsOf(subscription.text, arrivals)));
-      session.outbox?.wake();
-    }
-  });
-}
-
-function* chained<T>(first: Iterable<T>, second: Iterable<T>): Generator<T> {
-  yield* first;
-  yield* second;
 }

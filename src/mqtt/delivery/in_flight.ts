@@ -18,12 +18,6 @@ export interface Delivery {
   awaits: "PUBACK" | "PUBREC" | "PUBCOMP";
 }
 
-/** A share's message whose member has disconnected without acknowledging it. */
-export interface Returned {
-  readonly packetId: number;
-  readonly delivery: Delivery;
-}
-
 export function sendingRow(packetId: number, delivery: Delivery): SendingRow {
   const { awaits, offset, bytes, topic, subscriptions } = delivery;
   if (awaits === "PUBCOMP") return [packetId];

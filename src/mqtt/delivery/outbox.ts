@@ -27,9 +27,15 @@ import { type MqttError, Reason } from "../wire/reasons.ts";
 import { CAUGHT_UP, READING } from "./feed.ts";
 import type { AfterFeeds } from "./filters.ts";
 import type { Handshakes, Waiting } from "./handshakes.ts";
-import { type Delivery, type Returned, sendingRow } from "./in_flight.ts";
+import { type Delivery, sendingRow } from "./in_flight.ts";
 import { Loader } from "./loader.ts";
-import { type DeliveryContext, MESSAGES_PER_TURN, type Receiver, type Subscription } from "./subscription.ts";
+import {
+  type DeliveryContext,
+  MESSAGES_PER_TURN,
+  type Receiver,
+  type Returned,
+  type Subscription,
+} from "./subscription.ts";
 
 /** In each direction. */
 export const MAX_TOPIC_ALIASES = 64;
@@ -141,7 +147,17 @@ export class Outbox implements Receiver {
   }
 
   /** A session gets its own unacknowledged message again with the same packet id, and with DUP. [MQTT-4.4.0-1] */
-  #resendLater({ packetId: formerId, delivery }: Returned): void {
+  #resendLater({ member, packetId: formerId, topic, offset, bytes }: Returned): void {
+    const sentMs = this.#context.turnMs.value;
+    const delivery: Delivery = {
+      subscriptions: [member],
+      topic,
+      offset,
+      bytes,
+      sentMs,
+      retained: undefined,
+      awaits: "PUBACK",
+    };
     const packetId = this.#freePacketId(formerId);
     this.#session.inFlight ??= new Map();
     this.#session.inFlight.set(packetId, delivery);
@@ -172,11 +188,10 @@ export class Outbox implements Receiver {
   }
 
   /** False unless the message is a share's. */
-  #giveBack(packetId: number, delivery: Delivery): boolean {
-    const share = delivery.subscriptions[0]?.share;
-    if (share === undefined) return false;
+  #giveBack(packetId: number, { subscriptions: [member], topic, offset, bytes }: Delivery): boolean {
+    if (member?.share === undefined) return false;
     this.#forget(packetId);
-    share.giveBack({ packetId, delivery });
+    member.share.giveBack({ member, packetId, topic, offset, bytes });
     return true;
   }
 

@@ -7,7 +7,6 @@ import type { Message } from "../messages/message.ts";
 import { splitShare } from "../messages/topics.ts";
 import { Feed, type FeedContext, type FeedReader, READING } from "./feed.ts";
 import type { AfterFeeds } from "./filters.ts";
-import type { Returned } from "./in_flight.ts";
 import type { LargeFilters } from "./large_filters.ts";
 import { Loader, type LoaderContext } from "./loader.ts";
 import type { Payloads } from "./payloads.ts";
@@ -146,6 +145,15 @@ export class Subscription implements FeedReader {
   }
 }
 
+/** A share's message whose member has disconnected without acknowledging it. */
+export interface Returned {
+  readonly member: Subscription;
+  readonly packetId: number;
+  readonly topic: string;
+  readonly offset: number;
+  readonly bytes: number;
+}
+
 /** Hands each message of one feed to one of the connected members, in turns. */
 export class Share implements FeedReader {
   readonly feed: Feed;
@@ -215,15 +223,15 @@ export class Share implements FeedReader {
 
   /** Takes back a message for another member. */
   giveBack(returned: Returned): void {
-    this.#returned.set(returned.delivery.offset, returned);
+    this.#returned.set(returned.offset, returned);
     this.wake();
   }
 
   /** Takes out the messages that a member has left unacknowledged, and that no other member has got meanwhile. */
   reclaim(member: Subscription): Returned[] {
     if (this.#returned.size === 0 || this.feed.pauseIfUnreadable()) return [];
-    const own = [...this.#returned.values()].filter(({ delivery }) => delivery.subscriptions[0] === member);
-    for (const { delivery } of own) this.#returned.delete(delivery.offset);
+    const own = [...this.#returned.values()].filter((returned) => returned.member === member);
+    for (const { offset } of own) this.#returned.delete(offset);
     return own;
   }
 
@@ -250,7 +258,7 @@ export class Share implements FeedReader {
     if (feed.pauseIfUnreadable()) return;
     for (let count = 0; hasRoom(this.#online); count++) {
       if (count === MESSAGES_PER_TURN) return void setImmediate(() => this.wake());
-      const returned = this.#returned.values().next().value?.delivery;
+      const returned = this.#returned.values().next().value;
       const offset = returned?.offset ?? feed.peek();
       if (offset === READING || !Number.isFinite(offset)) return;
       const message = this.#loader.load(offset, returned?.bytes ?? feed.peekedBytes, feed.filter.text);

@@ -3,6 +3,7 @@
  * Reads messages from other brokers. An acting master forwards its pop checkpoints to another master, which
  * must then fetch the unacknowledged messages to revive them. [RMQ EscapeBridge.getMessageAsync]
  */
+import type { LentRequests } from "../../../access/lending.ts";
 import type { CheckPoint } from "../../../protocol/bodies/check_point.ts";
 import type { TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
 import { pullRequest, pullResponse } from "../../../protocol/headers/pull.ts";
@@ -11,7 +12,6 @@ import { requireRecord } from "../../../protocol/message/records.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { PullSysFlag } from "../../../protocol/message/sys_flag.ts";
-import type { RemotingClient } from "../../../remoting/client.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import { queueOffsetIn } from "../queue_offset.ts";
 import { normalTopicOf } from "../../../protocol/message/retry_topic.ts";
@@ -24,7 +24,7 @@ import { REVIVE_GROUP } from "./revive_log.ts";
 export type RemoteMessages = (checkPoint: CheckPoint, offset: number) => Promise<MessageRecord | undefined>;
 
 export interface RemoteMessagesOptions {
-  client: Pick<RemotingClient, "request">;
+  client: LentRequests;
   /** Queries a name server; undefined if the topic has no route. */
   route: (topic: string) => Promise<TopicRouteData | undefined>;
 }

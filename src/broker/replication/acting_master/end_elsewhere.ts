@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+import type { LentRequests } from "../../../access/lending.ts";
 import { sendResponse } from "../../../protocol/headers/send.ts";
 import { type EndTransactionRequest, endTransactionRequest } from "../../../protocol/headers/transaction.ts";
 import { parseOffsetMessageId } from "../../../protocol/message/message_id.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
-import type { RemotingClient } from "../../../remoting/client.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { Operation } from "../../call.ts";
 import type { EndTransactionOptions } from "../../transactions/end_transaction.ts";
@@ -16,7 +16,7 @@ export interface EndElsewhereOptions extends Pick<EndTransactionOptions, "isGenu
   store: Pick<MessageStore, "readMessage">;
   /** Where the half message at a queue offset was forwarded to. */
   placeOf: (queueOffset: number) => StoredElsewhere | undefined;
-  client: Pick<RemotingClient, "request">;
+  client: LentRequests;
 }
 
 const TIMEOUT_MS = 3000;

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
+import type { LentRequests } from "../../../access/lending.ts";
 import type { Fields } from "../../../protocol/header.ts";
 import { encodeSendV2, sendOutcomeOf } from "../../../protocol/headers/send.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
-import type { RemotingClient } from "../../../remoting/client.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { MessageDraft } from "../../../store/types.ts";
 import { type EscapedMessage, escaping, sendRequestOf } from "./escape_message.ts";
 import type { EscapeRoutes, EscapeTarget } from "./escape_routes.ts";
 
 export interface EscapeSenderOptions {
-  client: Pick<RemotingClient, "request">;
+  client: LentRequests;
   routes: EscapeRoutes;
   reviveTopic: string;
   /** The producer group for messages that have none. */

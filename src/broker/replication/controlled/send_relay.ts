@@ -7,13 +7,13 @@
  * A send is never repeated here, and only the master that stores it acknowledges it.
  * [RMQ DefaultMQProducerImpl.sendDefaultImpl, MQClientInstance.startScheduledTask]
  */
+import type { LentRequests } from "../../../access/lending.ts";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { onBehalfOf, QUOTA_USER_FIELD } from "../../../protocol/bodies/quotas.ts";
 import { FORWARDED_FIELD, HAND_OVER_FIELD } from "../../../protocol/headers/member.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
-import type { RemotingClient } from "../../../remoting/client.ts";
 import type { Response } from "../../../remoting/command.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
 import type { Request } from "../../../remoting/request.ts";
@@ -57,7 +57,7 @@ type Log = Pick<MessageStore, "minPhysicalOffset" | "dispatchedOffset">;
 
 export interface SendRelayOptions {
   readonly clock: Clock;
-  readonly client: Pick<RemotingClient, "request">;
+  readonly client: LentRequests;
   /** The latest that the controller has stated. */
   readonly epoch: () => number;
   /** The address of the master, if that is another member. */

@@ -8,6 +8,7 @@ import { type Clock, sleep } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { AcceptCounts } from "../../../base/tls/accept_counts.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
+import { type Lender, LentClient } from "../../../access/lending.ts";
 import { RemotingClient } from "../../../remoting/client.ts";
 import { RemotingServer, type RemotingServerOptions } from "../../../remoting/server.ts";
 import type { Network } from "../../../log_shipping/mod.ts";
@@ -83,9 +84,11 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   const paused = new Set<Listening>();
   const keptUsers: KeptUsers = { reopens: false };
   const acceptCounts = new AcceptCounts();
-  const newClient = () =>
-    new RemotingClient({ clock, tls: settings.tls.client, credentials: settings.innerCredentials });
-  const relayClient = newClient();
+  const clientOptions = { clock, tls: settings.tls.client, credentials: settings.innerCredentials };
+  const newClient = () => new RemotingClient(clientOptions);
+  /** The access control of the latest opening, which checks the sends that the relay forwards. */
+  let lender: Lender | undefined;
+  const relayClient = new LentClient("remoting", () => lender, clientOptions);
   const relay = new SendRelay({
     clock,
     client: relayClient,
@@ -113,6 +116,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
       join: (...given) => ({
         ...membershipOf(member, relay, setSettings, opening, (opened) => {
           setRole = opened;
+          lender = given[0].lending.lender;
         }, ...given),
         unlessRoleChanges: (stopping) =>
           isChangingRole ? atMost(clock, ROLE_CHANGE_CLOSE_MS, Promise.resolve(stopping)) : stopping,

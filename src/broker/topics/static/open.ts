@@ -13,7 +13,7 @@ export function openStaticTopics(
   const staticTopics = new StaticTopics({
     isSlave: context.isSlave,
     clock: context.clock,
-    client: context.client,
+    client: context.lentClient,
     topics,
     route,
   });

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reaches the physical queues of static topics on other brokers. */
+import type { LentRequests } from "../../../access/lending.ts";
 import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { Refreshed, strictPolicy } from "../../../base/loop/refreshed.ts";
@@ -7,7 +8,6 @@ import type { MappingItem } from "../../../protocol/bodies/topic_queue_mapping.t
 import { MASTER_ID, type TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
 import type { Fields } from "../../../protocol/header.ts";
 import { refused } from "../../../protocol/response_error.ts";
-import type { RemotingClient } from "../../../remoting/client.ts";
 import type { PhysicalResponse } from "./logical_queue.ts";
 
 const ROUTE_FRESH_MS = 5000;
@@ -16,7 +16,7 @@ const TIMEOUT_MS = 3000;
 
 export interface OtherBrokersOptions {
   clock: Clock;
-  client: Pick<RemotingClient, "request">;
+  client: LentRequests;
   route: (topic: string) => Promise<TopicRouteData | undefined>;
 }
 

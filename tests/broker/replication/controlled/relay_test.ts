@@ -127,3 +127,30 @@ test(
     },
   ),
 );
+
+test(
+  "a former master in a dry run does not sign a stranger's send for a master that enforces",
+  { timeout },
+  withSet(
+    {
+      credentials,
+      pairs: [...CLOSED, `innerClientAuthenticationCredentials=${JSON.stringify(credentials)}`],
+    },
+    async ({ members: [one, two], settled, elect, send, ask }) => {
+      await one.start("accessDryRun=true");
+      await settled(1, [1]);
+      await two.start();
+      await settled(1, [1, 2]);
+      await send(one, "first");
+      await elect(2);
+      await settled(2, [1, 2]);
+      using cleanup = new DisposableStack();
+      const stranger = cleanup.adopt(new RemotingClient(), (client) => client.close());
+      const { code, fields, body } = sendRequest({ topic: "T", body: "unsigned" });
+      const answer = await stranger.request(one.member.address, { code, fields, body: body! }, timeout);
+      assert.equal(answer.code, NO_PERMISSION);
+      const end = await ask(two, { code: RequestCode.GET_MAX_OFFSET, fields: { topic: "T", queueId: "0" } });
+      assert.equal(end.fields?.offset, "1");
+    },
+  ),
+);
