@@ -1,5 +1,6 @@
 # Alerts for brokers with metricsExporterType=PROM. Each description says what to do.
-# RmqBrokerDown assumes that the scrape job is named `rocketmq`, as in docs/operate/metrics.md.
+# RmqBrokerDown assumes that the scrape job is named `rocketmq`, as in docs/operate/metrics.md,
+# and RmqProxyDown that the job of proxies is named `rocketmq-proxy`.
 groups:
   - name: rmq
     rules:
@@ -98,7 +99,10 @@ groups:
           description: "Producers send to either, and consumers miss messages. The log of the broker names both; docs/on-call/two-masters.md says which to stop."
       - alert: RmqConsumersFallBehind
         # Also fires for a stalled group on a topic without new messages.
-        expr: max by (cluster, consumer_group, topic) (rocketmq_consumer_lag_latency_milliseconds) > 300000 and sum by (cluster, consumer_group, topic) (delta(rocketmq_consumer_lag_messages[10m])) >= 0
+        expr: |
+          max by (cluster, consumer_group, topic) (rocketmq_consumer_lag_latency_milliseconds) > 300000
+          and sum by (cluster, consumer_group, topic) (delta(rocketmq_consumer_lag_messages[10m])) >= 0
+          unless on (cluster, consumer_group) (rmq_consumer_max_delay_seconds or rmq_consumer_silenced{concern="backlog"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -111,6 +115,7 @@ groups:
             count by (cluster, consumer_group) (rocketmq_consumer_connections{is_system="false"} offset 1h)
               unless on (cluster, consumer_group) rocketmq_consumer_connections
           ) and on (cluster) rocketmq_broker_permission
+          unless on (cluster, consumer_group) (rmq_consumer_max_delay_seconds or rmq_consumer_silenced{concern="backlog"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -121,7 +126,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.consumer_group }} has messages waiting and no consumer"
-          description: "Start its consumers, or delete the group if it is unused. rmq group lag shows the backlog."
+          description: "Start its consumers. If it runs only at times, give it a --max-delay with rmq group update; if it is unused, delete it."
       - alert: RmqGroupStalled
         expr: max by (cluster, consumer_group, topic) (rmq_consumer_symptom{symptom="stalled"})
         for: 1m
@@ -129,6 +134,66 @@ groups:
         annotations:
           summary: "{{ $labels.consumer_group }} does not move in a queue of {{ $labels.topic }}"
           description: "Its consumers are connected. rmq group show says what holds it up, and how to skip that message."
+      - alert: RmqGroupTooLate
+        expr: |
+          max by (cluster, consumer_group, topic) (rmq_consumer_symptom{symptom="late"})
+          and on (cluster, consumer_group) rmq_consumer_max_delay_seconds
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.consumer_group }} is further behind on {{ $labels.topic }} than its max-delay allows"
+          description: "Add consumers, or look for slow ones: rmq group lag, rmq group members."
+      - alert: RmqGroupFails
+        expr: max by (cluster, consumer_group) (rmq_consumer_symptom{symptom="failing"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.consumer_group }} fails more of its deliveries than is normal"
+          description: "Its messages become dead letters once their retries are used up. Read the consumers' logs; rmq group pause saves the retries meanwhile."
+      - alert: RmqGroupThrottled
+        expr: max by (cluster, consumer_group) (rmq_consumer_symptom{symptom="throttled"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A quota keeps {{ $labels.consumer_group }} from catching up"
+          description: "rmq doctor names the quota. Raise it with rmq quota set."
+      - alert: RmqMessagesStranded
+        expr: max by (cluster, topic) (rmq_consumer_symptom{symptom="stranded"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.topic }} has messages in queues that no consumer reads"
+          description: "It has too few read queues. Raise them with rmq topic update before the messages expire."
+      - alert: RmqSendsRefused
+        expr: max by (cluster, topic) (rmq_topic_symptom{symptom=~"sendsRefused|someSendsRefused"})
+        labels: { severity: warning }
+        annotations:
+          summary: "Sends to {{ $labels.topic }} keep being refused"
+          description: "rmq doctor shows how many, whose, and why."
+      - alert: RmqTopicReadOnly
+        # Producers fail without reaching a broker. Another master may still take the topic's messages.
+        expr: |
+          max by (cluster, topic) (rmq_topic_symptom{symptom="readOnly"})
+          unless on (cluster, topic) increase(rocketmq_messages_in_total[5m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.topic }} is read-only, and gets no messages"
+          description: "Make it writable with rmq topic update, or silence it there if it is being retired."
+      - alert: RmqProxySilent
+        expr: max by (cluster, host) (rmq_proxy_silent)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The proxy on {{ $labels.host }} does not answer"
+          description: "Its clients can neither send nor receive. Take it out of its load balancer, and restart it."
+      - alert: RmqProxyDown
+        # Brokers know only the proxies that have gRPC clients.
+        expr: up{job="rocketmq-proxy"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The proxy {{ $labels.instance }} does not answer"
+          description: "It is down, frozen or unreachable. Take it out of its load balancer, and restart it."
       - alert: RmqGroupMisSubscribed
         # A topic is unknown only if no broker reports a lag in it.
         expr: |
@@ -167,12 +232,14 @@ groups:
       - alert: RmqDeadLetters
         # The counter appears with the first dead letter, so increase() alone misses that message.
         expr: |
-          sum by (cluster, consumer_group, topic) (increase(rocketmq_send_to_dlq_messages_total[10m])) > 0
-          or sum by (cluster, consumer_group, topic) (
-            rocketmq_send_to_dlq_messages_total
-              unless rocketmq_send_to_dlq_messages_total offset 10m
-              and on (job, instance) up offset 10m
-          ) > 0
+          (
+            sum by (cluster, consumer_group, topic) (increase(rocketmq_send_to_dlq_messages_total[10m])) > 0
+            or sum by (cluster, consumer_group, topic) (
+              rocketmq_send_to_dlq_messages_total
+                unless rocketmq_send_to_dlq_messages_total offset 10m
+                and on (job, instance) up offset 10m
+            ) > 0
+          ) unless on (cluster, consumer_group) rmq_consumer_silenced{concern="failures"}
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.consumer_group }} has new dead letters from {{ $labels.topic }}"

@@ -24,6 +24,8 @@ export function auditChange({ fields, connection }: Request, change: string): vo
 export class Refusals {
   readonly counts: Map<Refusal["reason"], number> = new Map(REFUSAL_REASONS.map((reason) => [reason, 0]));
   readonly waivers: Waivers;
+  /** Called for each enforced refusal of an authenticated user's send. */
+  onSendDenied: ((topic: string, username: string | undefined, remark: string) => void) | undefined;
   readonly #clock: Clock;
   readonly #logged = new Set<string>();
   #windowEndMs = -Infinity;
@@ -36,6 +38,9 @@ export class Refusals {
   add(caller: Admitted, refusal: Refusal, isDryRun: boolean): void {
     this.counts.set(refusal.reason, this.counts.get(refusal.reason)! + 1);
     if (isDryRun) this.waivers.note(caller.request);
+    const { need, remark } = refusal;
+    const isSend = need?.type === "Topic" && need.actions.length === 1 && need.actions[0] === "Pub";
+    if (isSend && !isDryRun) this.onSendDenied?.(need.name, caller.username, remark);
     const nowMs = this.#clock.monotonicMs();
     if (nowMs >= this.#windowEndMs) {
       this.#logged.clear();

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { type Need, OPEN_ACCESS } from "../access/access.ts";
+import type { Refusals } from "../access/audit.ts";
 import { AccessControl } from "../access/control.ts";
 import type { ConsumesTopic } from "../access/copies.ts";
 import { brokerNeeds, type MessageAt } from "../access/gate/broker_needs.ts";
@@ -112,6 +113,9 @@ export async function openBrokerAccess(
     protect(dispatch: Dispatch) {
       dispatch.override(storedQuotas.handlers((request) => requireSuperUser(request, "quotas")));
       protect(dispatch);
+    },
+    onSendDenied(listener: Refusals["onSendDenied"]) {
+      if (grpcControl !== undefined) grpcControl.refusals.onSendDenied = listener;
     },
     lacksAccessLease: () => lease !== undefined && !lease.isHeld,
     mayProduce: (connection: Connection, topic: string) =>

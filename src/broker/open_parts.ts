@@ -88,6 +88,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
 
   // What a write needs: counters, slaves, the policy of acknowledgements, and the name servers.
   const { statistics, rates, putTimes, slow } = openStats(context, topics, options.startedMs);
+  access.onSendDenied((topic, user, remark) => statistics.onSendRefused(topic, user, remark));
   const serving = await listenForSlaves(settings(), store, clock, network, membership?.stream);
   onStop(() => serving.close());
   const { durability, requireMembers } = openDurability(context, store, serving, membership?.replication);

@@ -239,8 +239,8 @@ function withQuotas(operations: Operations, parts: BrokerParts): Operations {
   });
   return {
     ...operations,
-    send: meteredSend(quotas, holdings, operations.send),
-    fastSend: meteredSend(quotas, holdings, operations.fastSend),
+    send: meteredSend(parts, holdings, operations.send),
+    fastSend: meteredSend(parts, holdings, operations.fastSend),
     encodedSend: meteredEncodedSend(quotas, operations.encodedSend),
     pull: meteredRead(parts, PULL_FIELDS, operations.pull),
     pop: meteredRead(parts, { count: "maxMsgNums", pollMs: "pollTime" }, operations.pop),

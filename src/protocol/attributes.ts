@@ -7,6 +7,17 @@ import { parseMoment } from "../base/text/time_text.ts";
 import type { TopicConfig } from "./bodies/topic_config.ts";
 import { DELIVERIES, DELIVERY, MEMBER_TIMEOUT, MEMBER_TIMEOUT_RANGE, memberTimeoutMs } from "./broadcast.ts";
 import { DEDUP_WINDOW, DEDUP_WINDOW_RANGE, dedupWindowMs } from "./dedup.ts";
+import {
+  CONCERNS,
+  DEFAULT_MAX_FAILURES_PERCENT,
+  MAX_DELAY,
+  MAX_FAILURES,
+  maxDelayMs,
+  parseSilence,
+  SILENCE,
+  silenceText,
+  silenceValueOf,
+} from "./expectations.ts";
 import { LiteAttribute } from "./lite.ts";
 import { POP_FROM, popFromMs } from "./pop_start.ts";
 import {
@@ -60,6 +71,30 @@ export interface AttributeSetting {
   /** A phrase for the heading of the console's page. Absent if that page and `topic show` have their own display. */
   summary?(text: string): Texts;
 }
+
+const SILENCE_ATTRIBUTE: Attribute = {
+  changeable: true,
+  problem: (value) =>
+    parseSilence(value) === undefined ? "is not off, or a time in ms with optional concerns" : undefined,
+  setting: {
+    option: "silence",
+    placeholder: "DURATION|off",
+    help: "Leave it out of doctor's findings and the alerts for this time, such as 2h,\n" +
+      "except for lost messages. 2h/backlog silences one concern",
+    label: ["Silence findings for", "静默检查结果"],
+    hint: [
+      "Such as 2h, or off. Lost messages are still reported. 2h/backlog silences one concern.",
+      "例如 2h，或 off。消息丢失仍会报告。2h/backlog 只静默一类问题。",
+    ],
+    defaultText: "off",
+    takes: `off, or a duration of up to a year such as 2h or 2h/backlog+failures (concerns: ${
+      CONCERNS.join(", ")
+    })`,
+    parse: silenceValueOf,
+    format: silenceText,
+    summary: (end) => [`silenced until ${end}`, `静默至 ${end}`],
+  },
+};
 
 export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<string, TopicAttribute>([
   ["queue.type", { changeable: false, problem: oneOf(["SimpleCQ", "BatchCQ"]) }],
@@ -126,6 +161,7 @@ export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<str
       summary: (time) => [`dedup window ${time}`, `去重窗口 ${time}`],
     },
   }],
+  [SILENCE, SILENCE_ATTRIBUTE],
 ]);
 
 /** A group's setting stores its default like any other value, so its `parse` must accept `defaultText`. */
@@ -213,6 +249,43 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
       summary: (start) => [`starts new topics at ${start}`, `新主题从 ${start} 开始`],
     },
   }],
+  [MAX_DELAY, {
+    changeable: true,
+    problem: (value) => isMaxDelay(value) ? undefined : "is not default or a duration such as 24h",
+    setting: {
+      option: "max-delay",
+      placeholder: "DURATION|default",
+      help: "How long its messages may wait before doctor and the alerts report it,\n" +
+        "such as 24h for a group that runs at night",
+      label: ["Messages may wait for", "消息可等待时长"],
+      hint: [
+        "Such as 24h for a group that runs at night, or default. A younger backlog is not reported.",
+        "例如夜间运行的消费组可设为 24h，或 default。未超过此时长的堆积不会报告。",
+      ],
+      defaultText: "default",
+      takes: "default or a duration such as 24h",
+      parse: (text) => isMaxDelay(text) ? text : undefined,
+      format: (value) => value === "default" ? undefined : value,
+      summary: (time) => [`messages may wait for ${time}`, `消息可等待 ${time}`],
+    },
+  }],
+  [MAX_FAILURES, {
+    changeable: true,
+    problem: between(0, 100),
+    setting: {
+      option: "max-failures",
+      placeholder: "PERCENT",
+      help:
+        `How many of its deliveries may fail before that is reported (default ${DEFAULT_MAX_FAILURES_PERCENT})`,
+      label: ["Deliveries that may fail (%)", "允许的投递失败率（%）"],
+      isRare: true,
+      defaultText: String(DEFAULT_MAX_FAILURES_PERCENT),
+      takes: "a whole number from 0 to 100",
+      parse: (text) => between(0, 100)(text) === undefined ? text : undefined,
+      summary: (percent) => [`${percent}% of deliveries may fail`, `允许 ${percent}% 的投递失败`],
+    },
+  }],
+  [SILENCE, SILENCE_ATTRIBUTE],
   [LiteAttribute.BIND_TOPIC, { changeable: true, problem: () => undefined }],
   [LiteAttribute.MODEL, { changeable: true, problem: oneOf(["Shared", "Exclusive"]) }],
   [LiteAttribute.RESET_WHEN_EXCLUDED, { changeable: true, problem: oneOf(["true", "false"]) }],
@@ -221,6 +294,10 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
   [LiteAttribute.MAX_EVENTS, { changeable: true, problem: between(10, Infinity) }],
   [LiteAttribute.WILDCARD, { changeable: true, problem: () => undefined }],
 ]);
+
+function isMaxDelay(value: string): boolean {
+  return value === "default" || maxDelayMs(value) !== undefined;
+}
 
 function retentionProblem(value: string): string | undefined {
   if (isDefaultRetention(value) || retentionMsOf(value) !== undefined) return undefined;

@@ -10,12 +10,16 @@ import { withScene } from "./scene.ts";
 
 const PATIENT = { timeout: 300_000 };
 /** Each setting takes at least two of these that are not its default. */
-const SAMPLES = ["20s", "90s", "first", "2030-01-31T08:00:00.123Z"];
+const SAMPLES = ["20s", "90s", "first", "2030-01-31T08:00:00.123Z", "31", "71", inDays(1), inDays(2)];
+
+function inDays(count: number): string {
+  return new Date(Date.now() + count * 86_400_000).toISOString().replace(/\.\d+/, "");
+}
 
 function samplesOf({ choices, defaultText, parse, format }): string[] {
   if (choices !== undefined) return [choices[1][0], choices[0][0]];
   const isShownAsTyped = (text: string) => {
-    const value = parse(text, 0);
+    const value = parse(text, Date.now());
     return value !== undefined && (format?.(value) ?? value) === text && text !== defaultText;
   };
   return SAMPLES.filter(isShownAsTyped);

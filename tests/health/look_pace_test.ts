@@ -22,6 +22,9 @@ test("one slow look does not leave the tools with old findings; several make it 
     settings: () => ({ groupStallMs: 1000 }),
     retentionMs: () => Infinity,
     isCopy: () => false,
+    statistics: { outcomes: { throttlings: new Map() }, deliveriesOf() {} },
+    topicWatch: { steps: () => [] },
+    proxyWatch: { look: () => [] },
   } as unknown as GroupWatchOptions);
   const counts = [];
   for (lookMs of [1, 20_000, 1, 20_000, 20_000, 1]) {

@@ -48,6 +48,12 @@ export class Meter {
     return this.#tightest.allowance;
   }
 
+  /** That allowance for people, such as `User:shop consumeMessages=100`. */
+  get tightestText(): string {
+    const { allowance: { type, limit, amount }, name } = this.#tightest;
+    return `${type}:${name} ${limit}=${amount}`;
+  }
+
   add(messageCount: number, byteCount: number): void {
     const nowMs = this.#clock.monotonicMs();
     for (const { allowance, name, countsBytes } of this.#accounts) {

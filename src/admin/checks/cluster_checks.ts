@@ -13,6 +13,7 @@ import { consumerChecks } from "./consumer_checks.ts";
 import { memberChecks } from "./member_checks.ts";
 import { missingOf } from "../missing_brokers.ts";
 import { byName } from "../names.ts";
+import { sendChecks, silenceNotes } from "./send_checks.ts";
 import { describeError } from "./sentences.ts";
 import { controllerChecks } from "./set_checks.ts";
 import { nameServerBuild, versionChecks } from "./version_checks.ts";
@@ -64,7 +65,9 @@ async function check(cluster: Cluster, options: CheckOptions, checksGroups: bool
       ...versionChecks(reports.answers, builds),
       ...agreementChecks(reports.answers),
       ...await drainChecks(cluster, registered),
+      ...checksGroups ? await sendChecks(cluster, reports.answers) : [],
       ...checksGroups ? await consumerChecks(cluster, reports.answers) : [],
+      ...checksGroups ? silenceNotes(reports.answers) : [],
     ],
   };
 }

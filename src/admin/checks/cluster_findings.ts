@@ -3,6 +3,7 @@
 import { CONSUMER_KINDS } from "./consumer_findings.ts";
 import { catalog, type Finding } from "./findings.ts";
 import { MEMBER_KINDS } from "./member_findings.ts";
+import { SEND_KINDS } from "./send_findings.ts";
 import { SET_KINDS } from "./set_findings.ts";
 
 const NAME_SERVER = ["name server {address}", "NameServer {address}"] as const;
@@ -30,6 +31,7 @@ const KINDS = {
   ...SET_KINDS,
   ...MEMBER_KINDS,
   ...CONSUMER_KINDS,
+  ...SEND_KINDS,
   checksNarrowed: {
     state: "ok",
     subject: ["your rights", "你的权限"],

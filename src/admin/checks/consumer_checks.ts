@@ -23,7 +23,14 @@ const MAX_REASONS = 20;
 const DYING_MS = 600_000;
 
 /** Brokers may see a backlog differently. The group is reported for the first of these that any of them sees. */
-const BACKLOG_KINDS: readonly SymptomKind[] = ["stalled", "absent", "paused", "unattended", "late"];
+const BACKLOG_KINDS: readonly SymptomKind[] = [
+  "throttled",
+  "stalled",
+  "absent",
+  "paused",
+  "unattended",
+  "late",
+];
 const LOSS_KINDS: readonly SymptomKind[] = ["expired", "deletedForSpace", "sessionsMissed"];
 
 interface Seen extends GroupSymptom {
@@ -125,12 +132,16 @@ function checksOfGroup(seen: readonly Seen[]): ClusterFinding[] {
       count: some.reduce((sum, { count }) => sum + count, 0),
       ageMs: worst.ageMs,
     };
+    if (kind === "failing") {
+      const totalCount = some.reduce((sum, { totalCount = 0 }) => sum + totalCount, 0);
+      return clusterFinding("groupFailing", { ...values, totalCount });
+    }
     return findingOf(kind, values, worst, latestMs);
   });
 }
 
 function findingOf(
-  kind: SymptomKind,
+  kind: Exclude<SymptomKind, "failing">,
   values: { group: string; topic: string; broker: string; count: number; ageMs: number },
   { detail = "", retentionMs }: Seen,
   latestMs: number,
@@ -145,6 +156,10 @@ function findingOf(
       return clusterFinding(isShare ? "shareAbsent" : "groupAbsent", values);
     case "stalled":
       return clusterFinding("groupStalled", values);
+    case "throttled":
+      return clusterFinding("groupThrottled", { ...values, quota: printable(detail) });
+    case "stranded":
+      return clusterFinding("groupStranded", values);
     case "late":
       return clusterFinding("groupLate", values);
     case "sessionsNearExpiry":

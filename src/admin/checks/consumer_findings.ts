@@ -9,8 +9,8 @@ const NO_CONSUMER = {
     "有 {count:count} 条消息堆积，且没有消费者在线",
   ],
   advice: [
-    "Start a consumer. If the group is unused, run `rmq group delete {group}`.",
-    "请启动消费者。若该消费组已不再使用，请运行 `rmq group delete {group}`。",
+    "Start a consumer. If the group runs only at times, say how long messages may wait: `rmq group update {group} --max-delay 24h`. If it is unused, run `rmq group delete {group}`.",
+    "请启动消费者。若该消费组只在特定时段运行，请声明消息可等待的时长：`rmq group update {group} --max-delay 24h`。若已不再使用，请运行 `rmq group delete {group}`。",
   ],
 } as const;
 const NO_SUBSCRIBER = {
@@ -70,6 +70,42 @@ export const CONSUMER_KINDS = {
       "最早的消息将在消费前被删除。请用 `rmq topic update {topic} --retention TIME` 调高保留时间，或用 `rmq broker config set` 调高 fileReservedTime，直到它追上进度。",
     ],
   },
+  groupStranded: {
+    state: "problem",
+    subject,
+    finding: [
+      "can't reach {count:count} {count|message|messages} of {topic}, which has too few read queues on {broker}",
+      "有 {topic} 的 {count:count} 条消息无法消费：该主题在 {broker} 上的读队列过少",
+    ],
+    advice: [
+      "Find the highest queue with `rmq topic stats {topic}`, and make it readable with `rmq topic update {topic} --read-queues N`.",
+      "请用 `rmq topic stats {topic}` 找出编号最大的队列，再用 `rmq topic update {topic} --read-queues N` 使其可读。",
+    ],
+  },
+  groupFailing: {
+    state: "problem",
+    subject,
+    finding: [
+      "has failed {count:count} of {totalCount:count} deliveries in {ageMs:time}",
+      "在 {ageMs:time}内的 {totalCount:count} 次投递中失败了 {count:count} 次",
+    ],
+    advice: [
+      "Read the consumers' logs. While you repair them, `rmq group pause {group}` saves the retries. If this is normal, run `rmq group update {group} --max-failures 100`.",
+      "请查看消费者的日志。修复期间可用 `rmq group pause {group}` 避免耗尽重试次数。若这属于正常情况，请运行 `rmq group update {group} --max-failures 100`。",
+    ],
+  },
+  groupThrottled: {
+    state: "problem",
+    subject,
+    finding: [
+      "has {count:count} {count|message|messages} waiting, and a quota holds it back: {quota}",
+      "有 {count:count} 条消息堆积，且受配额限制：{quota}",
+    ],
+    advice: [
+      "See `rmq quota list`. An administrator can raise the quota with `rmq quota set`.",
+      "请查看 `rmq quota list`。管理员可用 `rmq quota set` 调高配额。",
+    ],
+  },
   groupStalled: {
     state: "problem",
     subject,
@@ -78,8 +114,8 @@ export const CONSUMER_KINDS = {
       "有 {count:count} 条消息堆积，且在 {broker} 上 {topic} 的某个队列中已有 {ageMs:time}没有进展",
     ],
     advice: [
-      "Fix or restart the consumer. `rmq group show {group}` names it and the message, and how to skip that.",
-      "请修复或重启消费者。`rmq group show {group}` 会指出是哪个消费者、哪条消息，以及如何跳过。",
+      "Fix or restart the consumer. `rmq group show {group}` names it and the message, and how to skip that. If its jobs take this long, run `rmq group update {group} --max-delay 1h`.",
+      "请修复或重启消费者。`rmq group show {group}` 会指出是哪个消费者、哪条消息，以及如何跳过。若任务本就耗时较长，请运行 `rmq group update {group} --max-delay 1h`。",
     ],
   },
   groupAbsent: { state: "problem", ...NO_CONSUMER },
@@ -169,7 +205,7 @@ export const CONSUMER_KINDS = {
     state: "warning",
     subject,
     finding: [
-      "has {count:count} messages waiting, and is {ageMs:time} behind",
+      "has {count:count} {count|message|messages} waiting, and is {ageMs:time} behind",
       "有 {count:count} 条消息堆积，已延迟 {ageMs:time}",
     ],
     advice: ["Add consumers, or check what they wait for.", "请增加消费者，或检查处理瓶颈。"],

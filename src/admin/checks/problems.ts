@@ -2,6 +2,7 @@
 /** Joins the findings that one fault causes, so that the console and `rmq top` show each problem once. */
 import type { ClusterFinding } from "./cluster_findings.ts";
 import { CONSUMER_KINDS } from "./consumer_findings.ts";
+import { TOPIC_KINDS } from "./send_findings.ts";
 
 type Code = ClusterFinding["code"];
 
@@ -29,6 +30,7 @@ const OF_A_SET: readonly Code[] = [
 ];
 const OF_A_GROUP = [...Object.keys(CONSUMER_KINDS) as Code[], "groupAtPendingLimit"]
   .filter((code) => code !== "sessionsMissed");
+const OF_A_TOPIC = Object.keys(TOPIC_KINDS);
 /** All servers that use the same thing report its failure. */
 const SHARED: readonly Code[] = [
   "controllerUnusable",
@@ -37,7 +39,7 @@ const SHARED: readonly Code[] = [
   "allDrained",
   "brokerRefusesCheck",
 ];
-const ORDER: readonly string[] = ["noBrokers", ...OF_A_SET, ...OF_A_GROUP];
+const ORDER: readonly string[] = ["noBrokers", ...OF_A_SET, ...OF_A_TOPIC, ...OF_A_GROUP];
 
 export interface Problem<F extends ClusterFinding = ClusterFinding> {
   /** The key stays the same for as long as the problem lasts. */
@@ -59,6 +61,10 @@ export function problemsOf<F extends ClusterFinding>(findings: readonly F[]): Pr
   return problems.sort((a, b) => Number(b.state === "problem") - Number(a.state === "problem"));
 }
 
+export function isOfTopic({ code }: ClusterFinding): boolean {
+  return OF_A_TOPIC.includes(code);
+}
+
 export function isOfGroup({ code }: ClusterFinding): boolean {
   return OF_A_GROUP.includes(code);
 }
@@ -69,6 +75,7 @@ function keyOf(finding: ClusterFinding, isEmpty: boolean): string {
   if (OF_A_SET.includes(code)) {
     return isEmpty ? "noBrokers" : `set ${String(values.broker).replace(/\[\d+\]$/, "")}`;
   }
+  if (isOfTopic(finding)) return `topic ${values.topic}`;
   if (isOfGroup(finding)) return `group ${values.group}`;
   return code === "noBrokers" || SHARED.includes(code) ? code : `${code} ${check}`;
 }

@@ -17,6 +17,10 @@ export type HoldupCode =
   | "unknown"
   | "paused"
   | "no-consumer"
+  /** Messages lie in queues beyond their topic's read queues. */
+  | "stranded"
+  /** A quota delays its reads. */
+  | "quota"
   /** The group has too many unacknowledged messages to get new ones. */
   | "at-limit"
   /** Later messages wait for one that keeps failing or is not acknowledged. */
@@ -65,11 +69,32 @@ export function holdupOf(status: GroupStatus, nowMs = Date.now()): Holdup {
   if (unfinishedCount(status) === 0) {
     return { code: "idle", sentence: ["It has finished all its messages.", "所有消息均已处理完毕。"] };
   }
+  if (status.stranded !== undefined) {
+    const [count, countZh] = messages(status.stranded.count);
+    const { topic } = status.stranded;
+    return {
+      code: "stranded",
+      sentence: [
+        `It can't reach ${count}, because ${topic} has too few read queues.`,
+        `${topic} 的读队列过少，有 ${countZh}无法消费。`,
+      ],
+    };
+  }
   // A gRPC consumer without a telemetry stream is no member, but holds messages.
   if (memberCount === 0 && (unacknowledged === 0 || mode === "mqtt" || isJmsGroup(status.group))) {
     return {
       code: "no-consumer",
       sentence: [`No consumer is connected, with ${left} left.`, `没有消费者在线，剩余 ${leftZh}。`],
+    };
+  }
+  if (status.quota !== undefined && status.ready > 0) {
+    const quota = printable(status.quota);
+    return {
+      code: "quota",
+      sentence: [
+        `A quota holds it back, with ${left} left: ${quota}.`,
+        `受配额限制，剩余 ${leftZh}：${quota}。`,
+      ],
     };
   }
   if (head !== undefined) return holdupAt(status, head, nowMs);

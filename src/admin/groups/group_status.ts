@@ -167,6 +167,10 @@ export function added(a: GroupStatus, b: GroupStatus): GroupStatus {
     isOrdered: a.isOrdered || b.isOrdered,
     isPaused: a.isPaused || b.isPaused,
     isAtLimit: a.isAtLimit || b.isAtLimit,
+    stranded: a.stranded && b.stranded
+      ? { ...a.stranded, count: a.stranded.count + b.stranded.count }
+      : a.stranded ?? b.stranded,
+    quota: a.quota ?? b.quota,
     // A consumer connects to all brokers of its topics.
     memberCount: Math.max(a.memberCount, b.memberCount),
     oldestUnacknowledgedMs: oldestMs === Infinity ? undefined : oldestMs,

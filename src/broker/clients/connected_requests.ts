@@ -71,8 +71,20 @@ function* connectedTo(options: ConnectedOptions, asking: Connection): Generator<
   for (const port of [grpc, ...protocols.values()]) yield* port.connected?.() ?? [];
 }
 
-function* remotingConnections({ remotingPorts }: ConnectedOptions) {
+function* remotingConnections({ remotingPorts }: Pick<ConnectedOptions, "remotingPorts">) {
   for (const { connections = [] } of remotingPorts) yield* connections;
+}
+
+/** By their ids. */
+export function connectedProxies(
+  options: Pick<ConnectedOptions, "remotingPorts" | "clients">,
+): Map<string, Connection> {
+  const byId = new Map<string, Connection>();
+  for (const connection of remotingConnections(options)) {
+    const id = connection.library && options.clients.clientIdOf(connection);
+    if (id !== undefined && isProxyId(id)) byId.set(id, connection);
+  }
+  return byId;
 }
 
 async function withProxies(
@@ -81,12 +93,9 @@ async function withProxies(
   own: Promise<ClientList>,
   sampleMs: number,
 ): Promise<Response> {
-  const byId = new Map<string, Connection>();
-  for (const connection of remotingConnections(options)) {
-    const id = connection.library && options.clients.clientIdOf(connection);
-    if (id !== undefined && isProxyId(id)) byId.set(id, connection);
-  }
-  const asked = [...byId].map(([id, proxy]) => askProxy(id, proxy, request, sampleMs + PROXY_TIMEOUT_MS));
+  const asked = [...connectedProxies(options)].map(([id, proxy]) =>
+    askProxy(id, proxy, request, sampleMs + PROXY_TIMEOUT_MS)
+  );
   const [list, proxies] = await Promise.all([own, Promise.all(asked)]);
   const body = encodeJson({ ...list, proxies: proxies.filter((one) => one !== undefined) });
   return { code: ResponseCode.SUCCESS, body };

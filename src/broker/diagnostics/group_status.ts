@@ -21,7 +21,7 @@ import { messageAt } from "../pop/queue_offset.ts";
 import { letterCounts } from "./dead_letters.ts";
 import { deliveryAt, isFilteredOut, isOfMqtt, lockHolderOf, stateOf } from "./deliveries.ts";
 import type { Diagnostics } from "./diagnostics.ts";
-import { type Position, positionsOf } from "./positions.ts";
+import { isStranded, type Position, positionsOf } from "./positions.ts";
 
 export async function groupStatuses(
   diagnostics: Diagnostics,
@@ -98,6 +98,8 @@ async function statusOf(
     isOrdered: isOrdered || locks.hasLiveLock(group),
     isPaused: config?.consumeEnable === false,
     isAtLimit,
+    stranded: survey.stranded,
+    quota: diagnostics.statistics.outcomes.quotaHolding(group, diagnostics.clock.monotonicMs()),
     memberCount: online?.members.length ?? 0,
     ...await survey.describeMessages(group),
   };
@@ -137,6 +139,7 @@ class Survey {
   mode: "pull" | "pop" | undefined;
   isOrdered = false;
   isAtLimit = false;
+  stranded: BrokerGroupStatus["stranded"];
   readonly #diagnostics: Diagnostics;
   #head: Candidate | undefined;
   #oldest: { position: Position; offset: number; physicalOffset: number } | undefined;
@@ -152,6 +155,9 @@ class Survey {
     else if (offsets.pulled(group, topic, queueId) >= 0) this.mode ??= "pull";
     this.isOrdered ||= cursor?.isOrdered ?? false;
     if (floor >= end) return;
+    if (isStranded(this.#diagnostics, position)) {
+      this.stranded = { topic, count: (this.stranded?.count ?? 0) + end - floor };
+    }
     this.isAtLimit ||= cursor !== undefined && pop.reader.isFull(cursor);
     this.counts[isRetryTopic(topic) ? "retrying" : "ready"] += end - next;
     if (cursor === undefined) this.counts.unacknowledged += next - floor;

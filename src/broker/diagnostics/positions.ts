@@ -79,7 +79,9 @@ export function* positionsOf(sources: PositionSources, group: string): Iterable<
     .map((topic) => pop.retries.retryTopicOf(topic, group));
   for (const topic of new Set([...consumed, ...retries])) {
     if (!isStillSubscribed(clients, group, topic)) continue;
-    for (const queueId of queueIdsOf(topics, topic)) yield positionOf(sources, { topic, group, queueId });
+    for (const queueId of queueIdsOf(sources, topic, group)) {
+      yield positionOf(sources, { topic, group, queueId });
+    }
   }
 }
 
@@ -96,7 +98,22 @@ function liteQueuesOf({ groups, lite }: PositionSources, group: string): Iterabl
     : lite.subscribers.group(group)?.byQueue.keys();
 }
 
-function queueIdsOf(topics: Topics, topic: string): number[] {
-  const length = parseLiteQueue(topic) === undefined ? topics.get(topic)?.readQueueNums ?? 0 : 1;
-  return Array.from({ length }, (_, queueId) => queueId);
+/** Also the queues that consumers are not told of, if producers write to them or the group has begun them. */
+function queueIdsOf({ topics, store, offsets }: PositionSources, topic: string, group: string): number[] {
+  if (parseLiteQueue(topic) !== undefined) return [0];
+  const config = topics.get(topic);
+  if (config === undefined) return [];
+  const length = Math.max(config.readQueueNums, config.writeQueueNums);
+  const begun = store.queueIdsOf(topic).filter((id) =>
+    id >= length && offsets.query(group, topic, id) !== NO_OFFSET
+  );
+  return [...Array.from({ length }, (_, queueId) => queueId), ...begun];
+}
+
+/** Whether no consumer will ever read this queue, because the topic has too few read queues. */
+export function isStranded(
+  { topics }: Pick<PositionSources, "topics">,
+  { topic, queueId }: GroupQueue,
+): boolean {
+  return parseLiteQueue(topic) === undefined && queueId >= (topics.get(topic)?.readQueueNums ?? Infinity);
 }

@@ -9,20 +9,38 @@ import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { eachSliced } from "../../base/loop/slices.ts";
 import { messageOf } from "../../base/message_of.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
-import { type GroupSymptom, LATE_MESSAGES, type SymptomKind } from "../../protocol/bodies/broker_health.ts";
+import {
+  type GroupSymptom,
+  LATE_MESSAGES,
+  MAX_DETAIL_LENGTH,
+  type SilentProxy,
+  type SymptomKind,
+  type TopicSymptom,
+} from "../../protocol/bodies/broker_health.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { broadcasts } from "../../protocol/broadcast.ts";
+import { MAX_DELAY, maxDelayMs, maxFailuresPercent } from "../../protocol/expectations.ts";
 import { parseLiteQueue } from "../../protocol/lite.ts";
 import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import type { OnlineGroup } from "../clients/clients.ts";
 import { letterCounts } from "../diagnostics/dead_letters.ts";
 import type { Diagnostics } from "../diagnostics/diagnostics.ts";
-import { positionsOf, type PositionSources } from "../diagnostics/positions.ts";
+import {
+  isStranded,
+  lagOf,
+  pendingCountOf,
+  positionsOf,
+  type PositionSources,
+} from "../diagnostics/positions.ts";
+import type { Deliveries } from "../stats/outcomes.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import { type Backlog, backlogAt, joined } from "./backlogs.ts";
 import { keyOf, watchedGroups } from "./group_queues.ts";
+import type { ProxyWatch } from "./proxy_watch.ts";
+import { type Counts, failedPercent, Streak } from "./streak.ts";
+import type { TopicWatch } from "./topic_watch.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -37,7 +55,6 @@ const NEAR_EXPIRY = 0.8;
 /** A filter is suspect once it has let none of this many messages pass. */
 const UNMATCHED_MESSAGES = 1000;
 const RECENT_DEATH_MS = 3_600_000;
-const MAX_DETAIL_LENGTH = 200;
 
 export interface GroupWatchOptions extends PositionSources {
   readonly clock: Clock;
@@ -48,18 +65,24 @@ export interface GroupWatchOptions extends PositionSources {
   readonly retentionMs: (topic?: string) => number;
   /** Whether a master reports the same groups. */
   readonly isCopy: () => boolean;
+  /** Further checks that share each look and its time budget. */
+  readonly topicWatch: TopicWatch;
+  readonly proxyWatch: ProxyWatch;
 }
 
 export interface GroupScan {
   /** The backlogs that are not empty. */
   readonly backlogs: readonly Backlog[];
   readonly symptoms: readonly GroupSymptom[];
+  readonly topicSymptoms: readonly TopicSymptom[];
+  readonly silentProxies: readonly SilentProxy[];
 }
 
 /** What a scan in progress has found. */
 interface Findings {
   readonly backlogs: Backlog[];
   readonly symptoms: GroupSymptom[];
+  readonly topicSymptoms: TopicSymptom[];
 }
 
 /** When a condition was first seen, and a count at that time. */
@@ -69,12 +92,13 @@ interface FirstSeen {
 }
 
 export class GroupWatch {
-  latest: GroupScan = { backlogs: [], symptoms: [] };
+  latest: GroupScan = { backlogs: [], symptoms: [], topicSymptoms: [], silentProxies: [] };
   readonly #options: GroupWatchOptions;
   #onsetsBefore = new Map<string, FirstSeen>();
   #onsets = new Map<string, FirstSeen>();
   /** By dead-letter topic. Kept, because reading the time may need the disk. */
   readonly #lastDeaths = new WeakMap<TopicConfig, { end: number; latestMs: number }>();
+  readonly #failures = new WeakMap<Deliveries, Streak>();
   #looking: Promise<void> | undefined;
   /** The time of the quicker of the last two scans, so that one stall does not blind the broker for minutes. */
   #workMs = 0;
@@ -122,7 +146,12 @@ export class GroupWatch {
     if (!isCopy()) await diagnostics.decisions.update();
     diagnostics.standstills.forgetUnseen();
     [this.#onsetsBefore, this.#onsets] = [this.#onsets, new Map()];
-    const look = { backlogs: [], symptoms: [] };
+    const look = {
+      backlogs: [],
+      symptoms: [],
+      topicSymptoms: [],
+      silentProxies: this.#options.proxyWatch.look(),
+    };
     const steps = isCopy() ? [] : this.#steps(look);
     const workMs = await eachSliced(clock, steps, () => {});
     this.#workMs = Math.min(workMs, this.#lastWorkMs);
@@ -151,11 +180,20 @@ export class GroupWatch {
   }
 
   /** Yields where the look may pause. */
-  *#steps({ backlogs, symptoms }: Findings): Generator<void> {
+  *#steps({ backlogs, symptoms, topicSymptoms }: Findings): Generator<void> {
+    const { groups, statistics: { outcomes: { throttlings } }, topicWatch } = this.#options;
+    yield* topicWatch.steps(topicSymptoms);
+    for (const group of throttlings.keys()) if (!groups.has(group)) throttlings.delete(group);
     for (const group of watchedGroups(this.#options)) {
       const byTopic = new Map<string, Backlog>();
+      const stranded = new Map<string, number>();
+      let heldCount = 0;
       for (const position of positionsOf(this.#options, group)) {
-        if (!isLightName(position.topic) || parseLiteQueue(position.topic) !== undefined) {
+        // A group that pulls commits late, and not at all behind a slow message, so its offsets would hide successes.
+        if (position.cursor !== undefined) heldCount += pendingCountOf(position);
+        if (isStranded(this.#options, position)) {
+          stranded.set(position.topic, (stranded.get(position.topic) ?? 0) + lagOf(position));
+        } else if (!isLightName(position.topic) || parseLiteQueue(position.topic) !== undefined) {
           const backlog = backlogAt(this.#options.diagnostics, position);
           const others = byTopic.get(backlog.topic);
           byTopic.set(backlog.topic, others === undefined ? backlog : joined(backlog, others));
@@ -163,6 +201,10 @@ export class GroupWatch {
         yield;
         if (this.#isStopped) return;
       }
+      for (const [topic, count] of stranded) {
+        if (count > 0) symptoms.push({ kind: "stranded", group, topic, count, ageMs: 0 });
+      }
+      symptoms.push(...this.#failureSymptoms(group, heldCount));
       const online = this.#options.clients.consumerGroup(group);
       for (const backlog of byTopic.values()) {
         symptoms.push(...this.#filterSymptoms(backlog));
@@ -180,19 +222,49 @@ export class GroupWatch {
     { group, topic, lag: count, ageMs, stillMs }: Backlog,
     isConnected: boolean,
   ): Generator<GroupSymptom> {
-    const { groups, topics, settings, retentionMs } = this.#options;
-    const { groupStallMs } = settings();
+    const { clock, groups, topics, statistics, settings, retentionMs } = this.#options;
     const symptom = (kind: SymptomKind, ageMs: number) => ({ kind, group, topic, count, ageMs });
     const config = topics.get(topic);
     const expires = config === undefined || !isCompacted(config);
     if (expires && ageMs > retentionMs(topic) * NEAR_EXPIRY) {
       yield { ...symptom("nearExpiry", ageMs), retentionMs: retentionMs(topic) };
     }
-    const isStill = stillMs >= groupStallMs;
-    if (groups.table.groups.get(group)?.consumeEnable === false) yield symptom("paused", ageMs);
-    else if (!isConnected) yield symptom(isStill ? "absent" : "unattended", ageMs);
-    else if (isStill) yield symptom("stalled", stillMs);
-    else if (count >= LATE_MESSAGES && ageMs >= groupStallMs) yield symptom("late", ageMs);
+    const definition = groups.table.groups.get(group);
+    if (definition?.consumeEnable === false) return yield symptom("paused", ageMs);
+    const allowedMs = maxDelayMs(definition?.attributes.get(MAX_DELAY));
+    if (allowedMs !== undefined && ageMs < allowedMs) return;
+    const { groupStallMs } = settings();
+    const isStill = stillMs >= Math.min(groupStallMs, allowedMs ?? Infinity);
+    const isLate = allowedMs !== undefined || (count >= LATE_MESSAGES && ageMs >= groupStallMs);
+    const quota = statistics.outcomes.quotaHolding(group, clock.monotonicMs());
+    if (!isConnected) yield symptom(isStill ? "absent" : "unattended", ageMs);
+    else if (quota !== undefined && (isStill || isLate)) {
+      yield { ...symptom("throttled", ageMs), detail: quota };
+    } else if (isStill) yield symptom("stalled", stillMs);
+    else if (isLate) yield symptom("late", ageMs);
+  }
+
+  /**
+   * A failed message leaves its queue, so the group seems to move. What has neither failed nor is still held has succeeded.
+   * @param heldCount the messages that its consumers have popped
+   */
+  *#failureSymptoms(group: string, heldCount: number): Generator<GroupSymptom> {
+    const { clock, groups, statistics, settings } = this.#options;
+    const deliveries = statistics.deliveriesOf(group);
+    if (deliveries === undefined) return;
+    const streak = this.#failures.get(deliveries) ?? new Streak();
+    this.#failures.set(deliveries, streak);
+    const maxPercent = maxFailuresPercent(groups.table.groups.get(group)?.attributes);
+    const isBad = (counts: Counts) => failedPercent(counts) > maxPercent;
+    const { delivered, failed } = deliveries;
+    const failing = streak.note(
+      { failed, succeeded: delivered - failed - heldCount },
+      clock.monotonicMs(),
+      isBad,
+    );
+    if (failing === undefined || failing.lastedMs < settings().groupStallMs || !isBad(failing)) return;
+    const totalCount = failing.failed + failing.succeeded;
+    yield { kind: "failing", group, topic: "", count: failing.failed, totalCount, ageMs: failing.lastedMs };
   }
 
   /** One match clears a filter until the broker opens again: what it selects may just be rare. */

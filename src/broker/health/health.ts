@@ -3,11 +3,16 @@
 import { join } from "node:path";
 import {
   type BrokerHealth,
+  CONCERN_OF,
   type GroupSymptom,
   type Obstacle,
+  type Silenced,
   SIMILAR_MS,
   type SymptomKind,
+  type TopicSymptom,
 } from "../../protocol/bodies/broker_health.ts";
+import { isWritable } from "../../protocol/bodies/topic_config.ts";
+import { silenceOf } from "../../protocol/expectations.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -15,6 +20,7 @@ import type { Sight } from "../../protocol/sight.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { LiveConfig } from "../admin/admin_config.ts";
+import { connectedProxies } from "../clients/connected_requests.ts";
 import type { BrokerContext } from "../context.ts";
 import { JsonFile } from "../state/json_file.ts";
 import type { Diagnostics } from "../diagnostics/diagnostics.ts";
@@ -26,6 +32,8 @@ import { defaultRetentionMs } from "../retention/rules.ts";
 import { DeletedUnread } from "./deleted_unread.ts";
 import { GroupWatch } from "./group_watch.ts";
 import { obstacleOf, type ObstacleSources } from "./obstacle.ts";
+import { ProxyWatch } from "./proxy_watch.ts";
+import { TopicWatch } from "./topic_watch.ts";
 
 /** For each kind, a response holds the symptoms with the most messages. */
 const MAX_SYMPTOMS_PER_KIND = 1000;
@@ -37,6 +45,7 @@ const OF_BACKLOGS: readonly SymptomKind[] = [
   "absent",
   "stalled",
   "late",
+  "throttled",
   "nearExpiry",
 ];
 
@@ -106,6 +115,11 @@ export class Health {
       groups: parts.groups,
       lite: parts.lite,
       isCopy,
+      topicWatch: new TopicWatch({
+        ...parts,
+        refusesAll: () => this.obstacle !== undefined || !isWritable(settings().brokerPermission),
+      }),
+      proxyWatch: new ProxyWatch({ clock, settings, proxies: () => connectedProxies(parts) }),
       retentionMs: (topic = "") =>
         parts.store.retention.rules.keptMsOf(topic) ?? this.retentionMs ?? Infinity,
     });
@@ -122,9 +136,45 @@ export class Health {
     return Number.isFinite(ms) ? ms : undefined;
   }
 
-  /** The symptoms that the last scan found. */
+  /** The symptoms that the last scan found, without the silenced ones. */
   symptoms(): GroupSymptom[] {
+    return this.#allSymptoms().filter((one) => this.#silencedGroup(one) === undefined);
+  }
+
+  /** Like `symptoms`, for topics. */
+  topicSymptoms(): TopicSymptom[] {
+    return this.groups.latest.topicSymptoms.filter((one) => this.#silencedTopic(one) === undefined);
+  }
+
+  #allSymptoms(): GroupSymptom[] {
     return [...this.groups.latest.symptoms, ...this.deleted.symptoms()];
+  }
+
+  #silencedGroup({ kind, group }: GroupSymptom): Silenced | undefined {
+    const { groups, clock } = this.#parts;
+    const silence = silenceOf(groups.table.groups.get(group)?.attributes, clock.nowMs());
+    return silence?.concerns.includes(CONCERN_OF[kind])
+      ? { type: "group", name: group, untilMs: silence.untilMs }
+      : undefined;
+  }
+
+  #silencedTopic({ topic }: TopicSymptom): Silenced | undefined {
+    const { topics, clock } = this.#parts;
+    const silence = silenceOf(topics.get(topic)?.attributes, clock.nowMs());
+    return silence?.concerns.includes("sends")
+      ? { type: "topic", name: topic, untilMs: silence.untilMs }
+      : undefined;
+  }
+
+  /** The topics and groups whose silence hides a symptom. */
+  #silenced(sight: Sight): Silenced[] {
+    const all = [
+      ...this.#allSymptoms().filter((one) => isShown(one, sight)).map((one) => this.#silencedGroup(one)),
+      ...this.groups.latest.topicSymptoms.filter(({ topic }) => sight.showsTopic(topic)).map((one) =>
+        this.#silencedTopic(one)
+      ),
+    ].filter((one) => one !== undefined);
+    return [...new Map(all.map((one) => [`${one.type} ${one.name}`, one])).values()];
   }
 
   agreedSettings(scope: "cluster" | "set"): Map<string, string> {
@@ -153,6 +203,12 @@ export class Health {
       obstacle: this.obstacle,
       retentionMs: this.retentionMs,
       symptoms: [...byKind.values()].flatMap((some) => some.slice(0, MAX_SYMPTOMS_PER_KIND)),
+      topicSymptoms: this.topicSymptoms().filter(({ topic }) => sight.showsTopic(topic)).slice(
+        0,
+        MAX_SYMPTOMS_PER_KIND,
+      ),
+      silenced: this.#silenced(sight).slice(0, MAX_SYMPTOMS_PER_KIND),
+      silentProxies: this.groups.latest.silentProxies,
     };
     if (!sight.isWhole) return shown;
     return {

@@ -7,6 +7,7 @@ import { formatHost } from "../../base/net/hosts.ts";
 import { type Family, gauge, type Sample } from "../../base/metric_family.ts";
 import { agreedDefinition } from "../../protocol/bodies/broker_health.ts";
 import { isWritable } from "../../protocol/bodies/topic_config.ts";
+import { MAX_DELAY, maxDelayMs, silenceOf } from "../../protocol/expectations.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { hostAddress } from "../../remoting/host_address.ts";
 import type { Health, HealthParts } from "./health.ts";
@@ -25,6 +26,16 @@ function brokerFamilies(health: Health, parts: HealthParts): Family[] {
     gauges("rmq_obstacle", "1, with the cause, while the broker is not ready", () => {
       const { obstacle } = health;
       return obstacle === undefined ? [] : [{ labels: { cause: obstacle.cause }, value: 1 }];
+    }),
+    gauges(
+      "rmq_topic_symptom",
+      "1 for each thing that is wrong with the sends to a topic",
+      () =>
+        health.topicSymptoms().map(({ kind: symptom, topic }) => ({ labels: { topic, symptom }, value: 1 })),
+    ),
+    gauges("rmq_proxy_silent", "1 for each host whose proxy does not answer this broker", () => {
+      const hosts = new Set(health.groups.latest.silentProxies.map(({ host }) => host));
+      return Array.from(hosts, (host) => ({ labels: { host }, value: 1 }));
     }),
     gauge(
       "rmq_writable",
@@ -69,7 +80,7 @@ function brokerFamilies(health: Health, parts: HealthParts): Family[] {
   ];
 }
 
-function groupFamilies(health: Health, { groups, replicaSet }: HealthParts): Family[] {
+function groupFamilies(health: Health, { clock, groups, replicaSet }: HealthParts): Family[] {
   return [
     gauges(
       "rmq_consumer_symptom",
@@ -78,6 +89,23 @@ function groupFamilies(health: Health, { groups, replicaSet }: HealthParts): Fam
         health.symptoms().map(({ kind: symptom, group: consumer_group, topic }) => (
           { labels: { consumer_group, topic, symptom }, value: 1 }
         )),
+    ),
+    gauges("rmq_consumer_silenced", "1 for each concern of a group that is silenced", function* () {
+      for (const [consumer_group, { attributes }] of groups.table.groups) {
+        for (const concern of new Set(silenceOf(attributes, clock.nowMs())?.concerns)) {
+          yield { labels: { consumer_group, concern }, value: 1 };
+        }
+      }
+    }),
+    gauges(
+      "rmq_consumer_max_delay_seconds",
+      "How long a group's messages may wait, if it states that",
+      function* () {
+        for (const [consumer_group, { attributes }] of groups.table.groups) {
+          const ms = maxDelayMs(attributes.get(MAX_DELAY));
+          if (ms !== undefined) yield { labels: { consumer_group }, value: Math.ceil(ms / 1000) };
+        }
+      },
     ),
     gauges(
       "rmq_consumer_backlog_age_seconds",

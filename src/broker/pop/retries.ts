@@ -21,6 +21,7 @@ import {
 import type { Outcome } from "../durability/durability.ts";
 import type { ServiceStore } from "../durability/service_store.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
+import type { Statistics } from "../stats/statistics.ts";
 import { originMark } from "./origin.ts";
 import { type PopCounts, putStatusOf } from "./pop_counts.ts";
 import { withOriginalsExpiry } from "../retention/expiry.ts";
@@ -42,7 +43,7 @@ export interface RetriesOptions {
   };
   /** Called when a message is in a group's retry topic and may be popped. */
   onStored: (topic: string, group: string) => void;
-  statistics: { onStored(topic: string, messageCount: number, byteCount: number): void };
+  statistics: Pick<Statistics, "onStored" | "onUnacknowledged">;
   counts: Pick<PopCounts, "onRevived">;
   retentions?: Pick<RetentionRules, "msOf"> | undefined;
   storeHost: StoredHost;
@@ -123,6 +124,7 @@ export class Retries {
       throw error;
     }
     counts.onRevived(topic, group, "PUT_OK");
+    if (failure.attempts > 0) statistics.onUnacknowledged(normalTopicOf(topic, group), group);
     statistics.onStored(retryTopic, 1, appended.endOffset - appended.physicalOffset);
     whenStored(appended.endOffset, (outcome) => {
       if (!(outcome instanceof Error)) onStored(normalTopicOf(topic, group), group);

@@ -12,6 +12,7 @@ import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import { type Call, type ReadPace, userOf } from "../call.ts";
+import type { Statistics } from "../stats/statistics.ts";
 
 /** How long a request may wait even if it is no long poll. Clients wait at least 3 s for a response. */
 const MIN_PATIENCE_MS = 1000;
@@ -41,8 +42,12 @@ interface Read {
   readonly records: readonly Uint8Array[];
 }
 
-export function meteredRead<Query extends { topic: string }, Result extends Read>(
-  { quotas, clock }: { quotas: Quotas; clock: Clock },
+export function meteredRead<Query extends { topic: string; consumerGroup: string }, Result extends Read>(
+  { quotas, clock, statistics }: {
+    quotas: Quotas;
+    clock: Clock;
+    statistics: Pick<Statistics, "onThrottled">;
+  },
   fields: ReadFields<Query>,
   read: (query: Query, call: Call<Result>, isLite?: boolean) => void,
 ): typeof read {
@@ -51,7 +56,13 @@ export function meteredRead<Query extends { topic: string }, Result extends Read
     if (!quotas.isActive || meterOf() === undefined) return read(query, call, isLite);
     const pollMs = Number(query[fields.pollMs]);
     const heldMs = fields.isLongPoll?.(query) === false ? 0 : pollMs;
-    const paced = new PacedCall({ quotas, clock, meterOf }, call, Number(query[fields.count]), heldMs);
+    const onThrottled = (meter: Meter) => statistics.onThrottled(query.consumerGroup, meter.tightestText);
+    const paced = new PacedCall(
+      { quotas, clock, meterOf, onThrottled },
+      call,
+      Number(query[fields.count]),
+      heldMs,
+    );
     paced.start((waitedMs) =>
       read({ ...query, [fields.pollMs]: Math.max(0, pollMs - waitedMs) }, paced, isLite)
     );
@@ -63,6 +74,7 @@ interface Rates {
   readonly clock: Clock;
   /** Quotas may change while a request waits. */
   readonly meterOf: () => Meter | undefined;
+  readonly onThrottled: (meter: Meter) => void;
 }
 
 class PacedCall<Result extends Read> implements Call<Result>, ReadPace {
@@ -149,6 +161,7 @@ class PacedCall<Result extends Read> implements Call<Result>, ReadPace {
       return this.#run(next);
     }
     this.maxCount = 0;
+    if (waitMs > 0) this.#rates.onThrottled(meter!);
     if (leftMs <= 0 || waitingCount >= MAX_WAITING || this.connection.closed) {
       return this.#run(() => next(meter));
     }

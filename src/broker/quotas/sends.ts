@@ -10,9 +10,14 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { userOf } from "../call.ts";
 import type { FastSendOperations } from "../send/fast/fast_operation.ts";
 import type { SendCall, SendOperation } from "../send/send_message.ts";
+import type { Statistics } from "../stats/statistics.ts";
 import type { SendHoldings } from "./send_holdings.ts";
 
-export function meteredSend(quotas: Quotas, holdings: SendHoldings, send: SendOperation): SendOperation {
+export function meteredSend(
+  { quotas, statistics }: { quotas: Quotas; statistics: Pick<Statistics, "onSendRefused"> },
+  holdings: SendHoldings,
+  send: SendOperation,
+): SendOperation {
   return (message, body, clientVersion, call) => {
     if (!quotas.isActive) return send(message, body, clientVersion, call);
     const user = userOf(call);
@@ -20,12 +25,14 @@ export function meteredSend(quotas: Quotas, holdings: SendHoldings, send: SendOp
     const waitMs = meter?.waitMs ?? 0;
     if (waitMs > MAX_SEND_DELAY_MS && !call.isUnrejectable) {
       const refusal = meter!.reject(ResponseCode.SYSTEM_BUSY);
+      statistics.onSendRefused(message.topic, user, refusal);
       return delayed(quotas, meter!, REJECTION_DELAY_MS, call).fail(refusal);
     }
     let inner = waitMs === 0 ? call : delayed(quotas, meter!, Math.min(waitMs, MAX_SEND_DELAY_MS), call);
     try {
       inner = holdings.take(user, message, inner);
     } catch (error) {
+      statistics.onSendRefused(message.topic, user, error);
       return inner.fail(error);
     }
     meter?.add(message.batch ? batchCount(body) : 1, body.length);

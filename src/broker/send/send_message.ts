@@ -17,7 +17,7 @@ import type { Connection } from "../../remoting/connection.ts";
 import { type Handler, LATER, type Request } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Appended, MessageDraft } from "../../store/types.ts";
-import { type Call, RequestCall } from "../call.ts";
+import { type Call, RequestCall, userOf } from "../call.ts";
 import type { Dedup } from "../dedup/open.ts";
 import { destinationOf } from "../dedup/repeat_rule.ts";
 import type { Outcome } from "../durability/durability.ts";
@@ -46,6 +46,7 @@ export interface SendOptions extends CheckOptions {
 export interface SendStatistics {
   onStored(topic: string, messageCount: number, byteCount: number, kind?: MessageKind): void;
   onRefused(): void;
+  onSendRefused(topic: string, user: string | undefined, cause: unknown): void;
   onDeadLetter(topic: string, group: string): void;
 }
 
@@ -131,6 +132,7 @@ class Sender {
       else if (send.batch) this.#sendBatch(call, send, body);
       else this.#sendOne(call, send, body, clientVersion);
     } catch (error) {
+      this.#options.statistics.onSendRefused(send.topic, userOf(call), error);
       this.#fail(call, error);
     }
   }

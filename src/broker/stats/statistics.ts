@@ -2,6 +2,7 @@
 import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { eachSliced } from "../../base/loop/slices.ts";
 import { Buckets } from "./buckets.ts";
+import { type Deliveries, Outcomes } from "./outcomes.ts";
 import { type Counts, SampleWindow, type WindowStats } from "./sample_window.ts";
 
 /** Windows of one item: the last minute, hour and day. */
@@ -28,12 +29,15 @@ export class Statistics {
   getMissTimes = 0;
   /** Duration of the slowest read. */
   getTimeMaxMs = 0;
+  readonly outcomes = new Outcomes();
   readonly startedAtMs: number;
   readonly #clock: Clock;
   readonly #isSystemTopic: (topic: string) => boolean;
   readonly #topics = new Map<string, TopicStats>();
   /** Nested by topic and group, so that a pull doesn't build a key string. */
   readonly #groups = new Map<string, Map<string, GroupStats>>();
+  /** By group, for all its topics. */
+  readonly #deliveries = new Map<string, Deliveries>();
   #groupCount = 0;
   readonly #timers: Timer[] = [];
   #today = { put: 0, got: 0 };
@@ -94,10 +98,21 @@ export class Statistics {
     this.putFailedTimes++;
   }
 
+  /** A send was refused, by any rule and in any protocol. */
+  onSendRefused(topic: string, user: string | undefined, cause: unknown): void {
+    this.outcomes.onSendRefused(topic, user, cause, this.#topics.get(topic)?.times ?? 0);
+  }
+
+  /** A quota has delayed or refused a group's read. */
+  onThrottled(group: string, quota: string): void {
+    this.outcomes.onThrottled(group, { atMs: this.#clock.monotonicMs(), quota });
+  }
+
   /** A read returned messages to a group. */
   onDelivered(topic: string, group: string, messageCount: number, byteCount: number): void {
     const stats = this.#groupStats(topic, group);
     stats.add(messageCount, byteCount);
+    stats.ofGroup.delivered += messageCount;
     this.getFoundTimes++;
     this.got.add(messageCount, byteCount);
     if (!stats.isSystem) this.gotByUsers.add(messageCount, byteCount);
@@ -115,12 +130,23 @@ export class Statistics {
 
   /** A group sent a message back for a retry. */
   onSentBack(topic: string, group: string): void {
-    this.#groupStats(topic, group).sentBack.add(1, 0);
+    this.#failed(topic, group).sentBack.add(1, 0);
+  }
+
+  /** A popped message was not acknowledged, and comes again. */
+  onUnacknowledged(topic: string, group: string): void {
+    this.#failed(topic, group);
   }
 
   /** A message moved to the group's dead-letter queue. */
   onDeadLetter(topic: string, group: string): void {
-    this.#groupStats(topic, group).deadLetters.add(1, 0);
+    this.#failed(topic, group).deadLetters.add(1, 0);
+  }
+
+  #failed(topic: string, group: string): GroupStats {
+    const stats = this.#groupStats(topic, group);
+    stats.ofGroup.failed++;
+    return stats;
   }
 
   removeTopic(topic: string): void {
@@ -132,6 +158,7 @@ export class Statistics {
   }
 
   removeGroup(group: string): void {
+    this.#deliveries.delete(group);
     for (const [topic, groups] of this.#groups) {
       if (!groups.delete(group)) continue;
       this.#groupCount--;
@@ -175,6 +202,11 @@ export class Statistics {
     return this.#groups.get(topic)?.get(group)?.messages ?? 0;
   }
 
+  /** Undefined until the group has got a message. */
+  deliveriesOf(group: string): Readonly<Deliveries> | undefined {
+    return this.#deliveries.get(group);
+  }
+
   /** Messages per second put into a topic, over the last minute. */
   topicPutTps(topic: string): number {
     return this.#topics.get(topic)?.stats("messages").minute.tps ?? 0;
@@ -203,8 +235,10 @@ export class Statistics {
   }
 
   #addGroup(topic: string, group: string): GroupStats {
-    const stats = new GroupStats(this.#isSystemTopic(topic));
+    const ofGroup = this.#deliveries.get(group) ?? { delivered: 0, failed: 0 };
+    const stats = new GroupStats(this.#isSystemTopic(topic), ofGroup);
     if (this.#groupCount >= MAX_COUNTERS) return stats;
+    if (this.#deliveries.size < MAX_COUNTERS) this.#deliveries.set(group, ofGroup);
     this.#groupCount++;
     const groups = this.#groups.get(topic);
     if (groups === undefined) this.#groups.set(topic, new Map([[group, stats]]));
@@ -346,7 +380,7 @@ class GroupStats extends Tally {
   readonly sentBack = new Tally();
   readonly deadLetters = new Tally();
 
-  constructor(readonly isSystem: boolean) {
+  constructor(readonly isSystem: boolean, readonly ofGroup: Deliveries) {
     super();
   }
 

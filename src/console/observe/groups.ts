@@ -12,9 +12,9 @@ import {
 } from "../../admin/groups/group_facts.ts";
 import {
   addedByGroup,
+  exactStatuses,
   type GroupStatus,
   lagOfStatus,
-  mqttStatuses,
 } from "../../admin/groups/group_status.ts";
 import { groupConfigs } from "../../requests/groups.ts";
 import { byName, byQueue } from "../../admin/names.ts";
@@ -112,24 +112,29 @@ export async function observeGroups(
 }
 
 /** The statuses of MQTT groups, by the name of a broker set. */
-export type MqttStatuses = ReadonlyMap<string, readonly GroupStatus[]>;
+export type StatusesBySet = ReadonlyMap<string, readonly GroupStatus[]>;
 
-/** Only a master serves MQTT. While it does not respond, its last figures stay. */
-export async function observeMqtt(
+/** Only a master knows of MQTT and of leases. While it does not respond, its last figures stay. Apache's tell none. */
+export async function observeStatuses(
   { cluster, readers, unread }: Round,
-  known: MqttStatuses,
-): Promise<MqttStatuses> {
+  known: StatusesBySet,
+): Promise<StatusesBySet> {
   const names = [...unread, ...readers.map(({ name }) => name)];
   const statuses = new Map(names.map((name) => [name, known.get(name) ?? []]));
   await inParallel(readers.filter(({ id }) => id === MASTER_ID), async (master) => {
-    const answer = await askUnlessFailed(cluster, master, () => mqttStatuses(master));
+    const answer = await askUnlessFailed(cluster, master, () => exactStatuses(master));
     if (answer !== undefined) statuses.set(master.name, answer);
   });
   return statuses;
 }
 
-export function listedOfMqtt(statuses: MqttStatuses): ListedGroup[] {
-  return addedByGroup([...statuses.values()].flat()).map((status) => {
+/** By group, summed over the broker sets. */
+export function summedStatuses(statuses: StatusesBySet): ReadonlyMap<string, GroupStatus> {
+  return new Map(addedByGroup([...statuses.values()].flat()).map((status) => [status.group, status]));
+}
+
+export function listedOfMqtt(statuses: ReadonlyMap<string, GroupStatus>): ListedGroup[] {
+  return [...statuses.values()].filter(({ mode }) => mode === "mqtt").map((status) => {
     return {
       name: status.group,
       isSystem: false,

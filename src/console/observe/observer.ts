@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Looks at a cluster in rounds, once for all readers, so that pages have their figures before anyone asks. */
+import type { GroupStatus } from "../../admin/groups/group_status.ts";
 import { sleep } from "../../base/loop/clock.ts";
 import { systemClock } from "../../base/loop/system_clock.ts";
 import { AllFailedError, type Cluster, type Failure } from "../../admin/cluster.ts";
@@ -14,9 +15,10 @@ import {
   type GroupState,
   type ListedGroup,
   listedOfMqtt,
-  type MqttStatuses,
   observeGroups,
-  observeMqtt,
+  observeStatuses,
+  type StatusesBySet,
+  summedStatuses,
 } from "./groups.ts";
 import { Histories, History, sum, totalRate } from "./history.ts";
 import { Journal } from "./journal.ts";
@@ -43,6 +45,8 @@ export class Observer {
   groups: ReadonlyMap<string, GroupState> = new Map();
   /** With those of MQTT, sorted by name. */
   listedGroups: ReadonlyMap<string, ListedGroup> = new Map();
+  /** By group, for those that are in use on rmq brokers. */
+  statuses: ReadonlyMap<string, GroupStatus> = new Map();
   findings: readonly SeenFinding[] = [];
   problems: readonly Problem<SeenFinding>[] = [];
   /** When topics and groups were last read; 0 if never. */
@@ -69,8 +73,8 @@ export class Observer {
   #isLooking = false;
   #isStopped = false;
   #roundsUntilCheck = 0;
+  #statusesBySet: StatusesBySet = new Map();
   /** The brokers that the last complete round read. */
-  #mqttStatuses: MqttStatuses = new Map();
   #readerAddresses = "";
   #checkedStates = "";
 
@@ -208,10 +212,11 @@ export class Observer {
     for (const { name } of readers) unread.delete(name);
     const round = { cluster, readers, unread, note };
     this.topics = await observeTopics(round, this.topics);
-    this.#mqttStatuses = await observeMqtt(round, this.#mqttStatuses);
+    this.#statusesBySet = await observeStatuses(round, this.#statusesBySet);
+    this.statuses = summedStatuses(this.#statusesBySet);
     this.groups = await observeGroups(round, this.groups);
     // An MQTT group that was ever paused is also in the group table, without figures.
-    const listed = [...this.groups.values(), ...listedOfMqtt(this.#mqttStatuses)].sort((a, b) =>
+    const listed = [...this.groups.values(), ...listedOfMqtt(this.statuses)].sort((a, b) =>
       byName(a.name, b.name)
     );
     this.listedGroups = new Map(listed.map((group) => [group.name, group]));

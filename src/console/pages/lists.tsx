@@ -3,6 +3,7 @@
 /** @jsxImportSource hono/jsx */
 /** The lists of topics and of groups. */
 import { behindMs } from "../../admin/groups/group_facts.ts";
+import { dlqTopicOf } from "../../protocol/message/retry_topic.ts";
 import type { ListedGroup } from "../observe/groups.ts";
 import { sum } from "../observe/history.ts";
 import type { TopicState } from "../observe/topics.ts";
@@ -12,7 +13,9 @@ import { Actions, Link, Title } from "../ui/elements.tsx";
 import { live, once, type Screen } from "../ui/screen.tsx";
 import { type Column, Filter, nameFilter, PagedTable, type Select } from "../ui/table.tsx";
 import type { View } from "../view.ts";
+import { href } from "../web/href.ts";
 import { markShown } from "./subjects.ts";
+import { NO_CONSUMER_CODES } from "./troubles.tsx";
 
 // The observer's maps are sorted by name and sorting is stable, so ties stay in that order.
 export const byRate = (a: TopicState, b: TopicState) => (b.rate.perSecond ?? 0) - (a.rate.perSecond ?? 0);
@@ -34,6 +37,9 @@ export function groupColumns({ w, observer, duration }: View): Column<ListedGrou
     if (polled !== undefined) markShown(polled);
     return <Link to="groups" name={name} />;
   };
+  // The findings know whether a backlog is normal for the group, or silenced.
+  const lacksConsumers = (name: string) =>
+    observer.findings.some(({ code, values }) => NO_CONSUMER_CODES.includes(code) && values.group === name);
   return [
     [w.group, link],
     [w.lag, ({ backlog }) => count(backlog.lag), "n"],
@@ -41,8 +47,8 @@ export function groupColumns({ w, observer, duration }: View): Column<ListedGrou
     [w.behind, ({ backlog }) => duration(behindMs(backlog, Date.now())), "n"],
     [
       w.consumers,
-      ({ memberCount, backlog }) =>
-        memberCount === 0 && backlog.lag > 0 ? <b class="red">0</b> : count(memberCount),
+      ({ name, memberCount }) =>
+        memberCount === 0 && lacksConsumers(name) ? <b class="red">0</b> : count(memberCount),
       "n",
     ],
   ];
@@ -106,13 +112,19 @@ export function topicsScreen(view: View): Screen {
   return { title: w.topics, blocks: [once(() => head), live(table)] };
 }
 
+function deadCell({ observer }: View, group: string) {
+  const dead = observer.statuses.get(group)?.dead ?? observer.topics.get(dlqTopicOf(group))?.letterCount ?? 0;
+  return dead === 0 ? count(dead) : <a href={href("dead-letters", group)}>{count(dead)}</a>;
+}
+
 export function groupsScreen(view: View): Screen {
   const { t, w, query, observer } = view;
-  const columns: Column<ListedGroup>[] = [...groupColumns(view), [
-    w.outRate,
-    (group) => rate(group.rate?.perSecond),
-    "n spare",
-  ]];
+  const columns: Column<ListedGroup>[] = [
+    ...groupColumns(view),
+    [t("Retrying", "重试中"), ({ name }) => count(observer.statuses.get(name)?.retrying), "n spare"],
+    [w.deadLetters, ({ name }) => deadCell(view, name), "n spare"],
+    [w.outRate, (group) => rate(group.rate?.perSecond), "n spare"],
+  ];
   const table = () => {
     const matches = nameFilter(query.name);
     const rows = [...observer.listedGroups.values()].filter(({ name, isSystem }) =>

@@ -19,6 +19,7 @@ import type { View } from "../view.ts";
 import { href } from "../web/href.ts";
 import { markShown, observed, topicOf } from "./subjects.ts";
 import { settingSummaries, TOPIC_SETTINGS } from "../../admin/attribute_settings.ts";
+import { topicTrouble, TroubleNotice } from "./troubles.tsx";
 
 const MAX_GROUPS = 20;
 const MAX_NUMBERED_QUEUES = 32;
@@ -32,6 +33,10 @@ export async function topicScreen(view: View): Promise<Screen> {
     title: topic.name,
     blocks: [
       live(() => head(view, topicOf(view))),
+      live(() => {
+        const trouble = topicTrouble(view, topic.name);
+        return trouble && <TroubleNotice {...trouble} />;
+      }),
       live((cluster) => view.observer.topics.has(topic.name) && figures(view, cluster, topicOf(view))),
       once(() => <MessageFilter view={view} topic={topic} />),
       once((cluster) => messageList(view, cluster, topic.name, { empty: waitingText(view, topic) })),

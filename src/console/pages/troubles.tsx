@@ -3,7 +3,7 @@
 /** @jsxImportSource hono/jsx */
 /** What is wrong, since when, and what to do about it: one card for each problem that `rmq doctor` finds. */
 import { describeClusterFinding } from "../../admin/checks/cluster_findings.ts";
-import { isOfGroup, type Problem } from "../../admin/checks/problems.ts";
+import { isOfGroup, isOfTopic, type Problem } from "../../admin/checks/problems.ts";
 import type { GroupState } from "../observe/groups.ts";
 import type { SeenFinding } from "../observe/observer.ts";
 import { Notice } from "../ui/elements.tsx";
@@ -12,6 +12,8 @@ import { href } from "../web/href.ts";
 
 /** A card names no more findings than this. */
 const MAX_LINES = 4;
+
+export const NO_CONSUMER_CODES = ["groupAbsent", "groupUnattended", "shareAbsent", "shareUnattended"];
 
 interface Line {
   readonly subject: string;
@@ -57,7 +59,7 @@ export function troublesOf(view: View): Trouble[] {
 /** @param name of a member; by default, the troubles of all servers */
 export function brokerTroubles(view: View, name?: string): Trouble[] {
   const isWanted = (finding: SeenFinding) =>
-    !isOfGroup(finding) && (name === undefined || finding.values.broker === name);
+    !isOfGroup(finding) && !isOfTopic(finding) && (name === undefined || finding.values.broker === name);
   return view.observer.problems.filter(({ findings }) => findings.some(isWanted))
     .map((problem) => troubleOf(view, problem));
 }
@@ -65,6 +67,13 @@ export function brokerTroubles(view: View, name?: string): Trouble[] {
 export function groupTrouble(view: View, { name }: GroupState): Trouble | undefined {
   const problem = view.observer.problems.find(({ findings: [first] }) =>
     isOfGroup(first) && first.values.group === name
+  );
+  return problem && troubleOf(view, problem);
+}
+
+export function topicTrouble(view: View, name: string): Trouble | undefined {
+  const problem = view.observer.problems.find(({ findings: [first] }) =>
+    isOfTopic(first) && first.values.topic === name
   );
   return problem && troubleOf(view, problem);
 }
@@ -109,6 +118,9 @@ function lineOf({ observer, t, language, seesCluster }: View, finding: SeenFindi
       advice,
     };
   }
+  if (isOfTopic(finding)) {
+    return { subject: subject + t(":", "："), href: href("topics", String(values.topic)), what, advice };
+  }
   const broker = String(values.broker);
   const link = seesCluster && observer.brokers.has(broker) ? href("brokers", broker) : undefined;
   const name = finding.check === `broker ${broker}` ? broker : subject;
@@ -120,7 +132,7 @@ function sinceOf(
   { observer, t, ago, duration }: View,
   { code, values, sinceMs }: SeenFinding,
 ): string | undefined {
-  if (["groupAbsent", "groupUnattended", "shareAbsent", "shareUnattended", "groupPaused"].includes(code)) {
+  if (NO_CONSUMER_CODES.includes(code) || code === "groupPaused") {
     const left = code !== "groupPaused" && observer.groups.get(String(values.group))?.lastMember;
     if (left) {
       return t(`The last one left ${ago(left.seenMs)}.`, `最后一个消费者于 ${ago(left.seenMs)}离开。`);

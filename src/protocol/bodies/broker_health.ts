@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** GET_BROKER_HEALTH, only in rmq: what a send or a receive would meet at one broker. */
-import { parseJsonObject } from "../java_json.ts";
+import type { Concern } from "../expectations.ts";
+import { type Json, parseJsonObject } from "../java_json.ts";
 import { DELIVERY, deliveryOf } from "../broadcast.ts";
 import { asArray, asInteger, asObject, asText, asTextMap } from "./json_fields.ts";
 import { decodeSlaveProblem, type SlaveProblem } from "./slave_problem.ts";
@@ -38,6 +39,12 @@ const SYMPTOM_KINDS = [
   "stalled",
   /** The group moves, but its backlog is large and old. */
   "late",
+  /** In place of `stalled` and `late`, while a quota delays the group's reads. */
+  "throttled",
+  /** Messages wait in queues that consumers are not told of. */
+  "stranded",
+  /** More of its deliveries fail than is normal for it. */
+  "failing",
   "nearExpiry",
   /** Offline MQTT sessions. The symptom names the one with the oldest message, and counts the sessions. */
   "sessionsNearExpiry",
@@ -59,7 +66,57 @@ export const LATE_MESSAGES = 1000;
 /** Among symptoms whose ages differ by less, the first is named, so that a finding does not change with each check. */
 export const SIMILAR_MS = 15_000;
 
+export const MAX_DETAIL_LENGTH = 200;
+
 export type SymptomKind = typeof SYMPTOM_KINDS[number];
+
+/** The concern by which each symptom is silenced. */
+export const CONCERN_OF: Readonly<Record<SymptomKind, Concern>> = {
+  paused: "backlog",
+  unattended: "backlog",
+  absent: "backlog",
+  stalled: "backlog",
+  late: "backlog",
+  throttled: "backlog",
+  failing: "failures",
+  deadLetters: "failures",
+  filtersAll: "subscription",
+  subscriptionsDiffer: "subscription",
+  unknownTopic: "subscription",
+  stranded: "losses",
+  nearExpiry: "losses",
+  sessionsNearExpiry: "losses",
+  expired: "losses",
+  deletedForSpace: "losses",
+  sessionsMissed: "losses",
+};
+
+const TOPIC_SYMPTOM_KINDS = ["sendsRefused", "someSendsRefused", "readOnly"] as const;
+
+/** Something that is wrong with the sends to a topic at one broker. */
+export interface TopicSymptom {
+  readonly kind: typeof TOPIC_SYMPTOM_KINDS[number];
+  readonly topic: string;
+  /** The refused sends, and all sends, within `ageMs`. */
+  readonly count: number;
+  readonly totalCount: number;
+  readonly ageMs: number;
+  /** The sender and the reason of the latest refusal. */
+  readonly user?: string | undefined;
+  readonly detail?: string | undefined;
+}
+
+/** A topic or group that has a symptom, which is silenced. */
+export interface Silenced {
+  readonly type: "topic" | "group";
+  readonly name: string;
+  readonly untilMs: number;
+}
+
+export interface SilentProxy {
+  readonly host: string;
+  readonly ageMs: number;
+}
 
 /** Something that is wrong with a consumer group at one broker. */
 export interface GroupSymptom {
@@ -71,7 +128,9 @@ export interface GroupSymptom {
   readonly count: number;
   /** How long it has lasted; for a backlog, the age of its oldest message; for a loss, the time since. */
   readonly ageMs: number;
-  /** The filter, or the subscriptions that differ. */
+  /** For `failing`: all deliveries that have ended within `ageMs`. */
+  readonly totalCount?: number | undefined;
+  /** The filter, the subscriptions that differ, or the quota. */
   readonly detail?: string | undefined;
   /** The retention of the topic whose backlog is about to expire. */
   readonly retentionMs?: number | undefined;
@@ -90,6 +149,9 @@ export interface BrokerHealth {
   readonly clusterSettings: ReadonlyMap<string, string>;
   readonly setSettings: ReadonlyMap<string, string>;
   readonly symptoms: readonly GroupSymptom[];
+  readonly topicSymptoms: readonly TopicSymptom[];
+  readonly silenced: readonly Silenced[];
+  readonly silentProxies: readonly SilentProxy[];
 }
 
 /** Leaves out what only later versions know. @throws MalformedError if it is not a JSON object */
@@ -98,7 +160,7 @@ export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
   const obstacle = asObject(object.obstacle);
   const cause = OBSTACLE_CAUSES.find((known) => known === obstacle.cause);
   const symptoms = asArray(object.symptoms).flatMap((item): GroupSymptom[] => {
-    const { kind: name, group, topic, count, ageMs, detail, retentionMs } = asObject(item);
+    const { kind: name, group, topic, count, totalCount, ageMs, detail, retentionMs } = asObject(item);
     const kind = SYMPTOM_KINDS.find((known) => known === name);
     return kind === undefined ? [] : [{
       kind,
@@ -107,6 +169,7 @@ export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
       count: asInteger(count, 0),
       ageMs: asInteger(ageMs, 0),
       detail: asText(detail),
+      ...totalCount !== undefined && { totalCount: asInteger(totalCount, 0) },
       ...retentionMs !== undefined && { retentionMs: asInteger(retentionMs, 0) },
     }];
   });
@@ -121,7 +184,34 @@ export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
     clusterSettings: asTextMap(object.clusterSettings),
     setSettings: asTextMap(object.setSettings),
     symptoms,
+    topicSymptoms: asArray(object.topicSymptoms).flatMap(topicSymptomFromJson),
+    silenced: asArray(object.silenced).map((item) => {
+      const { type, name, untilMs } = asObject(item);
+      return {
+        type: type === "topic" ? type : "group",
+        name: asText(name, ""),
+        untilMs: asInteger(untilMs, 0),
+      };
+    }),
+    silentProxies: asArray(object.silentProxies).map((item) => {
+      const { host, ageMs } = asObject(item);
+      return { host: asText(host, ""), ageMs: asInteger(ageMs, 0) };
+    }),
   };
+}
+
+function topicSymptomFromJson(json: Json): TopicSymptom[] {
+  const { kind: name, topic, count, totalCount, ageMs, user, detail } = asObject(json);
+  const kind = TOPIC_SYMPTOM_KINDS.find((known) => known === name);
+  return kind === undefined ? [] : [{
+    kind,
+    topic: asText(topic, ""),
+    count: asInteger(count, 0),
+    totalCount: asInteger(totalCount, 0),
+    ageMs: asInteger(ageMs, 0),
+    user: asText(user),
+    detail: asText(detail),
+  }];
 }
 
 /** What consumers notice of a group's definition, so that all masters must agree on it. */

@@ -70,6 +70,10 @@ export interface BrokerGroupStatus extends Readonly<GroupCounts> {
   readonly isPaused: boolean;
   /** A limit on unacknowledged messages keeps it from new ones. */
   readonly isAtLimit: boolean;
+  /** The messages in queues beyond a topic's read queues, and one such topic. They count as ready too. */
+  readonly stranded?: { readonly topic: string; readonly count: number } | undefined;
+  /** The quota that has lately delayed its reads. */
+  readonly quota?: string | undefined;
   readonly memberCount: number;
   /** The store time of the oldest unacknowledged message. */
   readonly oldestUnacknowledgedMs?: number | undefined;

@@ -32,7 +32,7 @@ import { LateAnswer } from "./late_answer.ts";
 
 export interface PlainPutOptions
   extends Pick<CheckOptions, "topics" | "clock" | "storeHost" | "clusterName" | "settings"> {
-  statistics: Pick<Statistics, "onStoredIn" | "onRefused">;
+  statistics: Pick<Statistics, "onStoredIn" | "onRefused" | "onSendRefused">;
   store: Pick<MessageStore, "appendEncoded" | "appendEncodedBatch" | "appendInnerBatch">;
   durability: { add(waiter: Waiter<Outcome>, mayWait: boolean): void };
   putTimes: { record(ms: number): void };
@@ -101,7 +101,9 @@ export class FastPuts {
   /** Rejects a send that is far above a rate, as `meteredSend` does. A flood must cost less than storing it. */
   rejects(request: FastRequest, opaque: number, meter: Meter | undefined, waitMs: number): boolean {
     if (meter === undefined || waitMs <= MAX_SEND_DELAY_MS) return false;
-    const { code, remark, fields } = meter.reject(ResponseCode.SYSTEM_BUSY);
+    const refusal = meter.reject(ResponseCode.SYSTEM_BUSY);
+    this.options.statistics.onSendRefused(this.message.knownTopic.text, request.user, refusal);
+    const { code, remark, fields } = refusal;
     new LateAnswer(this.options.quotas!, meter, REJECTION_DELAY_MS, request, opaque)
       .respond({ code, remark, fields });
     request.peer.restSoon?.();

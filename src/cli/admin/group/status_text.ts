@@ -10,7 +10,7 @@ import { formatDuration } from "../../command/text.ts";
 /** Keys of a status in JSON, for help texts. */
 export const STATUS_JSON =
   `"ready", "unacknowledged", "retrying", "dead", "oldestUnacknowledgedMs", "isExact",
-  "holdup": {"code": idle|moving|unknown|paused|no-consumer|
+  "holdup": {"code": idle|moving|unknown|paused|no-consumer|stranded|quota|
    at-limit|blocked|unacknowledged|not-fetched|retrying, "text",
    "message": {"topic", "broker", "queueId", "offset", "messageId", "client", "attempts"}}`;
 
@@ -88,6 +88,8 @@ function nextCommands(status: GroupStatus): string[] {
   const { group } = status;
   const { code, message } = holdupOf(status);
   if (code === "paused") return [rmqCommand`group resume ${group}`];
+  if (code === "stranded") return [rmqCommand`topic show ${status.stranded!.topic}`];
+  if (code === "quota") return ["rmq quota list"];
   if (message === undefined) return [];
   const place = [message.topic, message.queueId, message.offset];
   const look = rmqCommand`message at ${place} -b ${message.broker}`;

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { openConsole } from "../../../../src/cli/server/console.ts";
-import { listedOfMqtt, observeMqtt } from "../../../../src/console/observe/groups.ts";
+import { listedOfMqtt, observeStatuses, summedStatuses } from "../../../../src/console/observe/groups.ts";
 import { ClientType } from "../../../../src/grpc/generated/definition_pb.ts";
 import { MessagingService } from "../../../../src/grpc/generated/service_pb.ts";
 import { Visitor } from "../../../console/scene.ts";
@@ -176,10 +176,10 @@ describe("what holds a group up", () => {
     await world.send("errands", "a", "b");
     const { cluster } = world;
     const round = { cluster, readers: await cluster.readers(), unread: new Set<string>(), note() {} };
-    const known = await observeMqtt(round, new Map());
+    const known = await observeStatuses(round, new Map());
     const lagWithout = async (...unread: string[]) => {
       const listed = listedOfMqtt(
-        await observeMqtt({ ...round, readers: [], unread: new Set(unread) }, known),
+        summedStatuses(await observeStatuses({ ...round, readers: [], unread: new Set(unread) }, known)),
       );
       return listed.find(({ name }) => name === "MQTT_runners")?.backlog.lag;
     };
