@@ -36,6 +36,9 @@ export class MemberPorts {
     front.attach(options.dispatch);
     return {
       port,
+      get connections() {
+        return server.connections ?? [];
+      },
       close: () => {
         if (isRoleChange()) return front.detach();
         this.#open.delete(port);
