@@ -78,6 +78,8 @@ export class TimerIntake {
   #isBlocked = false;
   /** Incremented by `restart` to invalidate work in progress. */
   #restartCount = 0;
+  /** Whether the counts by topic include the messages that are replayed. */
+  #areReplayedCounted = true;
   takenCount = 0;
 
   /** The end of the timer queue at startup. */
@@ -87,6 +89,14 @@ export class TimerIntake {
     this.#options = options;
     this.#nextOffset = options.pending.queueOffset;
     this.#startOffset = options.store.maxOffset(TIMER_TOPIC, 0);
+    this.#recountIfEmpty();
+  }
+
+  /** A new master fills an empty wheel, and the counts that it has copied may be old. */
+  #recountIfEmpty(): void {
+    const { pending, metrics } = this.#options;
+    this.#areReplayedCounted = pending.count !== 0;
+    if (!this.#areReplayedCounted) metrics.replace(new Map());
   }
 
   /**
@@ -115,6 +125,7 @@ export class TimerIntake {
     this.#late = [];
     this.#isBlocked = false;
     this.#restartCount++;
+    this.#recountIfEmpty();
   }
 
   /** Processes the backlog. Concurrent calls share one run. */
@@ -198,7 +209,7 @@ export class TimerIntake {
       else logger.warn("ignoring a recall: the message is already due");
       return true;
     }
-    return this.#put(message, isReplayed);
+    return this.#put(message, isReplayed && this.#areReplayedCounted);
   }
 
   /** Undefined for a message that must be skipped. @throws I/O errors */

@@ -51,6 +51,19 @@ export class TopicCounts {
     for (const [topic, { count }] of this.#metrics) yield [topic, count];
   }
 
+  /** The sum over all topics. */
+  get total(): number {
+    return this.#metrics.values().reduce((sum, { count }) => sum + count, 0);
+  }
+
+  /** Replaces all counts. A topic that is not named has none. */
+  replace(counts: ReadonlyMap<string, number>): void {
+    for (const topic of new Set([...this.#metrics.keys(), ...counts.keys()])) {
+      const step = (counts.get(topic) ?? 0) - this.countOf(topic);
+      if (step !== 0) this.add(topic, step);
+    }
+  }
+
   /** Drops deleted topics. */
   keepOnly(exists: (topic: string) => boolean): void {
     for (const topic of this.#metrics.keys()) {

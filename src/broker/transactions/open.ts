@@ -28,6 +28,7 @@ import {
 import { GIVEN_UP_TOPIC } from "./half.ts";
 import type { CheckSettings } from "./judge.ts";
 import type { OpLogSettings } from "./op_log.ts";
+import { countOpenTransactions } from "./open_counts.ts";
 import { TransactionMetrics } from "./transaction_metrics.ts";
 import { Transactions } from "./transactions.ts";
 
@@ -92,6 +93,17 @@ export function openTransactions(parts: TransactionParts): TransactionService {
   const { store, isGenuine, asStored } = parts;
   const options = { settings, clock, store, durability, isGenuine, asStored, transactions, metrics };
   let saveTimer: Timer | undefined;
+  let isStopped = false;
+  /** The saved counts are old after a crash, and a new master has none. */
+  const correctMetrics = async () => {
+    await transactions.recovered();
+    const counts = metrics.total === transactions.openCount
+      ? undefined
+      : await countOpenTransactions({ store, transactions, clock, isStopped: () => isStopped });
+    if (counts === undefined) metrics.correct(transactions.openCount);
+    else metrics.replace(counts);
+  };
+  let correcting: Promise<void> | undefined;
   const saveMetrics = async () => {
     try {
       metrics.keepOnly((topic) => parts.topics.get(topic) !== undefined);
@@ -109,12 +121,16 @@ export function openTransactions(parts: TransactionParts): TransactionService {
       transactions.start();
       check.start();
       saveTimer = clock.every(settings().transactionMetricsFlushIntervalMs, () => void saveMetrics());
-      transactions.recovered().then(() => metrics.correct(transactions.openCount), () => {});
+      correcting = correctMetrics().catch((error) =>
+        logger.warn("cannot count the open transactions: {error}", { error })
+      );
     },
     async stop() {
+      isStopped = true;
       saveTimer?.cancel();
       await check.stop();
       await transactions.stop();
+      await correcting;
       await saveMetrics();
     },
   };
