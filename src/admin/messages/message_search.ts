@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds messages in a cluster by ID, key or queue offset. */
+import { formatHost } from "../../base/net/hosts.ts";
+import { describeError } from "../checks/sentences.ts";
 import {
   type Broker,
   type BrokerChoice,
@@ -18,8 +20,13 @@ export type Found = readonly [broker: string, message: ReceivedMessage];
 
 /** The default limit per broker. */
 export const MAX_FOUND = 64;
+const MAX_PORT = 65_535;
 
-/** Undefined if `id` is no offset message ID of a selected broker. @param topic Apache checks rights by it */
+/**
+ * Undefined if `id` is no offset message ID of a selected broker. The ID has the IP address of the member that
+ * stored the message. That member may be registered by a host name, or be gone, so each set is a candidate.
+ * @param topic Apache checks rights by it
+ */
 export async function messageByOffsetId(
   cluster: Cluster,
   id: string,
@@ -27,13 +34,27 @@ export async function messageByOffsetId(
   choice: BrokerChoice = {},
 ): Promise<Found | undefined> {
   const place = parseOffsetMessageId(id);
-  if (place === undefined) return undefined;
-  const address = `${place.ip.join(".")}:${place.port}`;
-  // If no broker has this address, the ID is a unique key.
-  const broker = (await cluster.brokers(choice)).find((one) => one.address === address);
-  if (broker === undefined) return undefined;
-  const message = await viewMessage(broker, topic, place.physicalOffset);
-  return message && [broker.name, message];
+  // Unique keys have the same length, and mostly no valid port.
+  if (place === undefined || place.port < 1 || place.port > MAX_PORT) return undefined;
+  const members = await cluster.brokers(choice);
+  const onPort = members.filter(({ address }) => address.endsWith(`:${place.port}`));
+  const isLikely = (broker: Broker) => onPort.some(({ name }) => name === broker.name);
+  const readers = await cluster.readers(choice);
+  const errors: [Broker, unknown][] = [];
+  for (const broker of readers.toSorted((a, b) => Number(isLikely(b)) - Number(isLikely(a)))) {
+    try {
+      const message = await viewMessage(broker, topic, place.physicalOffset);
+      const isMeant = message !== undefined && formatHost(message.storeHost) === formatHost(place);
+      if (isMeant) return [broker.name, message];
+    } catch (error) {
+      // Another set has another message there, which the user may have no right to read.
+      if (isLikely(broker)) errors.push([broker, error]);
+    }
+  }
+  for (const [{ name: peer, address }, error] of errors) {
+    cluster.fail({ peer, address, error: describeError(error) });
+  }
+  return undefined;
 }
 
 /** The route comes first, because a topic's configuration needs `Get`, and reading its messages only `Sub`. */
