@@ -20,7 +20,7 @@ export async function memberStatus(
     ? members[0]
     : members.find(({ clientId }) => clientId === wanted);
   if (member === undefined) {
-    throw new Error(whyNoMember(group, wanted, members.map(({ clientId }) => clientId)));
+    throw new Error(whyNoMember(cluster, group, wanted, members.map(({ clientId }) => clientId)));
   }
   const broker = brokers.find(({ name }) => name === member.brokers[0])!;
   const info = await consumerRunningInfo(broker, group, member.clientId, choice.threads ?? false)
@@ -38,8 +38,15 @@ function asClientError(error: unknown, clientId: string): unknown {
   return new Error(`${clientId} is connected, but its library does not report status.`, { cause: error });
 }
 
-function whyNoMember(group: string, wanted: string | undefined, ids: readonly string[]): string {
-  if (ids.length === 0) return `no consumer of ${group} is connected.`;
+function whyNoMember(
+  cluster: Cluster,
+  group: string,
+  wanted: string | undefined,
+  ids: readonly string[],
+): string {
+  if (ids.length === 0) {
+    return cluster.nothing(`no consumer of ${group} is connected.`, `${group} has consumers`);
+  }
   const which = wanted === undefined
     ? `${group} has several consumers`
     : `${group} has no consumer ${wanted}`;

@@ -88,7 +88,9 @@ async function hostsOf(cluster: Cluster, topic: string): Promise<Map<string, Hos
     const mapping = topicQueueMappingFromJson(object.mappingDetail);
     hosts.set(broker.name, { broker, config: topicConfigFromJson(object, topic), mapping });
   }
-  if (hosts.size === 0) throw new Error(`no broker has a static topic ${topic}`);
+  if (hosts.size === 0) {
+    throw new Error(cluster.nothing(`no broker has a static topic ${topic}`, `${topic} is a static topic`));
+  }
   return hosts;
 }
 

@@ -142,7 +142,9 @@ const disconnect = adminCommand({
     const connections = clients.reduce((sum, one) => sum + one.connections.length, unlistedCount);
     if (connections === 0) {
       const advice = unsupported.length > 0 ? unsupportedText(unsupported) : "See rmq client list.";
-      throw new Error(`no connection of ${subject} is open. ${advice}`);
+      throw new Error(
+        cluster.nothing(`no connection of ${subject} is open. ${advice}`, `${subject} is connected`),
+      );
     }
     if (out.isJson) {
       const { failures } = cluster;

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds what already runs on this machine, for `rmq doctor`. */
+import { lookup } from "node:dns/promises";
 import { join, resolve } from "node:path";
 import { existsSync, readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { networkInterfaces } from "node:os";
+import { isLoopback } from "../../../base/net/hosts.ts";
 import { processOf } from "../../process/running.ts";
 import { brokerConfig } from "../../../requests/brokers.ts";
 import { Cluster } from "../../../admin/cluster.ts";
@@ -40,11 +42,10 @@ function accepts(port: number): Promise<boolean> {
  * @param cluster undefined to look only for `rmq standalone` in the current directory
  */
 export async function runningBrokerPairs(cluster: Cluster | undefined): Promise<string[]> {
-  const hosts = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
   // The cluster checks report unreachable servers.
   for (const broker of await cluster?.brokers().catch(() => []) ?? []) {
     const [, host, port] = /^\[?(.*?)\]?:(\d+)$/.exec(broker.address) ?? [];
-    if (!hosts.includes(host)) continue;
+    if (!await isThisMachine(host)) continue;
     const config = parseSettings(await brokerConfig(broker).catch(() => ""));
     // The store of a broker in a container is not visible here.
     if (!await isOpen(config.get("storePathRootDir"))) continue;
@@ -52,6 +53,13 @@ export async function runningBrokerPairs(cluster: Cluster | undefined): Promise<
     return [...paths, `listenPort=${port}`, `brokerIP1=${host}`];
   }
   return await isOpen("data") ? [`storePathRootDir=${resolve("data")}`] : [];
+}
+
+/** @param host a name or an IP address */
+async function isThisMachine(host: string): Promise<boolean> {
+  const own = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
+  const found = await lookup(host, { all: true }).catch(() => []);
+  return found.some(({ address }) => own.includes(address) || isLoopback(address));
 }
 
 async function isOpen(store: string | undefined): Promise<boolean> {
