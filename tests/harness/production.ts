@@ -53,7 +53,7 @@ export interface ProductionOptions {
   readonly proxySettings?: Settings;
 }
 
-/** Small files, and no election because the machine is busy. */
+/** Small files, and no election or timeout because the machine is busy. */
 const BROKER_SETTINGS: Settings = {
   mappedFileSizeCommitLog: 8_388_608,
   maxHashSlotNum: 5000,
@@ -61,6 +61,10 @@ const BROKER_SETTINGS: Settings = {
   diskSpaceWarningLevelRatio: 99,
   controllerHeartBeatTimeoutMills: 120_000,
   haMaxTimeSlaveNotCatchup: 120_000,
+  haHousekeepingInterval: 120_000,
+  accessLeaseTime: 120_000,
+  slaveTimeout: 60_000,
+  syncFlushTimeout: 60_000,
 };
 
 /** A user, with all that its commands and clients need to connect. */
@@ -87,6 +91,7 @@ export class Production {
   /** The addresses of the proxy's ports. */
   readonly proxy: { readonly grpc: string; readonly remoting: string };
   readonly #running = new Map<string, Process>();
+  readonly #cleanUps: (() => unknown)[] = [];
   readonly #cluster: Cluster;
   readonly #readiness: RunningCluster;
 
@@ -149,6 +154,10 @@ export class Production {
     return account;
   }
 
+  get controllers(): string[] {
+    return nameServerAddresses(this.site, "controller");
+  }
+
   /** The consoles' addresses, as `https://host:port`. */
   get consoles(): string[] {
     return nameServerAddresses(this.site, "console").map((address) => `https://${address}`);
@@ -198,7 +207,13 @@ export class Production {
     await this.#readiness.untilWhole();
   }
 
+  /** Has a client closed before the servers stop. */
+  defer(cleanUp: () => unknown): void {
+    this.#cleanUps.unshift(cleanUp);
+  }
+
   async stop(): Promise<void> {
+    await Promise.allSettled(this.#cleanUps.splice(0).map(async (cleanUp) => await cleanUp()));
     this.#cluster.close();
     // Brokers stop while their controllers still answer.
     for (const kind of ["proxy", "broker", "namesrv", "etcd"]) {
