@@ -95,6 +95,8 @@ describe("SimpleConsumer", () => {
       assert.deepEqual([await ackNext(consumer, 1), reported], [["during"], 1]);
     } finally {
       await other.stop();
+      // Otherwise later changes would miss it.
+      await new Rmq(place.nameServers).ok("broker", "forget", "broker-b", "--yes");
     }
   });
 
