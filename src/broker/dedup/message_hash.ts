@@ -4,14 +4,11 @@
  * unique key and body checksum. It works on bytes, so sends on the fast path and records of the log get it without a string.
  */
 import { Buffer } from "node:buffer";
-import { randomInt } from "node:crypto";
 import { DEDUP_KEY } from "../../protocol/dedup.ts";
 import { type DescribedProperties, itemStart, Property } from "../../protocol/message/properties.ts";
 import { KEY_SCOPE } from "./repeat_rule.ts";
 
 const ITEM_END = 2;
-/** Without it, a producer could choose keys that crowd another topic's entries out of their bucket. */
-const SEED = randomInt(2 ** 31);
 
 /** Finds one property in encoded properties. Horspool's search looks at about one byte in ten. */
 class PropertySearch {
@@ -49,8 +46,9 @@ const dedupKey = new PropertySearch(DEDUP_KEY);
 const uniqueKey = new PropertySearch(Property.UNIQ_KEY);
 const scopes = KEY_SCOPE.map((name) => new PropertySearch(name));
 
-export function topicHashOf(topic: string): number {
-  return hashOfText(SEED, topic);
+/** @param seed see `RecentMessages.seed` */
+export function topicHashOf(seed: number, topic: string): number {
+  return hashOfText(seed, topic);
 }
 
 /** @param properties holds the encoded properties from `start` to `end` @returns undefined without a key */

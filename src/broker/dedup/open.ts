@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Sends without duplicates: within a topic's `dedup.window`, a repeated send gets the first one's result. */
+import { join } from "node:path";
 import type { Timer } from "../../base/loop/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { type Family, gauge } from "../../base/metric_family.ts";
@@ -11,11 +12,14 @@ import { FastScreen, type FastStore } from "./fast_screen.ts";
 import { HeldSends } from "./held_sends.ts";
 import { RecentMessages } from "./recent_messages.ts";
 import { Repeats } from "./repeats.ts";
+import type { SavedTableOptions } from "./saved_table.ts";
 import { WindowFill } from "./window_fill.ts";
-import { Windows } from "./windows.ts";
+import { windowMsOf, Windows } from "./windows.ts";
 
-/** How often expired entries are dropped, and a member that is a slave reads the new part of its log. */
+/** How often expired entries are dropped, new ones saved, and a member that is a slave reads the new part of its log. */
 const ROUND_MS = 500;
+/** A round saves the table once the log has grown by more than this. */
+const MAX_UNSAVED_BYTES = 1 << 20;
 
 export interface Dedup {
   readonly repeats: Repeats;
@@ -63,17 +67,29 @@ export function openDedup(
 
 /** Keeps `windows` equal to the topics' attributes, and the table filled from the log. */
 function keepWindows(
-  { clock, isSlave, onStop }: BrokerContext,
+  context: BrokerContext,
   parts: { store: MessageStore; topics: Topics; recent: RecentMessages; windows: Windows; held: HeldSends },
 ): void {
   const { store, topics, recent, windows, held } = parts;
+  const { files, clock, settings, isSlave, onStop } = context;
+  const place = { files, directory: join(settings().storeDirectory, "rmq", "dedup"), log: store };
+  if (recent.table === undefined) loadTable(context, place, topics, recent);
   const fill = new WindowFill({ store, recent, windows, clock });
+  const save = (maxUnsavedBytes: number) => {
+    // A master's sends add their own entries.
+    const endOffset = isSlave || held.isHolding ? recent.coveredOffset : store.writtenOffset;
+    if (endOffset === undefined || windows.isEmpty || (isSlave && fill.isWider)) return;
+    const coverage = { seed: recent.seed, endOffset, windows: windows.saved };
+    if (!recent.saved.isBehind(coverage, maxUnsavedBytes)) return;
+    recent.saved.save(place, recent.table!, coverage, Math.floor(clock.nowMs() / 1000));
+  };
   let rounds: Timer | undefined;
   const update = (changed: Iterable<TopicConfig>, endOffset: number) => {
     windows.update(changed, (topic) => topics.has(topic), endOffset);
     if (windows.isEmpty) return;
     rounds ??= clock.every(ROUND_MS, () => {
       windows.dropExpired();
+      save(MAX_UNSAVED_BYTES);
       if (isSlave) void fill.catchUp();
     });
   };
@@ -84,6 +100,7 @@ function keepWindows(
   onStop(async () => {
     rounds?.cancel();
     held.stop();
+    save(0);
     if (!isSlave && !held.isHolding) {
       // A master's sends have added their own entries.
       recent.coveredOffset = store.maxPhysicalOffset;
@@ -91,6 +108,31 @@ function keepWindows(
     }
     await fill.stop();
   });
+}
+
+/** Takes the saved table if it has every window, and none of them shorter than it is now. */
+function loadTable(
+  { clock, settings }: BrokerContext,
+  place: SavedTableOptions,
+  topics: Topics,
+  recent: RecentMessages,
+): void {
+  const lengthsMs = new Map<string, number>();
+  for (const config of topics.table.values()) {
+    const lengthMs = windowMsOf(config);
+    if (lengthMs !== undefined) lengthsMs.set(config.topicName, lengthMs);
+  }
+  if (lengthsMs.size === 0) return;
+  recent.table = recent.newTable(settings().dedupMaxBytes);
+  const coverage = recent.saved.load(place, recent.table, Math.floor(clock.nowMs() / 1000), ({ windows }) => {
+    const savedMs = new Map(windows.map(([topic, lengthMs]) => [topic, lengthMs]));
+    return [...lengthsMs].every(([topic, lengthMs]) => lengthMs <= (savedMs.get(topic) ?? 0));
+  });
+  if (coverage === undefined) return;
+  recent.seed = coverage.seed;
+  recent.coveredOffset = coverage.endOffset;
+  recent.windowsMs = lengthsMs;
+  recent.sinceOffsets = new Map(coverage.windows.map(([topic, , sinceOffset]) => [topic, sinceOffset]));
 }
 
 function dedupMetrics(recent: RecentMessages): Family[] {

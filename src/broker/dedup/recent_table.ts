@@ -6,7 +6,10 @@
  * The table is far larger than the processor's caches, and nearly every hash is new. So a bucket also holds a
  * Bloom filter of its entries' hashes: most sends touch one cache line besides the end of the ring.
  */
+import { Buffer } from "node:buffer";
 
+/** A saved entry is a hash, an expiry time and an offset. */
+export const SAVED_ENTRY_BYTES = 16;
 /** An entry takes a hash, a link, an expiry time, an offset and a bucket. */
 const ENTRY_BYTES = 28;
 const FIELD_COUNT = 3;
@@ -30,6 +33,9 @@ export class RecentTable {
   readonly capacity: number;
   /** How many entries made room for newer ones before they had expired. */
   evictedCount = 0;
+  /** How many entries were ever added, and when the last of them expires. */
+  addedCount = 0;
+  latestExpirySeconds = 0;
   readonly #buckets: Int32Array;
   readonly #bucketsPerHash: number;
   readonly #fields: Uint32Array;
@@ -70,6 +76,32 @@ export class RecentTable {
     buckets[bucket + FILTER] = (isInUse ? buckets[bucket + FILTER] : 0) | filterBitsOf(hash);
     this.#nextNumber = this.#nextNumber + 1 | 0;
     this.#nextSlot = slot + 1 === this.capacity ? 0 : slot + 1;
+    this.addedCount++;
+    if (expirySeconds > this.latestExpirySeconds) this.latestExpirySeconds = expirySeconds;
+  }
+
+  /** Up to `maxCount` of the newest entries in their saved form, oldest first. */
+  newest(maxCount: number): Buffer {
+    const count = Math.min(maxCount, this.#count);
+    const bytes = Buffer.allocUnsafeSlow(count * SAVED_ENTRY_BYTES);
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    for (let age = count, at = 0; age > 0; age--, at += SAVED_ENTRY_BYTES) {
+      const slot = this.#slotAt(age);
+      view.setUint32(at, this.#fields[slot * FIELD_COUNT + HASH]);
+      view.setUint32(at + 4, this.#fields[slot * FIELD_COUNT + EXPIRY]);
+      view.setFloat64(at + 8, this.#offsets[slot]);
+    }
+    return bytes;
+  }
+
+  /** Adds the entries from `newest` that have not expired. */
+  addSaved(bytes: Buffer, nowSeconds: number): void {
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    for (let at = 0; at + SAVED_ENTRY_BYTES <= bytes.length; at += SAVED_ENTRY_BYTES) {
+      const expirySeconds = view.getUint32(at + 4);
+      if (expirySeconds < nowSeconds) continue;
+      this.add(view.getInt32(at), view.getFloat64(at + 8), expirySeconds, nowSeconds);
+    }
   }
 
   /** The offsets of the newest unexpired entries with this hash, newest first. */

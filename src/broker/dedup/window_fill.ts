@@ -12,6 +12,9 @@ import type { Windows } from "./windows.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
+/** Less of the log is read sooner than searched for the windows' start. */
+const SEARCHED_FROM_BYTES = 16 << 20;
+
 export interface FillOptions {
   store: ReadLog & Pick<MessageStore, "maxPhysicalOffset">;
   clock: Clock;
@@ -33,14 +36,18 @@ export class WindowFill {
     if (recent.coveredOffset !== undefined && recent.coveredOffset > store.maxPhysicalOffset) recent.forget();
   }
 
+  /** Whether a window is new, or longer than when the table was filled. */
+  get isWider(): boolean {
+    const { recent, windows } = this.#options;
+    return [...windows.lengthsMs].some(([topic, ms]) => ms > (recent.windowsMs.get(topic) ?? 0));
+  }
+
   /** Reads up to the end of the log as written now. Never rejects. @returns undefined if there is nothing to read */
   catchUp(): Promise<void> | undefined {
     if (this.#running !== undefined || this.#isStopped) return this.#running;
     const { store, recent, windows } = this.#options;
-    const { lengthsMs } = windows;
-    const isWider = [...lengthsMs].some(([topic, ms]) => ms > (recent.windowsMs.get(topic) ?? 0));
-    recent.windowsMs = lengthsMs;
-    if (isWider || windows.isEmpty) recent.forget();
+    if (this.isWider || windows.isEmpty) recent.forget();
+    recent.windowsMs = windows.lengthsMs;
     if (windows.isEmpty || (recent.coveredOffset ?? store.minPhysicalOffset) >= store.writtenOffset) return;
     this.#running = this.#read(store.writtenOffset).finally(() => {
       this.#running = undefined;
@@ -57,7 +64,11 @@ export class WindowFill {
     const { store, clock, recent } = this.#options;
     try {
       const longestMs = [...recent.windowsMs.values()].reduce((a, b) => Math.max(a, b));
-      recent.coveredOffset ??= offsetBefore(store, clock.nowMs() - longestMs);
+      // A saved table may be far older than the windows.
+      if (recent.coveredOffset === undefined || endOffset - recent.coveredOffset > SEARCHED_FROM_BYTES) {
+        const windowsStart = offsetBefore(store, clock.nowMs() - longestMs);
+        recent.coveredOffset = Math.max(recent.coveredOffset ?? 0, windowsStart);
+      }
       while (recent.coveredOffset < endOffset && !this.#isStopped) {
         recent.coveredOffset = await this.#reader.read(
           recent.coveredOffset,

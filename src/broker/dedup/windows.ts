@@ -13,6 +13,7 @@ import type { MessageDraft } from "../../store/types.ts";
 import { messageHashOf, recallHashOf, topicHashOf } from "./message_hash.ts";
 import type { RecentMessages } from "./recent_messages.ts";
 import { isWaitingTopic, recalledKeyOf } from "./repeat_rule.ts";
+import type { SavedWindow } from "./saved_table.ts";
 
 export interface Window {
   readonly topic: string;
@@ -20,6 +21,13 @@ export interface Window {
   readonly lengthMs: number;
   /** The end of the log when the window was set or lengthened. Recalls before it may have no entry. */
   readonly sinceOffset: number;
+}
+
+/** Undefined for a topic without a window. */
+export function windowMsOf({ topicName, attributes }: TopicConfig): number | undefined {
+  return attributes.size === 0 || !isUserTopic(topicName)
+    ? undefined
+    : dedupWindowMs(attributes.get(DEDUP_WINDOW));
 }
 
 export class Windows {
@@ -42,6 +50,13 @@ export class Windows {
     return new Map([...this.#byTopic].map(([topic, { lengthMs }]) => [topic, lengthMs]));
   }
 
+  get saved(): SavedWindow[] {
+    return Array.from(
+      this.#byTopic.values(),
+      ({ topic, lengthMs, sinceOffset }) => [topic, lengthMs, sinceOffset],
+    );
+  }
+
   /** The lengths of the windows whose messages and recalls all have entries. */
   get coveredLengthsMs(): Map<string, number> {
     return new Map([...this.lengthsMs].filter(([topic]) => this.of(topic)!.sinceOffset === 0));
@@ -53,21 +68,27 @@ export class Windows {
 
   /**
    * @param exists tells which topics were deleted
-   * @param endOffset the end of the log; 0 if the table is going to be filled from the log
+   * @param endOffset the end of the log; 0 if the table was loaded, or is going to be filled from the log
    */
   update(changed: Iterable<TopicConfig>, exists: (topic: string) => boolean, endOffset: number): void {
     for (const topic of this.#byTopic.keys()) if (!exists(topic)) this.#byTopic.delete(topic);
-    for (const { topicName: topic, attributes } of changed) {
-      const lengthMs = attributes.size === 0 ? undefined : dedupWindowMs(attributes.get(DEDUP_WINDOW));
-      if (lengthMs === undefined || !isUserTopic(topic)) {
+    for (const config of changed) {
+      const { topicName: topic } = config;
+      const lengthMs = windowMsOf(config);
+      if (lengthMs === undefined) {
         this.#byTopic.delete(topic);
         continue;
       }
       const before = this.#byTopic.get(topic);
       const sinceOffset = before !== undefined && before.lengthMs >= lengthMs
         ? before.sinceOffset
-        : endOffset;
-      this.#byTopic.set(topic, { topic, topicHash: topicHashOf(topic), lengthMs, sinceOffset });
+        : endOffset || (this.#recent.sinceOffsets.get(topic) ?? 0);
+      this.#byTopic.set(topic, {
+        topic,
+        topicHash: topicHashOf(this.#recent.seed, topic),
+        lengthMs,
+        sinceOffset,
+      });
     }
     if (!this.isEmpty) this.#recent.table ??= this.#recent.newTable(this.#maxBytes);
   }

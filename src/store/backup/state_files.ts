@@ -43,6 +43,8 @@ const RETRY_MS = 50;
 
 /** A table's `.bak` counts too, because a broker reads it when the table is missing. */
 export function isLocalFile(path: string): boolean {
+  // The cache of the dedup windows is large, and changes all the time.
+  if (path.startsWith("rmq/dedup/")) return true;
   return LOCAL_FILES.some((name) => path === `rmq/${name}` || path === `rmq/${name}.bak`);
 }
 

@@ -9,10 +9,11 @@ import { RemotingClient } from "../../../src/remoting/client.ts";
 import { newBrokerSet } from "../../harness/broker_set.ts";
 import { brokerTest, type ConfiguredBroker } from "../../harness/configured_broker.ts";
 import { STORE } from "../../harness/memory_broker.ts";
+import { MemoryFiles } from "../../harness/memory_files.ts";
 import { sendRequest } from "../../harness/requests.ts";
 import { eventually, turns, until } from "../../harness/until.ts";
 import { TIMEOUT_MS, withSet } from "../replication/controlled/set_steps.ts";
-import { bodiesIn, createTopic, keyed } from "./steps.ts";
+import { batch, bodiesIn, createTopic, keyed } from "./steps.ts";
 
 const timeout = TIMEOUT_MS;
 const ask = (broker: ConfiguredBroker, key: string, body = key) => broker.ask(sendRequest(keyed(key, body)));
@@ -79,10 +80,90 @@ brokerTest("after a kill, sends wait in order until several log files are read",
   assert.deepEqual((await bodiesIn(broker)).slice(1 + sizes.length), ["new 1", "new 2"]);
 });
 
+/** Enough for a round to save the table. */
+async function sendLarge(broker: ConfiguredBroker, ...keys: string[]) {
+  const answers = [];
+  for (const key of keys) {
+    answers.push((await ask(broker, key, "x".repeat(600_000))).fields);
+    await broker.pass(500);
+  }
+  return answers;
+}
+
+const SAVED = `${STORE}/rmq/dedup`;
+
+brokerTest("after a kill, only the log after the saved table is read", [], async (broker) => {
+  await createTopic(broker.admin);
+  const keys = ["a", "b", "c", "d", "e", "f"];
+  const firsts = await sendLarge(broker, ...keys);
+  await broker.stop();
+  await broker.start();
+  firsts.push(...await sendLarge(broker, "g", "h", "i"));
+  await kill(broker);
+  const fault = broker.files.fail({
+    operation: "read",
+    code: "EIO",
+    path: /commitlog\/0+$/,
+    times: Infinity,
+  });
+  assert.deepEqual(await sendLarge(broker, ...keys.slice(1), "g", "h", "i"), firsts.slice(1));
+  assert.equal(fault.hits, 0);
+});
+
+for (const position of [0, 40, 200, 400]) {
+  brokerTest(`a saved table that is damaged at byte ${position} loses no first try`, [], async (broker) => {
+    await createTopic(broker.admin);
+    const keys = ["a", "b", "c", "d", "e"];
+    const firsts = await sendLarge(broker, ...keys);
+    await broker.stop();
+    broker.files.damage(`${SAVED}/0`, position, Uint8Array.of(255, 255));
+    for (let start = 0; start < 2; start++) {
+      await broker.start();
+      assert.deepEqual(await sendLarge(broker, ...keys), firsts);
+      if (start === 0) await broker.stop();
+    }
+  });
+}
+
+brokerTest("a saved table of another log is not used", [], async (broker) => {
+  await createTopic(broker.admin);
+  await sendLarge(broker, "a", "b");
+  await broker.stop();
+  const other = broker.files.read(`${SAVED}/0`);
+  broker.files = new MemoryFiles({ nowMs: () => broker.clock.nowMs() });
+  await broker.start();
+  await createTopic(broker.admin);
+  const firsts = await sendLarge(broker, "c", "d", "e");
+  await broker.stop();
+  broker.files.replace(`${SAVED}/0`, other);
+  await broker.start();
+  assert.deepEqual(await sendLarge(broker, "c", "d", "e"), firsts);
+});
+
+brokerTest(
+  "the saved table stays in two files, which hold all that counts",
+  ["dedupMaxMemory=1048576"],
+  async (broker) => {
+    await createTopic(broker.admin);
+    const keysOf = (round: number) => Array.from({ length: 10_000 }, (_, index) => `${round}-${index}`);
+    const sendRound = (round: number) =>
+      broker.send(batch(...keysOf(round).map((key): [string, string] => [key, "x"])));
+    for (let round = 0; round < 10; round++) {
+      await sendRound(round);
+      await broker.pass(500);
+    }
+    assert.deepEqual(broker.files.list(SAVED).sort(), ["1", "2"]);
+    await kill(broker);
+    for (const round of [7, 8, 9]) await sendRound(round);
+    assert.equal((await ask(broker, "new")).fields!.queueOffset, "100000");
+  },
+);
+
 brokerTest("a damaged record hides no other first try", [], async (broker) => {
   await createTopic(broker.admin);
   for (const key of ["a", "b"]) await ask(broker, key);
   await broker.stop();
+  broker.files.remove(`${SAVED}/0`);
   broker.files.damage(`${STORE}/commitlog/${"0".repeat(20)}`, 4, new Uint8Array(4));
   await broker.start();
   assert.equal((await ask(broker, "b")).fields!.queueOffset, "1");
@@ -93,6 +174,7 @@ brokerTest("a log that can't be read costs the window, not the sends", [], async
   await createTopic(broker.admin);
   for (const key of ["a", "b", "c"]) await ask(broker, key, "x".repeat(700_000));
   await broker.stop();
+  broker.files.remove(`${SAVED}/0`);
   const fault = broker.files.fail({
     operation: "read",
     code: "EIO",
