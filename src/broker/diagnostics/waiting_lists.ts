@@ -8,6 +8,7 @@ import {
   type Whereabouts,
   type WhereaboutsList,
 } from "../../protocol/bodies/whereabouts.ts";
+import { javaHashCode } from "../../protocol/message/java_string.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
 import { DLQ_PREFIX, isDlqTopic } from "../../protocol/message/retry_topic.ts";
@@ -73,6 +74,8 @@ class Search {
   readonly #endMs: number;
   readonly #found: Whereabouts[] = [];
   #isCut = false;
+  /** The due time from which no message can get into the list. */
+  #latestMs = Infinity;
 
   constructor(diagnostics: Diagnostics, topic: string, maxCount: number) {
     this.#diagnostics = diagnostics;
@@ -112,35 +115,59 @@ class Search {
     }
   }
 
+  /** The wheel has its messages in the order of their due times. The others are in the order of their sends. */
   async #findTimed(): Promise<void> {
-    const diagnostics = this.#diagnostics;
-    const { store, timers } = diagnostics;
-    const deliveredMs = timers.deliveredUpToMs();
-    let latestMs = this.#keepSoonest();
-    const traces = this.#read(
-      TIMER_TOPIC,
-      store.maxOffset(TIMER_TOPIC, 0),
-      (at) => timers.nextPendingFrom(at),
-    );
-    for await (const trace of traces) {
-      const dueMs = dueMsOf(diagnostics, trace);
-      if (isRecall(trace) || dueMs <= deliveredMs || dueMs >= latestMs) continue;
-      const others = await tracesById(diagnostics, [TIMER_TOPIC], trace.messageId);
-      // A message that is due far ahead is stored again from time to time.
-      const isRolled = others.some((one) =>
-        rollsOf(one) > rollsOf(trace) && dueMsOf(diagnostics, one) === dueMs
-      );
-      const whereabouts = waitingWhereabouts(diagnostics, trace, others);
-      if (!isRolled && whereabouts.state === "scheduled") this.#found.push(whereabouts);
-      if (this.#found.length > 2 * this.#maxCount) latestMs = this.#keepSoonest();
+    const { store, timers } = this.#diagnostics;
+    const { wheelEndOffset } = timers;
+    const end = store.maxOffset(TIMER_TOPIC, 0);
+    this.#keepSoonest();
+    if (timers.nextPendingFrom(store.minOffset(TIMER_TOPIC, 0)) >= end) return;
+    await this.#findInWheel();
+    const nextFrom = (offset: number) => timers.nextPendingFrom(Math.max(offset, wheelEndOffset));
+    for await (const trace of this.#read(TIMER_TOPIC, end, nextFrom)) await this.#addTimed(trace);
+  }
+
+  async #findInWheel(): Promise<void> {
+    const { store, timers, clock, settings } = this.#diagnostics;
+    const topicHash = javaHashCode(this.#topic);
+    const { timerPrecisionMs } = settings();
+    for (const unit of timers.unitsInWheel()) {
+      if (unit !== undefined && unit.slotTimeMs + timerPrecisionMs >= this.#latestMs) return;
+      if (unit?.topicHash === topicHash) {
+        const record = await store.fetchMessage(unit.physicalOffset, unit.messageBytes);
+        if (record?.topic === TIMER_TOPIC) await this.#addTimed(traceOf(record));
+      }
+      if (!this.#slices.isOver) continue;
+      await this.#slices.pause();
+      if (clock.monotonicMs() > this.#endMs) {
+        this.#isCut = true;
+        return;
+      }
     }
   }
 
-  /** @returns the due time from which no message can get into the list */
-  #keepSoonest(): number {
-    const dropped = this.#found.sort((a, b) => a.dueMs! - b.dueMs!).splice(this.#maxCount);
-    this.#isCut ||= dropped.length > 0;
-    return dropped[0]?.dueMs ?? Infinity;
+  async #addTimed(trace: Trace): Promise<void> {
+    const diagnostics = this.#diagnostics;
+    const dueMs = dueMsOf(diagnostics, trace);
+    if (trace.origin !== this.#topic || isRecall(trace) || dueMs >= this.#latestMs) return;
+    if (dueMs <= diagnostics.timers.deliveredUpToMs()) return;
+    if (this.#found.some(({ place }) => place.physicalOffset === trace.physicalOffset)) return;
+    const others = await tracesById(diagnostics, [TIMER_TOPIC], trace.messageId);
+    // A message that is due far ahead is stored again from time to time.
+    const isRolled = others.some((one) =>
+      rollsOf(one) > rollsOf(trace) && dueMsOf(diagnostics, one) === dueMs
+    );
+    const whereabouts = waitingWhereabouts(diagnostics, trace, others);
+    if (isRolled || whereabouts.state !== "scheduled") return;
+    this.#found.push(whereabouts);
+    if (this.#found.length > this.#maxCount) this.#keepSoonest();
+  }
+
+  #keepSoonest(): void {
+    this.#found.sort((a, b) => a.dueMs! - b.dueMs! || a.place.physicalOffset - b.place.physicalOffset);
+    if (this.#found.splice(this.#maxCount).length === 0) return;
+    this.#isCut = true;
+    this.#latestMs = this.#found.at(-1)!.dueMs!;
   }
 
   /** The records of the wanted topic in a queue where messages wait. @param nextFrom skips what is done */

@@ -11,6 +11,7 @@ import type { BrokerSettings, TimerSettings } from "../../config/broker_settings
 import type { Files } from "../../store/files/files.ts";
 import { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { encodeTimerCheckpoint } from "../../store/timer/timer_checkpoint.ts";
+import type { TimerUnit } from "../../store/timer/timer_unit.ts";
 import { WHEEL_SLOTS } from "../../store/timer/timer_wheel.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import { isDeposed } from "../durability/put_outcome.ts";
@@ -198,6 +199,23 @@ export class Timers {
     return this.#wheel?.deliveredUpToMs() ?? this.#options.clock.nowMs();
   }
 
+  /** The messages of the timer topic before this offset are delivered, or among `unitsInWheel`. */
+  get wheelEndOffset(): number {
+    return this.#wheel?.pending.queueOffset ?? 0;
+  }
+
+  /** See `PendingTimers.units`. A message is never due before its slot. Empty on a slave. */
+  *unitsInWheel(): Generator<TimerUnit | undefined> {
+    const wheel = this.#wheel;
+    if (wheel === undefined) return;
+    const { clock, slotCount = WHEEL_SLOTS } = this.#options;
+    // The roll window is at most half of the wheel.
+    for (const unit of wheel.pending.units(clock.nowMs() + slotCount / 2 * wheel.pending.precisionMs)) {
+      yield unit;
+      if (wheel.isStopped) return;
+    }
+  }
+
   /** The first offset of the timer topic, from `queueOffset` on, whose message may not be delivered yet. */
   nextPendingFrom(queueOffset: number): number {
     const slotTimeMs = this.deliveredUpToMs() - this.#options.settings().timerPrecisionMs;
@@ -322,6 +340,10 @@ class RunningWheel {
       mayBegin: () => this.#mayDeliver(),
       rebuild: (problem) => this.#rebuild(problem),
     });
+  }
+
+  get isStopped(): boolean {
+    return this.#isStopped;
   }
 
   start(): void {

@@ -28,6 +28,7 @@ const EARLIEST_MS = Date.UTC(2014, 0);
 const MAX_DIRTY_SLOTS = 50_000;
 /** A timer log up to this size is replayed in full at startup; a longer one only after the checkpoint. */
 const MAX_COMPARED_BYTES = 4 << 20;
+const SLOTS_PER_STEP = 4096;
 const SNAPSHOT = /^timerwheel\.[0-9]+$/;
 
 export interface PendingTimersOptions {
@@ -269,6 +270,25 @@ export class PendingTimers {
   unit(position: number, slotTimeMs: number): TimerUnit | undefined {
     const unit = this.#log.read(position);
     return unit !== undefined && this.#momentOf(unit.slotTimeMs) === slotTimeMs ? unit : undefined;
+  }
+
+  /**
+   * The units of the undelivered slots before `beforeMs`, slot by slot. Between two steps, the files may change.
+   * Yields undefined in long stretches of empty slots, where a caller may pause. @throws I/O errors
+   */
+  *units(beforeMs: number): Generator<TimerUnit | undefined> {
+    for (let fromMs = this.#readTimeMs; fromMs < beforeMs;) {
+      const endMs = Math.min(beforeMs, fromMs + SLOTS_PER_STEP * this.precisionMs);
+      const timeMs = this.#wheel.next(fromMs, endMs);
+      fromMs = timeMs === undefined ? endMs : timeMs + this.precisionMs;
+      const slot = timeMs === undefined ? undefined : this.slot(timeMs);
+      if (slot === undefined) yield undefined;
+      for (let position = slot?.lastPosition ?? -1; slot !== undefined && position >= slot.firstPosition;) {
+        const unit = this.unit(position, slot.timeMs);
+        yield unit;
+        position = unit?.previousPosition ?? -1;
+      }
+    }
   }
 
   /** Positions before this one are deleted: their messages are gone. */
