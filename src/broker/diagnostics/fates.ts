@@ -13,7 +13,7 @@ import { OF_LETTERS } from "./dead_letters.ts";
 import { type Delivery, deliveryAt, isFilteredOut } from "./deliveries.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 import { memberPositions, type Position, positionOf } from "./positions.ts";
-import { placeOf, type Trace, tracesById } from "./records.ts";
+import { type CopySearch, placeOf, TIME_MARGIN_MS, type Trace, tracesById } from "./records.ts";
 import { dueMsOf } from "./waiting.ts";
 
 type Fate = Omit<GroupFate, "group">;
@@ -32,16 +32,17 @@ export function groupsOf({ offsets, clients, groups }: Diagnostics, message: Tra
 
 /**
  * @param subject the original, or a copy if the broker has no original
- * @param others the records with its id, in its topic and in those where messages wait
+ * @param others the records with its id in the topics where messages wait
  */
 export async function fateOf(
   diagnostics: Diagnostics,
   subject: Trace,
   group: string,
   others: readonly Trace[],
+  search: CopySearch,
 ): Promise<GroupFate> {
   if (diagnostics.clients.consumerGroup(group)?.isBroadcast) return { group, state: "unknown" };
-  const copies = await copiesOf(diagnostics, subject, group, others);
+  const copies = await copiesOf(diagnostics, subject, group, others, search);
   const last = copies.at(-1);
   if (last === undefined) return { group, ...fateInTopic(diagnostics, subject, group, false)! };
   // After a reset, the group gets the original again.
@@ -61,7 +62,13 @@ export async function fateOf(
 }
 
 /** In the order of the log, up to the next original with that id. */
-async function copiesOf(diagnostics: Diagnostics, subject: Trace, group: string, others: readonly Trace[]) {
+async function copiesOf(
+  diagnostics: Diagnostics,
+  subject: Trace,
+  group: string,
+  others: readonly Trace[],
+  search: CopySearch,
+) {
   const { origin, messageId, physicalOffset } = subject;
   const liteTopic = subject.propertyMap.get(Property.LITE_TOPIC);
   const topics = [
@@ -69,19 +76,17 @@ async function copiesOf(diagnostics: Diagnostics, subject: Trace, group: string,
     dlqTopicOf(group),
     ...liteTopic === undefined ? [] : [liteQueueOf(origin, liteTopic)],
   ];
-  const found = await tracesById(diagnostics, topics, messageId);
   const isOriginal = subject.group === undefined;
-  const [from, end] = isOriginal
-    ? [
-      physicalOffset,
-      others.find((one) => one.topic === origin && one.physicalOffset > physicalOffset)?.physicalOffset,
-    ]
-    : [0];
-  return [...found, ...others, ...isOriginal ? [] : [subject]]
-    .filter((one) =>
-      one.group === group && one.physicalOffset >= from && one.physicalOffset < (end ?? Infinity)
-    )
+  const from = isOriginal ? physicalOffset : 0;
+  const copies = [...await search.find(topics, messageId, from), ...others, ...isOriginal ? [] : [subject]]
+    .filter((one) => one.group === group && one.physicalOffset >= from)
     .sort((a, b) => a.physicalOffset - b.physicalOffset);
+  if (!isOriginal || copies.length === 0) return copies;
+  const range = { fromMs: subject.storedMs - TIME_MARGIN_MS, toMs: copies.at(-1)!.storedMs + TIME_MARGIN_MS };
+  const next = (await tracesById(diagnostics, [origin], messageId, range)).find((one) =>
+    one.physicalOffset > from
+  );
+  return copies.filter((one) => one.physicalOffset < (next?.physicalOffset ?? Infinity));
 }
 
 /** @returns undefined if the group has copies, and is done with the original */

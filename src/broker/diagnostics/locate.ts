@@ -18,7 +18,16 @@ import { isInternalTopic, isWaitingTopic, WAITING_TOPICS } from "../../protocol/
 import type { Request } from "../../remoting/request.ts";
 import { fateOf, groupsOf } from "./fates.ts";
 import type { Diagnostics } from "./diagnostics.ts";
-import { placeOf, type Trace, traceOf, tracesById, tracesByKey } from "./records.ts";
+import {
+  CopySearch,
+  placeOf,
+  type SearchRange,
+  TIME_MARGIN_MS,
+  type Trace,
+  traceOf,
+  tracesById,
+  tracesByKey,
+} from "./records.ts";
 import { isRecall, waitingWhereabouts } from "./waiting.ts";
 
 /** A later time can't be shown, and is as good as never. */
@@ -34,6 +43,7 @@ class Locating {
   readonly #request: Request;
   readonly #query: LocateRequest;
   readonly #slices: Slices;
+  readonly #copies: CopySearch;
   #isCut = false;
 
   constructor(diagnostics: Diagnostics, request: Request) {
@@ -41,6 +51,8 @@ class Locating {
     this.#request = request;
     this.#query = locateRequest.decode(request.fields);
     this.#slices = new Slices(diagnostics.clock);
+    const { key, physicalOffset } = this.#query;
+    this.#copies = new CopySearch(diagnostics, physicalOffset === undefined ? key : undefined);
   }
 
   async run(): Promise<WhereaboutsList> {
@@ -55,11 +67,7 @@ class Locating {
       : this.#recordAt(physicalOffset);
     const found = new Map<number, Whereabouts>();
     for (const hit of hits.sort((a, b) => b.physicalOffset - a.physicalOffset)) {
-      const others = await tracesById(
-        this.#diagnostics,
-        new Set([hit.origin, ...WAITING_TOPICS]),
-        hit.messageId,
-      );
+      const others = await this.#othersOf(hit);
       const subject = this.#subjectOf(hit, others);
       const key = (namesRecords ? hit : subject).physicalOffset;
       if (found.has(key)) continue;
@@ -71,6 +79,23 @@ class Locating {
       });
     }
     return { messages: [...found.values()].reverse(), isCut: this.#isCut };
+  }
+
+  /** The records with the id of `hit` in the topics where messages wait, and those that may be its original. */
+  async #othersOf(hit: Trace): Promise<Trace[]> {
+    const { origin, messageId, storedMs, physicalOffset } = hit;
+    const find = (topics: readonly string[], range?: SearchRange) =>
+      tracesById(this.#diagnostics, topics, messageId, range);
+    const waiting = await find(WAITING_TOPICS);
+    if (hit.group === undefined && hit.topic === origin) return waiting;
+    const near = hit.group === undefined
+      ? { fromMs: storedMs - TIME_MARGIN_MS }
+      : { toMs: storedMs + TIME_MARGIN_MS, maxFound: 1 };
+    let originals = await find([origin], near);
+    if (hit.group !== undefined && !originals.some((one) => one.physicalOffset < physicalOffset)) {
+      originals = await find([origin]);
+    }
+    return [...waiting, ...originals].sort((a, b) => a.physicalOffset - b.physicalOffset);
   }
 
   #recordAt(physicalOffset: number): Trace[] {
@@ -135,7 +160,7 @@ class Locating {
       .filter((group) => diagnostics.allows(this.#request, [onGroup(group, "Get", "Sub")]));
     const fates: GroupFate[] = [];
     for (const group of groups.slice(0, MAX_FATES)) {
-      fates.push(await fateOf(diagnostics, subject, group, others));
+      fates.push(await fateOf(diagnostics, subject, group, others, this.#copies));
       if (this.#slices.isOver) await this.#slices.pause();
     }
     const subscribers = owner === undefined ? await this.#mqttFatesOf(subject) : [];

@@ -39,14 +39,24 @@ export function placeOf({ topic, queueId, queueOffset, physicalOffset, storedMs 
   return { topic, queueId, queueOffset, physicalOffset, storedMs };
 }
 
+/** Widens a range of store times: the index has whole seconds, and clocks are corrected. */
+export const TIME_MARGIN_MS = 60_000;
+
+/** A range of store times, and how many of the newest records in it are wanted. */
+export interface SearchRange {
+  readonly fromMs?: number | undefined;
+  readonly toMs?: number | undefined;
+  readonly maxFound?: number;
+}
+
 /** The newest records of a topic that have this key or message id, oldest first. */
 export async function tracesByKey(
   { store, settings }: Diagnostics,
   topic: string,
   key: string,
-  { fromMs = 0, toMs = Number.MAX_SAFE_INTEGER } = {},
+  { fromMs = 0, toMs = Number.MAX_SAFE_INTEGER, maxFound = settings().indexQueryMaxCount }: SearchRange = {},
 ): Promise<Trace[]> {
-  const { records } = await store.queryByKey(topic, key, settings().indexQueryMaxCount, fromMs, toMs);
+  const { records } = await store.queryByKey(topic, key, maxFound, fromMs, toMs);
   // The index holds only hashes, and outlives a deleted topic.
   return decodeRecords(records).map(traceOf).filter((
     { messageId, propertyMap, queueId, queueOffset, physicalOffset },
@@ -62,11 +72,50 @@ export async function tracesById(
   diagnostics: Diagnostics,
   topics: Iterable<string>,
   id: string | undefined,
+  range?: SearchRange,
 ): Promise<Trace[]> {
   const traces: Trace[] = [];
   for (const topic of id === undefined ? [] : topics) {
     if (diagnostics.store.queueIdsOf(topic).length === 0) continue;
-    traces.push(...(await tracesByKey(diagnostics, topic, id!)).filter(({ messageId }) => messageId === id));
+    traces.push(
+      ...(await tracesByKey(diagnostics, topic, id!, range)).filter(({ messageId }) => messageId === id),
+    );
   }
   return traces.sort((a, b) => a.physicalOffset - b.physicalOffset);
+}
+
+/**
+ * Finds the copies of the messages that have one key. A search in a topic with a long retention reads from every
+ * segment. Copies have their original's keys, so one search by that key serves all hits.
+ */
+export class CopySearch {
+  readonly #diagnostics: Diagnostics;
+  readonly #key: string | undefined;
+  readonly #byTopic = new Map<string, Trace[]>();
+
+  constructor(diagnostics: Diagnostics, key: string | undefined) {
+    this.#diagnostics = diagnostics;
+    this.#key = key;
+  }
+
+  /** Like `tracesById`, but may leave out the records before `fromOffset` in the log. */
+  async find(topics: readonly string[], id: string | undefined, fromOffset: number): Promise<Trace[]> {
+    const traces: Trace[] = [];
+    for (const topic of topics) {
+      if (id === undefined || this.#diagnostics.store.queueIdsOf(topic).length === 0) continue;
+      const keyed = await this.#withKey(topic, fromOffset);
+      const found = keyed?.filter(({ messageId }) => messageId === id);
+      traces.push(...found ?? await tracesById(this.#diagnostics, [topic], id));
+    }
+    return traces;
+  }
+
+  /** Undefined if some from `fromOffset` on may be missing. */
+  async #withKey(topic: string, fromOffset: number): Promise<Trace[] | undefined> {
+    if (this.#key === undefined) return undefined;
+    const traces = this.#byTopic.get(topic) ?? await tracesByKey(this.#diagnostics, topic, this.#key);
+    this.#byTopic.set(topic, traces);
+    const isWhole = traces.length < this.#diagnostics.settings().indexQueryMaxCount;
+    return isWhole || traces[0].physicalOffset <= fromOffset ? traces : undefined;
+  }
 }
