@@ -13,16 +13,14 @@ import type { Cluster } from "../cluster.ts";
 import {
   batchesOf,
   failuresOf,
-  type Letter,
-  type LetterChoice,
   type LetterOutcome,
   requireLetters,
   requireSettleable,
-  selectLetters,
   settleBatch,
 } from "./dead_letters.ts";
 import { membershipOf } from "../groups/group_facts.ts";
 import { groupConfigs } from "../../requests/groups.ts";
+import { type Letter, type LetterChoice, selectLetters } from "./letter_selection.ts";
 import { plainBody } from "./message_body.ts";
 import { propertiesOf } from "./message_copy.ts";
 import { withProducer } from "./message_sending.ts";
@@ -51,9 +49,17 @@ interface Sent extends LetterOutcome {
 
 /** @throws Error if nothing matches, or the group would not receive the copies */
 export async function previewResend(cluster: Cluster, request: ResendRequest): Promise<Resend> {
-  const { group, isToTopic = false } = request;
   const letters = await selectLetters(cluster, request);
   await requireLetters(cluster, request, letters);
+  return await planResend(cluster, request, letters);
+}
+
+/** @throws Error if the group would not receive the copies */
+export async function planResend(
+  cluster: Cluster,
+  { group, isToTopic = false }: ResendRequest,
+  letters: readonly Letter[],
+): Promise<Resend> {
   const tracked = letters.filter(({ isTracked }) => isTracked);
   const targets = await requireSettleable(group, tracked, isToTopic ? "mark" : "resend");
   const sentFromHere = letters.filter(({ isTracked }) => isToTopic || !isTracked);

@@ -1,28 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Counts, reads and drops dead letters. One that was resent or dropped is *settled*, and does not count. */
-import {
-  MAX_LETTERS_SETTLED,
-  type SettledLetterList,
-  type SettledLetters,
-  settledLettersRequest,
-  settleRequest,
-  type SettleResult,
-} from "../../protocol/bodies/decisions.ts";
-import { Property } from "../../protocol/message/properties.ts";
-import { DLQ_PREFIX, dlqTopicOf, letterOriginOf } from "../../protocol/message/retry_topic.ts";
+/** Counts and drops dead letters. One that was resent or dropped is *settled*, and does not count. */
+import { MAX_LETTERS_SETTLED, settleRequest, type SettleResult } from "../../protocol/bodies/decisions.ts";
+import { DLQ_PREFIX, letterOriginOf } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
-import type { ReceivedMessage } from "../../requests/received_message.ts";
-import { askJson, tryJson } from "../../requests/ask.ts";
-import { type Broker, type BrokerChoice, type Cluster, requireMasters } from "../cluster.ts";
-import { pull } from "../../requests/messages.ts";
+import { askJson } from "../../requests/ask.ts";
+import { type BrokerChoice, type Cluster, requireMasters } from "../cluster.ts";
 import { matcher } from "../names.ts";
 import { describeError } from "../checks/sentences.ts";
 import { countTopics, topicExtras } from "../topics/topic_counts.ts";
-import { oneTopic, topicFacts, UnknownTopicError } from "../topics/topic_facts.ts";
-
-/** Roughly what the properties and fields of a decoded message take. */
-const LETTER_OVERHEAD_BYTES = 2048;
-const PULL_COUNT = 32;
+import { topicFacts } from "../topics/topic_facts.ts";
+import { idsOf, type Letter, type LetterChoice, selectLetters } from "./letter_selection.ts";
 
 /** The groups that have dead letters that are not settled, sorted by name. */
 export async function deadLetterGroups(
@@ -40,97 +27,6 @@ export async function deadLetterGroups(
   }).filter(({ messages }) => messages > 0);
 }
 
-/** What one broker knows about the settled letters of a group. */
-export class Settlements {
-  readonly #ranges: readonly SettledLetters[];
-
-  /** Undefined if the broker is Apache's or an older rmq, which keep none. */
-  static async of(broker: Broker, consumerGroup: string): Promise<Settlements | undefined> {
-    const fields = settledLettersRequest.encode({ consumerGroup });
-    const list = await tryJson<SettledLetterList>(broker, RequestCode.LIST_SETTLED_LETTERS, fields);
-    return list && new Settlements(list.ranges);
-  }
-
-  private constructor(ranges: readonly SettledLetters[]) {
-    this.#ranges = ranges;
-  }
-
-  at(queueId: number, offset: number): SettledLetters | undefined {
-    let [low, high] = [0, this.#ranges.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      const range = this.#ranges[middle];
-      if ((range.queueId - queueId || range.endOffset - 1 - offset) < 0) low = middle + 1;
-      else high = middle;
-    }
-    const range = this.#ranges[low];
-    return range?.queueId === queueId && range.startOffset <= offset ? range : undefined;
-  }
-
-  /** The first offset from `offset` on whose letter is not settled. */
-  nextOpen(queueId: number, offset: number): number {
-    let next = offset;
-    for (let range = this.at(queueId, next); range !== undefined; range = this.at(queueId, next)) {
-      next = range.endOffset;
-    }
-    return next;
-  }
-}
-
-export interface Letter {
-  readonly broker: Broker;
-  readonly message: ReceivedMessage;
-  /** Whether its broker can settle it. */
-  readonly isTracked: boolean;
-  readonly settled: Pick<SettledLetters, "action" | "timeMs"> | undefined;
-}
-
-/** Without IDs and times, selects all dead letters of the group that are not settled. */
-export interface LetterChoice {
-  readonly group: string;
-  /** If all letters with an id are settled, the id selects the last of them. */
-  readonly ids?: readonly string[];
-  readonly fromMs?: number | undefined;
-  readonly toMs?: number | undefined;
-  readonly includesSettled?: boolean;
-  /** Only so many, the oldest. */
-  readonly maxCount?: number;
-  /** Limits the memory that the selected letters take. */
-  readonly maxBytes?: number;
-}
-
-/** @returns the letters, oldest first @throws Error if they exceed `maxBytes` */
-export async function selectLetters(cluster: Cluster, choice: LetterChoice): Promise<Letter[]> {
-  const { group, ids = [], fromMs = 0, toMs = Infinity, maxCount = Infinity, maxBytes = Infinity } = choice;
-  const wanted = new Set(ids);
-  const isSelected = (message: ReceivedMessage) =>
-    (wanted.size === 0 || idsOf(message).some((id) => wanted.has(id))) &&
-    message.storeTimestampMs >= fromMs && message.storeTimestampMs < toMs;
-  const letters: Letter[] = [];
-  let bytes = 0;
-  for (const [broker, queueCount] of await letterQueues(cluster, group)) {
-    await cluster.attempt(broker, async () => {
-      const settlements = await Settlements.of(broker, group);
-      const skipped = choice.includesSettled || wanted.size > 0 ? undefined : settlements;
-      for (let queueId = 0; queueId < queueCount; queueId++) {
-        const endCount = letters.length + maxCount;
-        for await (const message of readQueue(broker, dlqTopicOf(group), queueId, skipped)) {
-          if (!isSelected(message)) continue;
-          bytes += message.body.length + LETTER_OVERHEAD_BYTES;
-          if (bytes > maxBytes || letters.length === endCount) break;
-          const settled = settlements?.at(queueId, message.queueOffset);
-          letters.push({ broker, message, isTracked: settlements !== undefined, settled });
-        }
-      }
-    });
-  }
-  if (bytes > maxBytes) {
-    throw new Error("too many dead letters at once; select a shorter time, or use `rmq dlq`.");
-  }
-  letters.sort((a, b) => a.message.storeTimestampMs - b.message.storeTimestampMs);
-  return (choice.includesSettled ? letters : withoutSuperseded(letters)).slice(0, maxCount);
-}
-
 export function noMatchingLetters(cluster: Cluster, group: string): string {
   return cluster.nothing(`${group} has no matching dead letters.`, `${group} has such dead letters`);
 }
@@ -144,45 +40,6 @@ export async function requireLetters(
   if (found.length === 0) throw new Error(noMatchingLetters(cluster, group));
   const foundIds = new Set(found.flatMap(({ message }) => idsOf(message)));
   if (ids.length === 0 || !ids.every((id) => foundIds.has(id))) await cluster.willChange({});
-}
-
-function idsOf({ messageId, properties }: ReceivedMessage): string[] {
-  return [messageId, properties.get(Property.ORIGIN_MESSAGE_ID) ?? messageId];
-}
-
-/** A message that dies again after a resend has several letters with one id. */
-function withoutSuperseded(letters: readonly Letter[]): Letter[] {
-  const chosen = new Map<string, Letter>();
-  for (const letter of letters) {
-    const known = chosen.get(letter.message.messageId);
-    if (known === undefined || known.settled !== undefined) chosen.set(letter.message.messageId, letter);
-  }
-  return letters.filter((letter) =>
-    letter.settled === undefined || chosen.get(letter.message.messageId) === letter
-  );
-}
-
-async function letterQueues(cluster: Cluster, group: string): Promise<[Broker, number][]> {
-  const { configs } = await oneTopic(cluster, dlqTopicOf(group), {}).catch((error) => {
-    if (!(error instanceof UnknownTopicError)) throw error;
-    throw new Error(cluster.nothing(`${group} has no dead letters.`, `${group} has dead letters`));
-  });
-  return configs.map(([broker, { readQueueNums }]) => [broker, readQueueNums]);
-}
-
-async function* readQueue(broker: Broker, topic: string, queueId: number, skipped: Settlements | undefined) {
-  for (let next = 0;;) {
-    const offset = skipped?.nextOpen(queueId, next) ?? next;
-    const { messages, nextOffset, maxOffset } = await pull(broker, {
-      topic,
-      queueId,
-      offset,
-      maxCount: PULL_COUNT,
-    });
-    yield* messages.filter(({ queueOffset }) => skipped?.at(queueId, queueOffset) === undefined);
-    if (nextOffset === offset || (nextOffset >= maxOffset && messages.length === 0)) return;
-    next = nextOffset;
-  }
 }
 
 export interface LetterOutcome {
@@ -256,9 +113,17 @@ export interface Drop {
 
 /** @throws Error if nothing matches, or a broker can't drop letters */
 export async function previewDrop(cluster: Cluster, choice: LetterChoice): Promise<Drop> {
-  const { group } = choice;
-  const letters = (await selectLetters(cluster, choice)).filter(({ settled }) => settled === undefined);
+  const letters = (await selectLetters(cluster, choice)).filter(isOpen);
   await requireLetters(cluster, choice, letters);
+  return await planDrop(choice.group, letters);
+}
+
+export function isOpen({ settled }: Letter): boolean {
+  return settled === undefined;
+}
+
+/** @param letters not settled @throws Error if a broker can't drop letters */
+export async function planDrop(group: string, letters: readonly Letter[]): Promise<Drop> {
   const apache = letters.find(({ isTracked }) => !isTracked)?.broker;
   if (apache !== undefined) {
     throw new Error(`${apache.name} is Apache's or an older rmq, and keeps dead letters until they expire.`);

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Makes, resends and drops dead letters. */
 import { applyResend, previewResend } from "../../admin/messages/dead_letter_resend.ts";
-import { applyDrop, type Letter, type LetterChoice, previewDrop } from "../../admin/messages/dead_letters.ts";
+import { applyDrop, previewDrop } from "../../admin/messages/dead_letters.ts";
+import type { Letter, LetterChoice } from "../../admin/messages/letter_selection.ts";
 import { applySkip, previewSkip, skipRemark } from "../../admin/groups/group_skip.ts";
 import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
 import { bodyPreview } from "../messages/row.tsx";

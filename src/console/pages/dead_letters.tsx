@@ -2,7 +2,7 @@
 /** @jsxRuntime automatic */
 /** @jsxImportSource hono/jsx */
 import type { Cluster } from "../../admin/cluster.ts";
-import { Settlements } from "../../admin/messages/dead_letters.ts";
+import { Settlements } from "../../admin/messages/letter_selection.ts";
 import type { Source } from "../../admin/messages/message_reading.ts";
 import type { Found } from "../../admin/messages/message_search.ts";
 import { FATE_NAMES } from "../../admin/messages/whereabouts_text.ts";

@@ -1,16 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 import { printable } from "../../../base/text/printable.ts";
 import { UsageError } from "../../../base/usage_error.ts";
-import { applyResend, previewResend } from "../../../admin/messages/dead_letter_resend.ts";
+import { applyResend, planResend } from "../../../admin/messages/dead_letter_resend.ts";
 import {
   applyDrop,
   deadLetterGroups,
+  isOpen,
+  noMatchingLetters,
+  planDrop,
+  requireLetters,
+} from "../../../admin/messages/dead_letters.ts";
+import {
   type Letter,
   type LetterChoice,
-  noMatchingLetters,
-  previewDrop,
+  PagedLetters,
   selectLetters,
-} from "../../../admin/messages/dead_letters.ts";
+} from "../../../admin/messages/letter_selection.ts";
+import { describeError } from "../../../admin/checks/sentences.ts";
 import { messageJson } from "../../../admin/messages/message_json.ts";
 import { Property } from "../../../protocol/message/properties.ts";
 import { DEAD_LETTER_CAUSE, letterOriginOf } from "../../../protocol/message/retry_topic.ts";
@@ -157,27 +163,44 @@ const resend = adminCommand({
   json: `{"group", "isDryRun", "resent": [{"messageId", "newMessageId", "topic"}],
  "failed": [{"messageId", "error"}], "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
-    const plan = await previewResend(cluster, { ...choiceOf(operands, given), isToTopic: given["to-topic"] });
-    const { group, targets } = plan;
-    const letters = counted(plan.letters.length, "dead letter");
-    const receivers = plan.isToTopic
-      ? `all groups of ${listed(new Set([...targets.values()].filter((one) => one !== undefined)))}`
-      : group;
+    const request = { ...choiceOf(operands, given), isToTopic: given["to-topic"] };
+    const { group } = request;
     const isDryRun = given["dry-run"];
-    if (isDryRun && out.isJson) {
-      const resent = plan.letters.map((one) => {
-        return { messageId: one.message.messageId, newMessageId: null, topic: targets.get(one) ?? null };
-      });
-      return await out.json({ group, isDryRun, resent, failed: [], failures: cluster.failures });
+    const selection = new PagedLetters(cluster, request);
+    const topics = new Set<string>();
+    // Only JSON names each letter.
+    const resent: { messageId: string; newMessageId: string | null; topic: string | null }[] = [];
+    for await (const page of selection.survey()) {
+      if (page === selection.first) await requireLetters(cluster, request, page);
+      const { targets } = await planResend(cluster, request, page);
+      for (const letter of page) {
+        const topic = targets.get(letter) ?? null;
+        if (topic !== null) topics.add(topic);
+        if (isDryRun && out.isJson) {
+          resent.push({ messageId: letter.message.messageId, newMessageId: null, topic });
+        }
+      }
     }
+    if (selection.count === 0) throw new Error(noMatchingLetters(cluster, group));
+    const letters = counted(selection.count, "dead letter");
+    const receivers = request.isToTopic ? `all groups of ${listed(topics)}` : group;
     if (isDryRun) {
-      await showLetters(out, group, plan.letters.slice(0, DEFAULT_LIMIT));
+      if (out.isJson) {
+        return await out.json({ group, isDryRun, resent, failed: [], failures: cluster.failures });
+      }
+      await showLetters(out, group, selection.first.slice(0, DEFAULT_LIMIT));
       return await out.line(`Would resend ${letters} to ${receivers}.`);
     }
     await confirm(surroundings, given.yes, `Resend ${letters} to ${receivers}`);
-    const { resent, failed } = await applyResend(cluster, plan);
+    let count = 0;
+    const failed = await changePages(selection, async (page) => {
+      const done = await applyResend(cluster, await planResend(cluster, request, page));
+      count += done.resent.length;
+      if (out.isJson) resent.push(...done.resent);
+      return done.failed;
+    });
     if (out.isJson) await out.json({ group, isDryRun, resent, failed, failures: cluster.failures });
-    else await out.line(`Resent ${resent.length} of ${letters} to ${receivers}.`);
+    else await out.line(`Resent ${count} of ${letters} to ${receivers}.`);
     return complainOf(failed, "resend", surroundings);
   },
 });
@@ -193,16 +216,51 @@ const drop = adminCommand({
   examples: [["dlq drop billing --to 2026-11-21", "Drop the dead letters from before that day"]],
   json: `{"group", "dropped": [ids], "failed": [{"messageId", "error"}], "failures"}`,
   async run({ cluster, given, operands, out, surroundings }) {
-    const plan = await previewDrop(cluster, choiceOf(operands, given));
-    const { group } = plan;
-    const letters = counted(plan.letters.length, "dead letter");
+    const choice = choiceOf(operands, given);
+    const { group } = choice;
+    const selection = new PagedLetters(cluster, choice);
+    let openCount = 0;
+    for await (const page of selection.survey()) {
+      const open = page.filter(isOpen);
+      if (openCount === 0) await requireLetters(cluster, choice, open);
+      await planDrop(group, open);
+      openCount += open.length;
+    }
+    if (openCount === 0) throw new Error(noMatchingLetters(cluster, group));
+    const letters = counted(openCount, "dead letter");
     await confirm(surroundings, given.yes, `Drop ${letters} of ${group}`);
-    const { dropped, failed } = await applyDrop(plan);
+    const dropped: string[] = [];
+    let count = 0;
+    const failed = await changePages(selection, async (page) => {
+      const done = await applyDrop({ group, letters: page.filter(isOpen) });
+      count += done.dropped.length;
+      if (out.isJson) dropped.push(...done.dropped);
+      return done.failed;
+    });
     if (out.isJson) await out.json({ group, dropped, failed, failures: cluster.failures });
-    else await out.line(`Dropped ${dropped.length} of ${letters} of ${group}.`);
+    else await out.line(`Dropped ${count} of ${letters} of ${group}.`);
     return complainOf(failed, "drop", surroundings);
   },
 });
+
+interface Failed {
+  readonly messageId: string;
+  readonly error: string;
+}
+
+/** A page that fails as a whole must not hide what was done before it. @returns the letters that have failed */
+async function changePages(
+  selection: PagedLetters,
+  change: (page: readonly Letter[]) => Promise<readonly Failed[]>,
+): Promise<Failed[]> {
+  const failed: Failed[] = [];
+  for await (const page of selection.again()) {
+    const allFailed = (error: unknown) =>
+      page.map(({ message: { messageId } }) => ({ messageId, error: describeError(error) }));
+    failed.push(...await change(page).catch(allFailed));
+  }
+  return failed;
+}
 
 /** @throws UsageError */
 function choiceOf(
@@ -218,7 +276,7 @@ function choiceOf(
 
 /** @returns the exit status, unless that is up to the cluster's failures */
 function complainOf(
-  failed: readonly { messageId: string; error: string }[],
+  failed: readonly Failed[],
   command: string,
   { complain }: Surroundings,
 ): number | undefined {
