@@ -16,6 +16,7 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { MessageIndex } from "../../../src/store/index/message_index.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { broker, identity, MemoryNameServer, topics } from "../../namesrv/memory_name_server.ts";
+import { SEARCH_JOBS } from "./search_jobs.ts";
 import { SHARING_JOBS } from "./sharing_jobs.ts";
 import { groupAt, QUEUES, type Site, topicAt } from "./site.ts";
 
@@ -300,4 +301,5 @@ export const JOBS: readonly Job[] = [
     },
   },
   ...SHARING_JOBS,
+  ...SEARCH_JOBS,
 ];

@@ -9,7 +9,7 @@ import { encodeJson } from "../../../src/protocol/java_json.ts";
 import type { Dispatch } from "../../../src/remoting/dispatch.ts";
 import type { Files, StoreFile } from "../../../src/store/files/files.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
-import { memoryBrokerConfig, NO_SLAVES } from "../../harness/memory_broker.ts";
+import { type MemoryBrokerConfig, memoryBrokerConfig, NO_SLAVES } from "../../harness/memory_broker.ts";
 import { bodyBytes, MemoryConnection } from "../../harness/memory_connection.ts";
 
 /** Work that does not depend on the machine. */
@@ -40,17 +40,28 @@ export class Site {
   readonly files: Files;
   readonly #encoded = new WeakSet<object>();
   readonly #stops: (() => unknown)[] = [];
+  #broker: { config: MemoryBrokerConfig; stop: () => unknown } | undefined;
 
   /** @param directory empty, or missing */
   constructor(files: Files, readonly directory: string) {
     this.files = counting(files, this.counts);
   }
 
-  /** Starts a broker. @returns a function that connects a client to it */
-  async startBroker(tables: Tables): Promise<() => AdminPeer> {
+  /** Starts a broker. @param pairs further keys @returns a function that connects a client to it */
+  startBroker(tables: Tables, pairs: readonly string[] = []): Promise<() => AdminPeer> {
     const store = join(this.directory, "store");
     this.#writeTables(join(store, "config"), tables);
-    const config = memoryBrokerConfig([`storePathRootDir=${store}`]);
+    return this.#start(memoryBrokerConfig([`storePathRootDir=${store}`, ...pairs]));
+  }
+
+  /** Stops the broker cleanly, and starts it again. */
+  async restartBroker(): Promise<() => AdminPeer> {
+    const { config, stop } = this.#broker!;
+    await this.#finish(stop);
+    return await this.#start(config);
+  }
+
+  async #start(config: MemoryBrokerConfig): Promise<() => AdminPeer> {
     let dispatch: Dispatch | undefined;
     const broker = await startBroker({
       settings: () => config.settings,
@@ -64,7 +75,8 @@ export class Site {
       },
       replicationNetwork: NO_SLAVES,
     });
-    this.onClose(() => broker.stop());
+    this.#broker = { config, stop: () => broker.stop() };
+    this.onClose(this.#broker.stop);
     return () => this.#connect(dispatch!, broker.address);
   }
 
@@ -73,12 +85,14 @@ export class Site {
   }
 
   async close(): Promise<void> {
-    for (const stop of this.#stops.reverse()) {
-      let isDone = false;
-      const stopping = Promise.resolve(stop()).finally(() => isDone = true);
-      for (; !isDone; await setImmediate()) this.clock.advance(1);
-      await stopping;
-    }
+    for (const stop of this.#stops.reverse()) await this.#finish(stop);
+  }
+
+  async #finish(stop: () => unknown): Promise<void> {
+    let isDone = false;
+    const stopping = Promise.resolve(stop()).finally(() => isDone = true);
+    for (; !isDone; await setImmediate()) this.clock.advance(1);
+    await stopping;
   }
 
   #connect(dispatch: Dispatch, address: string): AdminPeer {
@@ -149,6 +163,10 @@ function counting(files: Files, counts: Counts): Files {
       readAt(target, position) {
         counts.readBytes += target.length;
         return file.readAt(target, position);
+      },
+      readAtAsync(target, position) {
+        counts.readBytes += target.length;
+        return file.readAtAsync(target, position);
       },
     });
   return overridden(files, {

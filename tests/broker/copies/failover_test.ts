@@ -11,6 +11,7 @@ const PAIRS = [
   "controllerHeartBeatTimeoutMills=600000",
   "haMaxTimeSlaveNotCatchup=600000",
   "slaveTimeout=600000",
+  "flushDiskType=SYNC_FLUSH",
 ];
 
 test(

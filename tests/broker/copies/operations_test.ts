@@ -13,10 +13,10 @@ let a: Copies;
 let b: Copies;
 
 before(async () => {
-  const levels = "messageDelayLevel=1s 1h";
-  const first = await startTestCluster(levels);
+  const pairs = ["messageDelayLevel=1s 1h", "flushDiskType=SYNC_FLUSH"];
+  const first = await startTestCluster(...pairs);
   const nameServers = first.nameServer.address;
-  clusters = [first, await startTestCluster(levels, "brokerName=second", `namesrvAddr=${nameServers}`)];
+  clusters = [first, await startTestCluster(...pairs, "brokerName=second", `namesrvAddr=${nameServers}`)];
   [a, b] = clusters.map(({ broker }) => new Copies(nameServers, broker.address, broker.name));
 });
 
