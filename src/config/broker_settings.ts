@@ -89,6 +89,8 @@ export type TimerSettings = Pick<
 const MIN_LOG_INTERVAL_MS = 1000;
 /** Covers an unacknowledged message that shares its lease with no other. */
 const PENDING_MESSAGE_BYTES = 256;
+/** Covers a message that waits behind another of its key, and shares a lease with those after it. */
+const WAITING_MESSAGE_BYTES = 64;
 
 /** The settings that keys declare with `as`, plus those computed from several keys. */
 export function brokerSettings(values: BrokerValues) {
@@ -103,6 +105,7 @@ export function brokerSettings(values: BrokerValues) {
       values.maxPendingMessages,
       Math.floor(bytesFor.popPending / PENDING_MESSAGE_BYTES),
     ),
+    maxWaitingMessages: Math.floor(bytesFor.popWaiting / WAITING_MESSAGE_BYTES),
     ...logPathSettings(values),
     /** Port for the "VIP channel" of older clients; 0 if `listenPort` is 0. */
     vipListenPort: Math.max(listenPort - 2, 0),

@@ -76,6 +76,12 @@ export const LIMITS: readonly Limit[] = [
     source: ["broker/pop/cursors/cursors.ts", "MAX_UNDELIVERED_BYTES"],
   },
   {
+    what: "Messages of one queue that wait behind their message group, for one orderly group",
+    value: 100_000,
+    beyond: "Later messages of the queue wait too.",
+    source: ["broker/pop/pending_limits.ts", "MAX_WAITING_PER_QUEUE"],
+  },
+  {
     what: "Bytes of old messages that are being read from the disk",
     value: 33_554_432,
     beyond: "Further reads wait.",

@@ -48,6 +48,8 @@ export interface PopQuery {
   readonly isRenewed?: boolean;
   /** In the order of each message group; at Apache, of each queue. */
   readonly isOrderly?: boolean;
+  /** See `PopExtras`. */
+  readonly maxAttempts?: number;
 }
 
 /** The client that pops. In a broadcasting group, each has its own progress. */
@@ -123,6 +125,7 @@ export class PopApi {
       joinedTime: this.#receiver?.joinedMs,
       attemptId: undefined,
       renewed: query.isRenewed,
+      maxAttempts: Number.isSafeInteger(query.maxAttempts) ? query.maxAttempts : undefined,
     });
     const request = { code: RequestCode.POP_MESSAGE, fields: forBroker(query.brokerName, fields) };
     const response = await peer.request(request, query.waitMs + timeoutMs);

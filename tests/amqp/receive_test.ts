@@ -62,6 +62,27 @@ amqpTest(
   },
 );
 
+amqpTest(
+  "a crash in a transaction is blamed on the last message that it has received",
+  [],
+  async ({ admin, connect, raw, metricIs }) => {
+    await createGroup(admin, "JMS_q", { retryMaxTimes: 0 });
+    await connect().send("q", ...withBodies("earlier", "poison", "prefetched"));
+    const client = raw().begin();
+    await client.producer(0);
+    const state = inTransaction(await client.declare(0), ACCEPTED);
+    client.consumer(1, "q", 3);
+    for (let count = 0; count < 3; count++) await client.next("transfer");
+    client.write("disposition", { role: true, first: 0, last: 1, settled: true, state });
+    // The response to this shows that the disposition has arrived.
+    await client.declare(0);
+    client.socket.destroy();
+    await metricIs(3, "messages_out_total", { event: "failed" });
+    assert.deepEqual(await (await connect().receive("q")).bodies(2), ["earlier", "prefetched"]);
+    assert.deepEqual(await (await connect().receive("%DLQ%JMS_q")).bodies(1), ["poison"]);
+  },
+);
+
 amqpTest("a dead letter says why it is one, also in a group without retry queues", [], async (world) => {
   await createGroup(world.admin, "JMS_q", { retryQueueNums: 0, retryMaxTimes: 0 });
   const client = world.connect();

@@ -97,9 +97,9 @@ testDefects(withPops, {
   },
   "lets a message pass an earlier one of its key": {
     plant: () =>
-      plant(Selection.prototype, "offer", (offer) =>
-        function (this: Selection, offset, key, fresh) {
-          return offer.call(this, offset, key + offset, fresh);
+      plant(Selection.prototype, "offerNew", (offerNew) =>
+        function (this: Selection, offer, fresh) {
+          return offerNew.call(this, { ...offer, key: offer.key + offer.offset }, fresh);
         }),
     found: /a key is out of order/,
     firstSeed: 2,

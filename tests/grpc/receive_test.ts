@@ -230,7 +230,7 @@ grpcTest("a handle that can never work gets INVALID_RECEIPT_HANDLE", [], async (
 });
 
 grpcTest(
-  "a client that terminates leaves its group and returns its messages",
+  "a client that terminates leaves its group and returns its messages, at no attempt",
   [LONG_POLLS],
   async ({ admin, client, connect }) => {
     await createTopic(admin, "t");
@@ -254,7 +254,7 @@ grpcTest(
     assert.equal(await client.code("notifyClientTermination", { group: { name: "g" } }), "OK");
     assert.deepEqual(await waiting, []);
     assert.equal(await onlineGroup(admin, "g"), undefined);
-    assert.deepEqual((await connect().next("t", "g")).map(attemptOf), ["x 2"]);
+    assert.deepEqual((await connect().next("t", "g")).map(attemptOf), ["x 1"]);
   },
 );
 
@@ -285,7 +285,7 @@ grpcTest(
     await createTopic(admin, "t", "FIFO");
     await createGroup(admin, "g", { consumeMessageOrderly: true, retryMaxTimes: 0 });
     for (const body of ["a", "b"]) await client.send("t", body, { messageGroup: "order-1" });
-    await change(client, (await client.next("t", "g", { batchSize: 1 }))[0], 0);
+    await change(client, (await client.next("t", "g", { batchSize: 1, autoRenew: true }))[0], 0);
     const repeated = { batchSize: 1, attemptId: "same" };
     assert.deepEqual(await client.receive("t", "g", repeated), []);
     assert.deepEqual((await client.receive("t", "g", repeated)).map(attemptOf), ["b 1"]);

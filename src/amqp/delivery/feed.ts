@@ -5,6 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
+import { attemptAfterSilence, isLastAttempt } from "../../protocol/attempts.ts";
 import type { JmsReceipt } from "../../protocol/bodies/jms_commit.ts";
 import { retryDelayMs, type RetryPolicy } from "../../protocol/bodies/retry_policy.ts";
 import { type Context, MESSAGE_OVERHEAD_BYTES } from "../context.ts";
@@ -47,8 +48,8 @@ export const MAX_FETCH_COUNT = 32;
 export const MAX_WAITING = 5000;
 /** The share of `amqpMaxBufferedBytes` that the waiting messages of one feed may take. */
 const WAITING_SHARE = 1 / 8;
-/** The default `retryMaxTimes` of a group. */
-const MAX_RETRIES = 16;
+/** A group's default: one delivery and 16 retries. */
+const MAX_ATTEMPTS = 17;
 /**
  * For a group that has chosen none. A program that rolls back finds its message again at once, and 16 retries
  * outlast a restart of its database: they take a minute and a half.
@@ -70,7 +71,7 @@ export abstract class Feed {
   protected readonly held = new Set<UnsettledMessage>();
   /** In the order of their sequence, unless `#isSorted` is false. */
   protected waiting: UnsettledMessage[] = [];
-  protected maxRetries = MAX_RETRIES;
+  protected maxAttempts = MAX_ATTEMPTS;
   protected retryPolicy = DEFAULT_RETRY_POLICY;
   protected isClosed = false;
   /** Messages that the subscription leaves out are settled as they arrive. */
@@ -132,15 +133,17 @@ export abstract class Feed {
 
   /**
    * Applies a consumer's decision.
-   * @param mayGiveUp false if the message was probably not the cause of the failure
+   * @param isBlamed false if the connection was lost while the consumer worked on another message
    * @returns a promise that rejects if the decision could not be stored; the message is then redelivered
    */
-  settle(held: UnsettledMessage, outcome: Outcome, mayGiveUp = true): Promise<void> {
+  settle(held: UnsettledMessage, outcome: Outcome, isBlamed = true): Promise<void> {
     if (!this.held.has(held)) return DONE;
     const counts = this.context.counts.messagesOut;
     if (outcome === "failed") {
       counts.failed++;
-      held.failedCount++;
+      const attempt = held.failedCount + 1;
+      // A message that may have been seen is always marked as redelivered.
+      held.failedCount = isBlamed ? attempt : Math.max(1, attemptAfterSilence(attempt, this.maxAttempts) - 1);
     }
     const hasExpired = outcome !== "accepted" && isExpired(held.message, this.context.clock.nowMs());
     if (outcome === "accepted" || hasExpired) {
@@ -150,15 +153,15 @@ export abstract class Feed {
     if (outcome === "rejected" || (this.isExclusive && held.barred !== undefined)) {
       return this.#finish(held, this.giveUp(held, held.rejection ?? "the consumer rejected it"));
     }
-    if (outcome === "failed" && mayGiveUp && held.failedCount > this.maxRetries) {
-      const limit = `the group allows ${this.maxRetries} retries (retryMaxTimes)`;
+    if (outcome === "failed" && isBlamed && isLastAttempt(held.failedCount, this.maxAttempts)) {
+      const limit = `the group allows ${this.maxAttempts - 1} retries (retryMaxTimes)`;
       return this.#finish(held, this.giveUp(held, `delivery ${held.failedCount} failed, and ${limit}`));
     }
     if (!this.isHolding(held)) return this.#finish(held, DONE);
     this.#isSorted = false;
     this.#enqueue(
       held,
-      outcome === "failed" && mayGiveUp ? retryDelayMs(this.retryPolicy, held.failedCount) : 0,
+      outcome === "failed" && isBlamed ? retryDelayMs(this.retryPolicy, held.failedCount) : 0,
     );
     this.dispatchSoon();
     return DONE;

@@ -8,6 +8,7 @@
 import { consumerHeartbeat, HEARTBEAT_MS, unregisterConsumerRequest } from "../../requests/heartbeats.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { subscriptionOf } from "../../requests/subscription.ts";
+import { maxAttemptsOf } from "../../protocol/attempts.ts";
 import type { JmsReceipt } from "../../protocol/bodies/jms_commit.ts";
 import { type JmsHolder, placeKeyOf } from "../../protocol/bodies/jms_holders.ts";
 import { retryPolicyOf } from "../../protocol/bodies/retry_policy.ts";
@@ -186,7 +187,7 @@ export class GroupFeed extends Feed {
   }
 
   #follow(config: GroupConfig): void {
-    this.maxRetries = config.retryMaxTimes;
+    this.maxAttempts = maxAttemptsOf(config);
     this.retryPolicy = retryPolicyOf(config) ?? DEFAULT_RETRY_POLICY;
   }
 

@@ -44,6 +44,8 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
   /** Delivery ids, oldest first. */
   readonly #unsettled = new Set<number>();
   #unsettledBytes = 0;
+  /** The client settles in transactions, which get each message before the application does. */
+  #isTransacted = false;
   /** The drain that the peer waits for. */
   #drain: { readonly deliveryCount: number; isSearching: boolean } | undefined;
   /** Set while the broker checks the right on the topic of a dead letter or delays for a quota, or until the next turn. */
@@ -117,7 +119,8 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
     return false;
   }
 
-  onSettled(deliveryId: number, { byteCount, feed }: UnsettledMessage): void {
+  onSettled(deliveryId: number, { byteCount, feed }: UnsettledMessage, isTransacted: boolean): void {
+    this.#isTransacted = isTransacted;
     this.#unsettled.delete(deliveryId);
     this.#unsettledBytes -= byteCount;
     feed.dispatchSoon();
@@ -181,12 +184,15 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
 
   /**
    * A client that closes in order has reported the messages that it had begun to process, and the rest were only
-   * prefetched. After a lost connection any may have been seen, but only the oldest can be blamed for a crash.
+   * prefetched. After a lost connection any may have been seen, but only the oldest can be blamed for a crash,
+   * unless a transaction has the one that the application was working on.
    */
   protected async release(isOrderly: boolean, isFinal: boolean): Promise<void> {
     [...this.#unsettled].forEach((id, at) => {
       const held = this.session.takeUnsettled(id);
-      this.session.track(held.feed.settle(held, isOrderly ? "released" : "failed", at === 0));
+      this.session.track(
+        held.feed.settle(held, isOrderly ? "released" : "failed", at === 0 && !this.#isTransacted),
+      );
     });
     totalSelectorLength -= this.#selectorLength;
     this.#releaseSelector?.();

@@ -15,10 +15,10 @@ export class CoordinatorLink extends ReceivingLink {
   }
 
   /** Rolls back the open transactions, after a commit that has already arrived. */
-  protected override async release(): Promise<void> {
+  protected override async release(isOrderly = true): Promise<void> {
     super.release();
     const { intake, transactions } = this.session.connection;
-    await intake.inOrder(undefined, async () => ({ stored: transactions.abandon(this) }));
+    await intake.inOrder(undefined, async () => ({ stored: transactions.abandon(this, !isOrderly) }));
   }
 
   protected onDelivery(delivery: Delivery): void {

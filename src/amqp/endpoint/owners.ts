@@ -59,7 +59,7 @@ export interface OwningSession {
 /** A link on which the broker sends, as far as its session tracks its deliveries. */
 export interface DeliveringLink {
   readonly handle: number;
-  onSettled(deliveryId: number, held: UnsettledMessage): void;
+  onSettled(deliveryId: number, held: UnsettledMessage, isTransacted: boolean): void;
   /** Keeps the message from this link. */
   bar(held: UnsettledMessage): void;
   /** Closes the link with the error. */

@@ -273,7 +273,7 @@ export class Session implements OwningSession {
       const { link, held } = this.#unsettled.get(id) ?? {};
       if (link === undefined || held === undefined) continue;
       this.#unsettled.delete(id);
-      link.onSettled(id, held);
+      link.onSettled(id, held, transactionId !== undefined);
       if (isUndeliverableHere) link.bar(held);
       held.rejection = rejection ? `the consumer rejected it: ${rejection}` : undefined;
       const stored = transactionId === undefined

@@ -99,14 +99,17 @@ export class Transactions {
     free(this.#context, transaction);
   }
 
-  /** @throws InDoubtError, or another AmqpError if nothing of the transaction is stored */
-  async discharge(id: string, isCommit: boolean): Promise<void> {
+  /**
+   * @param isLost the connection was lost, so the client has not asked for the rollback
+   * @throws InDoubtError, or another AmqpError if nothing of the transaction is stored
+   */
+  async discharge(id: string, isCommit: boolean, isLost = false): Promise<void> {
     const transaction = this.#require(id);
     this.#open.delete(id);
     transaction.onEnd?.();
     const counts = this.#context.counts.transactions;
     try {
-      if (!isCommit) return await this.#rollBack(transaction);
+      if (!isCommit) return await this.#rollBack(transaction, "rolled_back", isLost);
       await this.#commit(transaction);
       counts.committed++;
     } catch (error) {
@@ -124,9 +127,9 @@ export class Transactions {
   }
 
   /** Rolls back the transactions of a coordinator link that has ended. */
-  async abandon(coordinator: object): Promise<void> {
+  async abandon(coordinator: object, isLost: boolean): Promise<void> {
     const own = [...this.#open].filter(([, transaction]) => transaction.coordinator === coordinator);
-    await Promise.all(own.map(([id]) => this.discharge(id, false)));
+    await Promise.all(own.map(([id]) => this.discharge(id, false, isLost)));
   }
 
   async #commit({ problem, sends, retirements, arriving }: Transaction): Promise<void> {
@@ -140,14 +143,19 @@ export class Transactions {
     await commit(this.#context, sends, retirements);
   }
 
-  /** Messages that are already settled stay so. */
+  /** Messages that are already settled stay so. A crash is blamed on the last that the transaction has received. */
   async #rollBack(
     { sends, retirements }: Transaction,
-    outcome: "rolled_back" | "in_doubt" = "rolled_back",
+    outcome: "rolled_back" | "in_doubt",
+    isLost = false,
   ): Promise<void> {
     // A session always has a transaction open, which is rolled back when it closes.
     if (sends.length + retirements.length > 0) this.#context.counts.transactions[outcome]++;
-    await Promise.allSettled(retirements.map(([held]) => held.feed.settle(held, "failed")));
+    await Promise.allSettled(
+      retirements.map(([held], at) =>
+        held.feed.settle(held, "failed", !isLost || at === retirements.length - 1)
+      ),
+    );
   }
 
   #require(id: string): Transaction {

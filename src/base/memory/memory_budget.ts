@@ -18,7 +18,9 @@ const SHARES = {
   /** Counts twice: for the gRPC sends that a member of a controlled set passes to its master, and to any master. */
   forwardedSends: 1 / 48,
   /** Popped messages that are not acknowledged. */
-  popPending: 3 / 32,
+  popPending: 1 / 16,
+  /** Messages of orderly groups that wait behind another of their message group. */
+  popWaiting: 1 / 32,
   /** Counts twice: for JMS messages that are not stored or committed yet, and for unacknowledged ones. */
   jmsEachWay: 1 / 16,
   /** Sessions, subscriptions and ordinary wills. */

@@ -8,7 +8,7 @@ import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import type { Subscription } from "../filter/subscription.ts";
-import { attemptsAfter, dueMsOf, type Holder, type Lease, NO_TOKEN } from "../pop/cursors/cursor.ts";
+import { attemptsAfter, dueMsOf, type Holder, type Lease, NO_TOKEN } from "../pop/cursors/lease.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 import type { Position } from "./positions.ts";
 

@@ -8,7 +8,7 @@ import { Property } from "../../protocol/message/properties.ts";
 import { DEAD_LETTER_CAUSE, dlqTopicOf, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { isWaitingTopic } from "../../protocol/topic_rules.ts";
-import { NO_KEY } from "../pop/cursors/cursor.ts";
+import { NO_KEY } from "../pop/cursors/lease.ts";
 import { OF_LETTERS } from "./dead_letters.ts";
 import { type Delivery, deliveryAt, isFilteredOut } from "./deliveries.ts";
 import type { Diagnostics } from "./diagnostics.ts";

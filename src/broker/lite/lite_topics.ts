@@ -47,6 +47,10 @@ export class LiteTopics {
       if (parseLiteQueue(queue) === undefined) return;
       if (!pop.isBlocked(queue, group, 0)) this.#offerTo(group, queue);
     });
+    pop.onTrialEnded((name) => {
+      const group = this.subscribers.group(name);
+      if (group !== undefined) void this.offerAll(group);
+    });
     this.#timers.push(
       clock.every(settings().liteCheckIntervalMs, () => void this.#check()),
       clock.every(settings().liteExpiryIntervalMs, () => void this.#expiry.sweep()),

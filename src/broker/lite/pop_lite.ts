@@ -8,12 +8,12 @@ import { CURSOR_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { isCongested } from "../../remoting/connection.ts";
 import { allowedCount, type Call, resume } from "../call.ts";
-import { holderOf, leaseMsOf } from "../pop/cursors/cursor.ts";
+import { holderOf, leaseMsOf } from "../pop/cursors/lease.ts";
 import { deliverWhenStored } from "../pop/deliver.ts";
 import { type HeldPop, holdTimes } from "../pop/hold.ts";
 import type { PopResult } from "../pop/pop_message.ts";
-import { requirePopTarget, requireReadableBroker } from "../pop/pop_target.ts";
-import { MAX_POP_BYTES, Popped, type PopQuery } from "../pop/reader.ts";
+import { requirePopTarget, requireReadableBroker, statedLimitOf } from "../pop/pop_target.ts";
+import { Popped, type PopQuery } from "../pop/popped.ts";
 import { invalid, type LiteTopics } from "./lite_topics.ts";
 import { lineKeyOf, type PopWaitList, type Subscriber } from "./subscribers.ts";
 
@@ -98,6 +98,7 @@ class LitePop implements HeldPop {
       orderCountInfo: popped.attempts.join(";"),
     };
     if (popped.messageCount === 0) return this.#call.answer(result);
+    pop.lone.note(query, popped);
     deliverWhenStored(pop.cursors, query, popped, this.#call, result);
   }
 
@@ -129,6 +130,7 @@ class LitePop implements HeldPop {
       isRenewed: this.#request.renewed ?? false,
       popTimeMs: this.#lite.options.pop.cursors.newToken(),
       holder: holderOf(this.connection.remote, this.#request.clientId, this.#request.renewed),
+      maxAttempts: statedLimitOf(this.#lite.options, this.#request),
     };
   }
 
@@ -146,7 +148,7 @@ class LitePop implements HeldPop {
     const taken: string[] = [];
     const again: string[] = [];
     for (const queue of line.ready) {
-      if (popped.messageCount >= query.maxCount || popped.byteCount >= MAX_POP_BYTES) break;
+      if (popped.roomFor(query) <= 0) break;
       line.ready.delete(queue);
       // The attempt id would let this pop take its own batch twice.
       if (this.#lite.children.frozen.has(queue) || taken.includes(queue)) continue;

@@ -9,6 +9,7 @@ import type { PoppedBatch } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import { ackRequest, batchAckExtras, type LeaseExtras, withExtras } from "../../protocol/headers/pop.ts";
+import { parseLiteQueue } from "../../protocol/lite.ts";
 import {
   type AnyReceipt,
   checkPointOf,
@@ -25,7 +26,7 @@ import type { MessageStore } from "../../store/message_store.ts";
 import { type Call, encodeSuccess, handlerOf, type Operation, RequestCall } from "../call.ts";
 import { asResponseError, mapStoreErrors } from "../durability/put_outcome.ts";
 import type { PopConsumption } from "./consumption.ts";
-import { NO_TOKEN } from "./cursors/cursor.ts";
+import { NO_KEY, NO_TOKEN } from "./cursors/lease.ts";
 import { requireAckTarget } from "./pop_target.ts";
 
 export interface PopAckOptions {
@@ -75,6 +76,10 @@ export function ack(options: PopAckOptions, message: AckRequest, call: Call<void
   if (typeof extraInfo !== "string") requireAckTarget(options, topic, queueId);
   const minOffset = store.minOffset(topic, queueId);
   const maxOffset = store.maxOffset(topic, queueId);
+  // An ordered message that expires is finished even while a consumer has it, so that its key goes on.
+  if (offset < minOffset && isOfCursor(reviveQueueId) && pop.cursors.find(topic, group, queueId)?.isOrdered) {
+    return answerWhenFinal(options, call);
+  }
   if (offset < minOffset || offset > maxOffset) {
     throw new ResponseError(
       ResponseCode.NO_MESSAGE,
@@ -190,6 +195,8 @@ function finishCurrent(
   const cursor = pop.cursors.find(topic, group, queueId);
   const lease = cursor?.pending.get(offset);
   if (lease?.token !== popTimeMs || popTimeMs === NO_TOKEN) return false;
+  const isEarly = cursor!.isOrdered && lease.key === NO_KEY && offset > cursor!.floor;
+  if (isEarly && parseLiteQueue(topic) === undefined) cursor!.noteEarlyAck(offset, lease);
   pop.acknowledge(cursor!, offset, lease);
   return true;
 }

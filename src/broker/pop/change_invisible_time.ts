@@ -24,7 +24,7 @@ import type { Handler } from "../../remoting/request.ts";
 import { type Call, handlerOf, type Operation } from "../call.ts";
 import { asResponseError, mapStoreErrors } from "../durability/put_outcome.ts";
 import { isHeld, type PopAckOptions, whenLogged } from "./ack_message.ts";
-import { leaseMsOf, NO_TOKEN } from "./cursors/cursor.ts";
+import { leaseMsOf, NO_TOKEN } from "./cursors/lease.ts";
 import { requireAckTarget } from "./pop_target.ts";
 
 /** The parts of the new receipt that differ from the old one. */
@@ -61,12 +61,13 @@ export function changeInvisibleTime(
 }
 
 function changeLease(
-  { pop: { cursors, members }, clock }: PopAckOptions,
+  { pop, clock }: PopAckOptions,
   { topic, consumerGroup, queueId, offset, invisibleTime, suspend, renewal, receiver }:
     ChangeInvisibleTimeRequest,
   { popTimeMs, reviveQueueId }: CheckPointName,
   call: Call<InvisibleTimeResult>,
 ): void {
+  const { cursors, members } = pop;
   cursors.requireWritable();
   const group = members.nameFor(consumerGroup, topic, receiver);
   const cursor = cursors.find(topic, group, queueId);
@@ -86,13 +87,17 @@ function changeLease(
     if (isFinished) return call.answer({ ...result, popTime: 0, invisibleTime: 0 });
     throw new ResponseError(ResponseCode.NO_MESSAGE, "its message was acknowledged, or its lease has ended");
   }
+  // A consumer whose leases are renewed has no other reason to change one. Any other may just want more time.
+  const isReport = lease.renewalMs > 0 && !renewal;
   cursors.change(cursor, offset, {
     ...lease,
     dueMs: clock.monotonicMs() + leaseMs,
     isSuspended: suspend ?? false,
     renewalMs: renewal ? leaseMs : 0,
     inherited: undefined,
+    awaitsReport: lease.awaitsReport === true && !isReport,
   });
+  if (isReport) pop.onAnswered(cursor, lease);
   cursors.whenStored(true, (error) => error === undefined ? call.answer(result) : call.fail(error));
 }
 

@@ -10,7 +10,9 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { orderTableFromJson, type QueueOrder } from "../../protocol/bodies/order_info.ts";
-import { groupOfName } from "../../protocol/broadcast.ts";
+import { clientIdOfName, groupOfName } from "../../protocol/broadcast.ts";
+import { parentOrSelf } from "../../protocol/lite.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Files } from "../../store/files/files.ts";
@@ -28,12 +30,15 @@ import type { Statistics } from "../stats/statistics.ts";
 import type { Topics } from "../topics/topics.ts";
 import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import { Members, type MembersOptions } from "./broadcast/members.ts";
-import { type Cursor, type GroupQueue, type Lease, NO_KEY } from "./cursors/cursor.ts";
+import type { Cursor, GroupQueue } from "./cursors/cursor.ts";
+import { type Lease, NO_KEY } from "./cursors/lease.ts";
 import { Cursors } from "./cursors/cursors.ts";
 import { Deadlines } from "./cursors/deadlines.ts";
 import { adoptOrderedPops } from "./apache/order_file.ts";
 import { GroupStarts, type GroupStartsOptions } from "./group_starts.ts";
 import { PopHold } from "./hold.ts";
+import { LoneDeliveries } from "./lone_deliveries.ts";
+import { appendDeadLetter } from "../send/send_back.ts";
 import { PopCounts } from "./pop_counts.ts";
 import { PopReader } from "./reader.ts";
 import type { RemoteMessages } from "./apache/remote_messages.ts";
@@ -104,6 +109,7 @@ export class PopConsumption {
   readonly counts = new PopCounts();
   readonly reviveLog: ReviveLog;
   readonly reader: PopReader;
+  readonly lone: LoneDeliveries;
   readonly revive: Revive;
   readonly retries: Retries;
   readonly durability: Pick<Durability, "when">;
@@ -115,6 +121,7 @@ export class PopConsumption {
   #reviveTopic: string;
   #options: PopConsumptionOptions;
   #isPaused = false;
+  #onTrialEnded: ((group: string) => void) | undefined;
   #onQueueFree: ((topic: string, group: string) => void) | undefined;
 
   /** @throws ConfigFileError */
@@ -190,8 +197,12 @@ export class PopConsumption {
       store,
       cursors,
       retries,
+      storeDeadLetter: options.isSlave
+        ? undefined
+        : (cursor, record) => this.#storeDeadLetter(cursor, record),
       onEnded: (cursor) => this.#onEnded(cursor),
     });
+    this.lone = new LoneDeliveries(cursors, clock);
     this.reader = new PopReader({
       store,
       offsets: options.offsets,
@@ -200,6 +211,7 @@ export class PopConsumption {
       settings,
       cursors,
       retries,
+      lone: this.lone,
       counts,
       brokerName,
       leavesOffsets: () => storesRemotely && !settings().slaveChecksOffsets,
@@ -261,15 +273,43 @@ export class PopConsumption {
   }
 
   /** Finishes a pending message, and wakes the pops that it has held up. */
-  acknowledge(cursor: Cursor, offset: number, { inherited, renewalMs, key }: Lease): void {
+  acknowledge(cursor: Cursor, offset: number, lease: Lease): void {
+    const { inherited, renewalMs, key } = lease;
     const { topic, group, queueId } = cursor;
     const wasFull = this.reader.isFull(cursor);
     this.cursors.finish(cursor, offset);
     this.counts.onAcknowledged(topic, group);
     // The client is working through the messages that it got before the restart.
     if (inherited !== undefined) inherited.untilMs = this.#options.clock.monotonicMs() + renewalMs;
-    const isFree = cursor.isOrdered && (key !== NO_KEY || !this.isBlocked(topic, group, queueId));
+    const isFree = cursor.isOrdered &&
+      (key === NO_KEY ? !this.isBlocked(topic, group, queueId) : !cursor.lines?.ofKey(key)?.runningCount);
     if (isFree || (wasFull && !this.reader.isFull(cursor))) this.wakeAt(topic, group, queueId);
+    this.onAnswered(cursor, lease);
+  }
+
+  /** The consumer has acknowledged a message or reported its failure. After a suspect, it may get the next. */
+  onAnswered({ topic, group }: Cursor, lease: Lease): void {
+    if (!this.lone.isTrial(lease)) return;
+    this.hold.wakeAllOf(normalTopicOf(topic, groupOfName(group)), group);
+    this.#onTrialEnded?.(group);
+  }
+
+  /** Calls `listener` when a consumer of the group may get suspects again. */
+  onTrialEnded(listener: (group: string) => void): void {
+    this.#onTrialEnded = listener;
+  }
+
+  #storeDeadLetter({ topic, group: name }: Cursor, record: MessageRecord): void {
+    const group = groupOfName(name);
+    const member = clientIdOfName(name);
+    const cause = member === undefined
+      ? "its last attempt was not acknowledged"
+      : `the member ${member} has failed`;
+    appendDeadLetter(
+      this.#options,
+      { group, cause, originTopic: normalTopicOf(parentOrSelf(topic), group) },
+      record,
+    );
   }
 
   /** Whether a pop in the order of the whole queue must wait for a lease. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Call } from "../call.ts";
 import type { Cursors } from "./cursors/cursors.ts";
-import type { Popped, PopQuery } from "./reader.ts";
+import type { Popped, PopQuery } from "./popped.ts";
 
 /**
  * Answers a pop once its leases are stored: a message whose lease is lost could never be acknowledged. If that

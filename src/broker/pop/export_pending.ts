@@ -12,7 +12,8 @@ import type { Response } from "../../remoting/command.ts";
 import { asResponseError } from "../durability/put_outcome.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { PopConsumption } from "./consumption.ts";
-import { attemptsAfter, type Cursor, dueMsOf } from "./cursors/cursor.ts";
+import type { Cursor } from "./cursors/cursor.ts";
+import { attemptsAfter, dueMsOf } from "./cursors/lease.ts";
 
 export interface ExportOptions {
   readonly clock: Clock;

@@ -157,6 +157,13 @@ export class PopHold {
     }
   }
 
+  /** Wakes all requests of a group in a later turn, for a message that only one of its consumers may get. */
+  wakeAllOf(topic: string, group: string): void {
+    for (const { queueId, pops } of [...this.#lines.get(topic)?.get(group)?.values() ?? []]) {
+      for (let count = pops.length; count > 0; count--) this.wakeOne(topic, group, queueId);
+    }
+  }
+
   /** Wakes all requests of a topic, after a deletion or an offset reset. */
   wakeTopic(topic: string): void {
     for (const groups of [...this.#lines.get(topic)?.values() ?? []]) {

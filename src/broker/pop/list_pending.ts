@@ -16,7 +16,8 @@ import type { Request } from "../../remoting/request.ts";
 import type { ReadableQueues } from "../../store/types.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Members } from "./broadcast/members.ts";
-import { attemptsAfter, type Cursor, dueMsOf, type Lease } from "./cursors/cursor.ts";
+import type { Cursor } from "./cursors/cursor.ts";
+import { attemptsAfter, dueMsOf, type Lease } from "./cursors/lease.ts";
 import type { Cursors } from "./cursors/cursors.ts";
 import { messageAt } from "./queue_offset.ts";
 

@@ -34,18 +34,26 @@ import { Subscription } from "../filter/subscription.ts";
 import { popsByPriority } from "../send/priority.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import { isBroadcast, type MemberStartOptions, startMember } from "./broadcast/member_start.ts";
-import { holderOf, leaseMsOf } from "./cursors/cursor.ts";
+import { holderOf, leaseMsOf } from "./cursors/lease.ts";
 import type { GroupDefinitions } from "../groups/group_definitions.ts";
 import type { Groups } from "../groups/groups.ts";
 import { answerAfterDeliveries, deliverWhenStored } from "./deliver.ts";
 import type { GroupStarts } from "./group_starts.ts";
 import { type HeldPop, type HoldOutcome, holdTimes } from "./hold.ts";
-import { type PopTargetOptions, requirePopTarget, requireReadableBroker } from "./pop_target.ts";
-import { Popped, type PopQuery, type PopReader } from "./reader.ts";
+import {
+  type PopTargetOptions,
+  requirePopTarget,
+  requireReadableBroker,
+  statedLimitOf,
+} from "./pop_target.ts";
+import type { LoneDeliveries } from "./lone_deliveries.ts";
+import { Popped, type PopQuery } from "./popped.ts";
+import type { PopReader } from "./reader.ts";
 
 export interface PopOptions extends PopTargetOptions, Omit<MemberStartOptions, "groups" | "topics"> {
   groups: Pick<Groups, "find" | "get">;
   reader: Pick<PopReader, "read" | "isBehind">;
+  lone: Pick<LoneDeliveries, "note">;
   starts: Pick<GroupStarts, "start">;
   definitions: Pick<GroupDefinitions, "load">;
   hold: {
@@ -166,6 +174,10 @@ class Pop implements HeldPop {
     return this.#filter;
   }
 
+  get #isLongPoll(): boolean {
+    return this.#header.pollTime > 0;
+  }
+
   wake(): void {
     resume(this.#call, () => {
       // Messages popped for a closed connection would stay invisible.
@@ -261,6 +273,7 @@ class Pop implements HeldPop {
   #query(): PopQuery {
     const { topic, consumerGroup, maxMsgNums, invisibleTime, order, orderByKey, attemptId, renewed } =
       this.#header;
+    const { oneKey, oneMessage } = this.#header;
     // A gRPC server may have asked before it knew that the group is orderly.
     const isOrdered = order ||
       (orderByKey && this.#options.groups.find(consumerGroup)?.consumeMessageOrderly);
@@ -268,7 +281,7 @@ class Pop implements HeldPop {
     return {
       topic,
       group: this.group,
-      maxCount: allowedCount(this.#call, maxMsgNums),
+      maxCount: allowedCount(this.#call, isOrdered && oneMessage ? 1 : maxMsgNums),
       invisibleMs: leaseMsOf(invisibleTime),
       order: isOrdered ? kindOfOrder : "NONE",
       attemptId,
@@ -276,6 +289,8 @@ class Pop implements HeldPop {
       filter: this.#filter,
       popTimeMs: this.#options.cursors.newToken(),
       holder: holderOf(this.connection.remote, this.#header.receiver, renewed),
+      maxAttempts: statedLimitOf(this.#options, this.#header),
+      isOneKey: oneKey ?? false,
     };
   }
 
@@ -323,7 +338,7 @@ class Pop implements HeldPop {
   ): Promise<void> | undefined {
     for (let index = from; index < queues.length; index++) {
       const { topic, queueId, ifRoom } = queues[index];
-      if (ifRoom && popped.messageCount >= query.maxCount) continue;
+      if (ifRoom && popped.roomFor(query) <= 0) continue;
       let reading: void | Promise<void>;
       try {
         reading = this.#options.reader.read(query, topic, queueId, popped);
@@ -343,13 +358,15 @@ class Pop implements HeldPop {
     const { hold, cursors } = this.#options;
     if (popped.messageCount > 0) {
       if (popped.restCount > 0) hold.wakeOne(this.topic, this.group, this.queueId);
+      this.#options.lone.note(query, popped);
       const result = this.#result(ResponseCode.SUCCESS, query, popped);
       return deliverWhenStored(cursors, query, popped, this.#call, result);
     }
-    if (this.#header.pollTime <= 0 && popped.otherRead !== undefined) {
+    if (!this.#isLongPoll && popped.otherRead !== undefined) {
       // The turn lets the other pop be answered first.
       return void this.#serveAfter(popped.otherRead.then(nextTurn, nextTurn));
     }
+    if (!this.#isLongPoll && popped.isLookingAhead) return void this.#serveAfter(nextTurn());
     const outcome = hold.hold(this);
     if (outcome === "HELD") {
       this.#call.release();
@@ -358,7 +375,7 @@ class Pop implements HeldPop {
     }
     const code = outcome === "FULL" ? ResponseCode.POLLING_FULL : ResponseCode.POLLING_TIMEOUT;
     const result = this.#result(code, query, popped);
-    if (this.#header.pollTime > 0) this.#call.answer(result);
+    if (this.#isLongPoll) this.#call.answer(result);
     else answerAfterDeliveries(cursors, this.#call, result);
   }
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import { GROUP_LIMIT, limitsDeliveries, maxAttemptsOf } from "../../protocol/attempts.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isReadable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import type { PopRequest } from "../../protocol/headers/pop.ts";
 import { isRetryTopic, popRetryTopicV1 } from "../../protocol/message/retry_topic.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -31,6 +33,18 @@ export function requireReadableBroker({ settings }: PopTargetOptions): void {
   if (!isReadable(settings().brokerPermission)) {
     throw new ResponseError(ResponseCode.NO_PERMISSION, "the broker is not readable (brokerPermission)");
   }
+}
+
+/** The limit of attempts that a pop states, if any. @throws ResponseError INVALID_PARAMETER */
+export function statedLimitOf(
+  { groups }: Pick<PopTargetOptions, "groups">,
+  { topic, consumerGroup, maxAttempts }: Pick<PopRequest, "topic" | "consumerGroup" | "maxAttempts">,
+): number | undefined {
+  if (maxAttempts === undefined || !limitsDeliveries(topic)) return undefined;
+  if (maxAttempts < 0) throw new ResponseError(ResponseCode.INVALID_PARAMETER, "maxAttempts is negative");
+  if (maxAttempts !== GROUP_LIMIT) return maxAttempts;
+  const config = groups.find(consumerGroup);
+  return config && maxAttemptsOf(config);
 }
 
 /** @throws ResponseError if the topic, queue or group does not exist, or reading is forbidden */

@@ -3,37 +3,30 @@
  * Reads messages for a pop, queue by queue, and leases them in the group's cursors. The response must wait until
  * the leases are stored. [RMQ PopMessageProcessor.popMsgFromQueue]
  */
-import { crc32 } from "node:zlib";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
-import { MAX_BITS } from "../../protocol/bodies/batch_ack.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
-import { liteAddresseeOf, parseLiteQueue } from "../../protocol/lite.ts";
-import { parseProperties, Property } from "../../protocol/message/properties.ts";
-import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
-import { CURSOR_REVIVE_QUEUE, type PoppedQueue, RetryFlag, retryFlagOf } from "../../protocol/pop_receipt.ts";
+import { CURSOR_REVIVE_QUEUE, retryFlagOf } from "../../protocol/pop_receipt.ts";
 import { isMediumError } from "../../store/files/files.ts";
-import type { GetLimits, GetResult, MessageFilter, ReadableQueues } from "../../store/types.ts";
+import type { GetLimits, GetResult, ReadableQueues } from "../../store/types.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
-import {
-  type Cursor,
-  type GroupQueue,
-  type Holder,
-  type Lease,
-  type Leased,
-  NO_KEY,
-} from "./cursors/cursor.ts";
+import type { Cursor, GroupQueue } from "./cursors/cursor.ts";
 import type { Cursors } from "./cursors/cursors.ts";
-import { type PopOrder, Selection } from "./cursors/selection.ts";
+import { MAX_DISTANCE, Selection } from "./cursors/selection.ts";
+import { byteCountOf, type Fetched, fetchRuns, type Run, runsOf } from "./fetch.ts";
+import type { LoneDeliveries } from "./lone_deliveries.ts";
+import { hasLookedFarEnough, holdsTooMany, type PendingLimits } from "./pending_limits.ts";
 import type { PopCounts } from "./pop_counts.ts";
+import type { Popped, PopQuery } from "./popped.ts";
 import { queueKey } from "./queue_key.ts";
 import { queueOffsetsIn } from "./queue_offset.ts";
-import { withAttempts, withOriginalTopic } from "./record_views.ts";
+import { withOriginalTopic } from "./record_views.ts";
 import type { Retries } from "./retries.ts";
+import { recordsByOffset, type Taken, Taking } from "./taking.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
@@ -42,6 +35,7 @@ export interface PopReaderOptions {
   offsets: Pick<ConsumerOffsets, "commit" | "takeReset">;
   cursors: Cursors;
   retries: Pick<Retries, "isForeign">;
+  lone: Pick<LoneDeliveries, "isOnTrial">;
   counts: Pick<PopCounts, "onPut">;
   statistics: {
     onDelivered(topic: string, group: string, messageCount: number, byteCount: number): void;
@@ -49,72 +43,31 @@ export interface PopReaderOptions {
   };
   /** Called when a queue that a pop skipped as busy can be read again. */
   onQueueFree: (topic: string, group: string, queueId: number) => void;
-  clock: Pick<Clock, "monotonicMs">;
+  clock: Pick<Clock, "monotonicMs" | "nowMs">;
   brokerName: string;
   /** True on a slave that must not correct out-of-range offsets: its master may have those messages. */
   leavesOffsets: () => boolean;
   settings: () => PopReaderSettings;
 }
 
-export interface PopReaderSettings {
+export interface PopReaderSettings extends PendingLimits {
   /** Messages of retry topics show the retry topic's name. */
   readonly popShowsRetryTopic: boolean;
-  /** Per group and queue; Infinity for no limit. */
-  readonly maxPopsInFlight: number;
-  /** The limit on the pending messages of all groups together. */
-  readonly maxPendingMessages: number;
 }
 
-/** The parameters of a pop that apply to all queues. */
-export interface PopQuery {
-  /** The requested topic, even while one of its retry topics or lite topics is read. */
-  readonly topic: string;
-  /** Or the name of a member of a broadcasting group. */
-  readonly group: string;
-  readonly maxCount: number;
-  /** The result of `leaseMsOf`. */
-  readonly invisibleMs: number;
-  readonly order: PopOrder;
-  readonly attemptId: string | undefined;
-  /** A server renews the leases on behalf of the client. */
-  readonly isRenewed: boolean;
-  readonly filter: MessageFilter | undefined;
-  /** From `Cursors.newToken`. */
-  readonly popTimeMs: number;
-  readonly holder?: Holder;
-}
+/** The part of a pop that decides which messages are free for it. */
+type Asker = Pick<PopQuery, "group" | "order" | "attemptId" | "maxAttempts" | "isOneKey">;
 
-/** Accumulates the result of one pop. */
-export class Popped {
-  readonly records: Uint8Array[] = [];
-  /** The reads that `records` came from. */
-  readonly reads: GetResult[] = [];
-  messageCount = 0;
-  byteCount = 0;
-  /** Messages left in the queues. */
-  restCount = 0;
-  readonly queues: PoppedQueue[] = [];
-  /** Like `queues`, with the topic in which each message is stored. */
-  readonly leased: { topic: string; queueId: number; offsets: readonly number[] }[] = [];
-  /** For each message of an ordered pop: how often it was delivered before. */
-  readonly attempts: number[] = [];
-  /** Messages were skipped, and later ones have not been examined yet. */
-  hasMore = false;
-  /** A queue was skipped because it was being read, blocked or at its in-flight limit. It may be free now. */
-  sawBusy = false;
-  /** Another pop's disk read for which a queue was skipped. */
-  otherRead: Promise<void> | undefined;
-  /** No lease can be stored now, so an immediate retry is pointless. */
-  isRefused = false;
-}
-
-/** The messages of one read that a pop delivers. */
-interface Taken {
-  readonly records: readonly Uint8Array[];
-  readonly offsets: readonly number[];
-  readonly attempts: readonly number[];
-  readonly byteCount: number;
-  readonly leases: readonly Leased[];
+/** One pop at one queue. While it finds nothing to deliver, it reads several times. */
+interface Visit {
+  readonly query: PopQuery;
+  readonly queue: GroupQueue;
+  /** By `queueKey`. */
+  readonly key: string;
+  readonly popped: Popped;
+  /** What it has examined in vain. */
+  messageCount: number;
+  byteCount: number;
 }
 
 export class PopReader {
@@ -140,45 +93,75 @@ export class PopReader {
       popped.otherRead = busy.reading;
       return this.#skipBusy(query, queue, popped);
     }
-    this.#followReset(queue);
-    const selection = this.#select(query, queue);
-    const { from } = selection;
-    if (from === undefined) return this.#skipBusy(query, queue, popped);
-    const maxCount = query.maxCount - popped.messageCount;
-    if (maxCount <= 0 || popped.byteCount >= MAX_POP_BYTES) {
-      popped.restCount += this.#unread(topic, queueId, from);
-      return;
-    }
-    const bad = this.#unreadable.get(key);
-    if (bad?.offset === from && this.#options.clock.monotonicMs() < bad.retryAtMs) return;
-    let result: GetResult | Promise<GetResult>;
-    try {
-      result = this.#get(topic, queueId, from, { maxCount, filter: query.filter, maxDistance: MAX_DISTANCE });
-    } catch (error) {
-      return this.#skipUnreadable(key, from, error);
-    }
-    if (!(result instanceof Promise)) return this.#take(query, queue, selection, result, popped);
-    const { cursors } = this.#options;
-    const { removalCount } = cursors;
-    const reading = result.then(
-      (result) => {
-        // The messages of a deleted topic must not be leased at the offsets of its successor.
-        if (cursors.removalCount !== removalCount) this.#discard(query, queue, popped);
-        else this.#takeLate(query, queue, from, result, popped);
-      },
-      (error) => this.#skipUnreadable(key, from, error),
-    ).finally(() => {
+    const reading = this.#visit({ query, queue, key, popped, messageCount: 0, byteCount: 0 })?.finally(() => {
       // Wake only if delivery is possible, or waiting pops would wake each other forever.
       const { isWanted } = this.#busy.get(key)!;
       this.#busy.delete(key);
       if (isWanted && !popped.isRefused) this.#options.onQueueFree(topic, group, queueId);
     });
-    this.#busy.set(key, { reading, isWanted: false });
+    if (reading !== undefined) this.#busy.set(key, { reading, isWanted: false });
     return reading;
   }
 
+  #visit(visit: Visit): Promise<void> | undefined {
+    const { query, queue, key, popped } = visit;
+    const { topic, group, queueId } = queue;
+    const { cursors, clock } = this.#options;
+    const cursor = this.#cursorFor(visit);
+    const next = cursor?.next ?? cursors.nextOf(topic, group, queueId);
+    const selection = this.#select(query, cursor, popped);
+    const runs = this.#runsFor(visit, cursor, selection, next);
+    if (runs.length === 0) {
+      this.#noteLeft(selection, popped);
+      return void this.#skipBusy(query, queue, popped);
+    }
+    if (popped.roomFor(query) <= 0) {
+      popped.restCount += selection.plan.length + this.#unread(topic, queueId, next);
+      return;
+    }
+    const from = runs[0].offset;
+    const bad = this.#unreadable.get(key);
+    if (bad?.offset === from && clock.monotonicMs() < bad.retryAtMs) return;
+    const { filter } = query;
+    let fetched: Fetched[] | Promise<Fetched[]>;
+    try {
+      fetched = fetchRuns(
+        runs,
+        ({ offset, count }) =>
+          this.#get(topic, queueId, offset, { maxCount: count, filter, maxDistance: MAX_DISTANCE }),
+      );
+    } catch (error) {
+      return void this.#skipUnreadable(key, from, error);
+    }
+    if (!(fetched instanceof Promise)) return this.#take(visit, cursor, selection, fetched);
+    const { removalCount } = cursors;
+    return fetched.then((fetched) => {
+      if (!cursors.isWritable) return this.#refuse(queue, popped);
+      // After a reset or a deletion, the offsets of the read would skip messages or name others.
+      const isCurrent = cursors.removalCount === removalCount && this.#cursorFor(visit) === cursor &&
+        cursors.nextOf(topic, group, queueId) === next;
+      if (!isCurrent) return this.#discard(query, queue, popped);
+      return this.#take(visit, cursor, undefined, fetched);
+    }, (error) => this.#skipUnreadable(key, from, error));
+  }
+
+  #runsFor(visit: Visit, cursor: Cursor | undefined, selection: Selection, next: number): Run[] {
+    const { query, queue: { topic, queueId }, popped } = visit;
+    const runs = runsOf(selection.plan);
+    // A leased message that has expired would block its key. Only a read can tell that it is gone.
+    const mayHaveExpired = query.order !== "NONE" && cursor !== undefined && cursor.pending.size > 0 &&
+      cursor.floor < this.#options.store.minOffset(topic, queueId) && selection.plan[0] !== cursor.floor;
+    if (mayHaveExpired) runs.unshift({ offset: cursor.floor, count: 1, isNew: false });
+    if (!selection.wantsNew) return runs;
+    // Reads double while a pop finds only busy keys.
+    const lookAheadCount = query.order === "KEY" ? visit.messageCount : 0;
+    const count = Math.max(popped.roomFor(query) - selection.plan.length, lookAheadCount);
+    runs.push({ offset: next, count, isNew: true });
+    return runs;
+  }
+
   /** Whether the topic has messages that a pop of the group may get. */
-  isBehind(query: Pick<PopQuery, "group" | "order" | "attemptId">, config: TopicConfig): boolean {
+  isBehind(query: Asker, config: TopicConfig): boolean {
     const { topicName: topic, readQueueNums } = config;
     for (let queueId = 0; queueId < readQueueNums; queueId++) {
       // Only an unordered read of the queue releases the messages of ordered pops.
@@ -191,22 +174,16 @@ export class PopReader {
   }
 
   /** The offset from which a pop would read; undefined if it would have to wait. */
-  firstFree(
-    { group, order, attemptId }: Pick<PopQuery, "group" | "order" | "attemptId">,
-    topic: string,
-    queueId: number,
-  ): number | undefined {
+  firstFree(asker: Asker, topic: string, queueId: number): number | undefined {
     const { cursors, store } = this.#options;
-    const next = Math.max(cursors.nextOf(topic, group, queueId), store.minOffset(topic, queueId));
-    return this.#selectionOf({ group, order, attemptId }, cursors.find(topic, group, queueId), next).from;
+    const { plan, isBlocked } = this.#selectionOf(asker, cursors.find(topic, asker.group, queueId), 1, true);
+    if (isBlocked) return undefined;
+    return Math.max(plan[0] ?? cursors.nextOf(topic, asker.group, queueId), store.minOffset(topic, queueId));
   }
 
-  /** Whether a limit keeps the group from new messages of the queue. */
+  /** Whether a limit on unacknowledged messages keeps the group from new messages of the queue. */
   isFull(cursor: Cursor): boolean {
-    const { cursors, settings } = this.#options;
-    const { maxPopsInFlight, maxPendingMessages } = settings();
-    const { size } = cursor.pending;
-    return size > maxPopsInFlight || (cursors.pendingCount >= maxPendingMessages && size >= MIN_PENDING);
+    return holdsTooMany(cursor, this.#options.settings());
   }
 
   #refuse({ topic, group, queueId }: GroupQueue, popped: Popped): void {
@@ -244,25 +221,39 @@ export class PopReader {
     else if (next === NO_OFFSET) offsets.commit(group, topic, queueId, store.minOffset(topic, queueId));
   }
 
-  #select(query: PopQuery, { topic, group, queueId }: GroupQueue): Selection {
-    const { cursors } = this.#options;
-    const cursor = cursors.find(topic, group, queueId);
-    if (cursor?.isOrdered && query.order === "NONE") cursors.endOrder(cursor);
-    return this.#selectionOf(query, cursor, cursor?.next ?? cursors.nextOf(topic, group, queueId));
+  /** The queue's cursor, once it is ready for this kind of pop. */
+  #cursorFor({ query, queue, popped }: Visit): Cursor | undefined {
+    const { order } = query;
+    const { cursors, clock } = this.#options;
+    this.#followReset(queue);
+    const cursor = cursors.find(queue.topic, queue.group, queue.queueId);
+    if (!cursor?.isOrdered) return cursor;
+    if (order === "NONE") cursors.endOrder(cursor);
+    else if (order === "KEY") cursor.takeEarlyAcks();
+    else if (popped.roomFor(query) > 0 && !cursor.isLeased(clock.monotonicMs())) {
+      return cursors.undoEarlyAcks(cursor);
+    }
+    return cursor;
   }
 
-  #selectionOf(
-    { group, order, attemptId }: Pick<PopQuery, "group" | "order" | "attemptId">,
-    cursor: Cursor | undefined,
-    next: number,
-  ): Selection {
-    const { cursors, clock } = this.#options;
+  #select(query: PopQuery, cursor: Cursor | undefined, popped: Popped): Selection {
+    const takesSuspect = popped.messageCount === 0 && !this.#options.lone.isOnTrial(query);
+    return this.#selectionOf(query, cursor, popped.roomFor(query), takesSuspect);
+  }
+
+  #selectionOf(asker: Asker, cursor: Cursor | undefined, room: number, takesSuspect: boolean): Selection {
+    const { group, order, attemptId, maxAttempts } = asker;
+    const { cursors, clock, settings } = this.#options;
     const isInPlace = cursors.retriesInPlace(group, order !== "NONE");
-    return new Selection(cursor, next, {
+    return new Selection(cursor, {
       order,
       attemptId: order === "NONE" ? undefined : attemptId,
       isInPlace,
-      takesNew: cursor === undefined || !this.isFull(cursor),
+      takesNew: cursor === undefined || !(this.isFull(cursor) || hasLookedFarEnough(cursor, settings())),
+      room,
+      isOneKey: order === "KEY" && asker.isOneKey === true,
+      maxAttempts,
+      takesSuspect,
       nowMs: isInPlace ? clock.monotonicMs() : 0,
     });
   }
@@ -281,130 +272,138 @@ export class PopReader {
     return this.#options.store.getMessages(topic, queueId, result.nextBeginOffset, limits);
   }
 
-  /** If the cursor was reset during the read, using the result would skip messages. */
-  #takeLate(query: PopQuery, queue: GroupQueue, from: number, result: GetResult, popped: Popped): void {
-    if (!this.#options.cursors.isWritable) return this.#refuse(queue, popped);
-    this.#followReset(queue);
-    const selection = this.#select(query, queue);
-    if (selection.from === from) return this.#take(query, queue, selection, result, popped);
-    this.#discard(query, queue, popped);
-  }
-
   /** Makes the pop read the queue again. */
   #discard(query: PopQuery, queue: GroupQueue, popped: Popped): void {
     this.#skipBusy(query, queue, popped);
     popped.hasMore = true;
   }
 
-  #take(query: PopQuery, queue: GroupQueue, selection: Selection, result: GetResult, popped: Popped): void {
-    const { statistics, offsets: table } = this.#options;
-    const { topic, group, queueId } = queue;
-    const from = selection.from!;
-    const { nextBeginOffset, maxOffset, messageCount } = result;
-    if (messageCount === 0) statistics.onGetMiss();
-    if (messageCount === 0 && nextBeginOffset === from) return;
-    const offsets = queueOffsetsIn(topic, result.records);
-    const firstOffset = offsets[0] ?? nextBeginOffset;
-    if (firstOffset < from) {
-      // Move back only to the end of an existing queue; a missing queue says nothing about the offset.
-      if (result.status !== "NO_MATCHED_LOGIC_QUEUE") table.commit(group, topic, queueId, firstOffset);
-      popped.hasMore ||= messageCount > 0;
-      return;
+  /** @param planned undefined if the cursor may have changed since the reads were planned */
+  #take(
+    visit: Visit,
+    known: Cursor | undefined,
+    planned: Selection | undefined,
+    fetched: readonly Fetched[],
+  ): Promise<void> | undefined {
+    const { query, queue, popped } = visit;
+    const { topic, queueId } = queue;
+    const { cursors, statistics } = this.#options;
+    if (fetched.every(({ result }) => result.messageCount === 0)) statistics.onGetMiss();
+    const { pending, goneCount } = this.#finishGone(known, fetched);
+    const selection = (goneCount === 0 ? planned : undefined) ?? this.#select(query, known, popped);
+    const last = fetched.at(-1)!;
+    // Without its pending messages, a line would send its new ones past them or set them aside in vain.
+    const fresh = last.isNew && selection.wantsNew && goneCount === 0 ? last : undefined;
+    const offsets = fresh === undefined ? [] : queueOffsetsIn(topic, fresh.result.records);
+    if (fresh !== undefined && (offsets[0] ?? fresh.result.nextBeginOffset) < fresh.offset) {
+      return void this.#moveBack(queue, fresh.result, offsets, popped);
     }
-    const taken = this.#choose(query, topic, selection, result, offsets);
-    this.#lease(query, queue, selection, offsets, nextBeginOffset, taken.leases);
-    popped.restCount += Math.max(0, maxOffset - nextBeginOffset);
-    if (taken.offsets.length === 0) {
-      popped.hasMore ||= maxOffset > nextBeginOffset;
-      return;
+    const isStale = planned === undefined && selection.plan.some((offset) => !pending.has(offset));
+    popped.hasMore ||= isStale;
+    const hasAdvanced = fresh !== undefined && fresh.result.nextBeginOffset > fresh.offset;
+    if (!hasAdvanced && pending.size === 0 && goneCount === 0) return void this.#noteLeft(selection, popped);
+    const taking = new Taking(this.#options, query, topic);
+    const taken = hasAdvanced && selection.plan.length === 0 && taking.takesAll
+      ? taking.all(fresh.result, offsets)
+      : taking.select(selection, pending, hasAdvanced ? recordsByOffset(topic, fresh.result) : new Map());
+    const cursor = known ?? cursors.open(queue, last.offset);
+    const from = cursor.next;
+    const next = hasAdvanced ? Math.min(fresh.result.nextBeginOffset, selection.stopOffset) : from;
+    cursor.isOrdered = query.order !== "NONE";
+    cursors.lease(cursor, next, taken.leases);
+    this.#noteLeft(selection, popped);
+    const unreadCount = this.#unread(topic, queueId, next);
+    if (taken.offsets.length > 0) {
+      popped.restCount += unreadCount + (cursor.lines?.readyCount ?? 0);
+      popped.isComplete = selection.isComplete;
+      popped.hasSuspect = selection.hasSuspect;
+      for (const { result } of fetched) popped.reads.push(result);
+      return void this.#deliver(visit, Math.min(from, taken.offsets[0]), taken);
     }
-    // A batch ack counts its distances from here.
-    const startOffset = taken.offsets[taken.offsets.length - 1] - from <= MAX_DISTANCE
-      ? from
-      : taken.offsets[0];
-    popped.queues.push({ retry: retryFlagOf(topic), queueId, startOffset, offsets: taken.offsets });
-    popped.leased.push({ topic, queueId, offsets: taken.offsets });
-    popped.messageCount += taken.offsets.length;
-    popped.byteCount += taken.byteCount;
-    popped.reads.push(result);
-    popped.records.push(...this.#recordsForClient(query, topic, startOffset, taken.records));
-    if (query.order !== "NONE") popped.attempts.push(...taken.attempts);
-    this.#options.counts.onPut(topic, group, "CK", "PUT_OK");
-    statistics.onDelivered(query.topic, groupOfName(group), taken.offsets.length, taken.byteCount);
+    const hasMore = goneCount > 0 || (next > from && unreadCount > 0);
+    if (hasMore && (query.order === "KEY" || goneCount > 0)) {
+      return this.#lookFurther(visit, fetched, goneCount);
+    }
+    popped.hasMore ||= hasMore;
+    popped.restCount += unreadCount;
+    return undefined;
   }
 
-  #choose(query: PopQuery, topic: string, selection: Selection, result: GetResult, offsets: number[]): Taken {
-    const fresh = this.#freshLease(query);
-    const mayBeShared = topic !== query.topic && retryFlagOf(topic) === RetryFlag.V1;
-    if (selection.takesAll && !mayBeShared && parseLiteQueue(topic) === undefined) {
-      const { records, byteCount } = result;
-      const attempts = query.order === "NONE" ? [] : offsets.map(() => 0);
-      return { records, offsets, attempts, byteCount, leases: offsets.map((offset) => [offset, fresh]) };
+  #lookFurther(visit: Visit, fetched: readonly Fetched[], goneCount: number): Promise<void> | undefined {
+    for (const { result } of fetched) result.giveBack?.();
+    const examinedCount = fetched.reduce(
+      (sum, { offset, result }) => sum + result.nextBeginOffset - offset,
+      0,
+    );
+    visit.messageCount += Math.max(1, goneCount, examinedCount);
+    visit.byteCount += byteCountOf(fetched);
+    if (visit.messageCount < MAX_VISIT_MESSAGES && visit.byteCount < MAX_VISIT_BYTES) {
+      return this.#visit(visit);
     }
-    const taken = {
-      records: [] as Uint8Array[],
-      offsets: [] as number[],
-      attempts: [] as number[],
-      byteCount: 0,
-    };
-    const group = groupOfName(query.group);
-    const stored = mapRecords(result.records, (bytes, at) => bytes.subarray(at, at + bytes.readInt32BE(at)));
-    for (const [index, bytes] of stored.entries()) {
-      const offset = offsets[index];
-      const record = requireRecord(bytes, 0, false);
-      const properties = parseProperties(record.properties);
-      if ((liteAddresseeOf(record.topic, properties) ?? group) !== group) continue;
-      const isForeign = mayBeShared && !selection.isFree(offset) &&
-        this.#options.retries.isForeign(topic, group, properties);
-      const key = query.order === "KEY" ? keyOf(properties) : NO_KEY;
-      const lease = isForeign ? undefined : selection.offer(offset, key, fresh);
-      if (lease === undefined) continue;
-      // Only the response to an ordered pop has a field for the attempts.
-      taken.records.push(query.order === "NONE" ? withAttempts(bytes, lease.attempts) : bytes);
-      taken.offsets.push(offset);
-      taken.attempts.push(lease.attempts);
-      taken.byteCount += bytes.length;
-    }
-    return { ...taken, leases: selection.leases() };
+    visit.popped.hasMore = true;
+    visit.popped.isLookingAhead = true;
+    visit.popped.restCount++;
+    return undefined;
   }
 
-  #freshLease({ popTimeMs, invisibleMs, order, attemptId, isRenewed, holder }: PopQuery): Lease {
-    return {
-      token: popTimeMs,
-      dueMs: this.#options.clock.monotonicMs() + invisibleMs,
-      attempts: 0,
-      isSuspended: false,
-      key: NO_KEY,
-      attemptId: order === "NONE" ? undefined : attemptId,
-      renewalMs: isRenewed ? invisibleMs : 0,
-      inherited: undefined,
-      holder,
-    };
+  /** A suspect that only the company has kept from this response is for the next. */
+  #noteLeft({ hasLeftSuspect }: Selection, popped: Popped): void {
+    if (!hasLeftSuspect || popped.messageCount === 0) return;
+    popped.hasMore = true;
+    popped.restCount++;
   }
 
-  /** @param found the offsets that a read up to `endOffset` has returned */
-  #lease(
-    { order }: PopQuery,
-    queue: GroupQueue,
-    selection: Selection,
-    found: readonly number[],
-    endOffset: number,
-    leases: readonly Leased[],
-  ): void {
+  /**
+   * Finishes the pending messages that a read of their own offsets has passed over: they have expired, or no longer
+   * match the filter. A read that fails finishes nothing.
+   * @returns the other messages of these reads
+   */
+  #finishGone(cursor: Cursor | undefined, fetched: readonly Fetched[]) {
     const { cursors } = this.#options;
-    const from = selection.from!;
-    const cursor = cursors.find(queue.topic, queue.group, queue.queueId) ?? cursors.open(queue, from);
-    // Pending messages that the read has passed over are gone, or no longer match the filter.
-    for (const offset of from < cursor.next ? cursor.pending.keys() : []) {
-      if (offset >= endOffset) break;
-      if (offset >= from && selection.isFree(offset) && !found.includes(offset)) {
-        cursors.finish(cursor, offset);
+    const pending = new Map<number, Uint8Array>();
+    if (cursor === undefined) return { pending, goneCount: 0 };
+    const countBefore = cursor.pending.size;
+    for (const { offset: from, count, isNew, result } of fetched) {
+      if (isNew) continue;
+      const found = recordsByOffset(cursor.topic, result);
+      const firstKept = Math.min(result.minOffset, result.nextBeginOffset, cursor.next, ...found.keys());
+      // The queue begins later, so that all before its start go at once.
+      if (firstKept > Math.max(from, cursor.floor)) cursors.raise(cursor, firstKept);
+      for (let offset = from; offset < Math.min(from + count, result.nextBeginOffset); offset++) {
+        if (found.has(offset)) pending.set(offset, found.get(offset)!);
+        else if (cursor.pending.has(offset)) cursors.finish(cursor, offset);
       }
     }
-    cursor.isOrdered = order !== "NONE";
-    const next = selection.takesNew ? Math.max(cursor.next, endOffset) : cursor.next;
-    const isHeld = ([offset]: Leased) => offset >= cursor.next || cursor.pending.has(offset);
-    cursors.lease(cursor, next, selection.takesAll ? leases : leases.filter(isHeld));
+    return { pending, goneCount: countBefore - cursor.pending.size };
+  }
+
+  /** The group is beyond the end of its queue. */
+  #moveBack(
+    { topic, group, queueId }: GroupQueue,
+    result: GetResult,
+    offsets: number[],
+    popped: Popped,
+  ): void {
+    // A missing queue says nothing about the offset.
+    if (result.status !== "NO_MATCHED_LOGIC_QUEUE") {
+      this.#options.offsets.commit(group, topic, queueId, offsets[0] ?? result.nextBeginOffset);
+    }
+    popped.hasMore ||= result.messageCount > 0;
+  }
+
+  /** @param from where the read began */
+  #deliver({ query, queue: { topic, group, queueId }, popped }: Visit, from: number, taken: Taken): void {
+    const { offsets, byteCount } = taken;
+    // A batch ack counts its distances from here.
+    const startOffset = offsets[offsets.length - 1] - from <= MAX_DISTANCE ? from : offsets[0];
+    popped.queues.push({ retry: retryFlagOf(topic), queueId, startOffset, offsets });
+    popped.leased.push({ topic, queueId, offsets });
+    popped.messageCount += offsets.length;
+    popped.byteCount += byteCount;
+    popped.records.push(...this.#recordsForClient(query, topic, startOffset, taken.records));
+    popped.attempts.push(...taken.attempts);
+    this.#options.counts.onPut(topic, group, "CK", "PUT_OK");
+    this.#options.statistics.onDelivered(query.topic, groupOfName(group), offsets.length, byteCount);
   }
 
   #recordsForClient(
@@ -438,19 +437,11 @@ export class PopReader {
 const MAX_UNREADABLE = 1000;
 /** Retry interval for an unreadable message, regardless of the pop rate. */
 const UNREADABLE_PAUSE_MS = 5000;
-/** No further queue is read beyond this size: clients reject frames over 16 MiB. */
-export const MAX_POP_BYTES = 4 << 20;
-/** A batch ack has one bit for each offset from its start offset. */
-const MAX_DISTANCE = MAX_BITS - 1;
-/** At the broker's limit, a queue with fewer pending messages is still served. */
-const MIN_PENDING = 32;
+/** A pop that has examined this much of a queue in vain lets other requests run before it goes on. */
+const MAX_VISIT_MESSAGES = 1024;
+const MAX_VISIT_BYTES = 1 << 20;
 
 function isOutOfRange({ status }: GetResult): boolean {
   return status === "OFFSET_TOO_SMALL" || status === "OFFSET_OVERFLOW_BADLY" ||
     status === "OFFSET_FOUND_NULL";
-}
-
-/** Messages without a message group share one key. So do groups with the same hash, which only makes them wait. */
-function keyOf(properties: ReadonlyMap<string, string>): number {
-  return NO_KEY + 1 + (crc32(properties.get(Property.SHARDING_KEY) ?? "") >>> 4);
 }

@@ -63,6 +63,7 @@ export function popOperations(parts: PopParts): PopOperations {
       clock: parts.clock,
       offsets: parts.offsets,
       reader,
+      lone: parts.pop.lone,
       hold,
       cursors,
       starts,

@@ -67,6 +67,8 @@ export interface Failure {
   readonly popTimeMs: number;
   /** Added to the message's `reconsumeTimes`. */
   readonly attempts: number;
+  /** See `endsInSilence`. */
+  readonly isSilent?: boolean;
   /** Whether the message is from this broker's log. */
   readonly isLocal: boolean;
 }
@@ -210,6 +212,8 @@ export class Retries {
       propertyMap.set(Property.FIRST_POP_TIME, String(failure.popTimeMs));
     }
     propertyMap.set(Property.ORIGIN_GROUP, failure.group);
+    if (failure.isSilent) propertyMap.set(Property.UNANSWERED, "true");
+    else if (failure.attempts > 0) propertyMap.delete(Property.UNANSWERED);
     const { storeHost, retentions } = this.#options;
     const draft = withOriginalsExpiry(draftOfRecord(record, place, propertyMap), record, retentions);
     const reconsumeTimes = record.reconsumeTimes + failure.attempts;

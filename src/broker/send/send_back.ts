@@ -117,10 +117,9 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
 }
 
 /** What a dead letter needs of a broker. */
-export type DeadLetterOptions = Pick<
-  SendBackOptions,
-  "store" | "topics" | "statistics" | "storeHost" | "settings"
->;
+export type DeadLetterOptions = Pick<SendBackOptions, "topics" | "statistics" | "storeHost" | "settings"> & {
+  store: Pick<MessageStore, "append">;
+};
 
 /** Stores a dead letter of a message whose consumer has not asked for that. @throws ResponseError */
 export function appendDeadLetter(
@@ -171,6 +170,7 @@ function deadLetter(
   ensureTopic(options, topic, 1, false);
   const propertyMap = propertiesOf(options, message);
   propertyMap.delete(Property.DELAY);
+  propertyMap.delete(Property.UNANSWERED);
   // Control characters separate properties.
   if (back.cause) {
     propertyMap.set(DEAD_LETTER_CAUSE, back.cause.slice(0, MAX_CAUSE_LENGTH).replace(/\p{Cc}/gu, " "));

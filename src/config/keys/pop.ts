@@ -59,7 +59,7 @@ export const popArea = area(
     enablePopMessageThreshold: key(flag(), false, { live: true }).doc("Enforce popInflightMessageThreshold."),
     maxPendingMessages: key(count(1, 16_000_000), 5_000_000, { live: true })
       .doc(
-        "With this many unacknowledged messages in all groups, a queue that has 32 gives no new ones. At most 393,216 for each GiB of `maxMemoryBytes`.",
+        "With this many unacknowledged messages in all groups, a queue that has 32 gives no new ones. At most 262,144 for each GiB of `maxMemoryBytes`.",
       ),
     popConsumerFSServiceInit: fixed(flag(), true, NO_ROCKSDB).doc("Keep POP state in topics."),
     popConsumerKVServiceInit: fixed(flag(), false, NO_ROCKSDB).doc("Open a RocksDB for POP state."),

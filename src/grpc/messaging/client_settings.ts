@@ -3,6 +3,7 @@
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { maxAttemptsOf } from "../../protocol/attempts.ts";
 import { DEFAULT_EXPONENTIAL, retryPolicyOf } from "../../protocol/bodies/retry_policy.ts";
 import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { clientQuotaOf } from "../../protocol/lite.ts";
@@ -79,7 +80,7 @@ function consumerPolicy(group: GroupConfig, kind: ClientKind): Uint8Array {
     byKind = {};
     policies.set(group, byKind);
   }
-  const maxAttempts = Math.min(Math.max(0, group.retryMaxTimes) + 1, MAX_INT32);
+  const maxAttempts = Math.min(maxAttemptsOf(group), MAX_INT32);
   byKind[kind] ??= encodePolicy({ maxAttempts, strategy: retryStrategyOf(group, kind) });
   return byKind[kind];
 }

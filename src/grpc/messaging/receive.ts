@@ -6,6 +6,7 @@ import { MAY_CONSUME, onRecords } from "../../access/copies.ts";
 import type { Call } from "../../broker/call.ts";
 import type { PopResult } from "../../broker/operations.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
+import { isBeyondLimit, limitsDeliveries, maxAttemptsOf } from "../../protocol/attempts.ts";
 import { ALL_QUEUES, PopInitMode } from "../../protocol/headers/pop.ts";
 import { isCopyTopic, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -105,15 +106,14 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
     request.filter,
   );
   const config = requireGroup(broker, group);
-  const { retryMaxTimes, consumeMessageOrderly } = config;
   const isLite = receivesLite(config, topic);
-  // Dead letters have used up their attempts already, and must still be readable.
-  const maxAttempts = isDlqTopic(topic) ? Infinity : Math.max(0, retryMaxTimes) + 1;
+  const maxAttempts = maxAttemptsOf(config);
+  const session = renews ? context.sessions.of(call) : undefined;
   const attemptId = request.attemptId.slice(0, MAX_ATTEMPT_ID_LENGTH) || undefined;
   const query = {
     call,
     clientKey: clientKeyOf(call),
-    link: (renews ? context.sessions.of(call) : undefined) ?? call.peer,
+    link: session ?? call.peer,
     topic,
     group,
     attemptId,
@@ -137,6 +137,7 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
       pollTime,
       attemptId,
       renewed: renews,
+      maxAttempts,
     };
     return queues.popLite({ ...pop, bornTime: 0 }, new Receive(context, query, queues));
   }
@@ -152,8 +153,12 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
     initMode: isDlqTopic(topic) ? PopInitMode.MIN : PopInitMode.MAX,
     expType: expressionType,
     exp: subString,
-    order: consumeMessageOrderly,
+    order: config.consumeMessageOrderly,
     orderByKey: true,
+    // Some push consumers work through a response in order, so that one slow key would hold up the others.
+    oneKey: renews || undefined,
+    oneMessage: session?.isToldUnordered || undefined,
+    maxAttempts,
     renewed: renews,
     receiver: clientIdOf(call),
     joinedTime: context.sessions.allOf(call)[0]?.channel.connectedMs ?? broker.clock.nowMs(),
@@ -287,10 +292,10 @@ class Receive implements Call<PopResult> {
   }
 
   #fateByProperties(message: DeliveredMessage): Fate | undefined {
-    const { tags, maxAttempts } = this.#query;
+    const { topic, tags, maxAttempts } = this.#query;
     // The broker compares only the hashes of tags.
     if (tags.length > 0 && !tags.includes(message.properties.get(Known.TAGS) ?? "")) return "skip";
-    return message.attempt > maxAttempts ? "dead-letter" : undefined;
+    return limitsDeliveries(topic) && isBeyondLimit(message.attempt, maxAttempts) ? "dead-letter" : undefined;
   }
 
   #fateOf(message: DeliveredMessage): Fate {

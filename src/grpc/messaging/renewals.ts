@@ -121,7 +121,7 @@ export class Renewals {
     return renewal.changing?.then(() => renewal.handle) ?? renewal.handle;
   }
 
-  /** Returns the messages of a client that shuts down. Its last acknowledgements still count. */
+  /** Returns the messages of a client that shuts down, at no attempt. Its last acknowledgements still count. */
   release(clientKey: string): void {
     void eachSliced(this.#broker.clock, this.#renewals.values(), (renewal) => {
       if (renewal.batch.receiver.clientKey !== clientKey) return;
@@ -190,9 +190,9 @@ export class Renewals {
     const expiryMs = this.#broker.clock.nowMs() + invisibleMs;
     try {
       const lease = parseLease(topic, group, renewal.handle);
-      renewal.handle = await changeLease(this.#broker, call, lease, invisibleMs, {
-        renewal: renewal.batch.state !== "abandoned",
-      });
+      // A client that shuts down has settled what it had begun, and the rest was only fetched ahead.
+      const extras = renewal.batch.state === "abandoned" ? { suspend: true } : { renewal: true };
+      renewal.handle = await changeLease(this.#broker, call, lease, invisibleMs, extras);
       renewal.expiryMs = expiryMs;
     } catch (error) {
       logger.debug("can't renew a message of {topic} for {group}: {error}", { topic, group, error });

@@ -35,6 +35,8 @@ const REPEAT_PAUSES_MS = [100, 200, 700, 2000, 7000];
 
 export class Session implements Link {
   lastHeartbeatMs = 0;
+  /** Clients choose once whether to keep the order, and the group may become orderly later. */
+  isToldUnordered = false;
   readonly channel: ClientChannel;
   /** The client's long polls. */
   readonly polls = new Set<{ stopWaiting(): void }>();
@@ -134,6 +136,7 @@ export class Session implements Link {
 
   #sendSettings(asked: Settings): void {
     this.#toldGroup = this.#group();
+    this.isToldUnordered ||= !this.#toldGroup?.consumeMessageOrderly;
     const writer = startResponse(OK);
     const start = writer.begin(SETTINGS);
     writeServerSettings(writer, asked, this.#broker.settings(), this.#toldGroup);
@@ -163,6 +166,7 @@ export class Sessions {
 
   add(session: Session): Session {
     const { call } = session.channel;
+    session.isToldUnordered = this.of(call)?.isToldUnordered ?? false;
     this.allOf(call).at(-MAX_SESSIONS_PER_CLIENT)?.channel.close();
     this.#byClient.set(clientKeyOf(call), [...this.allOf(call), session]);
     session.channel.onClose(() => {

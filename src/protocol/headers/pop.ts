@@ -52,6 +52,12 @@ export interface PopExtras {
   receiver?: string | undefined;
   /** When that client joined its group, by the clock of `bornTime`. A new member starts there. */
   joinedTime?: number | undefined;
+  /** The consumer's limit, or `GROUP_LIMIT`. The broker then applies `protocol/attempts.ts`, and stores dead letters itself. */
+  maxAttempts?: number | undefined;
+  /** If the pop is in order by key, it gets the messages of one key, for a client that works through them in turn. */
+  oneKey?: boolean | undefined;
+  /** If the pop is in order by key, it gets one message, for a client that does not keep their order. */
+  oneMessage?: boolean | undefined;
 }
 
 const popExtras = header({
@@ -59,6 +65,9 @@ const popExtras = header({
   renewed: optional(bool),
   receiver: optional(text),
   joinedTime: optional(long),
+  maxAttempts: optional(long),
+  oneKey: optional(bool),
+  oneMessage: optional(bool),
 });
 
 export function withPopExtras<T>(base: { decode(fields: Fields | null): T; encode(values: T): Fields }) {
@@ -74,6 +83,9 @@ export function withPopExtras<T>(base: { decode(fields: Fields | null): T; encod
         renewed: values.renewed,
         receiver: values.receiver,
         joinedTime: values.joinedTime,
+        maxAttempts: values.maxAttempts,
+        oneKey: values.oneKey,
+        oneMessage: values.oneMessage,
       }),
     }),
   };

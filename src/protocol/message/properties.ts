@@ -55,6 +55,8 @@ export const Property = {
   TTL_MS: "TTL_MS",
   /** Only in rmq: the time from which the message is not delivered, in ms since 1970. */
   EXPIRES_AT_MS: "EXPIRES_AT_MS",
+  /** Only in rmq: on the copy for a retry, if the attempt before it ended in silence. See `protocol/attempts.ts`. */
+  UNANSWERED: "__UNANSWERED",
 } as const;
 
 const NAME_END = "\u0001";

@@ -83,7 +83,7 @@ type Protocol = "grpc" | "mqtt" | "amqp";
  * see and set all properties, and gRPC's reserve what Apache's proxy does, so no marker may be trusted.
  */
 const TABLE: readonly (readonly [names: readonly string[], reservedBy: readonly Protocol[]])[] = [
-  [APACHE_NAMES, ["grpc", "mqtt", "amqp"]],
+  [[...APACHE_NAMES, Property.UNANSWERED], ["grpc", "mqtt", "amqp"]],
   [[...BROKER_NAMES, "__STARTDELIVERTIME"], ["mqtt", "amqp"]],
   // Where a protocol has no field for tag or keys, its clients use the property.
   [[Property.TAGS], ["grpc", "mqtt"]],

@@ -495,7 +495,7 @@ test("at the broker's limit only queues with few pending messages get new ones, 
 
 test("a small memory budget lowers the limit of pending messages", async () => {
   const parts = await broker([], [`maxMemoryBytes=${256 << 20}`]);
-  const limit = 393_216 / 8;
+  const limit = 262_144 / 8;
   await parts.send("T", numbered(1024));
   for (let count = 0; count < limit / 1024; count++) await popAll(parts, { consumerGroup: `G${count}` });
   assert.equal(parts.pop.cursors.pendingCount, limit);

@@ -3,9 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../harness/manual_clock.ts";
-import { SEED, SeededRandom } from "../../harness/seeded_random.ts";
 import { until } from "../../harness/until.ts";
-import { bodiesOf, messagesOf, PopParts, type PoppedMessage } from "./parts.ts";
+import { bodiesOf, messagesOf, PopParts } from "./parts.ts";
 
 const SECOND = 1000;
 const BY_QUEUE = { order: "true", invisibleTime: "5000" };
@@ -52,9 +51,25 @@ test("a queue is blocked until its batch is acknowledged, and then a held pop is
   await parts.close();
 });
 
-test("only unacknowledged messages come again, and their attempts survive a kill", async () => {
+test("in the order of a queue, all that follows an unacknowledged message comes again after it", async () => {
+  const parts = await broker("m1", "m2", "m3", "m4");
+  const { messages: [first, second, third] } = await pop(parts, { ...BY_QUEUE, maxMsgNums: "3" });
+  await parts.ack(first);
+  await parts.ack(third);
+  await parts.changeInvisibleTime(second, SECOND);
+  await parts.pass(SECOND);
+  const again = await pop(parts, BY_QUEUE);
+  assert.deepEqual(again.shown, ["m2+", "m3+", "m4"]);
+  for (const message of again.messages.toReversed()) await parts.ack(message);
+  await parts.pass(6 * SECOND);
+  assert.deepEqual((await pop(parts, BY_QUEUE)).shown, []);
+  await parts.close();
+});
+
+test("after a kill only unacknowledged messages come again, and their attempts survive", async () => {
   let parts = await broker("a1", "b1", "c1");
   await parts.ack((await pop(parts, BY_QUEUE)).messages[1]);
+  parts = await killed(parts);
   await send(parts, ["d1"]);
   await parts.pass(5 * SECOND);
   assert.deepEqual((await pop(parts, BY_QUEUE)).shown, ["a1+", "c1+", "d1"]);
@@ -141,34 +156,49 @@ test("a lease of the whole queue blocks all keys", async () => {
   await parts.close();
 });
 
-test("each key has one holder and keeps its order, through failures and kills", async () => {
-  const random = new SeededRandom(SEED);
-  const bodies = Array.from({ length: 120 }, (_, index) => `${"abcde"[random.between(0, 4)]}${index}`);
-  let parts = await broker(...bodies);
-  const open = new Set(bodies);
-  const firstOpen = (key: string) => [...open].find((body) => body[0] === key);
-  let batches: { endMs: number; messages: PoppedMessage[] }[] = [];
-  for (let step = 0; open.size > 0; step++) {
-    assert.ok(step < 3000, `${[...open]} never came`);
-    const nowMs = parts.parts.clock.nowMs();
-    batches = batches.filter(({ endMs, messages }) => endMs > nowMs && messages.length > 0);
-    const dice = random.next();
-    if (dice < 0.3) {
-      const { messages } = await pop(parts, { ...BY_KEY, maxMsgNums: String(random.between(1, 8)) });
-      const heldKeys = batches.flatMap((batch) => batch.messages.map(({ body }) => body[0]));
-      for (const [key, ofKey] of Map.groupBy(bodiesOf(messages), (body) => body[0])) {
-        assert.ok(!heldKeys.includes(key), `${key} has two holders`);
-        assert.deepEqual(ofKey, [...open].filter((body) => body[0] === key).slice(0, ofKey.length));
-      }
-      batches.push({ endMs: nowMs + 5 * SECOND, messages });
-    } else if (dice < 0.9 && batches.length > 0) {
-      const message = batches[random.between(0, batches.length - 1)].messages.shift()!;
-      assert.equal(message.body, firstOpen(message.body[0]));
-      await parts.ack(message);
-      open.delete(message.body);
-    } else if (dice < 0.98) parts.parts.clock.advance(random.between(1, 3 * SECOND));
-    else parts = await killed(parts);
+test("a pop for one key gets no other, from any queue", async () => {
+  const parts = await broker("a1", "b1", "a2", "c1", "b2");
+  const responses = [];
+  for (let count = 0; count < 4; count++) {
+    responses.push((await pop(parts, { ...BY_KEY, oneKey: "true" })).shown);
   }
-  assert.equal(parts.pop.cursors.pendingCount, 0);
+  assert.deepEqual(responses, [["a1", "a2"], ["b1", "b2"], ["c1"], []]);
+  await parts.close();
+});
+
+test("a leased message that is beyond its retention does not block its key", async () => {
+  const parts = await broker("a1", "a2");
+  const { retention } = parts.parts.store;
+  retention.rules = { ...retention.rules, msOf: (topic) => topic === "T" ? 10 * SECOND : undefined };
+  const { messages: [held] } = await pop(parts, { ...BY_KEY, maxMsgNums: "1", invisibleTime: "3600000" });
+  parts.parts.clock.advance(11 * SECOND);
+  await send(parts, ["a3"]);
+  assert.deepEqual((await pop(parts, BY_KEY)).shown, ["a3"]);
+  assert.equal((await parts.ack(held)).code, 0);
+  await parts.close();
+});
+
+test("waiting messages take nothing from other groups, and have a limit of their own", async () => {
+  const parts = await PopParts.open({ pairs: ["maxPendingMessages=100"] });
+  parts.parts.settings = { ...parts.parts.settings, maxWaitingMessages: 450 };
+  parts.parts.createTopic("T");
+  await Promise.all(Array.from({ length: 400 }, (_, at) => send(parts, [`a${at}`])));
+  await send(parts, ["b0"]);
+  const { messages: [first] } = await pop(parts, { ...BY_KEY, maxMsgNums: "1" });
+  assert.deepEqual((await pop(parts, BY_KEY)).shown, []);
+  const { waitingCount } = parts.pop.cursors.find("T", "G", 0)!;
+  assert.ok(waitingCount > 300 && waitingCount <= 332, `${waitingCount} wait`);
+  for (let count = 0; count < 3; count++) assert.equal((await parts.popNow({ group: "other" })).length, 32);
+  assert.deepEqual(parts.pop.groupsAtLimit(), []);
+  // A queue at that limit still drains, and then looks further.
+  await parts.ack(first);
+  const bodies = [];
+  while (bodies.length < 400) {
+    const { messages } = await pop(parts, BY_KEY);
+    assert.notEqual(messages.length, 0);
+    for (const message of messages) await parts.ack(message);
+    bodies.push(...bodiesOf(messages));
+  }
+  assert.equal(bodies.at(-1), "b0");
   await parts.close();
 });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { Subscription } from "../../../src/broker/filter/subscription.ts";
-import { Popped } from "../../../src/broker/pop/reader.ts";
+import { Popped } from "../../../src/broker/pop/popped.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
 import { Perm, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { Popped, type PopQuery } from "../../../src/broker/pop/reader.ts";
+import { Popped, type PopQuery } from "../../../src/broker/pop/popped.ts";
 import { withOriginalTopic } from "../../../src/broker/pop/record_views.ts";
 import { draft } from "../../harness/store.ts";
 import { decodeRecord, measureRecord, writeRecord } from "../../../src/protocol/message/record.ts";

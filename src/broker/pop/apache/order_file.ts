@@ -6,7 +6,7 @@
 import type { Clock } from "../../../base/loop/clock.ts";
 import type { OrderInfo, QueueOrder } from "../../../protocol/bodies/order_info.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
-import { type Leased, NO_KEY } from "../cursors/cursor.ts";
+import { type Leased, NO_KEY } from "../cursors/lease.ts";
 import type { Cursors } from "../cursors/cursors.ts";
 
 export function adoptOrderedPops(

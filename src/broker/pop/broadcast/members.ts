@@ -23,7 +23,7 @@ import { ResponseError } from "../../../protocol/response_error.ts";
 import type { Groups } from "../../groups/groups.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import type { PopProgress } from "../../offsets/offset_table.ts";
-import { MAX_CLIENT_ID_LENGTH } from "../cursors/cursor.ts";
+import { MAX_CLIENT_ID_LENGTH } from "../cursors/lease.ts";
 import type { Cursors } from "../cursors/cursors.ts";
 
 const logger = getLogger(["rmq", "pop"]);

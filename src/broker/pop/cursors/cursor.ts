@@ -3,69 +3,9 @@
  * A group's progress in one queue. Every message below `next` is either pending or finished, and none from
  * `next` on has been examined.
  */
-import { ResponseCode } from "../../../protocol/response_code.ts";
-import { ResponseError } from "../../../protocol/response_error.ts";
-import type { HostAddress } from "../../../remoting/connection.ts";
-
-/** The state of a pending message. Messages of one response share it, so it is replaced and never changed. */
-export interface Lease {
-  /** The pop time, which the receipt repeats. `NO_TOKEN` while the message waits behind another of its key. */
-  readonly token: number;
-  /** By the monotonic clock. Read it with `dueMsOf`. */
-  readonly dueMs: number;
-  /** Earlier deliveries from this queue that count as attempts. */
-  readonly attempts: number;
-  /** The next delivery does not count as an attempt. */
-  readonly isSuspended: boolean;
-  /** The hash of the message group, or `NO_KEY` unless it was popped in order by key. */
-  readonly key: number;
-  /** An ordered pop that repeats this id gets the message again at once. */
-  readonly attemptId: string | undefined;
-  /** The period for which a server renews the lease on behalf of its client; 0 if none does. */
-  readonly renewalMs: number;
-  /** Extends all of a group's renewed leases from before a restart, whose renewals may have stopped. */
-  readonly inherited: { untilMs: number } | undefined;
-  /** The journal does not keep it. */
-  readonly holder?: Holder | undefined;
-}
-
-/** The client that has popped a message. */
-export interface Holder {
-  /** Remoting clients state none. */
-  readonly clientId: string | undefined;
-  readonly address: HostAddress;
-  /** A server renewed the lease at first. If it has stopped, the client has reported a failure. */
-  readonly isRenewed: boolean;
-}
-
-export const MAX_CLIENT_ID_LENGTH = 255;
-
-export function holderOf(address: HostAddress, clientId: string | undefined, isRenewed = false): Holder {
-  const isKept = clientId !== undefined && clientId !== "" && clientId.length <= MAX_CLIENT_ID_LENGTH;
-  return { clientId: isKept ? clientId : undefined, address, isRenewed };
-}
-
-export type Leased = readonly [offset: number, lease: Lease];
-
-export const NO_TOKEN = 0;
-export const NO_KEY = 0;
-
-const MAX_LEASE_MS = 365 * 24 * 3_600_000;
-
-/** The length of the lease that a client asks for. @throws ResponseError INVALID_PARAMETER */
-export function leaseMsOf(invisibleMs: number): number {
-  if (invisibleMs <= MAX_LEASE_MS) return Math.max(0, Math.ceil(invisibleMs));
-  throw new ResponseError(ResponseCode.INVALID_PARAMETER, "invisibleTime is longer than a year");
-}
-
-export function dueMsOf({ dueMs, inherited }: Lease): number {
-  return inherited === undefined ? dueMs : Math.max(dueMs, inherited.untilMs);
-}
-
-/** The attempts that a message has had once this lease has ended without an ack. */
-export function attemptsAfter({ token, attempts, isSuspended }: Lease): number {
-  return token === NO_TOKEN || isSuspended ? attempts : attempts + 1;
-}
+import assert from "node:assert/strict";
+import { dueMsOf, type Lease, type Leased, NO_TOKEN } from "./lease.ts";
+import { Lines } from "./lines.ts";
 
 export interface GroupQueue {
   readonly topic: string;
@@ -74,8 +14,12 @@ export interface GroupQueue {
   readonly queueId: number;
 }
 
-/** How many offsets are tried in turn to find the next pending message. */
-const FLOOR_PROBES = 32;
+/** The pending messages of several cursors. */
+export class Tally {
+  pendingCount = 0;
+  /** Those among them that wait behind another of their key. */
+  waitingCount = 0;
+}
 
 export class Cursor implements GroupQueue {
   readonly topic: string;
@@ -94,14 +38,22 @@ export class Cursor implements GroupQueue {
   /** In offset order, because offsets are only added from `next` on. */
   readonly #pending = new Map<number, Lease>();
   #lowest = 0;
-  readonly #total: { pendingCount: number };
+  #waitingCount = 0;
+  #lines: Lines | undefined;
+  /** Messages of a pop in the order of the whole queue that were acknowledged before an earlier one. */
+  readonly #ackedEarly: Leased[] = [];
 
-  /** @param total counts the pending messages of all cursors */
-  constructor(readonly id: number, queue: GroupQueue, public next: number, total: { pendingCount: number }) {
+  /** @param rowTally counts for the group in this topic @param totalTally counts for all groups */
+  constructor(
+    readonly id: number,
+    queue: GroupQueue,
+    public next: number,
+    readonly rowTally: Tally,
+    readonly totalTally: Tally,
+  ) {
     this.topic = queue.topic;
     this.group = queue.group;
     this.queueId = queue.queueId;
-    this.#total = total;
   }
 
   get pending(): ReadonlyMap<number, Lease> {
@@ -113,18 +65,71 @@ export class Cursor implements GroupQueue {
     return this.#pending.size === 0 ? this.next : this.#lowest;
   }
 
+  /** The pending messages that wait behind another of their key. */
+  get waitingCount(): number {
+    return this.#waitingCount;
+  }
+
+  /** Undefined until `linesAt` needs them. */
+  get lines(): Lines | undefined {
+    return this.#lines;
+  }
+
+  /** The index of a cursor whose messages are retried in place, as of now. The first call builds it. */
+  linesAt(nowMs: number, isOrdered: boolean): Lines {
+    if (this.#lines?.isOrdered !== isOrdered) this.#lines = new Lines(this.#pending, isOrdered);
+    this.#lines.passTime(nowMs);
+    return this.#lines;
+  }
+
+  dropLines(): void {
+    this.#lines = undefined;
+  }
+
   /** @param offset pending, or above all that are */
   hold(offset: number, lease: Lease): void {
-    const count = this.#pending.size;
-    if (count === 0) this.#lowest = offset;
+    const before = this.#pending.get(offset);
+    if (this.#pending.size === 0) this.#lowest = offset;
+    assert.ok(offset >= this.#lowest, "a finished message is pending again");
     this.#pending.set(offset, lease);
-    this.#total.pendingCount += this.#pending.size - count;
+    this.#count(
+      Number(before === undefined),
+      Number(lease.token === NO_TOKEN) - Number(before?.token === NO_TOKEN),
+    );
+    this.#lines?.onHeld(offset, before, lease);
   }
 
   finish(offset: number): void {
-    if (!this.#pending.delete(offset)) return;
-    this.#total.pendingCount--;
-    if (offset === this.#lowest && this.#pending.size > 0) this.#lowest = this.#firstAbove(offset);
+    const lease = this.#pending.get(offset);
+    if (lease === undefined) return;
+    this.#pending.delete(offset);
+    this.#count(-1, lease.token === NO_TOKEN ? -1 : 0);
+    this.#lines?.onFinished(offset, lease);
+    if (offset === this.#lowest) this.#lowest = this.firstAbove(offset) ?? this.next;
+  }
+
+  /** Ends the cursor. Its messages leave the tallies. */
+  drop(): void {
+    this.#count(-this.#pending.size, -this.#waitingCount);
+    this.isDropped = true;
+  }
+
+  #count(pendingChange: number, waitingChange: number): void {
+    if (this.isDropped) return;
+    this.#waitingCount += waitingChange;
+    this.rowTally.pendingCount += pendingChange;
+    this.rowTally.waitingCount += waitingChange;
+    this.totalTally.pendingCount += pendingChange;
+    this.totalTally.waitingCount += waitingChange;
+  }
+
+  noteEarlyAck(offset: number, lease: Lease): void {
+    this.#ackedEarly.push([offset, lease]);
+  }
+
+  /** Forgets the early acks. @returns those that are still behind a pending message */
+  takeEarlyAcks(): Leased[] {
+    return this.#ackedEarly.splice(0).filter(([offset]) => offset > this.floor);
   }
 
   /** Finishes all messages below `floor`, examined or not. */
@@ -138,22 +143,29 @@ export class Cursor implements GroupQueue {
 
   /** Whether any message has a lease that has not ended. */
   isLeased(nowMs: number): boolean {
+    if (this.#lines !== undefined) return this.leasedCount(nowMs) > 0;
     for (const lease of this.#pending.values()) if (dueMsOf(lease) > nowMs) return true;
     return false;
   }
 
   /** How many messages have a lease that has not ended. */
   leasedCount(nowMs: number): number {
+    if (this.#lines !== undefined) return this.linesAt(nowMs, this.#lines.isOrdered).runningCount;
     let count = 0;
     for (const lease of this.#pending.values()) if (dueMsOf(lease) > nowMs) count++;
     return count;
   }
 
-  /** A new iterator steps over all deleted entries of a map, so try the neighbours first. */
-  #firstAbove(offset: number): number {
-    for (let above = offset + 1; above <= offset + FLOOR_PROBES; above++) {
-      if (this.#pending.has(above)) return above;
+  /**
+   * The first pending offset above this one. A new iterator steps over all deleted entries of a map, so it is used
+   * only for a gap that is wider than the map is large.
+   */
+  firstAbove(offset: number): number | undefined {
+    const pending = this.#pending;
+    for (let above = offset + 1; above <= offset + pending.size; above++) {
+      if (pending.has(above)) return above;
     }
-    return this.#pending.keys().next().value!;
+    for (const above of pending.keys()) if (above > offset) return above;
+    return undefined;
   }
 }

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** All that the journal keeps: the cursors, and the time at which each group started in a topic. */
-import { Cursor, type GroupQueue } from "./cursor.ts";
+import { Cursor, type GroupQueue, Tally } from "./cursor.ts";
 
 /** One group in one topic. */
 export interface Row {
   readonly topic: string;
   readonly group: string;
   readonly cursors: Map<number, Cursor>;
+  readonly tally: Tally;
   startMs: number | undefined;
 }
 
@@ -14,14 +15,10 @@ export class CursorTable {
   /** By topic and group. Nested, because building a key for each ack would cost more. */
   readonly #topics = new Map<string, Map<string, Row>>();
   readonly #byId = new Map<number, Cursor>();
-  readonly #total = { pendingCount: 0 };
+  readonly total = new Tally();
   #nextId = 0;
   /** The acks of one response mostly arrive together. */
   #lastFound: Cursor | undefined;
-
-  get pendingCount(): number {
-    return this.#total.pendingCount;
-  }
 
   row(topic: string, group: string): Row | undefined {
     return this.#topics.get(topic)?.get(group);
@@ -54,8 +51,9 @@ export class CursorTable {
   add(queue: GroupQueue, next: number, id = this.#nextId): Cursor {
     const before = this.find(queue.topic, queue.group, queue.queueId);
     if (before !== undefined) this.drop(before);
-    const cursor = new Cursor(id, queue, next, this.#total);
-    this.#rowFor(queue.topic, queue.group).cursors.set(queue.queueId, cursor);
+    const row = this.#rowFor(queue.topic, queue.group);
+    const cursor = new Cursor(id, queue, next, row.tally, this.total);
+    row.cursors.set(queue.queueId, cursor);
     this.#byId.set(id, cursor);
     this.#nextId = Math.max(this.#nextId, id + 1);
     return cursor;
@@ -63,8 +61,7 @@ export class CursorTable {
 
   drop(cursor: Cursor): void {
     const row = this.row(cursor.topic, cursor.group)!;
-    cursor.isDropped = true;
-    this.#total.pendingCount -= cursor.pending.size;
+    cursor.drop();
     this.#byId.delete(cursor.id);
     row.cursors.delete(cursor.queueId);
     this.#removeIfEmpty(row);
@@ -83,7 +80,8 @@ export class CursorTable {
 
   #rowFor(topic: string, group: string): Row {
     const groups = this.#topics.get(topic) ?? new Map<string, Row>();
-    const row = groups.get(group) ?? { topic, group, cursors: new Map(), startMs: undefined };
+    const row = groups.get(group) ??
+      { topic, group, cursors: new Map(), tally: new Tally(), startMs: undefined };
     this.#topics.set(topic, groups.set(group, row));
     return row;
   }

@@ -9,6 +9,7 @@
  *
  * An acting master replays its copy of the journal, and then keeps changes in memory and commits floors at once.
  */
+import assert from "node:assert/strict";
 import { getLogger } from "@logtape/logtape";
 import { ByteGate } from "../../../base/loop/byte_gate.ts";
 import type { Clock } from "../../../base/loop/clock.ts";
@@ -30,7 +31,8 @@ import type { ConsumerOffsets, OffsetMoves } from "../../offsets/consumer_offset
 import { NO_OFFSET, type PopProgress } from "../../offsets/offset_table.ts";
 import { WHOLE_MARK } from "../../offsets/table_mark.ts";
 import { areCopiesReadable, copiedOffsets } from "./copied.ts";
-import { type Cursor, dueMsOf, type GroupQueue, type Lease, type Leased } from "./cursor.ts";
+import type { Cursor, GroupQueue } from "./cursor.ts";
+import { dueMsOf, type Lease, type Leased, NO_TOKEN } from "./lease.ts";
 import { CursorTable, type Row } from "./cursor_table.ts";
 import {
   Replay,
@@ -159,7 +161,7 @@ export class Cursors implements OffsetMoves {
   }
 
   get pendingCount(): number {
-    return this.#table.pendingCount;
+    return this.#table.total.pendingCount;
   }
 
   /** Grows whenever a topic or a group loses its offsets. */
@@ -241,8 +243,12 @@ export class Cursors implements OffsetMoves {
     let dueMs = Infinity;
     const nowMs = this.#options.clock.monotonicMs();
     for (const [offset, lease] of leases) {
+      assert.ok(
+        offset < next && (offset >= cursor.next || cursor.pending.has(offset)),
+        "a lease is out of range",
+      );
       cursor.hold(offset, lease);
-      dueMs = Math.min(dueMs, lease.dueMs);
+      if (lease.token !== NO_TOKEN) dueMs = Math.min(dueMs, dueMsOf(lease));
     }
     cursor.next = next;
     // Messages that a filter rejects need no entry: after a crash it rejects them again.
@@ -251,9 +257,28 @@ export class Cursors implements OffsetMoves {
     this.#options.onDeadline(cursor, dueMs);
   }
 
+  /**
+   * Makes the messages pending again that were acknowledged behind an unacknowledged one. Apache repeats them after
+   * it, so that a remoting consumer of a whole queue processes them in order.
+   * @returns the cursor, or the one that has replaced it
+   */
+  undoEarlyAcks(cursor: Cursor): Cursor {
+    const acked = cursor.takeEarlyAcks();
+    if (acked.length === 0) return cursor;
+    const ended = acked.map((
+      [offset, lease],
+    ): Leased => [offset, { ...lease, dueMs: 0, renewalMs: 0, inherited: undefined }]);
+    const { floor, next, pending } = cursor;
+    const reopened = this.open(cursor, floor);
+    reopened.isOrdered = true;
+    this.lease(reopened, next, [...pending, ...ended].sort(([a], [b]) => a - b));
+    return reopened;
+  }
+
   /** Lets the pending messages of ordered pops move to the retry topic. */
   endOrder(cursor: Cursor): void {
     cursor.isOrdered = false;
+    cursor.takeEarlyAcks();
     this.#options.onDeadline(cursor, 0);
   }
 

@@ -16,11 +16,19 @@
 import { MalformedError } from "../../../protocol/header.ts";
 import type { EntryReader, EntryWriter } from "../../state/journal_entries.ts";
 import type { BatchPlace } from "../../state/state_journal.ts";
-import { type Cursor, dueMsOf, type Lease, type Leased } from "./cursor.ts";
+import type { Cursor } from "./cursor.ts";
+import { dueMsOf, type Lease, type Leased, NO_TOKEN, waitingLease } from "./lease.ts";
 import type { CursorTable } from "./cursor_table.ts";
 
 const Kind = { STATE: 1, LEASES: 2, FINISH: 3, RAISE: 4, DROP: 5, START: 6 } as const;
-const LeaseFlag = { SUSPENDED: 1, NEW_ATTEMPT_ID: 2, SAME_ATTEMPT_ID: 4 } as const;
+/** 0.2.0 knows the first three, and ignores the others. A new flag must therefore have no payload. */
+const LeaseFlag = {
+  SUSPENDED: 1,
+  NEW_ATTEMPT_ID: 2,
+  SAME_ATTEMPT_ID: 4,
+  AWAITS_REPORT: 8,
+  LAST: 16,
+} as const;
 const END_OF_LEASES = 0;
 
 /** @param nowMs by the monotonic clock */
@@ -66,6 +74,8 @@ function writeProgress(writer: EntryWriter, cursor: Cursor, leases: Iterable<Lea
 function writeLease(writer: EntryWriter, lease: Lease, last: Lease | undefined, nowMs: number): void {
   const { token, attempts, key, renewalMs, attemptId } = lease;
   let flags = lease.isSuspended ? LeaseFlag.SUSPENDED : 0;
+  if (lease.awaitsReport) flags |= LeaseFlag.AWAITS_REPORT;
+  if (lease.isLast) flags |= LeaseFlag.LAST;
   if (attemptId !== undefined) {
     flags |= attemptId === last?.attemptId ? LeaseFlag.SAME_ATTEMPT_ID : LeaseFlag.NEW_ATTEMPT_ID;
   }
@@ -83,6 +93,8 @@ export class Replay {
   readonly #nowMs: number;
   /** By group. */
   readonly #inherited = new Map<string, { untilMs: number }>();
+  /** By key. */
+  readonly #waitingLeases = new Map<number, Lease>();
 
   /** @param nowMs by the monotonic clock */
   constructor(table: CursorTable, wallMs: number, nowMs: number) {
@@ -159,6 +171,7 @@ export class Replay {
     const attempts = reader.integer();
     const key = reader.integer();
     const renewalMs = reader.integer();
+    if (token === NO_TOKEN && attempts === 0 && flags === 0) return this.#waitingLeaseOf(key);
     const sameId = (flags & LeaseFlag.SAME_ATTEMPT_ID) !== 0 ? last?.attemptId : undefined;
     return {
       token,
@@ -166,11 +179,19 @@ export class Replay {
       dueMs: this.#nowMs + Math.max(leftMs, renewalMs),
       attempts,
       isSuspended: (flags & LeaseFlag.SUSPENDED) !== 0,
+      awaitsReport: (flags & LeaseFlag.AWAITS_REPORT) !== 0,
+      isLast: (flags & LeaseFlag.LAST) !== 0,
       key,
       attemptId: (flags & LeaseFlag.NEW_ATTEMPT_ID) !== 0 ? reader.text() : sameId,
       renewalMs,
       inherited: renewalMs === 0 ? undefined : this.#inheritedOf(group),
     };
+  }
+
+  #waitingLeaseOf(key: number): Lease {
+    const lease = this.#waitingLeases.get(key) ?? waitingLease(key);
+    this.#waitingLeases.set(key, lease);
+    return lease;
   }
 
   #inheritedOf(group: string): { untilMs: number } {

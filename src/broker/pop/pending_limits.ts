@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The limits on pending messages, at which a queue gives no new ones. Its pending messages are still delivered. */
+import type { Cursor } from "./cursors/cursor.ts";
+
+/** How far a pop in order by key looks past the messages of busy keys, in one queue. */
+export const MAX_WAITING_PER_QUEUE = 100_000;
+/** At the broker's limits, a queue with fewer messages is still served. */
+const MIN_UNACKNOWLEDGED = 32;
+const MIN_WAITING = 256;
+
+export interface PendingLimits {
+  /** Per group and queue; Infinity for no limit. */
+  readonly maxPopsInFlight: number;
+  /** The unacknowledged messages of all groups. */
+  readonly maxPendingMessages: number;
+  /** The messages of all groups that wait behind another of their key. */
+  readonly maxWaitingMessages: number;
+}
+
+export function holdsTooMany(
+  cursor: Cursor,
+  { maxPopsInFlight, maxPendingMessages }: PendingLimits,
+): boolean {
+  const count = cursor.pending.size - cursor.waitingCount;
+  const totalCount = cursor.totalTally.pendingCount - cursor.totalTally.waitingCount;
+  return count > maxPopsInFlight || (totalCount >= maxPendingMessages && count >= MIN_UNACKNOWLEDGED);
+}
+
+/** A group stops when it has twice as many as are free, so that a backlog always leaves room for other groups. */
+export function hasLookedFarEnough(cursor: Cursor, { maxWaitingMessages }: PendingLimits): boolean {
+  const { waitingCount, rowTally, totalTally } = cursor;
+  if (waitingCount < MIN_WAITING) return false;
+  return waitingCount > MAX_WAITING_PER_QUEUE ||
+    rowTally.waitingCount > 2 * (maxWaitingMessages - totalTally.waitingCount);
+}

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Turns what a pop has read from one queue into leases, and into a part of its response. */
+import { crc32 } from "node:zlib";
+import type { Clock } from "../../base/loop/clock.ts";
+import { groupOfName } from "../../protocol/broadcast.ts";
+import { liteAddresseeOf, parseLiteQueue } from "../../protocol/lite.ts";
+import { parseProperties, Property } from "../../protocol/message/properties.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
+import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
+import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
+import { SysFlag } from "../../protocol/message/sys_flag.ts";
+import { messageExpiryOf } from "../../protocol/message/time_to_live.ts";
+import { RetryFlag, retryFlagOf } from "../../protocol/pop_receipt.ts";
+import type { GetResult } from "../../store/types.ts";
+import { type Lease, type Leased, NO_KEY } from "./cursors/lease.ts";
+import type { Offer, Selection } from "./cursors/selection.ts";
+import type { PopQuery } from "./popped.ts";
+import { queueOffsetsIn } from "./queue_offset.ts";
+import { withAttempts } from "./record_views.ts";
+import type { Retries } from "./retries.ts";
+
+export interface TakingOptions {
+  readonly retries: Pick<Retries, "isForeign">;
+  readonly clock: Pick<Clock, "monotonicMs" | "nowMs">;
+}
+
+/** The messages of one queue that a pop delivers. */
+export interface Taken {
+  readonly records: readonly Uint8Array[];
+  readonly offsets: readonly number[];
+  readonly attempts: readonly number[];
+  readonly byteCount: number;
+  readonly leases: readonly Leased[];
+}
+
+/** The records of a read, by their offsets in its queue. */
+export function recordsByOffset(topic: string, { records }: GetResult): Map<number, Uint8Array> {
+  const offsets = queueOffsetsIn(topic, records);
+  const stored = mapRecords(records, (bytes, at) => bytes.subarray(at, at + bytes.readInt32BE(at)));
+  return new Map(stored.map((bytes, index) => [offsets[index], bytes]));
+}
+
+export class Taking {
+  readonly #options: TakingOptions;
+  readonly #query: PopQuery;
+  /** The topic that stores the messages. */
+  readonly #topic: string;
+  readonly #fresh: Lease;
+  readonly #taken = {
+    records: [] as Uint8Array[],
+    offsets: [] as number[],
+    attempts: [] as number[],
+    byteCount: 0,
+  };
+
+  constructor(options: TakingOptions, query: PopQuery, topic: string) {
+    const { popTimeMs, invisibleMs, order, attemptId, isRenewed, maxAttempts, holder } = query;
+    this.#options = options;
+    this.#query = query;
+    this.#topic = topic;
+    this.#fresh = {
+      token: popTimeMs,
+      dueMs: options.clock.monotonicMs() + invisibleMs,
+      attempts: 0,
+      isSuspended: false,
+      key: NO_KEY,
+      attemptId: order === "NONE" ? undefined : attemptId,
+      renewalMs: isRenewed ? invisibleMs : 0,
+      inherited: undefined,
+      awaitsReport: maxAttempts !== undefined,
+      holder,
+    };
+  }
+
+  /** Whether any new message is delivered as it is, so that no record needs to be decoded. */
+  get takesAll(): boolean {
+    const topic = this.#topic;
+    return this.#query.order === "NONE" && !isRetryTopic(topic) && parseLiteQueue(topic) === undefined;
+  }
+
+  /** Only if `takesAll`, and the pop gets no pending message. */
+  all({ records, byteCount }: GetResult, offsets: readonly number[]): Taken {
+    return {
+      records,
+      offsets,
+      attempts: [],
+      byteCount,
+      leases: offsets.map((offset) => [offset, this.#fresh]),
+    };
+  }
+
+  /** @param pending the pending messages that were read @param unexamined the new ones, in order */
+  select(
+    selection: Selection,
+    pending: ReadonlyMap<number, Uint8Array>,
+    unexamined: ReadonlyMap<number, Uint8Array>,
+  ): Taken {
+    for (const offset of selection.plan) {
+      const bytes = pending.get(offset);
+      if (bytes === undefined) selection.omit(offset);
+      else {
+        const record = requireRecord(bytes, 0, false);
+        const offer = this.#offerOf(offset, record, parseProperties(record.properties));
+        this.#add(offset, bytes, selection.offerPending(offer, this.#fresh));
+      }
+    }
+    for (const [offset, bytes] of unexamined) {
+      const record = requireRecord(bytes, 0, false);
+      const properties = parseProperties(record.properties);
+      if (this.#isOfOtherGroup(record, properties)) continue;
+      this.#add(offset, bytes, selection.offerNew(this.#offerOf(offset, record, properties), this.#fresh));
+      if (selection.stopOffset === offset) break;
+    }
+    return { ...this.#taken, leases: selection.leases() };
+  }
+
+  #add(offset: number, bytes: Uint8Array, attempts: number | undefined): void {
+    if (attempts === undefined) return;
+    const taken = this.#taken;
+    // Only the response to an ordered pop has a field for the attempts.
+    if (this.#query.order === "NONE") taken.records.push(withAttempts(bytes, attempts));
+    else {
+      taken.records.push(bytes);
+      taken.attempts.push(attempts);
+    }
+    taken.offsets.push(offset);
+    taken.byteCount += bytes.length;
+  }
+
+  #isOfOtherGroup(record: MessageRecord, properties: ReadonlyMap<string, string>): boolean {
+    const topic = this.#topic;
+    const group = groupOfName(this.#query.group);
+    if ((liteAddresseeOf(record.topic, properties) ?? group) !== group) return true;
+    const mayBeShared = topic !== this.#query.topic && retryFlagOf(topic) === RetryFlag.V1;
+    return mayBeShared && this.#options.retries.isForeign(topic, group, properties);
+  }
+
+  #offerOf(offset: number, record: MessageRecord, properties: ReadonlyMap<string, string>): Offer {
+    const { order } = this.#query;
+    if (order === "NONE") {
+      const wasSilent = isRetryTopic(this.#topic) && properties.has(Property.UNANSWERED);
+      return { offset, key: NO_KEY, earlierCount: record.reconsumeTimes, wasSilent, expiryMs: undefined };
+    }
+    const { clock } = this.#options;
+    const expiryMs = (record.sysFlag & SysFlag.EXPIRES) === 0
+      ? undefined
+      // +1 ms, so that the store finds the message expired when the lease has ended.
+      : clock.monotonicMs() + messageExpiryOf(properties, record) - clock.nowMs() + 1;
+    const key = order === "KEY" ? keyOf(properties) : NO_KEY;
+    return { offset, key, earlierCount: 0, wasSilent: false, expiryMs };
+  }
+}
+
+/** Messages without a message group share one key. So do groups with the same hash, which only makes them wait. */
+function keyOf(properties: ReadonlyMap<string, string>): number {
+  return NO_KEY + 1 + (crc32(properties.get(Property.SHARDING_KEY) ?? "") >>> 4);
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A message at which its consumer crashes or hangs takes no other with it. */
+import assert from "node:assert/strict";
+import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { topicConfigOf } from "../../src/requests/topics.ts";
+import { eventually } from "../harness/until.ts";
+import { bodyOf, leaseOf } from "./client.ts";
+import { createGroup, createTopic, grpcTest } from "./world.ts";
+
+const PUSH = { autoRenew: true };
+
+for (
+  const [retryMaxTimes, consumeMessageOrderly] of [[0, false], [3, false], [0, true], [3, true]] as const
+) {
+  grpcTest(
+    `only the message that crashes its consumer is a dead letter (${retryMaxTimes} retries, orderly ${consumeMessageOrderly})`,
+    [],
+    async ({ admin, client }) => {
+      await createTopic(admin, "t", "FIFO");
+      await createGroup(admin, "g", { retryMaxTimes, consumeMessageOrderly });
+      const healthy = Array.from({ length: 19 }, (_, at) => `m${at}`);
+      await client.receive("t", "g");
+      for (const body of ["poison", ...healthy]) await client.send("t", body, { messageGroup: body });
+      const done: string[] = [];
+      let isDead = false;
+      while (done.length < healthy.length || !isDead) {
+        const messages = await client.next("t", "g");
+        const attempts = messages.map(({ systemProperties }) => systemProperties.deliveryAttempt);
+        assert.ok(Math.max(...attempts) <= retryMaxTimes + 1);
+        const crashes = messages.map(bodyOf).includes("poison");
+        isDead ||= crashes && messages.length === 1 && attempts[0] === retryMaxTimes + 1;
+        for (const message of messages) {
+          // Ending the leases now stands for waiting them out.
+          const ending = { ...leaseOf("g", message), invisibleDuration: durationFromMs(0) };
+          if (crashes) await client.call("changeInvisibleDuration", ending);
+          else assert.equal(await client.ack("g", message), "OK");
+        }
+        if (!crashes) done.push(...messages.map(bodyOf));
+      }
+      assert.deepEqual(done.sort(), healthy.sort());
+      // No consumer asks any more, so the broker has stored it by itself.
+      await eventually(async () => await topicConfigOf(admin, "%DLQ%g") !== undefined);
+      assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["poison"]);
+    },
+  );
+}
+
+grpcTest(
+  "a push consumer of an orderly group gets one message group in a response",
+  [],
+  async ({ admin, client }) => {
+    await createTopic(admin, "t", "FIFO");
+    await createGroup(admin, "g", { consumeMessageOrderly: true });
+    await client.join("t", "g");
+    await client.receive("t", "g", PUSH);
+    for (const body of ["a1", "b1", "a2", "b2"]) await client.send("t", body, { messageGroup: body[0] });
+    for (const expected of [["a1", "a2"], ["b1", "b2"]]) {
+      assert.deepEqual((await client.next("t", "g", PUSH)).map(bodyOf), expected);
+    }
+  },
+);
+
+grpcTest(
+  "a push consumer that started before its FIFO topic gets single messages",
+  [],
+  async ({ client }) => {
+    await client.join("t", "g");
+    for (const body of ["a1", "a2"]) await client.send("t", body, { messageGroup: "a" });
+    for (const expected of ["a1", "a2"]) {
+      const messages = await client.next("t", "g", PUSH);
+      assert.deepEqual([messages.map(bodyOf), await client.receive("t", "g", PUSH)], [[expected], []]);
+      await client.ack("g", messages[0]);
+    }
+  },
+);
