@@ -113,6 +113,33 @@ describe("consumers that pop", () => {
     },
   );
 
+  test("only the message at which a handler never returns is a dead letter", async () => {
+    await topicWith("Hanging", ["poison", "a", "b"]);
+    const [done, dead]: string[][] = [[], []];
+    const end = Promise.withResolvers<void>();
+    const members = [
+      member("%DLQ%g_Hanging", { group: "reader", onMessages: (all) => void dead.push(...all.map(text)) }),
+    ];
+    const join = () => {
+      const one = member("Hanging", {
+        maxTries: 1,
+        invisibleMs: 2000,
+        onMessages(messages) {
+          if (!messages.map(text).includes("poison")) return void done.push(...messages.map(text));
+          void join();
+          return end.promise;
+        },
+      });
+      members.push(one);
+      return one.start();
+    };
+    await Promise.all([join(), members[0].start()]);
+    await until(() => dead.length + done.length === 3);
+    end.resolve();
+    await Promise.all(members.map((one) => one.stop()));
+    assert.deepEqual([dead, done], [["poison"], ["a", "b"]]);
+  });
+
   test("only messages with a subscribed tag are delivered", async () => {
     await topicWith("Tagged", ["x1"], "x");
     await topicWith("Tagged", ["y1"], "y");

@@ -65,6 +65,44 @@ describe("SimpleConsumer", () => {
     assert.deepEqual(await ackNext(consumer, 1), ["b0"]);
   });
 
+  test("an orderly consumer's attempts and delays outlast its restart", async () => {
+    await using scene = await openScene(place);
+    await scene.sendInGroups("a0", "a1", "b0");
+    const first = scene.consumer({ orderly: true });
+    await (await next(first)).retry({ delay: 0 });
+    for await (const message of first) {
+      await message.retry({ delay: message.text() === "a0" ? 0 : "1h" });
+      if (message.text() === "a0") break;
+    }
+    await first.stop();
+    const seen: string[] = [];
+    for await (const message of scene.consumer({ orderly: true })) {
+      await message.ack();
+      if (seen.push(`${message.text()} ${message.attempt}`) === 2) break;
+    }
+    assert.deepEqual(seen, ["a0 3", "a1 1"]);
+  });
+
+  test("only the message that crashes its consumer is a dead letter", async () => {
+    await using scene = await openScene(place);
+    const healthy = numbered(20);
+    await scene.send("poison", ...healthy);
+    const done = new Set<string>();
+    const lives = async () => {
+      const consumer = scene.consumer({ maxAttempts: 2, leaseMs: 1000 });
+      for await (const message of consumer) {
+        if (message.text() === "poison") {
+          await consumer.stop({ signal: AbortSignal.abort() });
+          return lives();
+        }
+        await message.ack().then(() => done.add(message.text()), () => {});
+      }
+    };
+    void lives();
+    assert.equal(await scene.deadLetter(), "poison");
+    await until(() => done.size === healthy.length);
+  });
+
   test("an orderly consumer lets go of a message that an operator has skipped", async () => {
     await using scene = await openScene(place);
     await scene.sendInGroups("a0");
@@ -147,7 +185,15 @@ describe("SimpleConsumer", () => {
 
   test("the group's retries apply, also to attempts that ended without a decision", async () => {
     await using scene = await openScene(place);
-    await new Rmq(place.nameServers).ok("group", "create", scene.group, "--retries", "1");
+    await new Rmq(place.nameServers).ok(
+      "group",
+      "create",
+      scene.group,
+      "--retries",
+      "1",
+      "--broker",
+      "broker-a",
+    );
     await scene.send("crashes");
     for (const attempt of [1, 2]) {
       await using consumer = scene.consumer();

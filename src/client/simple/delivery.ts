@@ -116,8 +116,7 @@ export class Delivery implements Message {
 
   retry(options: { delay?: string | number | undefined } = {}): Promise<void> {
     checkOptions("retry", options, { delay: DELAY }, "reject");
-    const { retryDelaysMs } = this.#around.settings;
-    const usualMs = retryDelaysMs[Math.min(this.attempt, retryDelaysMs.length) - 1];
+    const usualMs = this.#lease.delayFrom(this.#around.settings.retryDelaysMs);
     return this.#settle("retry", () => this.#retry(Math.ceil(Number(msOf(options.delay) ?? usualMs))));
   }
 
@@ -128,15 +127,16 @@ export class Delivery implements Message {
   async #retry(delayMs: number): Promise<void> {
     const lease = this.#lease;
     const { settings, held } = this.#around;
-    if (this.attempt >= await lease.source.maxAttempts()) {
-      return await this.#end(lease.deadLetter(`it has failed ${this.attempt} times`));
+    const cause = await lease.causeIfFailed();
+    if (cause !== undefined) return await this.#end(lease.deadLetter(cause));
+    if (!settings.orderly || lease.isSettledAlone) {
+      held.releaseLater(lease);
+      return await this.#end(lease.giveBack(delayMs, true));
     }
-    if (!settings.orderly) return await this.#end(lease.giveBack(delayMs, true));
-    // It stays here, in front of the later messages of its message group.
+    // Apache would repeat all that follows it. So it stays here, in front of the later messages of its message group.
     lease.attempt++;
     lease.handedMs = undefined;
     lease.isDecided = false;
-    held.releaseLater(lease);
     held.wake();
     setTimeout(() => held.offer(lease), delayMs).unref();
   }

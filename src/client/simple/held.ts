@@ -94,10 +94,10 @@ export class Held {
     void this.#release(later);
   }
 
-  /** Gives back the messages behind one that waits for its retry: they would take the room of other message groups. */
+  /** Gives back the messages behind one that is given back, because they must not overtake it. */
   releaseLater(lease: Lease): void {
     const lane = this.#laneOf(lease);
-    if (lane?.[0] === lease && lease.isSettledAlone) void this.#release(lane.splice(1));
+    if (lane?.[0] === lease) void this.#release(lane.splice(1));
   }
 
   /** Gives back what the application has not got, at no attempt. Never rejects. */

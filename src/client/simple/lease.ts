@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The consumer's hold on one popped message. Its requests run one at a time: each may replace the receipt. */
+import { isBeyondLimit, isLastAttempt, limitsDeliveries } from "../../protocol/attempts.ts";
 import { CURSOR_REVIVE_QUEUE, type PopReceipt } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { Popped } from "../../requests/pop_api.ts";
-import type { ReceivedMessage } from "../../requests/received_message.ts";
+import { type ReceivedMessage, withPlainBody } from "../../requests/received_message.ts";
 import type { Source } from "./source.ts";
 
 /** The consumer does not hold the message any more, so the group gets it again. */
@@ -33,7 +34,7 @@ export class Lease {
   #loss: LeaseLostError | undefined;
 
   constructor(readonly source: Source, { message, receipt, earlierCount }: Popped, readonly leaseMs: number) {
-    this.message = message;
+    this.message = withPlainBody(message);
     this.attempt = earlierCount + 1;
     this.endMs = performance.now() + leaseMs;
     this.#receipt = receipt;
@@ -53,6 +54,24 @@ export class Lease {
     this.#abort ??= new AbortController();
     if (this.#loss !== undefined) this.#abort.abort(this.#loss);
     return this.#abort.signal;
+  }
+
+  /** Why the message must become a dead letter on arrival, if it must. */
+  excessOver(maxAttempts: number): string | undefined {
+    const isBeyond = limitsDeliveries(this.source.subscription.topic) &&
+      isBeyondLimit(this.attempt, maxAttempts);
+    return isBeyond ? `it was delivered ${this.attempt - 1} times without an ack` : undefined;
+  }
+
+  /** Why the message must become a dead letter if this attempt fails, if it must. */
+  async causeIfFailed(): Promise<string | undefined> {
+    const isLast = isLastAttempt(this.attempt, await this.source.maxAttempts());
+    return isLast ? `it has failed ${this.attempt} times` : undefined;
+  }
+
+  /** The pause after this attempt. @param delaysMs the last value repeats */
+  delayFrom(delaysMs: readonly number[]): number {
+    return delaysMs[Math.min(this.attempt, delaysMs.length) - 1];
   }
 
   lose(reason: string): void {

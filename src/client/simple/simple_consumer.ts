@@ -1,35 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
-import { mastersOf } from "../../protocol/bodies/topic_route.ts";
-import { ResponseError } from "../../protocol/response_error.ts";
 import { RemotingClient } from "../../remoting/client.ts";
-import type { OutgoingRequest } from "../../remoting/command.ts";
 import { resetOffset } from "../../requests/offsets.ts";
-import { successful } from "../../requests/answer.ts";
-import { EventSource } from "../events.ts";
-import {
-  consumerHeartbeat,
-  HEARTBEAT_MS,
-  newClientId,
-  unregisterConsumerRequest,
-} from "../../requests/heartbeats.ts";
-import { atLeast, checkOptions } from "../options.ts";
-import { abortable, isUnavailable, pause } from "../reconnect_backoff.ts";
-import type { Receiver } from "../../requests/pop_api.ts";
-import { Routes } from "../../requests/routes.ts";
-import { RememberedBrokers } from "../remembered_brokers.ts";
 import { subscriptionOf } from "../../requests/subscription.ts";
+import { EventSource } from "../events.ts";
+import { atLeast, checkOptions } from "../options.ts";
+import { abortable, pause } from "../reconnect_backoff.ts";
 import { Delivery, type Message, type Surroundings } from "./delivery.ts";
 import { Held } from "./held.ts";
 import type { Lease } from "./lease.ts";
+import { Membership } from "./membership.ts";
 import { settingsOf, type SimpleConsumerOptions } from "./options.ts";
 import { Polling } from "./polling.ts";
-import { Source, STOP_TIMEOUT_MS } from "./source.ts";
+import { STOP_TIMEOUT_MS } from "./source.ts";
 
-/** How often the cached routes are checked for new brokers. */
-const DISCOVER_MS = 1000;
 const RENEWALS_PER_LEASE = 10;
-const TIMEOUT_MS = 5000;
 const LAST = -1;
 
 /**
@@ -46,18 +30,9 @@ const LAST = -1;
 export class SimpleConsumer extends EventSource {
   readonly #options: SimpleConsumerOptions;
   readonly #around: Surroundings;
-  readonly #receiver: Receiver;
-  readonly #client: RemotingClient;
-  readonly #routes: Routes;
-  /** Polls of a broker that has left keep the route fresh, so that its return is noticed at once. */
-  readonly #remembered: RememberedBrokers;
-  readonly #subscriptions: SubscriptionData[];
-  /** The sources, by name. */
-  #sources = new Map<string, Source>();
-  /** The masters that are to have a heartbeat. */
-  #masters = new Set<string>();
-  readonly #missingTopics = new Set<string>();
-  readonly #timers: ReturnType<typeof setInterval>[] = [];
+  readonly #membership: Membership;
+  /** Set once the consumer has started. */
+  #renewals: ReturnType<typeof setInterval> | undefined;
   /** Handlers of `run`, which `stop` waits for. */
   readonly #workers = new Set<Promise<void>>();
   #polling: Polling | undefined;
@@ -67,7 +42,6 @@ export class SimpleConsumer extends EventSource {
   #stopping: Promise<void> | undefined;
   #isPaused = false;
   #seekCount = 0;
-  #stoppingSinceMs = Infinity;
   /** Ends every wait of a stop. */
   readonly #stopNow = new AbortController();
   readonly #onAbort = () => void this.#beginStop(true);
@@ -77,21 +51,19 @@ export class SimpleConsumer extends EventSource {
     super();
     const settings = settingsOf(options);
     this.#options = options;
-    this.#receiver = { clientId: options.clientId ?? newClientId() };
     this.#around = { settings, held: new Held(settings, this.report), report: this.report };
-    this.#client = new RemotingClient({
+    this.#membership = new Membership({
+      nameServers: options.nameServers,
       credentials: options.credentials,
       tls: options.tls,
-      onConnect: (connection, address) => {
-        this.reportConnection(connection, address);
-        // After a restart, the next look at the route sends a new heartbeat.
-        connection.onClose(() => this.#masters.delete(address));
-      },
+      clientId: options.clientId,
+      settings,
+      subscriptions: Object.entries(options.subscriptions)
+        .map(([topic, filter]) => subscriptionOf(topic, filter, Date.now())),
+      onConnect: (connection, address) => this.reportConnection(connection, address),
+      onSources: (sources) => this.#polling?.cover(sources),
+      onMissing: (topic) => this.report(`waiting for the topic ${topic}`, new Error("it does not exist")),
     });
-    this.#routes = new Routes(this.#client, options.nameServers);
-    this.#remembered = new RememberedBrokers(settings.failoverTimeoutMs);
-    this.#subscriptions = Object.entries(options.subscriptions)
-      .map(([topic, filter]) => subscriptionOf(topic, filter, Date.now()));
     if (options.signal?.aborted) this.#onAbort();
     else options.signal?.addEventListener("abort", this.#onAbort);
   }
@@ -103,7 +75,7 @@ export class SimpleConsumer extends EventSource {
   start(): Promise<void> {
     this.#starting ??= this.#start().catch((error) => {
       this.#starting = undefined;
-      this.#client.disconnect();
+      this.#membership.client.disconnect();
       throw error;
     });
     return this.#starting;
@@ -111,15 +83,12 @@ export class SimpleConsumer extends EventSource {
 
   async #start(): Promise<void> {
     if (this.#stopping !== undefined) return;
-    this.#receiver.joinedMs = Date.now();
-    await this.#discover();
+    const refusal = await this.#membership.join();
+    if (refusal !== undefined) throw refusal;
     if (this.#stopping !== undefined) return;
     const { held, settings } = this.#around;
-    this.#timers.push(
-      setInterval(() => void this.#discover().catch(() => {}), DISCOVER_MS),
-      setInterval(() => void this.#broadcast(this.#masters, this.#heartbeat()), HEARTBEAT_MS),
-      setInterval(() => held.renew(), settings.leaseMs / RENEWALS_PER_LEASE),
-    );
+    this.#membership.follow();
+    this.#renewals = setInterval(() => held.renew(), settings.leaseMs / RENEWALS_PER_LEASE);
     await this.#adjustPolling();
   }
 
@@ -202,7 +171,7 @@ export class SimpleConsumer extends EventSource {
     this.#seekCount++;
     try {
       await this.#adjustPolling();
-      await Promise.all([...this.#sources.values()].map((source) => {
+      await Promise.all([...this.#membership.sources].map((source) => {
         const reset = {
           topic: source.subscription.topic,
           group,
@@ -244,7 +213,7 @@ export class SimpleConsumer extends EventSource {
 
   async #stop(waitsForLoops: boolean): Promise<void> {
     const { signal } = this.#stopNow;
-    this.#stoppingSinceMs = performance.now();
+    this.#membership.beginStop();
     this.#options.signal?.removeEventListener("abort", this.#onAbort);
     const pollsEnded = Promise.allSettled([this.#starting]).then(() => this.#adjustPolling());
     const handled = Promise.allSettled([...this.#workers, waitsForLoops && this.#messagesDecided()]);
@@ -253,9 +222,9 @@ export class SimpleConsumer extends EventSource {
     await abortable(pollsEnded.then(() => this.#leave()), signal).catch(() => {});
     clearTimeout(deadline);
     this.#stopNow.abort();
-    for (const timer of this.#timers) clearInterval(timer);
+    clearInterval(this.#renewals);
     this.#around.held.loseAll("the consumer has stopped");
-    this.#client.close();
+    this.#membership.close();
   }
 
   /** Waits for at most one lease, because an application may never decide. */
@@ -268,10 +237,8 @@ export class SimpleConsumer extends EventSource {
   }
 
   async #leave(): Promise<void> {
-    const { held, settings } = this.#around;
-    await held.drain();
-    for (const timer of this.#timers) clearInterval(timer);
-    await this.#broadcast(this.#masters, unregisterConsumerRequest(this.#receiver.clientId, settings.group));
+    await this.#around.held.drain();
+    await this.#membership.leave();
   }
 
   get #isWanted(): boolean {
@@ -282,11 +249,11 @@ export class SimpleConsumer extends EventSource {
   #adjustPolling(): Promise<void> {
     const { credentials, tls } = this.#options;
     const step = this.#steps.then(async () => {
-      const isWanted = this.#isWanted && this.#timers.length > 0;
+      const isWanted = this.#isWanted && this.#renewals !== undefined;
       this.#around.held.wake();
       if (isWanted && this.#polling === undefined) {
         this.#polling = new Polling(this.#around, new RemotingClient({ credentials, tls }));
-        this.#polling.cover(this.#sources.values());
+        this.#polling.cover(this.#membership.sources);
       } else if (!isWanted && this.#polling !== undefined) {
         const polling = this.#polling;
         this.#polling = undefined;
@@ -296,61 +263,5 @@ export class SimpleConsumer extends EventSource {
     });
     this.#steps = step.catch(() => {});
     return step;
-  }
-
-  /** Follows the routes. @throws like `start` */
-  async #discover(): Promise<void> {
-    const shared = {
-      client: this.#client,
-      routes: this.#routes,
-      settings: this.#around.settings,
-      receiver: this.#receiver,
-      stoppingSinceMs: () => this.#stoppingSinceMs,
-    };
-    const sources = new Map<string, Source>();
-    const masters = new Set<string>();
-    for (const subscription of this.#subscriptions) {
-      const { topic } = subscription;
-      const route = await this.#routes.route(topic);
-      if (route === undefined) this.#onMissing(topic);
-      for (const { address } of route ? mastersOf(route) : []) masters.add(address);
-      for (const { brokerName } of route ? this.#remembered.queuesOf(topic, route) : []) {
-        const source = new Source(shared, subscription, brokerName);
-        sources.set(source.name, this.#sources.get(source.name) ?? source);
-      }
-    }
-    const fresh = masters.difference(this.#masters);
-    this.#sources = sources;
-    this.#masters = masters;
-    this.#polling?.cover(sources.values());
-    const refusal = (await this.#broadcast(fresh, this.#heartbeat())).find((error) =>
-      error instanceof ResponseError && !isUnavailable(error)
-    );
-    if (refusal !== undefined) throw refusal;
-  }
-
-  #onMissing(topic: string): void {
-    if (this.#missingTopics.has(topic)) return;
-    this.#missingTopics.add(topic);
-    this.report(`waiting for the topic ${topic}`, new Error("it does not exist"));
-  }
-
-  #heartbeat(): OutgoingRequest {
-    return consumerHeartbeat(
-      this.#receiver.clientId,
-      "CONSUME_POP",
-      this.#around.settings,
-      this.#subscriptions,
-    );
-  }
-
-  /** In parallel, so that an unreachable broker does not delay the others. @returns the errors */
-  async #broadcast(addresses: Iterable<string>, request: OutgoingRequest): Promise<unknown[]> {
-    const outcomes = await Promise.allSettled(
-      [...addresses].map(async (address) =>
-        successful(await this.#client.request(address, request, TIMEOUT_MS))
-      ),
-    );
-    return outcomes.flatMap((outcome) => outcome.status === "rejected" ? [outcome.reason] : []);
   }
 }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** One topic on one broker set, wherever its master is. */
 import { setImmediate } from "node:timers/promises";
-import { decodeGroupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { GROUP_LIMIT, maxAttemptsOf } from "../../protocol/attempts.ts";
+import { decodeGroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
 import type { SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
 import type { PopReceipt } from "../../protocol/pop_receipt.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
@@ -11,23 +12,23 @@ import type { RemotingClient } from "../../remoting/client.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import { type AdminPeer, adminPeer, ask } from "../../requests/ask.ts";
 import { backOff, isUnavailable, NoMasterError } from "../reconnect_backoff.ts";
-import { fitsBatchAck, PopApi, type Receiver } from "../../requests/pop_api.ts";
+import { fitsBatchAck, PopApi, type Popped, type PopQuery, type Receiver } from "../../requests/pop_api.ts";
 import type { Routes } from "../../requests/routes.ts";
 import type { Settings } from "./options.ts";
 
 const TIMEOUT_MS = 5000;
-/** A broker's default, for users who may not read their group's settings. */
-const DEFAULT_RETRIES = 16;
 const GROUP_FRESH_MS = 60_000;
 
 /** How long a consumer that is stopping waits for a broker. Orchestrators kill a process after 10 or 30 s. */
 export const STOP_TIMEOUT_MS = 5000;
 
+export type SourceSettings = Pick<Settings, "group" | "from" | "maxAttempts" | "failoverTimeoutMs">;
+
 /** What all sources of a consumer have in common. */
 interface Shared {
   readonly client: RemotingClient;
   readonly routes: Routes;
-  readonly settings: Settings;
+  readonly settings: SourceSettings;
   readonly receiver: Receiver;
   /** When the consumer began to stop, by `performance.now()`; Infinity until then. */
   stoppingSinceMs(): number;
@@ -37,11 +38,11 @@ export class Source {
   readonly api: PopApi;
   readonly #client: RemotingClient;
   readonly #routes: Routes;
-  readonly #settings: Settings;
+  readonly #settings: SourceSettings;
   readonly #stoppingSinceMs: () => number;
   /** The acknowledgements of this turn. */
   #acks: { receipts: PopReceipt[]; sent: Promise<void> } | undefined;
-  #groupRetries: { count: Promise<number>; askedMs: number } | undefined;
+  #groupLimit: { count: Promise<number>; askedMs: number } | undefined;
 
   constructor(
     { client, routes, settings, receiver, stoppingSinceMs }: Shared,
@@ -90,6 +91,20 @@ export class Source {
     }
   }
 
+  /** One long poll; empty on timeout. */
+  pop(
+    query: Pick<PopQuery, "maxCount" | "invisibleMs" | "waitMs" | "isRenewed" | "isOrderly">,
+    client = this.#client,
+  ): Promise<Popped[]> {
+    const { brokerName, subscription } = this;
+    const { from, maxAttempts = GROUP_LIMIT } = this.#settings;
+    return this.call(
+      (broker) =>
+        this.api.pop(broker, { ...query, brokerName, subscription, from, maxAttempts, nowMs: Date.now() }),
+      client,
+    );
+  }
+
   /** All acknowledgements that are made before the next pause of the program share one request. */
   ack(receipt: PopReceipt): Promise<void> {
     if (!fitsBatchAck(receipt)) return this.persist((broker) => this.api.ack(broker, receipt));
@@ -120,11 +135,12 @@ export class Source {
   async maxAttempts(): Promise<number> {
     const { maxAttempts, group } = this.#settings;
     if (maxAttempts !== undefined) return maxAttempts;
-    if (this.#groupRetries === undefined || performance.now() - this.#groupRetries.askedMs > GROUP_FRESH_MS) {
+    if (this.#groupLimit === undefined || performance.now() - this.#groupLimit.askedMs > GROUP_FRESH_MS) {
+      // Users who may not read their group's settings get a broker's default.
       const count = this.persist((broker) => ask(broker, RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, { group }))
-        .then(({ body }) => decodeGroupConfig(body).retryMaxTimes).catch(() => DEFAULT_RETRIES);
-      this.#groupRetries = { count, askedMs: performance.now() };
+        .then(({ body }) => decodeGroupConfig(body)).catch(() => groupConfig(group)).then(maxAttemptsOf);
+      this.#groupLimit = { count, askedMs: performance.now() };
     }
-    return await this.#groupRetries.count + 1;
+    return await this.#groupLimit.count;
   }
 }
