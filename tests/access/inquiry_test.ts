@@ -78,3 +78,16 @@ test("skipping and dropping need Update, and a resend the right on the letter's 
     assert.equal(await settle("operator", "drop", "", "1"), "done");
     assert.equal(await settle("operator", "drop", "", "1,x"), ResponseCode.SYSTEM_ERROR);
   }));
+
+test("the effect of a reset needs Get on its group and its topic", () =>
+  withBroker(PAIRS, async (broker) => {
+    await furnish(broker);
+    await broker.addUser("team", allow("Topic:a", "Get"), allow("Group:G", "Get"));
+    const ask = (consumerGroup: string, topic: string) =>
+      broker.codeOf(signed("team", {
+        code: RequestCode.GET_RESET_EFFECT,
+        fields: { consumerGroup, topic, keepsPending: "false", passesRetries: "true" },
+        body: Buffer.from(`{"targets":[[0,1]]}`),
+      }));
+    assert.deepEqual([await ask("G", "a"), await ask("G", "b"), await ask("H", "a")], [0, 16, 16]);
+  }));

@@ -87,7 +87,11 @@ export function resetEffectHandlers(parts: CopyParts): [number, ReturningHandler
 
 /** Counts what `resetQueue` and `passRetries` would do. Rejects with read errors. */
 async function resetEffect(parts: CopyParts, { fields, body }: Request): Promise<ResetEffect> {
-  const { consumerGroup: group, topic, keepsPending, passesRetries } = resetEffectRequest.decode(fields);
+  const { consumerGroup: group, topic, ...asked } = resetEffectRequest.decode(fields);
+  // Otherwise a reset arrives as commits, which know neither flag.
+  const { serverSideResetOffset } = parts.settings();
+  const keepsPending = asked.keepsPending && serverSideResetOffset;
+  const passesRetries = asked.passesRetries && serverSideResetOffset;
   let [replayed, skipped] = [0, 0];
   for (const [queueId, offset] of decodeResetTargets(body)) {
     const { pending, next } = unfinishedIn(parts, { topic, group, queueId });

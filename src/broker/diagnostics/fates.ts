@@ -3,7 +3,7 @@
 import type { GroupFate } from "../../protocol/bodies/whereabouts.ts";
 import { broadcasts, groupOfName } from "../../protocol/broadcast.ts";
 import { boundTopicOf, litePlaceOf, liteQueueOf } from "../../protocol/lite.ts";
-import { retryTopicsOf } from "../../protocol/message/copies.ts";
+import { retentionEndOf, retryTopicsOf } from "../../protocol/message/copies.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { DEAD_LETTER_CAUSE, dlqTopicOf, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
@@ -52,7 +52,8 @@ export async function fateOf(
     isDlqTopic(copy.topic) ? decisionOn(diagnostics, copy) : undefined
   )
     .findLast((decision) => decision?.action === "resent")?.timeMs;
-  const fate = fateOfCopy(diagnostics, last, group);
+  const endMs = retentionEndOf(last.topic, last.propertyMap, diagnostics.store.retention.rules);
+  const fate = fateOfCopy(diagnostics, { ...last, expiresMs: Math.min(last.expiresMs, endMs) }, group);
   const isJustResent = resentMs !== undefined && fate.state === "retrying" && fate.attempts === 0;
   return {
     group,

@@ -3,7 +3,8 @@
 import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import { expiryOf } from "../../protocol/message/bridged_fields.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
-import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { ORIGIN_STORE_TIME } from "../../protocol/message/reserved_properties.ts";
+import { isDlqTopic, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { EXPIRY_PROPERTIES } from "../../protocol/message/time_to_live.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -14,9 +15,11 @@ import type { MessageDraft, RetentionRules } from "../../store/types.ts";
 export function withSentExpiry(draft: MessageDraft, clock: { nowMs(): number }): MessageDraft {
   const ttlText = draft.propertyMap.get(Property.TTL_MS);
   if (ttlText !== undefined && POSITIVE_NUMBER.test(ttlText)) {
-    const propertyMap = new Map(draft.propertyMap);
+    const expiresMs = clock.nowMs() + Math.min(Number(ttlText), MAX_MS);
+    const propertyMap = new Map(draft.propertyMap).set(Property.EXPIRES_AT_MS, String(expiresMs));
     propertyMap.delete(Property.TTL_MS);
-    return expiringAt({ ...draft, propertyMap }, clock.nowMs() + Math.min(Number(ttlText), MAX_MS));
+    const sysFlag = draft.sysFlag | SysFlag.EXPIRES;
+    return { ...draft, sysFlag, propertyMap, properties: encodeProperties(propertyMap) };
   }
   if (!EXPIRY_PROPERTIES.some((name) => draft.propertyMap.has(name))) return draft;
   return { ...draft, sysFlag: draft.sysFlag | SysFlag.EXPIRES };
@@ -35,31 +38,28 @@ export function requireAliveWhenDue(draft: MessageDraft, nowMs: number, dueMs: n
   );
 }
 
-/** A retry expires with its original, though it is stored later and in another topic. */
+/** A retry expires with its original, though it is stored later and in another topic. See `retentionEndOf`. */
 export function withOriginalsExpiry(
   retry: MessageDraft,
   original: MessageRecord,
   rules: Pick<RetentionRules, "msOf"> | undefined,
 ): MessageDraft {
-  const retentionMs = isDlqTopic(original.topic) ? undefined : rules?.msOf(original.topic);
-  if (retentionMs === undefined) return retry;
-  const { storeTimestampMs } = original;
-  const ownMs = expiryOf(retry.propertyMap, storeTimestampMs);
-  return expiringAt(retry, Math.min(ownMs, storeTimestampMs + retentionMs, Number.MAX_SAFE_INTEGER));
+  if (isRetryTopic(original.topic)) return retry;
+  const isKept = !isDlqTopic(original.topic) && rules?.msOf(original.topic) !== undefined;
+  if (!isKept && !retry.propertyMap.has(ORIGIN_STORE_TIME)) return retry;
+  // An application may have copied the property from another message.
+  const propertyMap = new Map(retry.propertyMap).set(ORIGIN_STORE_TIME, String(original.storeTimestampMs));
+  const sysFlag = retry.sysFlag | SysFlag.EXPIRES;
+  return { ...retry, sysFlag, propertyMap, properties: encodeProperties(propertyMap) };
 }
 
 /** A dead letter is kept as long as its group says, and is delivered if it is resent. */
 export function withoutExpiry(draft: MessageDraft): MessageDraft {
-  if (!EXPIRY_PROPERTIES.some((name) => draft.propertyMap.has(name))) return draft;
+  const names = [...EXPIRY_PROPERTIES, ORIGIN_STORE_TIME];
+  if (!names.some((name) => draft.propertyMap.has(name))) return draft;
   const propertyMap = new Map(draft.propertyMap);
-  for (const name of EXPIRY_PROPERTIES) propertyMap.delete(name);
+  for (const name of names) propertyMap.delete(name);
   const sysFlag = draft.sysFlag & ~SysFlag.EXPIRES;
-  return { ...draft, sysFlag, propertyMap, properties: encodeProperties(propertyMap) };
-}
-
-function expiringAt(draft: MessageDraft, timeMs: number): MessageDraft {
-  const propertyMap = new Map(draft.propertyMap).set(Property.EXPIRES_AT_MS, String(timeMs));
-  const sysFlag = draft.sysFlag | SysFlag.EXPIRES;
   return { ...draft, sysFlag, propertyMap, properties: encodeProperties(propertyMap) };
 }
 

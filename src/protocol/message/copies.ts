@@ -7,6 +7,7 @@ import { groupOfName } from "../broadcast.ts";
 import { liteAddresseeOf, parentOrSelf } from "../lite.ts";
 import { isWaitingTopic } from "../topic_rules.ts";
 import { Property } from "./properties.ts";
+import { ORIGIN_STORE_TIME } from "./reserved_properties.ts";
 import {
   DLQ_PREFIX,
   isCopyTopic,
@@ -42,6 +43,21 @@ export function originOfRecord(storedTopic: string, properties: Properties): Ori
   }
   const group = topic.slice((isDlqTopic(topic) ? DLQ_PREFIX : RETRY_PREFIX).length);
   return { origin: letterOriginOf(properties, group) ?? topic, group };
+}
+
+/**
+ * When a retry ends because its original has left its topic's retention; Infinity for any other record. A retention
+ * may change while the retry waits, so this time is not stored.
+ */
+export function retentionEndOf(
+  storedTopic: string,
+  properties: Properties,
+  rules: { msOf(topic: string): number | undefined },
+): number {
+  const storedMs = Number(properties.get(ORIGIN_STORE_TIME));
+  if (!(storedMs > 0)) return Infinity;
+  const { origin, group } = originOfRecord(storedTopic, properties);
+  return group === undefined ? Infinity : storedMs + (rules.msOf(origin) ?? Infinity);
 }
 
 /** The topics that may hold a group's copies of a topic's messages if the group pops. */

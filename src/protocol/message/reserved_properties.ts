@@ -4,6 +4,8 @@ import { Property } from "./properties.ts";
 
 export const BORN_HOST = "__BORNHOST";
 export const TRACE_CONTEXT = "TRACE_CONTEXT";
+/** On a retry from a topic with a retention: when its original was stored, in ms since 1970. */
+export const ORIGIN_STORE_TIME = "ORIGIN_STORE_TIME";
 
 /** The fields of an MQTT message. The first four have the names that Apache's MQTT gateway gives them. */
 export const MqttProperty = {
@@ -89,6 +91,7 @@ const TABLE: readonly (readonly [names: readonly string[], reservedBy: readonly 
   [[Property.TAGS], ["grpc", "mqtt"]],
   [[Property.KEYS], ["grpc"]],
   [[TRACE_CONTEXT], ["mqtt"]],
+  [[ORIGIN_STORE_TIME], ["grpc", "mqtt", "amqp"]],
   // Clients of other protocols read and set these fields as properties.
   [Object.values(MqttProperty), ["mqtt"]],
   [Object.values(JmsProperty), ["amqp"]],

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Takes the messages whose time to live has ended out of a read. A read without any costs one flag test per record. */
+import { retentionEndOf } from "../../protocol/message/copies.ts";
 import { PropertyText } from "../../protocol/message/properties.ts";
 import { asBuffer, decodeRecord, FIXED_BYTES } from "../../protocol/message/record.ts";
 import { mapRecords, messageCountOf } from "../../protocol/message/records.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { messageExpiryOf } from "../../protocol/message/time_to_live.ts";
-import type { GetResult } from "../types.ts";
+import type { GetResult, RetentionRules } from "../types.ts";
 
 const SYS_FLAG_AT = 36;
 
@@ -21,11 +22,18 @@ export function mayExpire({ records }: GetResult): boolean {
 }
 
 /** To the reader, expired messages look like those that its filter rejects. */
-export function withoutExpired(result: GetResult, nowMs: number): GetResult {
+export function withoutExpired(
+  result: GetResult,
+  nowMs: number,
+  rules: Pick<RetentionRules, "msOf">,
+): GetResult {
   const all = mapRecords(result.records, (bytes, at) => bytes.subarray(at, at + bytes.readInt32BE(at)));
   const records = all.filter((bytes) => {
     const record = decodeRecord(bytes, 0, false);
-    return typeof record === "string" || messageExpiryOf(new PropertyText(record.properties), record) > nowMs;
+    if (typeof record === "string") return true;
+    const properties = new PropertyText(record.properties);
+    return Math.min(messageExpiryOf(properties, record), retentionEndOf(record.topic, properties, rules)) >
+      nowMs;
   });
   if (records.length === all.length) return result;
   return {

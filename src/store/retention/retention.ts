@@ -118,7 +118,7 @@ export class Retention {
 
   #living(topic: string, result: GetResult): GetResult {
     if (!mayExpire(result) || !this.rules.isDelivered(topic)) return result;
-    const living = withoutExpired(result, this.#clock.nowMs());
+    const living = withoutExpired(result, this.#clock.nowMs(), this.rules);
     this.skippedCount += result.messageCount - living.messageCount;
     return living;
   }

@@ -3,13 +3,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type BrokerSet, newBrokerSet } from "../../harness/broker_set.ts";
+import { temporaryDirectory } from "../../harness/store.ts";
 import { eventually } from "../../harness/until.ts";
-import { expire, EXPIRING } from "../retention/steps.ts";
+import { aheadClock, expire, EXPIRING } from "../retention/steps.ts";
 import { Copies } from "./steps.ts";
 
-function onMaster(run: (copies: Copies, set: BrokerSet) => Promise<void>) {
+function onMaster(run: (copies: Copies, set: BrokerSet) => Promise<void>, isTiered = false) {
   return async () => {
-    const set = await newBrokerSet(...EXPIRING, "messageDelayLevel=1s");
+    using cleanup = new DisposableStack();
+    const bucket = cleanup.adopt(temporaryDirectory(), (directory) => directory.remove());
+    const tiers = isTiered ? [`tieredStoreUrl=${bucket.path}`, "tieredStoreFileReservedTime=1"] : [];
+    const set = await newBrokerSet(...EXPIRING, ...tiers, "messageDelayLevel=1s");
     const copies = new Copies(set.nameServer.address, set.master.address, "broker-a");
     try {
       await set.master.start();
@@ -52,4 +56,19 @@ test(
     await expire(set, set.master);
     assert.deepEqual(await copies.drain("orders"), ["letter"]);
   }),
+);
+
+test(
+  "retries of a topic with a long retention outlast the other topics in tiered storage",
+  onMaster(async (copies, set) => {
+    await copies.create("kept", "--retention", "365d");
+    await copies.create("plain");
+    for (const topic of ["kept", "plain"]) await copies.failPopped(topic, ["retry"]);
+    await expire(set, set.master);
+    await set.master.stop();
+    await set.master.start({ clock: Object.assign(aheadClock(), { aheadMs: 2 * 3_600_000 }) });
+    await eventually(async () => await set.master.admin.minOffset("%RETRY%plain_plain", 0) === 1);
+    const { messages } = await copies.requests.pop("kept", "kept");
+    assert.deepEqual(messages.map(({ body }) => body), ["retry"]);
+  }, true),
 );

@@ -108,6 +108,17 @@ describe("a reset", () => {
   });
 });
 
+test("a broker whose clients apply resets counts the unfinished messages that a rewind drops", async () => {
+  await a.create("clients");
+  await a.requests.send("clients", ["held"]);
+  await a.pop("clients");
+  const serverSide = (isOn: boolean) =>
+    a.rmq.ok("broker", "config", "set", `useServerSideResetOffset=${isOn}`, "-b", a.brokerName);
+  await serverSide(false);
+  assert.match(await reset("clients", "--to", `@${await now()}`, "--dry-run"), / 1 to skip/);
+  await serverSide(true);
+});
+
 describe("a clone", () => {
   test("gets the retries and resent letters that its source has not finished", async () => {
     await a.create("source");

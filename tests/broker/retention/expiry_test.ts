@@ -308,3 +308,23 @@ test(
     assert.equal(await send({ DELAY: "1", EXPIRES_AT_MS: "1" }, "%RETRY%g"), ResponseCode.SUCCESS);
   }),
 );
+
+test(
+  "retries follow a change of their topic's retention, also when they are retried again",
+  Stage.with(ONE_HOUR, async (stage) => {
+    await stage.send("m");
+    const [{ message: { physicalOffset }, receipt }] = await stage.pop();
+    await stage.pops.changeInvisibleTime(stage.peer, receipt, 0);
+    await stage.sendBack(physicalOffset, 1);
+    for (const topic of ["%RETRY%g_T", "%RETRY%g"]) await stage.stored(topic, 1);
+    stage.pass(50);
+    await stage.sendBack((await stage.pull("%RETRY%g")).records[0].physicalOffset, 1);
+    await stage.stored("%RETRY%g", 2);
+    await stage.rmq.ok("topic", "update", "T", "--retention", "2h");
+    const copies = async () => [(await stage.pull("%RETRY%g_T")).texts, (await stage.pull("%RETRY%g")).texts];
+    stage.pass(69);
+    assert.deepEqual(await copies(), [["m"], ["m", "m"]]);
+    stage.pass(2);
+    assert.deepEqual(await copies(), [[], []]);
+  }),
+);
