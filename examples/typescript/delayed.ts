@@ -6,14 +6,15 @@
  *     deno run -A examples/typescript/delayed.ts [nameServer]
  */
 import process from "node:process";
-import { Consumer, Producer, ResponseError } from "../../src/client/mod.ts";
+import { Producer, ResponseError, SimpleConsumer } from "../../src/client/mod.ts";
 
 const nameServers = process.argv[2] ?? "127.0.0.1:9876";
-const topic = "DelayedExample";
+const topic = "delayed-example";
+const group = "delayed-example";
 const startMs = Date.now();
 const sinceStart = () => `${((Date.now() - startMs) / 1000).toFixed(1)} s`;
 
-const producer = new Producer({ nameServers, group: "delayed-example" });
+await using producer = new Producer({ nameServers, group });
 await producer.send({ topic, body: "at once" });
 
 const level = await producer.send({ topic, body: "level 1: after a second", delayLevel: 1 });
@@ -31,21 +32,14 @@ try {
 }
 console.log(`stored: ${level.status}, and four more`);
 
-const { promise: all, resolve } = Promise.withResolvers<void>();
-const consumer = new Consumer({
+await using consumer = new SimpleConsumer({
   nameServers,
-  group: `delayed-example-${startMs}`,
+  group,
   subscriptions: { [topic]: "*" },
   from: "first",
-  onMessages(messages) {
-    for (const { body, bornTimestampMs } of messages) {
-      if (bornTimestampMs < startMs) continue; // left over from an earlier run
-      console.log(`${sinceStart()}: ${new TextDecoder().decode(body)}`);
-      if (--expected === 0) resolve();
-    }
-  },
 });
-await consumer.start();
-await all;
-await consumer.stop();
-producer.stop();
+for await (const message of consumer) {
+  console.log(`${sinceStart()}: ${message.text()}`);
+  await message.ack();
+  if (--expected === 0) break;
+}

@@ -5,13 +5,13 @@
  *     deno run -A examples/typescript/filters.ts [nameServer]
  */
 import process from "node:process";
-import { Consumer, Producer, ResponseError } from "../../src/client/mod.ts";
+import { Producer, ResponseError, SimpleConsumer } from "../../src/client/mod.ts";
 
 const nameServers = process.argv[2] ?? "127.0.0.1:9876";
-const topic = "FiltersExample";
-const startMs = Date.now();
+const topic = "filters-example";
+const group = "filters-example";
 
-const producer = new Producer({ nameServers, group: "filters-example" });
+await using producer = new Producer({ nameServers, group });
 const orders = [
   { body: "ten books", tags: "books", properties: { region: "north", amount: "10" } },
   { body: "two lamps", tags: "lamps", properties: { region: "north", amount: "2" } },
@@ -22,23 +22,17 @@ for (const order of orders) await producer.send({ topic, ...order });
 
 /** Prints a consumer's messages until the expected number has arrived. */
 async function consume(name: string, wanted: string | { sql: string }, count: number): Promise<void> {
-  const { promise: all, resolve } = Promise.withResolvers<void>();
-  const consumer = new Consumer({
+  await using consumer = new SimpleConsumer({
     nameServers,
-    group: `filters-example-${name}-${startMs}`,
+    group: `${group}-${name}`,
     subscriptions: { [topic]: wanted },
     from: "first",
-    onMessages(messages) {
-      for (const { body, bornTimestampMs } of messages) {
-        if (bornTimestampMs < startMs) continue; // left over from an earlier run
-        console.log(`${name}: ${new TextDecoder().decode(body)}`);
-        if (--count === 0) resolve();
-      }
-    },
   });
-  await consumer.start();
-  await all;
-  await consumer.stop();
+  for await (const message of consumer) {
+    console.log(`${name}: ${message.text()}`);
+    await message.ack();
+    if (--count === 0) break;
+  }
 }
 
 await consume("tags", "books || paper", 2);
@@ -49,4 +43,3 @@ try {
   if (!(error instanceof ResponseError)) throw error;
   console.log(`refused: ${error.message}`);
 }
-producer.stop();

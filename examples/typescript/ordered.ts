@@ -1,40 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Ordered messages: related messages go to the same queue, and the consumer processes each queue in order.
+ * Ordered messages: those of one message group are handled one after the other, and different groups at once.
  *
  *     deno run -A examples/typescript/ordered.ts [nameServer]
  */
 import process from "node:process";
-import { Consumer, Producer } from "../../src/client/mod.ts";
+import { Producer, SimpleConsumer } from "../../src/client/mod.ts";
 
 const nameServers = process.argv[2] ?? "127.0.0.1:9876";
-const topic = "OrderedExample";
-const startMs = Date.now();
-const steps = ["ordered", "paid", "packed", "sent"];
+const topic = "ordered-example";
+const group = "ordered-example";
 
-const producer = new Producer({ nameServers, group: "ordered-example" });
-for (const step of steps) {
-  for (const order of [1, 2, 3]) {
-    await producer.send({ topic, body: `order ${order}: ${step}`, queueId: order % 4 });
+await using producer = new Producer({ nameServers, group });
+for (const step of ["ordered", "paid", "packed", "sent"]) {
+  for (const order of ["order 1", "order 2", "order 3"]) {
+    await producer.send({ topic, messageGroup: order, body: `${order}: ${step}` });
   }
 }
 
-const { promise: all, resolve } = Promise.withResolvers<void>();
 let expected = 12;
-const consumer = new Consumer({
+const consumer = new SimpleConsumer({
   nameServers,
-  group: `ordered-example-${startMs}`,
+  group,
   subscriptions: { [topic]: "*" },
   from: "first",
-  onMessages(messages) {
-    for (const { body, bornTimestampMs } of messages) {
-      if (bornTimestampMs < startMs) continue; // left over from an earlier run
-      console.log(new TextDecoder().decode(body));
-      if (--expected === 0) resolve();
-    }
-  },
+  orderly: true,
 });
-await consumer.start();
-await all;
-await consumer.stop();
-producer.stop();
+await consumer.run((message) => {
+  console.log(message.text());
+  if (--expected === 0) void consumer.stop();
+}, { concurrency: 3 });

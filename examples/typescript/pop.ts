@@ -5,47 +5,40 @@
  *     deno run -A examples/typescript/pop.ts [nameServer]
  */
 import process from "node:process";
-import { PopConsumer, Producer } from "../../src/client/mod.ts";
+import { Producer, SimpleConsumer } from "../../src/client/mod.ts";
 
 const nameServers = process.argv[2] ?? "127.0.0.1:9876";
-const topic = "PopExample";
-const run = Date.now();
+const topic = "pop-example";
+const group = "pop-example";
 
-const producer = new Producer({ nameServers, group: "pop-example" });
-const jobs = Array.from({ length: 8 }, (_, number) => `job ${number + 1} of ${run}`);
-for (const body of jobs) await producer.send({ topic, body });
+await using producer = new Producer({ nameServers, group });
+const open = new Set(Array.from({ length: 8 }, (_, index) => `job ${index + 1}`));
+for (const body of open) await producer.send({ topic, body });
 
-const open = new Set(jobs);
-const { promise: all, resolve } = Promise.withResolvers<void>();
+const finished = new AbortController();
 
-function member(name: string): PopConsumer {
-  return new PopConsumer({
+function work(name: string): Promise<void> {
+  const consumer = new SimpleConsumer({
     nameServers,
-    group: `pop-example-${run}`,
-    topic,
+    group,
+    subscriptions: { [topic]: "*" },
     from: "first",
-    batchCount: 1,
-    // A job that takes longer is redelivered.
-    invisibleMs: 10_000,
-    // The delay before the first retry.
+    // Fetching ahead would leave nothing to the other member.
+    maxUnacked: 1,
     retryDelaysMs: [1000],
-    async onMessages([message]) {
-      const job = new TextDecoder().decode(message.body);
-      if (!open.has(job)) return; // left over from an earlier run
-      await new Promise((done) => setTimeout(done, 50));
-      if (job === jobs[2] && message.reconsumeTimes === 0) {
-        console.log(`${name}: failed at job 3`);
-        throw new Error("simulated failure");
-      }
-      console.log(`${name}: did ${job.split(" of ")[0]}${message.reconsumeTimes > 0 ? ", at last" : ""}`);
-      open.delete(job);
-      if (open.size === 0) resolve();
-    },
+    signal: finished.signal,
+  });
+  return consumer.run(async (message) => {
+    const job = message.text();
+    await new Promise((done) => setTimeout(done, 50));
+    if (job === "job 3" && message.attempt === 1) {
+      console.log(`${name}: failed at ${job}`);
+      throw new Error("simulated failure");
+    }
+    console.log(`${name}: did ${job}${message.attempt > 1 ? ", at last" : ""}`);
+    open.delete(job);
+    if (open.size === 0) finished.abort();
   });
 }
 
-const members = [member("Ann"), member("Bob")];
-for (const one of members) await one.start();
-await all;
-for (const one of members) await one.stop();
-producer.stop();
+await Promise.all([work("Ann"), work("Bob")]);

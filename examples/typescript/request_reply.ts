@@ -5,33 +5,27 @@
  *     deno run -A examples/typescript/request_reply.ts [nameServer]
  */
 import process from "node:process";
-import { Consumer, Producer } from "../../src/client/mod.ts";
+import { Producer, SimpleConsumer } from "../../src/client/mod.ts";
 
 const nameServers = process.argv[2] ?? "127.0.0.1:9876";
-const topic = "RequestExample";
+const topic = "request-reply-example";
+const group = "request-reply-example";
 
-const producer = new Producer({ nameServers, group: "request-example" });
+await using producer = new Producer({ nameServers, group });
 await producer.send({ topic, body: "hello" }); // creates the topic
 
-const replier = new Producer({ nameServers, group: "reply-example" });
-const consumer = new Consumer({
+await using replier = new Producer({ nameServers, group: "replier" });
+await using consumer = new SimpleConsumer({
   nameServers,
-  group: "reply-example",
+  group,
   subscriptions: { [topic]: "*" },
-  async onMessages(messages) {
-    for (const message of messages) {
-      const question = new TextDecoder().decode(message.body);
-      if (question.endsWith("?")) await replier.reply(message, `"${question}" is a good question`);
-    }
-  },
+  from: "first",
 });
-await consumer.start();
+void consumer.run(async (message) => {
+  if (message.text().endsWith("?")) await replier.reply(message, `"${message.text()}" is a good question`);
+});
 
 for (const question of ["who is there?", "what time is it?"]) {
   const { body } = await producer.request({ topic, body: question }, 10_000);
   console.log(`${question} ${new TextDecoder().decode(body)}`);
 }
-
-await consumer.stop();
-replier.stop();
-producer.stop();

@@ -6,49 +6,36 @@
  *     deno run -A examples/typescript/retry.ts [nameServer]
  */
 import process from "node:process";
-import { Consumer, Producer, type ReceivedMessage } from "../../src/client/mod.ts";
+import { Producer, SimpleConsumer } from "../../src/client/mod.ts";
 
 const nameServers = process.argv[2] ?? "127.0.0.1:9876";
-const topic = "RetryExample";
-const group = `retry-example-${Date.now()}`;
-const textOf = (message: ReceivedMessage) => new TextDecoder().decode(message.body);
+const topic = "retry-example";
+const group = "retry-example";
 
-const producer = new Producer({ nameServers, group: "retry-example" });
-await producer.send({ topic, body: "hello" }); // creates the topic
+await using producer = new Producer({ nameServers, group });
+await producer.send({ topic, body: "poison", keys: "poison-1" });
 
-const { promise: isDead, resolve } = Promise.withResolvers<void>();
-const consumer = new Consumer({
+await using consumer = new SimpleConsumer({
   nameServers,
   group,
   subscriptions: { [topic]: "*" },
-  from: "last",
-  maxReconsumeTimes: 2,
-  onMessages(messages) {
-    for (const message of messages) {
-      if (textOf(message) !== "poison") continue;
-      console.log(`try ${message.reconsumeTimes + 1} of: poison`);
-      if (message.reconsumeTimes === 2) resolve();
-      throw new Error("cannot process this message");
-    }
-  },
+  from: "first",
+  maxAttempts: 3,
 });
-await consumer.start();
-await producer.send({ topic, body: "poison", keys: "poison-1" });
-await isDead;
-await consumer.stop();
+for await (const message of consumer) {
+  console.log(`try ${message.attempt} of: ${message.text()}`);
+  await message.retry({ delay: "1s" });
+  if (message.attempt === 3) break;
+}
 
-const { promise: isFound, resolve: found } = Promise.withResolvers<void>();
-const undertaker = new Consumer({
+await using reader = new SimpleConsumer({
   nameServers,
   group: `${group}-dead`,
   subscriptions: { [`%DLQ%${group}`]: "*" },
   from: "first",
-  onMessages([message]) {
-    console.log(`dead: ${textOf(message)}, key ${message.properties.get("KEYS")}`);
-    found();
-  },
 });
-await undertaker.start();
-await isFound;
-await undertaker.stop();
-producer.stop();
+for await (const letter of reader) {
+  console.log(`dead: ${letter.text()}, key ${letter.keys[0]}`);
+  await letter.ack();
+  break;
+}

@@ -49,10 +49,14 @@ export interface ProducerOptions {
   retries?: number;
   /**
    * How long a send waits for a broker that restarts or fails over. Attempts that certainly stored nothing go on for
-   * this time, whatever `retries` says. Default: 30 s, or 0 if `retries` is set.
+   * this time, whatever `retries` says. A message group waits for its own broker, and a producer that has never
+   * reached a broker fails at once. Default: 30 s, or 0 if `retries` is set.
    */
   failoverTimeoutMs?: number | undefined;
-  /** Joins sends that are made together into batches, without delaying any. Default: false. */
+  /**
+   * Joins sends that are made together into batches of up to 64, without delaying any. Delayed messages, those of a
+   * message group and those over 32 KiB travel alone. Default: false.
+   */
   autoBatch?: boolean | undefined;
   /** Compresses larger bodies with ZLIB, which all RocketMQ consumers undo. Default: none. */
   compressOverBytes?: number | undefined;

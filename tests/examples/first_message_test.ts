@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The commands and the Java program of docs/start/first-message.md. The gRPC clients' test runs its other program. */
+/** The commands and the Java program of docs/start/first-message.md. `typescript_guide_test.ts` runs its other program. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

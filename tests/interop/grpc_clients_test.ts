@@ -116,9 +116,9 @@ test("the Node.js client starts with several topics", options, async () => {
   }
 });
 
-test("the program of docs/start/first-message.md prints its message and exits", options, async () => {
+test("the program of docs/develop/grpc.md prints its message and exits", options, async () => {
   const { workspace, sites } = await servers.get();
-  const page = readFileSync(new URL("../../docs/start/first-message.md", import.meta.url), "utf8");
+  const page = readFileSync(new URL("../../docs/develop/grpc.md", import.meta.url), "utf8");
   const credentials = JSON.stringify({ accessKey: ROOT.accessKey, accessSecret: ROOT.secretKey });
   const settings = `"127.0.0.1:${
     sites[0].properties.grpcServerPort

@@ -20,9 +20,12 @@ export interface SimpleConsumerOptions {
   from?: "first" | "last" | undefined;
   /** The next message of a message group comes only after the previous one is acknowledged. Default: false. */
   orderly?: boolean | undefined;
-  /** The consumer asks for no more while it has this many unacknowledged messages. Default: 128. */
+  /**
+   * The consumer asks for no more while it has this many unacknowledged messages. Each further broker and topic can
+   * add 32. Default: 128.
+   */
   maxUnacked?: number | undefined;
-  /** Attempts before a message becomes a dead letter. Default: one more than the group's retries. */
+  /** Attempts before a message becomes a dead letter. Default: the group's retries plus one, or 17 if unreadable. */
   maxAttempts?: number | undefined;
   /** The delay before each retry; the last value repeats. Default: 10 s, 30 s, 1 min and so on, up to 2 h. */
   retryDelaysMs?: readonly number[] | undefined;

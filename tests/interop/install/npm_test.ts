@@ -4,13 +4,36 @@ import assert from "node:assert/strict";
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { API_PAGE, apiReference } from "../../../packaging/api_reference.ts";
 import { findBun, findDeno, root, TSC } from "../../../packaging/tools.ts";
+import { startTestBroker } from "../../../src/testing/mod.ts";
+import { clientPrograms } from "../../examples/manual_programs.ts";
 import { teardown } from "../../harness/teardown.ts";
 import { installTest, quickStart, shell, STANDALONE, withStandalone } from "./user.ts";
 
 const NEEDS = ["command -v npm", "command -v git"];
 const SOURCES = [".gitignore", "LICENSE", "deno.json", "deno.lock", "package.json", "packaging", "src"];
 const INSTALL = ["npm", "install", "--no-audit", "--no-fund", "--prefer-offline"];
+/** Vitest 3 is the last that every Node.js 20 runs. */
+const TOOLS = [
+  "vitest@3.2.4",
+  "jest@30.5.2",
+  "esbuild@0.28.2",
+  "publint@0.3.25",
+  "@arethetypeswrong/cli@0.18.5",
+  "@types/node@22",
+];
+const STRICT_TSC = [
+  ...TSC,
+  "--noEmit",
+  "--strict",
+  "--module",
+  "nodenext",
+  "--target",
+  "es2022",
+  "--types",
+  "node",
+];
 const PROGRAM = "node_modules/rmq/dist/npm/rmq.js";
 const ON_BUN = [...findBun(), PROGRAM];
 
@@ -40,8 +63,7 @@ installTest("npm installs a git URL, and npx runs the quick start", NEEDS, async
     await shell([...git, ...args], clone);
   }
   app = newProject("app");
-  // Vitest 3 is the last that every Node.js 20 runs.
-  await shell([...INSTALL, `git+file://${clone}`, "vitest@3.2.4", "@types/node@22"], app);
+  await shell([...INSTALL, `git+file://${clone}`, ...TOOLS], app);
   await quickStart(["npx", "--no-install", "rmq"], app, ["node", PROGRAM]);
 });
 
@@ -76,6 +98,7 @@ installTest("the examples of docs/start/testing.md pass", NEEDS, async () => {
   for (const [, name, text] of examples) writeFileSync(join(app, name), text);
   await shell(["node", "--test", "orders.test.mjs"], app);
   await shell(["node_modules/.bin/vitest", "run", "--testTimeout=60000", "orders.spec.ts"], app);
+  await shell(["node_modules/.bin/jest", "orders.jest.test.cjs"], app);
   await shell([...findDeno(), "test", "-A", "--no-check", "orders_test.ts"], app);
 });
 
@@ -89,28 +112,53 @@ installTest("the package has complete types", NEEDS, async () => {
     // @ts-expect-error: the group is missing
     new Producer({ nameServers });`,
   );
-  await shell([
-    ...TSC,
-    "--noEmit",
-    "--strict",
-    "--module",
-    "nodenext",
-    "--target",
-    "es2022",
-    "--types",
-    "node",
-    "typed.ts",
-  ], app);
+  await shell([...STRICT_TSC, "typed.ts"], app);
+});
+
+installTest("the programs of the manual pass strict type checks", NEEDS, async () => {
+  const files = clientPrograms().map((program, index) => {
+    writeFileSync(join(app, `manual${index}.ts`), program);
+    return `manual${index}.ts`;
+  });
+  await shell([...STRICT_TSC, ...files], app);
+});
+
+installTest("the API reference is up to date; run `deno task docs`", NEEDS, () => {
+  assert.equal(readFileSync(API_PAGE, "utf8"), apiReference(join(app, "node_modules/rmq/dist/npm/types")));
+});
+
+installTest("a bundle of an application runs without the package", NEEDS, async () => {
+  writeFileSync(
+    join(app, "bundled.mjs"),
+    `import { Producer } from "rmq";
+    const producer = new Producer({ nameServers: process.argv[2], group: "g" });
+    producer.send({ topic: "orders", body: "x" }).then(({ status }) => console.log(status)).finally(() => producer.stop());`,
+  );
+  await using broker = await startTestBroker();
+  for (const [name, ...options] of [["bundle.cjs"], ["bundle.mjs", "--format=esm"]]) {
+    const file = join(directory, name);
+    await shell([
+      "node_modules/.bin/esbuild",
+      "bundled.mjs",
+      "--bundle",
+      "--platform=node",
+      `--outfile=${file}`,
+      ...options,
+    ], app);
+    assert.equal(await shell(["node", file, broker.nameServers], directory), "SEND_OK");
+  }
 });
 
 installTest(
-  "the packed file installs; without koffi the client works and a broker says what it needs",
+  "the packed file is well formed and installs; without koffi the client works and a broker says what it needs",
   NEEDS,
   async () => {
     // The install from git has run the build already.
     const built = join(app, "node_modules/rmq");
     await shell(["npm", "pkg", "delete", "scripts"], built);
     const packed = await shell(["npm", "pack"], built);
+    await shell(["node_modules/.bin/publint", "run", join(built, packed), "--strict"], app);
+    await shell(["node_modules/.bin/attw", join(built, packed)], app);
     const bare = newProject("bare");
     await shell([...INSTALL, "--omit=optional", join(built, packed)], bare);
     await assert.rejects(shell(["node", PROGRAM, ...STANDALONE], bare), /needs the optional package koffi/);
