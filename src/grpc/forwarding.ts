@@ -20,3 +20,8 @@ export interface ServedBackend extends Backend {
 export function keepsFirstRoute({ head }: GrpcCall): boolean {
   return languageIn(head) === "NODE_JS";
 }
+
+/** The Rust client has a telemetry stream only to its endpoint, which must relay other masters' transaction checks. */
+export function hasOneStream(language: string): boolean {
+  return language === "RUST";
+}

@@ -4,7 +4,7 @@ import { LentClient } from "../access/lending.ts";
 import { sleep } from "../base/loop/clock.ts";
 import type { Operations } from "../broker/operations.ts";
 import { type Backend, brokerBackend } from "../grpc/backend.ts";
-import type { Forwarding, ServedBackend } from "../grpc/forwarding.ts";
+import { type Forwarding, hasOneStream, type ServedBackend } from "../grpc/forwarding.ts";
 import { mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import { Catalog } from "./catalog.ts";
@@ -20,7 +20,6 @@ const ROUTE_RETRY_MS = 100;
 interface MemberViews {
   readonly cluster: ClusterView;
   readonly set: ClusterView;
-  readonly presence: Presence;
 }
 
 export class BrokerGateway {
@@ -30,6 +29,9 @@ export class BrokerGateway {
   readonly #polls: Upstream["polls"] = new Set();
   /** Only a member of a controlled set has these views. */
   readonly #views: MemberViews | undefined;
+  readonly #catalog: Catalog;
+  /** Made when the first client needs it, because it has a timer. */
+  #presence: Presence | undefined;
   /** The broker's latest opening, whose name servers and address are those of every other. */
   #operations: Operations;
   /** Set while the broker is open as a master. */
@@ -42,6 +44,7 @@ export class BrokerGateway {
     const options = { clock, dispatch: this.#dispatch, tls: tls.client, credentials };
     this.#connect = () => new LentClient("grpc", () => this.#operations.grpcAccess, options);
     this.#client = this.#connect();
+    this.#catalog = this.#catalogOf((topic) => this.#operations.route(topic));
     this.#views = controllerMode ? this.#openViews() : undefined;
   }
 
@@ -60,13 +63,22 @@ export class BrokerGateway {
         own.topics.get(topic) !== undefined;
     this.#operations = operations;
     this.#master = operations.settings().brokerRole === "SLAVE" ? undefined : own;
+    const heartbeatEverywhere: Backend["heartbeat"] = (identity, heartbeat) => {
+      this.#presence ??= this.#openPresence();
+      this.#presence.heartbeat(identity, heartbeat);
+      return own.heartbeat(identity, heartbeat);
+    };
     return {
       ...own,
+      heartbeat(identity, heartbeat) {
+        const needsRelay = hasOneStream(identity.language) && heartbeat.producerGroups.length > 0;
+        return needsRelay ? heartbeatEverywhere(identity, heartbeat) : own.heartbeat(identity, heartbeat);
+      },
       // A simple consumer's receive takes messages from any master.
       queuesOf: (topic, name) =>
         own.queuesOf(topic, name) ??
           (mayBeMaster(topic, name) ? remoteQueues(upstream, topic, name) : undefined),
-      forwarding: this.#views && forwardingOf(own, this.#views),
+      forwarding: this.#views && forwardingOf(own, this.#views, heartbeatEverywhere),
     };
   }
 
@@ -80,7 +92,7 @@ export class BrokerGateway {
   }
 
   close(): void {
-    this.#views?.presence.stop();
+    this.#presence?.stop();
     this.#client.close();
   }
 
@@ -89,24 +101,29 @@ export class BrokerGateway {
     const { brokerName, memory } = this.#operations.settings();
     const client = this.#client;
     const ownMaster = (name: string) => name === brokerName ? this.#master : undefined;
-    const catalogOf = (route: Operations["route"]) =>
-      new Catalog({
-        clock,
-        askBroker: (address, request, timeoutMs) => client.request(address, request, timeoutMs),
-        route,
-      });
     const viewOf = (catalog: Catalog) =>
       clusterView(clock, { client, catalog, polls: this.#polls }, memory.bytesFor.forwardedSends, ownMaster);
-    const catalog = catalogOf((topic) => this.#operations.route(topic));
-    const setCatalog = catalogOf((topic) => this.#awaitSetRoute(topic));
+    const setCatalog = this.#catalogOf((topic) => this.#awaitSetRoute(topic));
+    return { cluster: viewOf(this.#catalog), set: viewOf(setCatalog) };
+  }
+
+  #catalogOf(route: Operations["route"]): Catalog {
+    return new Catalog({
+      clock: this.#operations.clock,
+      askBroker: (address, request, timeoutMs) => this.#client.request(address, request, timeoutMs),
+      route,
+    });
+  }
+
+  #openPresence(): Presence {
     // This broker knows its clients themselves.
     const registrations = new Registrations(
       this.#connect,
       (address) => address === this.#operations.address(),
     );
-    const presence = new Presence(clock, registrations, catalog);
+    const presence = new Presence(this.#operations.clock, registrations, this.#catalog);
     this.#dispatch.override(presence.handlers());
-    return { cluster: viewOf(catalog), set: viewOf(setCatalog), presence };
+    return presence;
   }
 
   /**
@@ -132,11 +149,11 @@ export class BrokerGateway {
   }
 }
 
-function forwardingOf(own: Backend, { cluster, set, presence }: MemberViews): Forwarding {
-  const heartbeat: Backend["heartbeat"] = (identity, heartbeat) => {
-    presence.heartbeat(identity, heartbeat);
-    return own.heartbeat(identity, heartbeat);
-  };
+function forwardingOf(
+  own: Backend,
+  { cluster, set }: MemberViews,
+  heartbeat: Backend["heartbeat"],
+): Forwarding {
   const { subscription } = own;
   // As master, this member may have brought a simple consumer the messages of other sets.
   const queuesOf: Backend["queuesOf"] = (topic, name) =>
