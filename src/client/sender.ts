@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Chooses the queue of each attempt at a send, and decides whether to try again. */
 import { DEFAULT_TOPIC } from "../protocol/bodies/topic_config.ts";
-import { MASTER_ID, mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
+import { mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import { fifoQueueOf } from "../protocol/fifo_queue.ts";
 import {
   encodeSendV2,
@@ -14,6 +14,7 @@ import {
 import { javaHashCode } from "../protocol/message/java_string.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
+import { SystemTopic } from "../protocol/topic_name.ts";
 import { writableQueueCount } from "../protocol/topic_rules.ts";
 import type { RemotingClient } from "../remoting/client.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
@@ -198,11 +199,9 @@ export class Sender {
 
   /** Sends a heartbeat to each master that has had none. Rejects if no name server responds. */
   async registerWithMasters(): Promise<void> {
-    const { brokerAddrTable } = await this.#routes.ask((nameServer) => nameServer.clusterInfo());
-    for (const { brokerAddrs } of brokerAddrTable.values()) {
-      const address = brokerAddrs.get(MASTER_ID);
-      if (address !== undefined) void this.registered(address);
-    }
+    // Every broker has this topic, and a proxy serves routes but no list of brokers.
+    const route = await this.#routes.route(SystemTopic.SELF_TEST);
+    for (const { address } of route ? mastersOf(route) : []) void this.registered(address);
   }
 
   /** Repeats the heartbeat to one broker that has had one, or to all. */

@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A popping consumer's place in its group: it follows the routes of its topics, and registers with their masters. */
 import type { ClientTls } from "../../base/tls/connect.ts";
-import type { SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
+import { encodeCheckClientRequest } from "../../protocol/bodies/heartbeat.ts";
+import { SQL_EXPRESSION, type SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
 import { mastersOf } from "../../protocol/bodies/topic_route.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { RemotingClient } from "../../remoting/client.ts";
 import type { OutgoingRequest } from "../../remoting/command.ts";
@@ -136,7 +139,22 @@ export class Membership {
     this.#masters = masters;
     onSources(sources.values());
     const errors = await this.#broadcast(fresh, this.#heartbeat());
-    return errors.find((error) => error instanceof ResponseError && !isUnavailable(error));
+    return errors.find((error) => error instanceof ResponseError && !isUnavailable(error)) ??
+      await this.#invalidExpression(fresh);
+  }
+
+  /** A heartbeat succeeds whatever its expressions, but every pop with an invalid one would fail. */
+  async #invalidExpression(masters: ReadonlySet<string>): Promise<unknown> {
+    const { settings: { group }, subscriptions } = this.#options;
+    const checks = subscriptions.filter(({ expressionType }) => expressionType === SQL_EXPRESSION).map(
+      (subscription) => {
+        const body = encodeCheckClientRequest({ clientId: this.#receiver.clientId, group, subscription });
+        return this.#broadcast(masters, { code: RequestCode.CHECK_CLIENT_CONFIG, body });
+      },
+    );
+    return (await Promise.all(checks)).flat().find((error) =>
+      error instanceof ResponseError && error.code === ResponseCode.SUBSCRIPTION_PARSE_FAILED
+    );
   }
 
   #heartbeat(): OutgoingRequest {

@@ -343,3 +343,25 @@ grpcTest("a proxy has the port only on request, and starts although it is taken"
   await until(() => proxy.remotingPort === port);
   assert.equal((await connect(world, `127.0.0.1:${port}`).send("t")).code, SUCCESS);
 });
+
+grpcTest("a producer that has not sent is asked about its group's transactions through the port", [
+  "transactionTimeOut=1",
+  "transactionCheckInterval=200",
+], async (world) => {
+  await addBroker(world, "transactionTimeOut=1", "transactionCheckInterval=200");
+  const { address: nameServers } = await openPort(world);
+  const options = { nameServers, group: "p", timeoutMs: PATIENCE_MS };
+  const crashed = new Producer(options);
+  await crashed.sendInTransaction({ topic: "t", body: "open", brokerName: "broker-b" }, () => "UNKNOWN");
+  await crashed.stop();
+  const { promise: asked, resolve } = Promise.withResolvers();
+  const restarted = new Producer({
+    ...options,
+    decide(message) {
+      resolve(text(message));
+      return "COMMIT";
+    },
+  });
+  world.defer(() => restarted.stop());
+  assert.equal(await asked, "open");
+});
