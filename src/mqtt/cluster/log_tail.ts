@@ -3,21 +3,27 @@
 import type { Buffer } from "node:buffer";
 import { PropertyText } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
+import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import type { Broker } from "../broker_view.ts";
 import { LogWalker, type Visit } from "../delivery/log_walker.ts";
 import { storedTopicOf } from "../delivery/router.ts";
-import { topicsOf } from "../messages/message.ts";
+import { isPlain, topicsOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import type { Mark } from "./questions.ts";
 
 /** A record while it is visited. Each part is decoded once, for all masters. */
 export class VisitedRecord {
   readonly topic: string;
+  /** Whether it is a message that MQTT can deliver. */
+  readonly isMessage: boolean;
   #properties: PropertyText | undefined;
+  #isRetained: boolean | undefined;
   #mqttTopics: string[] | undefined;
 
   constructor(readonly bytes: Buffer, readonly frame: RecordFrame, readonly mapping: TopicMapping) {
     this.topic = storedTopicOf(bytes, frame);
+    this.isMessage = isPlain(frame.sysFlag) &&
+      (this.topic === mapping.defaultTopic || mapping.isFirstLevel(this.topic));
   }
 
   get properties(): PropertyText {
@@ -26,6 +32,11 @@ export class VisitedRecord {
       this.bytes.toString("utf8", propertiesAt, propertiesAt + propertiesBytes),
     );
     return this.#properties;
+  }
+
+  get isRetained(): boolean {
+    this.#isRetained ??= this.properties.has(MqttProperty.RETAIN);
+    return this.#isRetained;
   }
 
   get mqttTopics(): string[] {

@@ -2,10 +2,8 @@
 /** Selects the records of one answer to another master's read. */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import { type Broker, isDeleted, STATE_TOPIC } from "../broker_view.ts";
 import type { Visit } from "../delivery/log_walker.ts";
-import { isPlain } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import type { PeerFilters } from "./filter_list.ts";
 import { VisitedRecord } from "./log_tail.ts";
@@ -59,22 +57,21 @@ export class ReadBatch {
     this.records.push(Buffer.from(bytes.subarray(at, at + totalBytes)));
     this.#bytes += totalBytes;
     this.topics.add(record.topic);
-    this.#awaitsRow = record.properties.has(MqttProperty.RETAIN);
+    this.#awaitsRow = record.isRetained;
   };
 
   wants(record: VisitedRecord): boolean {
-    const { topic, frame: { sysFlag, physicalOffset, storeTimestampMs, propertiesBytes } } = record;
+    const { topic, frame: { physicalOffset, storeTimestampMs, propertiesBytes } } = record;
     // Of the journal's records, only the announced ones have a property.
     if (topic === STATE_TOPIC) return propertiesBytes > 0;
-    const mapping = this.#mapping;
-    return !this.#ignored.has(topic) && (topic === mapping.defaultTopic || mapping.isFirstLevel(topic)) &&
-      isPlain(sysFlag) && this.#passesFilters(record) && !isDeleted(this.#broker, topic, physicalOffset) &&
+    return record.isMessage && !this.#ignored.has(topic) && this.#passesFilters(record) &&
+      !isDeleted(this.#broker, topic, physicalOffset) &&
       !this.#broker.store.retention.hides({ topic, storeTimestampMs });
   }
 
   #passesFilters(record: VisitedRecord): boolean {
     const filters = this.#filters;
-    if (filters === undefined || record.properties.has(MqttProperty.RETAIN)) return true;
+    if (filters === undefined || record.isRetained) return true;
     return !filters.isEmpty && record.mqttTopics.some((topic) => filters.mayMatch(topic));
   }
 }

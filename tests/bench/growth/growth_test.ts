@@ -37,6 +37,8 @@ for (const job of JOBS) {
     const [small, large] = [await countsOf(job, job.shortSize / 10), await countsOf(job, job.shortSize)];
     assert.ok(Object.values(small).some((count) => count > 0), "nothing was counted");
     for (const [name, count] of Object.entries(large)) {
+      // Less than a byte per operation is a fixed cost, such as that of opening a store.
+      if (name === "readBytes" && count < 1) continue;
       assert.ok(count <= small[name] * MAX_RATIO, `${name}: ${small[name]} became ${count}`);
     }
   });
