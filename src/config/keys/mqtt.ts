@@ -20,7 +20,7 @@ export const mqttArea = area("MQTT", {
     ),
   mqttMasterWaitSeconds: key(seconds(0), 120, live).as("mqttMasterWaitSeconds")
     .doc(
-      "How long a client must wait for an absent master that may have its session, before it gets a new one.",
+      "How long a client must wait for an absent master that may have its session, and a will for a silent one.",
     ),
   mqttDefaultTopic: key(topic, "MQTT_DEFAULT").as("mqttDefaultTopic")
     .doc("Topic for the MQTT topics whose first level can't be a topic, or has none and creates none."),
