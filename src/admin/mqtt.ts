@@ -8,16 +8,20 @@ import {
   sessionsRequest,
 } from "../protocol/bodies/mqtt_sessions.ts";
 import { RequestCode } from "../protocol/request_code.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
 import { type AdminPeer, askJson } from "../requests/ask.ts";
 
 export function mqttSessions(
   broker: AdminPeer,
   request: SessionsRequest,
 ): Promise<MqttSessionList | undefined> {
-  return askJson(broker, RequestCode.LIST_MQTT_SESSIONS, sessionsRequest.encode(request));
+  return askJson(broker, RequestCode.LIST_MQTT_SESSIONS, {
+    ...sessionsRequest.encode(request),
+    ...ACCEPTS_PARTIAL,
+  });
 }
 
-/** The sessions that subscribe to messages of a topic. Undefined if no broker tells, as under too few rights. */
+/** The sessions that subscribe to messages of a topic. Only those that the user may see count. Undefined if no broker tells. */
 export async function mqttSubscriberCount(
   brokers: readonly AdminPeer[],
   topic: string,

@@ -9,6 +9,7 @@ import type { Family } from "../base/metric_family.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import type { JmsHolder } from "../protocol/bodies/jms_holders.ts";
 import type { BacklogLimits, SubscriberBacklog, SubscriberLoss } from "../protocol/mqtt_groups.ts";
+import type { Sight } from "../protocol/sight.ts";
 import { RemotingClient } from "../remoting/client.ts";
 import type { Connected } from "../remoting/connected.ts";
 import { formatAddress, type HostAddress } from "../remoting/connection.ts";
@@ -43,7 +44,7 @@ export interface ProtocolReport extends PortReport {
   /** The JMS clients that have these messages of a group. */
   holders?(group: string, places: readonly string[]): Promise<JmsHolder[]>;
   /** Answers an admin request that is meant for this server. */
-  administer?(code: number, fields: Record<string, string> | null): Promise<object>;
+  administer?(code: number, fields: Record<string, string> | null, sight?: Sight): Promise<object>;
 }
 
 export interface BrokerContext {

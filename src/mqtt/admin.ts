@@ -7,6 +7,8 @@ import type {
   MqttSessionList,
   SessionsRequest,
 } from "../protocol/bodies/mqtt_sessions.ts";
+import { mqttGroupOf } from "../protocol/mqtt_groups.ts";
+import type { Sight } from "../protocol/sight.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { VERSION_NAMES } from "./counts.ts";
 import type { Feed } from "./delivery/feed.ts";
@@ -21,13 +23,17 @@ export const COUNT_MS = 1000;
 export async function listSessions(
   state: State,
   { prefix, only, topic, limit }: SessionsRequest,
+  sight: Sight,
 ): Promise<MqttSessionList> {
   const slices = new Slices(state.clock);
   const listed: Session[] = [];
   let total = 0;
   await eachSliced(state.clock, state.sessions.table.values(), (session) => {
     const isWanted = session.clientId.startsWith(prefix) && only !== (session.client ? "offline" : "online");
-    if (isWanted && (topic === undefined || subscribesTo(session, topic)) && total++ < limit) {
+    if (
+      !isWanted || !(sight.showsUser(session.username) || sight.showsGroup(mqttGroupOf(session.clientId)))
+    ) return;
+    if ((topic === undefined || subscribesTo(session, topic)) && total++ < limit) {
       listed.push(session);
     }
   });

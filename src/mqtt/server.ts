@@ -11,6 +11,7 @@ import type { Operations } from "../broker/operations.ts";
 import { kickRequest, sessionsRequest } from "../protocol/bodies/mqtt_sessions.ts";
 import type { Fields } from "../protocol/header.ts";
 import { RequestCode } from "../protocol/request_code.ts";
+import { WHOLE_SIGHT } from "../protocol/sight.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { openProtocolPort } from "../remoting/protocol_port.ts";
 import type { BacklogWatch } from "./backlog_watch.ts";
@@ -121,7 +122,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, door: P
     });
   }
 
-  async function administer(code: number, fields: Fields | null): Promise<object> {
+  async function administer(code: number, fields: Fields | null, sight = WHOLE_SIGHT): Promise<object> {
     if (code === RequestCode.SKIP_MESSAGE) return await skipMessage(fields!);
     if (code === RequestCode.GET_GROUP_STATUS || code === RequestCode.LOCATE_MESSAGES) {
       return await inquire(code, fields!);
@@ -129,7 +130,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, door: P
     const [{ state }, { kick, listSessions }] = await Promise.all([load(), import("./admin.ts")]);
     await state.restored;
     if (code === RequestCode.LIST_MQTT_SESSIONS) {
-      return await listSessions(state, sessionsRequest.decode(fields));
+      return await listSessions(state, sessionsRequest.decode(fields), sight);
     }
     return { found: await kick(state, kickRequest.decode(fields)) };
   }

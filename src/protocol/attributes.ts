@@ -81,7 +81,7 @@ const SILENCE_ATTRIBUTE: Attribute = {
     placeholder: "DURATION|off",
     help: "Leave it out of doctor's findings and the alerts for this time, such as 2h,\n" +
       "except for lost messages. 2h/backlog silences one concern",
-    label: ["Silence findings for", "静默检查结果"],
+    label: ["Silence findings", "静默检查结果"],
     hint: [
       "Such as 2h, or off. Lost messages are still reported. 2h/backlog silences one concern.",
       "例如 2h，或 off。消息丢失仍会报告。2h/backlog 只静默一类问题。",

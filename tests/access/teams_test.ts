@@ -12,6 +12,7 @@ import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { answerTo } from "../../src/requests/ask.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
 import { ROOT, type Scene, startScene, Visitor, WITH_USERS } from "../console/scene.ts";
+import { logged } from "../harness/logged.ts";
 import { teardown } from "../harness/teardown.ts";
 import { eventually } from "../harness/until.ts";
 import { pull } from "./closed_broker.ts";
@@ -113,6 +114,7 @@ teamTest(
 
 teamTest("doctor tells a team of its own groups", async () => {
   const { checks } = JSON.parse((await shop.run(["doctor", "--json"])).out);
+  assert.doesNotMatch(JSON.stringify(checks), /mixedVersions/);
   const codes = checks.map(({ code }: { code: string }) => code);
   for (const code of ["checksNarrowed", "brokerOk", "groupUnattended", "deadLettersGrow"]) {
     assert.ok(codes.includes(code), code);
@@ -152,12 +154,17 @@ teamTest("the console shows a team its own pages", async () => {
     "/changes",
     "/api/group/list",
   ];
-  for (const path of paths) {
-    const { status, html } = await visitor.get(path);
-    assert.equal(status, 200, path);
-    assert.doesNotMatch(html, FOREIGN, path);
-    assert.doesNotMatch(html, /NO_PERMISSION/, path);
-  }
+  const lines = await logged(async () => {
+    for (const path of paths) {
+      const { status, html } = await visitor.get(path);
+      assert.equal(status, 200, path);
+      assert.doesNotMatch(html, FOREIGN, path);
+      assert.doesNotMatch(html, /NO_PERMISSION/, path);
+    }
+  }, "info");
+  assert.deepEqual(lines.filter((line) => line.includes("[AUTHORIZATION]")), [], "pages fill the audit log");
+  await shop.ok("group", "update", "billing", "--silence", "1h");
+  await eventually(async () => !(await visitor.get("/groups/billing")).html.includes("notice bad"));
   await visitor.sees("/groups/hr-payroll", /You lack the right Get on hr-payroll/);
   await visitor.sees("/brokers", /needs the right Get on the cluster/);
   await visitor.change("/groups/billing/pause", {});

@@ -102,6 +102,7 @@ fault("a topic has fewer read queues than write queues", {
     await site.rmq.ok("group", "show", "billing"),
     /It can't reach 2 messages, because orders has too few read queues/,
   );
+  assert.match(await site.rmq.ok("offset", "show", "billing"), /orders +broker-a +1 +0 +2 +2/);
 });
 
 const refused = (reason: string) => ({

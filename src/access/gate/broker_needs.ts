@@ -21,6 +21,7 @@ import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import { normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
+import { mqttGroupOf } from "../../protocol/mqtt_groups.ts";
 import { TOOLS_GROUP } from "../../protocol/topic_name.ts";
 import { ALWAYS_SUPER_USER, type Need, onCluster, onGroup, onTopic, SUPER_USER } from "../access.ts";
 import {
@@ -284,8 +285,10 @@ function clusterNeeds(cluster: string): NeedsByName {
     GET_RETAINED_SEGMENTS: () => [SUPER_USER],
     GET_QUOTAS: (fields) => fields[KNOWN_VERSION_FIELD] === undefined ? list(fields) : get(),
     UPDATE_QUOTA: alwaysSuperUser,
-    LIST_MQTT_SESSIONS: get,
-    KICK_MQTT_SESSION: update,
+    LIST_MQTT_SESSIONS: list,
+    KICK_MQTT_SESSION: (
+      { clientId = "" },
+    ) => [{ ...onGroup(mqttGroupOf(clientId), "Update"), otherwise: onCluster(cluster, "Update") }],
     // It reads every topic, and admits clients.
     ASK_MQTT_MASTER: () => [SUPER_USER],
     LIST_CLIENTS: list,

@@ -80,7 +80,7 @@ const NO_CONTROLLER: Response = {
   remark: "this request only for controllerMode ",
 };
 
-const VERSION_KEYS = ["rmqVersion", "brokerVersion", "brokerVersionDesc"];
+const VERSION_KEYS = ["rmqVersion", "rmqCommit", "brokerVersion", "brokerVersionDesc"];
 
 /** Limits one QUERY_CONSUME_QUEUE response. */
 const MAX_QUEUE_ENTRIES = 10_000;

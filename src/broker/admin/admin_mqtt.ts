@@ -9,8 +9,8 @@ import type { BrokerContext } from "../context.ts";
 export function adminMqttHandlers(
   { protocols, mqttMaster }: Pick<BrokerContext, "protocols" | "mqttMaster">,
 ): [number, Handler][] {
-  const handle: Handler = async ({ code, fields }) => {
-    const result = await protocols.get("mqtt")?.administer?.(code, fields);
+  const handle: Handler = async ({ code, fields, sight }) => {
+    const result = await protocols.get("mqtt")?.administer?.(code, fields, sight);
     if (result === undefined) {
       return {
         code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED,

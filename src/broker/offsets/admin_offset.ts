@@ -100,7 +100,7 @@ class OffsetAdmin {
     for (const name of topics) {
       const config = this.#options.topics.get(name);
       if (config === undefined) continue;
-      queueCounts.set(name, config.readQueueNums);
+      queueCounts.set(name, queueCountOf(config));
       consumeTps += this.#options.getTps(name, consumerGroup);
     }
     const offsetTable = this.#markingNotBegun(this.#positions(consumerGroup, queueCounts));
@@ -208,7 +208,7 @@ class OffsetAdmin {
       const config = this.#options.topics.get(topic);
       if (config === undefined || (isOrder && !config.order)) continue;
       if (!isStillSubscribed(this.#options.clients, group, topic)) continue;
-      const offsetTable = this.#positions(group, new Map([[topic, config.readQueueNums]]), onPosition);
+      const offsetTable = this.#positions(group, new Map([[topic, queueCountOf(config)]]), onPosition);
       const deliveredCount = this.#options.deliveredCount?.(topic, group);
       yield { consumeTps: this.#options.getTps(topic, group), deliveredCount, offsetTable };
     }
@@ -277,6 +277,11 @@ class OffsetAdmin {
   #queue(topic: string, queueId: number): MessageQueue {
     return { brokerName: this.#options.brokerName, queueId, topic };
   }
+}
+
+/** Messages in queues that are written and not read are lag too. */
+function queueCountOf({ readQueueNums, writeQueueNums }: TopicConfig): number {
+  return Math.max(readQueueNums, writeQueueNums);
 }
 
 /**

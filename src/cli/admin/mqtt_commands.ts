@@ -30,6 +30,7 @@ const sessions = adminCommand({
   ],
   json: `{"total", "sessions": [{"broker", "clientId", "user", "address", "version", "offlineSinceMs",
   "expirySeconds", "willTopic", "unacknowledged", "subscriptions": [{"filter", "qos", "backlog"}]}], "failures"}`,
+  isListing: true,
   async run({ cluster, given, operands: [prefix = ""], out }) {
     if (given.online && given.offline) throw new UsageError("pass --online or --offline, not both.");
     const only = given.online ? "online" : given.offline ? "offline" : undefined;

@@ -5,6 +5,7 @@ import { behindMs, consumeTypeText, lagOf } from "../../admin/groups/group_facts
 import { holdupOf } from "../../admin/groups/group_holdup.ts";
 import type { GroupStatus } from "../../admin/groups/group_status.ts";
 import { broadcasts } from "../../protocol/broadcast.ts";
+import { MAX_DELAY, maxDelayMs, silenceOf } from "../../protocol/expectations.ts";
 import { boundTopicOf, parseLiteQueue } from "../../protocol/lite.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
@@ -29,6 +30,8 @@ const FINDINGS_OF_HOLDUPS = [
   "groupAbsent",
   "groupUnattended",
   "groupPaused",
+  "groupStranded",
+  "groupThrottled",
   "groupStalled",
   "groupAtPendingLimit",
 ];
@@ -120,11 +123,18 @@ function head(view: View, group: GroupState, status: GroupStatus | undefined) {
   );
 }
 
+/** Whether the group has said when its backlog needs attention, so that only the findings can tell. */
+function isBacklogExcused({ attributes }: GroupState["config"]): boolean {
+  const isSilenced = silenceOf(attributes, Date.now())?.concerns.includes("backlog") ?? false;
+  return isSilenced || maxDelayMs(attributes.get(MAX_DELAY)) !== undefined;
+}
+
 /** A finding that tells the same as the holdup says more, unless the holdup names a message. */
 function notices(view: View, group: GroupState, status: GroupStatus | undefined) {
   const trouble = groupTrouble(view, group);
   const card = trouble && <TroubleNotice {...trouble} href={undefined} />;
   if (status === undefined) return card;
+  if (!card && isBacklogExcused(group.config)) return holdupNotice(view, status, { isExcused: true });
   const isSame = view.observer.findings.some(({ code, values }) =>
     values.group === group.name && FINDINGS_OF_HOLDUPS.includes(code)
   );

@@ -81,13 +81,14 @@ export function broadcastMembers({ t, w, duration }: View, status: GroupStatus) 
   );
 }
 
-export function holdupNotice({ t, mayChange }: View, status: GroupStatus) {
+export function holdupNotice({ t, mayChange }: View, status: GroupStatus, { isExcused = false } = {}) {
   const { code, sentence, message } = holdupOf(status);
   const text = visible(t(...sentence));
-  if (isHarmless(code)) return <p class="dim">{text}</p>;
+  // A notice that names a message has the links to open and skip it.
+  if (isHarmless(code) || (isExcused && message === undefined)) return <p class="dim">{text}</p>;
   const place = message && [message.topic, message.broker, message.queueId, message.offset];
   return (
-    <Notice level={code === "retrying" || code === "paused" ? "warn" : "bad"}>
+    <Notice level={isExcused || code === "retrying" || code === "paused" ? "warn" : "bad"}>
       {text}
       {place && (
         <small class="links">

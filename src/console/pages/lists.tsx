@@ -121,7 +121,7 @@ export function groupsScreen(view: View): Screen {
   const { t, w, query, observer } = view;
   const columns: Column<ListedGroup>[] = [
     ...groupColumns(view),
-    [t("Retrying", "重试中"), ({ name }) => count(observer.statuses.get(name)?.retrying), "n spare"],
+    [t("Retrying", "等待重试"), ({ name }) => count(observer.statuses.get(name)?.retrying), "n spare"],
     [w.deadLetters, ({ name }) => deadCell(view, name), "n spare"],
     [w.outRate, (group) => rate(group.rate?.perSecond), "n spare"],
   ];

@@ -52,14 +52,14 @@ export const ACCESS_CASES: Cases = {
     assert.deepEqual([...new Set(pluck(clients[0].connections, "server"))].sort(), t.sets);
   }),
 
-  "mqtt sessions": adminOnly(async (t) => {
+  async "mqtt sessions"(t) {
     const { sessions } = await t.query("mqtt sessions sensor-");
     assert.deepEqual(
       sessions.map(({ clientId, broker }) => [clientId, broker]),
       t.sets.map((set) => [`sensor-${set}`, set]),
     );
     await t.findsNothing("mqtt sessions nobody", /No MQTT session/);
-  }),
+  },
 
   "mqtt kick": adminOnly(async (t) => {
     const [set, clientId] = [t.sets.at(-1)!, t.name()];

@@ -41,6 +41,7 @@ export const topCommand = adminCommand({
  "groups": [{"group", "members", "lag", "outPerSecond", "lagPerSecond", "behindMs",
   "isMqtt": only if true}],
  "problems": [{"code", "state": warning|problem, "text"}], "masterless": [names], "failures"}`,
+  isListing: true,
   run: top,
 });
 
