@@ -3,6 +3,7 @@
 import process from "node:process";
 import { inspect } from "node:util";
 import { getConfig, getLogger } from "@logtape/logtape";
+import { onBrokenInvariant } from "../../base/invariant.ts";
 import { systemClock } from "../../base/loop/system_clock.ts";
 import type { Command, Surroundings } from "../command/command.ts";
 
@@ -13,7 +14,8 @@ const STOP_TIMEOUT_MS = 30_000;
 
 /**
  * Runs a command line. After an uncaught exception or unhandled rejection, a server logs the error and stops
- * in order; any other command prints it and ends at once.
+ * in order; any other command prints it and ends at once. After a broken invariant a server ends at once too, so
+ * that it saves nothing from its memory and the next start recovers.
  * @returns the exit status, which is never 0 after such an error
  */
 export async function stoppingOnUncaught(
@@ -40,6 +42,12 @@ export async function stoppingOnUncaught(
     });
   };
   process.on("uncaughtException", onError).on("unhandledRejection", onError);
+  onBrokenInvariant((error) => {
+    if (getConfig() === null) return onError(error);
+    hasFailed = true;
+    logger.fatal("exiting after an unexpected error: {error}", { error });
+    abandoned.resolve(1);
+  });
   const stopRequested = Promise.race([surroundings.stopRequested, failed.promise]);
   const ended = run(args, { ...surroundings, stopRequested }).catch((error) => {
     onError(error);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
+import { brokenInvariant } from "../../base/invariant.ts";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 
@@ -88,6 +89,11 @@ export class Cleaner {
     const isForced = disk.cleanForcibly && this.#options.cleanForcibly;
     if (!hasExpired && (!isForced || oldest.endOffset > this.forcedLimit(uploadedOffset))) return false;
     await announce?.(!hasExpired);
+    if (this.#log.minOffset !== oldest.startOffset) {
+      brokenInvariant(
+        `the log file at ${this.#log.minOffset} would be deleted before it is checked and copied`,
+      );
+    }
     if (hasExpired) {
       logger.info("deleting the CommitLog file that starts at {startOffset}", oldest);
     } else {

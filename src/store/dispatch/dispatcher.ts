@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
+import { brokenInvariant } from "../../base/invariant.ts";
 import type { IndexKey, KeyIndex } from "../index/message_index.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
@@ -140,6 +141,9 @@ export class Dispatcher {
       const entry = entries[this.#head];
       const endOffset = entry.physicalOffset + entry.bytes;
       if (endOffset > this.#visibleOffset) break;
+      if (entry.physicalOffset < this.#dispatchedOffset) {
+        brokenInvariant(`the record at ${entry.physicalOffset} is dispatched out of the log's order`);
+      }
       this.#dispatchedOffset = endOffset;
       this.#lastRecordOffset = entry.physicalOffset;
       this.#dispatch(entry);
@@ -158,6 +162,9 @@ export class Dispatcher {
 
   /** Discards records from `physicalOffset` on, which never reached the disk, and takes back their queue offsets. */
   drop(physicalOffset: number): void {
+    if (physicalOffset < this.#dispatchedOffset) {
+      brokenInvariant(`the log is taken back to ${physicalOffset}, after consumers could read further`);
+    }
     for (let last = this.#entries.length - 1; last >= this.#head; last--) {
       const entry = this.#entries[last];
       if (entry.physicalOffset < physicalOffset) break;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
+import { brokenInvariant } from "../../base/invariant.ts";
 import { SmallSet } from "../../base/collections/small_set.ts";
 import { StoreCorruptError } from "../types.ts";
 import type { Files, StoreFile } from "./files.ts";
@@ -207,6 +208,9 @@ export class SegmentFiles {
   /** Writes bytes that lie within one file. */
   write(source: Uint8Array, offset: number): void {
     const start = this.startOf(offset);
+    if (offset + source.length > start + this.fileBytes) {
+      brokenInvariant(`${source.length} bytes at offset ${offset} cross the end of ${this.path(start)}`);
+    }
     if (this.#kept !== undefined && !this.#kept.has(start)) {
       const path = this.path(start);
       this.#kept.set(start, path);

@@ -9,6 +9,7 @@
  * is read from memory. [RMQ CommitLog]
  */
 import { Buffer } from "node:buffer";
+import { brokenInvariant } from "../../base/invariant.ts";
 import {
   BLANK_BYTES,
   MAGIC_BLANK,
@@ -49,6 +50,7 @@ export class CommitLog {
   /** Whether a truncation may not be durable yet. */
   #isCut = false;
   #flushedOffset: number;
+  #hasFailedSync = false;
   #place: RecordPlace = { queueOffset: 0, physicalOffset: 0, storeTimestampMs: 0 };
 
   /** @param endOffset where recovery found the log's end; everything before it is taken as flushed */
@@ -114,7 +116,7 @@ export class CommitLog {
     queueOffset: number,
     storeTimestampMs: number,
   ): number {
-    if (this.#isToBeCut) this.#cut();
+    this.#prepareAppend();
     const bytes = lengths.totalBytes;
     const rest = this.#segments.endOffset - this.#appendedOffset;
     if (bytes + BLANK_BYTES > rest) this.#rollFile(rest);
@@ -174,7 +176,7 @@ export class CommitLog {
    * Appends encoded records within one file or, with `isFiller`, the filler at its end. @throws as `append`
    */
   appendRaw(source: Buffer, from: number, to: number, isFiller = false): void {
-    if (this.#isToBeCut) this.#cut();
+    this.#prepareAppend();
     if (this.#appendedOffset === this.#segments.endOffset) this.#segments.add(this.#appendedOffset);
     const nextOffset = this.#appendedOffset + to - from;
     // Files read as zeros where nothing was written.
@@ -218,6 +220,11 @@ export class CommitLog {
     this.#cut();
   }
 
+  #prepareAppend(): void {
+    if (this.#hasFailedSync) brokenInvariant("a record is appended after a failed sync");
+    if (this.#isToBeCut) this.#cut();
+  }
+
   #cut(): void {
     this.#segments.cut(this.#writtenOffset);
     this.#isToBeCut = false;
@@ -240,7 +247,17 @@ export class CommitLog {
     }
   }
 
+  markSyncFailed(): void {
+    this.#hasFailedSync = true;
+  }
+
   markFlushed(endOffset: number): void {
+    if (this.#hasFailedSync) brokenInvariant("the log counts as flushed after a failed sync");
+    if (endOffset > this.#writtenOffset) {
+      brokenInvariant(
+        `the log counts as flushed up to ${endOffset}, but is written up to ${this.#writtenOffset}`,
+      );
+    }
     if (endOffset > this.#flushedOffset) this.#flushedOffset = endOffset;
   }
 

@@ -91,6 +91,7 @@ export class LogFailures {
     }`;
     logger.error("{message}", { message });
     this.#options.refusal.refuse("SYNC_FAILED", message, true);
+    this.#options.log.markSyncFailed();
     this.noteDoubt();
     this.#tell(
       this.#options.log.flushedOffset,

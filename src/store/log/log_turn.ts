@@ -6,6 +6,7 @@
  * at the confirmed watermark, because a failover could remove what lies beyond.
  */
 import { getLogger } from "@logtape/logtape";
+import { brokenInvariant } from "../../base/invariant.ts";
 import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { CommitLog } from "./commit_log.ts";
@@ -18,7 +19,7 @@ const EARLY_BYTES = 64 << 10;
 
 export interface LogTurnOptions {
   log: CommitLog;
-  dispatcher: Pick<Dispatcher, "dispatchUpTo">;
+  dispatcher: Pick<Dispatcher, "dispatchUpTo" | "dispatchedOffset">;
   flusher: Pick<LogFlusher, "request">;
   flushMode: "SYNC" | "ASYNC";
   /** Nothing is confirmed until `confirm` says so. */
@@ -113,7 +114,11 @@ export class LogTurn {
 
   #advance(): void {
     const safeOffset = this.#isSync ? this.#log.flushedOffset : this.#log.writtenOffset;
-    this.#options.dispatcher.dispatchUpTo(Math.min(safeOffset, this.#confirmedOffset));
+    const { dispatcher } = this.#options;
+    dispatcher.dispatchUpTo(Math.min(safeOffset, this.#confirmedOffset));
+    if (dispatcher.dispatchedOffset > this.#log.writtenOffset) {
+      brokenInvariant(`queues point up to ${dispatcher.dispatchedOffset}, past the end of the log`);
+    }
     this.#notifyWatermarks();
   }
 

@@ -4,6 +4,7 @@
  * validated and appended; a partial record is buffered, so the log always ends at a record boundary.
  */
 import { Buffer } from "node:buffer";
+import { brokenInvariant } from "../../base/invariant.ts";
 import { isText } from "../../base/text/ascii.ts";
 import { javaHashOfAscii, topicHashOf } from "../../protocol/message/java_string.ts";
 import { emptyDescribedProperties, Property, PropertyText } from "../../protocol/message/properties.ts";
@@ -151,6 +152,9 @@ export class ReplicaAppender {
       }
     }
     this.#appendRun(bytes, runAt, at);
+    if (this.#log.appendedOffset !== offset) {
+      brokenInvariant(`the master's log up to ${offset} is copied up to ${this.#log.appendedOffset}`);
+    }
     if (at === bytes.length) return;
     this.#keep(bytes, at, bytes.length);
     this.#wantedBytes(); // Rejects an invalid header at once.

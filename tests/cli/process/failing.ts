@@ -3,6 +3,7 @@
 import process from "node:process";
 import { setInterval, setTimeout } from "node:timers";
 import { isMainThread } from "node:worker_threads";
+import { brokenInvariant } from "../../../src/base/invariant.ts";
 import { processSurroundings } from "../../../src/cli/process/process.ts";
 import { stoppingOnUncaught } from "../../../src/cli/process/uncaught.ts";
 import { startWorker, workerSurroundings } from "../../../src/cli/process/worker.ts";
@@ -12,7 +13,11 @@ const [fault, ...args] = process.argv.slice(2);
 const fail = () => {
   throw new Error("planted fault");
 };
-const ready = () => fault === "rejection" ? void Promise.resolve().then(fail) : void setTimeout(fail, 1);
+const ready = () => {
+  if (fault === "invariant") Promise.resolve("planted fault").then(brokenInvariant).catch(() => {});
+  else if (fault === "rejection") void Promise.resolve().then(fail);
+  else setTimeout(fail, 1);
+};
 const neverStopping: typeof run = (args, given) =>
   run(args, { ...given, stopRequested: new Promise(() => {}) });
 

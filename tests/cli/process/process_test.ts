@@ -61,6 +61,7 @@ for (
     rejection: "an unhandled rejection is logged and stops the broker in order",
     worker: "an uncaught exception in a worker is logged and stops its broker in order",
     hang: "a broker that does not stop after an uncaught exception exits anyway",
+    invariant: "a broken invariant ends the broker like a crash, even if the error is caught",
   })
 ) {
   test(name, { timeout: 60_000 }, async () => {
@@ -76,8 +77,11 @@ for (
         ...sets,
       ]);
       assert.equal(status, 1, err);
-      assert.match(readFileSync(join(store, "broker.log"), "utf8"), /unexpected error: Error: planted fault/);
-      assert.equal(existsSync(join(store, "abort")), fault === "hang");
+      assert.match(
+        readFileSync(join(store, "broker.log"), "utf8"),
+        /unexpected error: \w*Error: .*planted fault/,
+      );
+      assert.equal(existsSync(join(store, "abort")), fault === "hang" || fault === "invariant");
     } finally {
       rmSync(store, { recursive: true });
     }

@@ -81,7 +81,7 @@ test("drop() discards unwritten records and reuses their offsets", () => {
   add(1);
   dispatcher.dispatchUpTo(Infinity);
   assert.deepEqual(arrived, [0, 1, 2, 3, 4]);
-  dispatcher.drop(0);
+  dispatcher.drop(5 * SIZE);
   assert.deepEqual([queue.nextOffset, queue.maxOffset], [5, 5]);
 });
 
