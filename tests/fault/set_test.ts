@@ -11,7 +11,8 @@ import { EpochFile } from "../../src/broker/replication/controlled/epoch_file.ts
 import { KnownSet } from "../../src/broker/replication/controlled/known_set.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { eachSeed } from "./campaign.ts";
-import { isCampaign, plant, testDefects, timeout } from "./set/defects.ts";
+import { plant } from "./plant.ts";
+import { isCampaign, testDefects, timeout } from "./set/defects.ts";
 import { SetLife } from "./set/life.ts";
 import type { Machine } from "./set/machine.ts";
 import { schedule } from "./set/schedule.ts";

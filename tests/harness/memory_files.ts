@@ -61,6 +61,8 @@ export interface MemoryFilesOptions {
   nowMs?: () => number;
   /** Event loop turns that a sync takes. Default: 1. */
   syncTurns?: () => number;
+  /** Ends a sync, in place of `syncTurns`. */
+  syncDelay?: (() => Promise<void>) | undefined;
 }
 
 /** State that outlives a process. */
@@ -86,6 +88,7 @@ export class MemoryFiles implements Files {
   #sectorBytes: number;
   #nowMs: () => number;
   #syncTurns: () => number;
+  #syncDelay: (() => Promise<void>) | undefined;
   #disk: Disk;
   #isDead = false;
   #open = new Set<MemoryFile>();
@@ -99,6 +102,7 @@ export class MemoryFiles implements Files {
     this.capacityBytes = options.capacityBytes ?? UNBOUNDED_BYTES;
     this.#nowMs = options.nowMs ?? (() => Date.now());
     this.#syncTurns = options.syncTurns ?? (() => 1);
+    this.#syncDelay = options.syncDelay;
     this.#disk = disk ?? { root: new MemoryDirectory(this.#nowMs()), counter: { value: 0 } };
   }
 
@@ -161,7 +165,7 @@ export class MemoryFiles implements Files {
     this.#isDead = true;
     const { capacityBytes } = this;
     const options = { sectorBytes: this.#sectorBytes, nowMs: this.#nowMs, syncTurns: this.#syncTurns };
-    return new MemoryFiles({ ...options, capacityBytes }, this.#disk);
+    return new MemoryFiles({ ...options, syncDelay: this.#syncDelay, capacityBytes }, this.#disk);
   }
 
   /** Cuts the power. `random` decides which unsynced changes survive. */
@@ -325,7 +329,8 @@ export class MemoryFiles implements Files {
 
   async syncDirectoryAsync(path: string): Promise<void> {
     const end = this.#beginDirectorySync(path);
-    for (let left = this.#syncTurns(); left > 0; left--) await turnEnds();
+    if (this.#syncDelay !== undefined) await this.#syncDelay();
+    else for (let left = this.#syncTurns(); left > 0; left--) await turnEnds();
     if (this.#isDead) await new Promise<never>(() => {});
     end();
   }
@@ -395,6 +400,7 @@ export class MemoryFiles implements Files {
     const { sequence } = file.inode;
     const fault = this.#beginSync(file);
     if (this.#hold !== undefined) await new Promise<void>((resolve) => this.#hold!.ends.push(resolve));
+    else if (this.#syncDelay !== undefined) await this.#syncDelay();
     else for (let left = this.#syncTurns(); left > 0; left--) await turnEnds();
     if (this.#isDead) await new Promise<never>(() => {});
     this.#endSync(file, sequence, fault);

@@ -17,17 +17,6 @@ export interface Defect {
   readonly firstSeed?: number;
 }
 
-/** Replaces a method of the real code. @returns a function that restores it */
-export function plant<T, K extends keyof T>(
-  prototype: T,
-  name: K,
-  defective: (original: T[K]) => T[K],
-): () => void {
-  const original = prototype[name];
-  prototype[name] = defective(original);
-  return () => void (prototype[name] = original);
-}
-
 /** Adds a test for each defect, which fails unless a schedule finds it. */
 export function testDefects(
   schedule: (random: SeededRandom) => SeededRun,

@@ -16,7 +16,6 @@ import type { SeededRandom } from "../../harness/seeded_random.ts";
 import { bodiesOf } from "../../harness/store.ts";
 import { Invariants } from "./invariants.ts";
 import { Machine, TOPIC } from "./machine.ts";
-import { PoppingGroup } from "./popping_group.ts";
 import { Process } from "./process.ts";
 import { Requests } from "./requests.ts";
 
@@ -49,14 +48,11 @@ export interface LifeOptions {
   readonly minInSync?: number;
   /** Like Apache's, the controllers refuse a request that leaves the set as it is. */
   readonly refusesFences?: boolean;
-  /** Two groups pop the messages. */
-  readonly pops?: boolean;
 }
 
 export class SetLife {
   readonly story: string[] = [];
-  readonly counts = { acknowledged: 0, elections: 0, cuts: 0, faults: 0, popped: 0, settled: 0 };
-  readonly groups: readonly PoppingGroup[];
+  readonly counts = { acknowledged: 0, elections: 0, cuts: 0, faults: 0 };
   readonly machines: Machine[];
   readonly invariants: Invariants;
   readonly random: SeededRandom;
@@ -69,8 +65,6 @@ export class SetLife {
   trouble = 0;
   /** The next master loses power as its election is stored. */
   cutsPowerOfElected = false;
-  /** From the first jump of a clock on, leases may end early. */
-  hasClockJumped = false;
   readonly #time = new ManualClock();
   readonly #requests: Requests;
   readonly #controllers = new Map<string, { process: Process; controller: Controller }>();
@@ -95,7 +89,6 @@ export class SetLife {
       random,
       network: this.network,
       requests: this.#requests,
-      pops: options.pops ?? false,
       settings: settingsOf(
         `flushDiskType=${options.flushMode}_FLUSH`,
         `minInSyncReplicas=${options.minInSync ?? 1}`,
@@ -119,12 +112,6 @@ export class SetLife {
       (_, index) => new Machine(`m${index + 1}`, world),
     );
     this.invariants = new Invariants(this.machines);
-    this.groups = options.pops
-      ? [
-        new PoppingGroup(this, "plain", { isByKey: false }),
-        new PoppingGroup(this, "keyed", { isByKey: true }),
-      ]
-      : [];
     this.engine.onSwap = (key, value) => {
       if (!key.startsWith("sets/")) return;
       const record = parseRecord(key.slice("sets/".length), value);
@@ -140,11 +127,6 @@ export class SetLife {
       this.invariants.onRecord(record);
     };
     for (const host of CONTROLLERS) this.startController(host);
-  }
-
-  /** The true time. */
-  get nowMs(): number {
-    return this.#time.monotonicMs();
   }
 
   get hosts(): string[] {
@@ -246,7 +228,6 @@ export class SetLife {
     const [one, other] = [this.pick(this.machines), this.pick(this.machines)];
     if (one.isRunning) this.invariants.checkConsumer(one);
     if (one !== other && one.role && other.role) this.invariants.checkEpochs(one.role, other.role);
-    for (const group of this.groups) group.checkOffsets();
     if (this.invariants.violation !== undefined) assert.fail(this.invariants.violation);
   }
 
@@ -277,7 +258,6 @@ export class SetLife {
     });
     const count = this.counts.acknowledged;
     await this.until("acknowledging", () => (this.send(), this.counts.acknowledged > count));
-    await this.consumeAll();
     await this.until("equal", () => this.isComplete);
     const lists = await Promise.all(this.machines.map(({ role }) => bodiesOf(role!.store, TOPIC)));
     for (const list of lists) assert.deepEqual(list, lists[0]);
@@ -300,18 +280,6 @@ export class SetLife {
   end(): void {
     for (const machine of this.machines) machine.kill();
     for (const host of CONTROLLERS) this.killController(host);
-  }
-
-  /** Steps until the groups have consumed every acknowledged message. */
-  async consumeAll(): Promise<void> {
-    for (let waitedMs = 0; !this.groups.every(({ isDone }) => isDone); waitedMs += 200) {
-      assert.ok(waitedMs < HEALING_MS, "a message is never consumed");
-      for (const group of this.groups) {
-        group.acknowledge(1);
-        group.pop(1);
-      }
-      await this.step(200);
-    }
   }
 
   #delayMs(weight: number): number {

@@ -16,7 +16,6 @@ import { queryMessageHandlers } from "../../../src/broker/pull/query_message.ts"
 import type { BrokerSettings } from "../../../src/config/broker_settings.ts";
 import { encodeKvTable } from "../../../src/protocol/bodies/kv_table.ts";
 import { encodeJson } from "../../../src/protocol/java_json.ts";
-import { Property } from "../../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { Dispatch } from "../../../src/remoting/dispatch.ts";
 import type { Handler } from "../../../src/remoting/request.ts";
@@ -29,16 +28,10 @@ import { MemoryFiles } from "../../harness/memory_files.ts";
 import type { MemoryNetwork } from "../../harness/memory_network.ts";
 import type { SeededRandom } from "../../harness/seeded_random.ts";
 import { draft } from "../../harness/store.ts";
-import { PopService } from "./pop_service.ts";
 import { Process } from "./process.ts";
 import type { Requests } from "./requests.ts";
 
 export const TOPIC = "T";
-
-/** The message group of a body, which starts with `#` and a number. */
-export function keyOf(body: string): string {
-  return String(parseInt(body.slice(1)) % 3);
-}
 
 /** A message as a master stored it. */
 export interface Stored {
@@ -55,8 +48,6 @@ export interface World {
   readonly network: MemoryNetwork;
   readonly requests: Requests;
   readonly settings: BrokerSettings;
-  /** Whether masters serve pops. */
-  readonly pops: boolean;
   onOpened(machine: Machine, role: MemberRole): void;
   onCut(machine: Machine, cut: LogCut): void;
   onError(error: unknown): void;
@@ -67,8 +58,6 @@ export class Machine {
   process: Process | undefined;
   /** Set while the broker serves clients. */
   role: MemberRole | undefined;
-  /** Set while a master serves pops. */
-  pop: PopService | undefined;
   /** Its member id, once it has one. */
   id: number | undefined;
   readonly name: string;
@@ -145,8 +134,7 @@ export class Machine {
       return;
     }
     try {
-      const propertyMap = new Map(this.#world.pops ? [[Property.SHARDING_KEY, keyOf(body)]] : []);
-      const { physicalOffset, queueOffset, endOffset } = store.append(draft(TOPIC, body, { propertyMap }));
+      const { physicalOffset, queueOffset, endOffset } = store.append(draft(TOPIC, body));
       const bytes = Buffer.from(body);
       const stored = { body, epoch: epoch!, physicalOffset, queueOffset, bytes };
       this.#durability!.when(endOffset, true, (outcome) => files.isDead || settle(stored, outcome));
@@ -166,22 +154,10 @@ export class Machine {
     return bytes.equals(files.read(path).subarray(bodyAt, bodyAt + bytes.length));
   }
 
-  /** The messages in a master's first queue of `topic` that no failover can remove. */
-  confirmedBodiesOf(topic: string): string[] {
-    const { store, inSync } = this.role!;
-    const bodies: string[] = [];
-    for (let offset = 0; offset < store.nextOffset(topic, 0); offset++) {
-      const entry = store.queueEntry(topic, 0, offset);
-      if (entry === undefined || entry.physicalOffset >= inSync!.confirmation.log.value) break;
-      bodies.push(Buffer.from(store.readMessage(entry.physicalOffset)!.body).toString());
-    }
-    return bodies;
-  }
-
   #die(isSilent: boolean, files: MemoryFiles): void {
     const process = this.process;
     this.files = files;
-    this.process = this.role = this.pop = undefined;
+    this.process = this.role = undefined;
     if (process === undefined) return;
     process.die();
     this.#world.network.kill(this.name, isSilent);
@@ -211,10 +187,6 @@ export class Machine {
     const durability = this.#durability = new Durability({ ...settings, store, clock, replication });
     const address = `${this.name}:${settings.listenPort}`;
     const stopListening = world.requests.listen(address, clock, this.#dispatch(role));
-    const pop = world.pops && role.inSync !== undefined
-      ? new PopService({ settings, files, clock, role, durability, topic: TOPIC })
-      : undefined;
-    this.pop = pop;
     this.role = role;
     this.id = role.id;
     this.#note = role.note;
@@ -223,12 +195,11 @@ export class Machine {
       address,
       stop: async () => {
         if (clock.isDead) return;
-        this.role = this.pop = undefined;
+        this.role = undefined;
         stopListening();
         durability.stop();
         await serving.close();
         role.close();
-        if (pop !== undefined) await pop.stop();
         await store.close();
       },
     };

@@ -51,7 +51,6 @@ const MEMBER_FAULTS: readonly Fault[] = [
   (life, { process, name }) => {
     if (process === undefined) return undefined;
     process.skewMs = life.random.between(-3_600_000, 3_600_000);
-    life.hasClockJumped = true;
     return `the clock of ${name} jumps`;
   },
   ({ network }) => `a replication link breaks: ${network.breakSome()}`,
@@ -94,17 +93,16 @@ function repair(life: SetLife): void {
   }
 }
 
-export function schedule(random: SeededRandom, { pops = false } = {}): SeededRun {
+export function schedule(random: SeededRandom): SeededRun {
   const pick = <T>(...items: T[]) => items[random.between(0, items.length - 1)];
   const options = {
     memberCount: pick(2, 2, 3, 3, 5),
     flushMode: pick("SYNC" as const, "ASYNC" as const),
     minInSync: pick(1, 1, 1, 2),
     refusesFences: pick(true, false),
-    pops,
   };
   const life = new SetLife(random, options);
-  const sendRate = pops ? 0.4 : pick(0.02, 0.1, 0.5);
+  const sendRate = pick(0.02, 0.1, 0.5);
   const faultRate = pick(0.04, 0.1);
   const run = async () => {
     life.tell(JSON.stringify(options));
@@ -114,10 +112,6 @@ export function schedule(random: SeededRandom, { pops = false } = {}): SeededRun
       life.trouble = pick(0, 0.03, 0.1);
       for (let count = random.between(60, 200); count > 0; count--) {
         if (random.next() < sendRate) life.send();
-        for (const group of life.groups) {
-          if (random.next() < 0.3) group.pop(0.85);
-          group.acknowledge(0.2);
-        }
         if (random.next() < faultRate) {
           const machine = random.next() < 0.5 && life.master || life.pick(life.machines);
           const fault = life.pick(random.next() < 0.8 ? MEMBER_FAULTS : OTHER_FAULTS)(life, machine);

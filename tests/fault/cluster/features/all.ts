@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { Feature } from "../feature.ts";
+import { accessControl, revocations } from "./access.ts";
+import { backups } from "./backups.ts";
+import { blame } from "./blame.ts";
+import { work } from "./work.ts";
+import { daysAway } from "./days_away.ts";
+import { MQTT } from "./mqtt.ts";
+import { OPERATIONS } from "./operations.ts";
+import { TOOLS } from "./tools.ts";
+import { FAULTS } from "./faults.ts";
+import { GROUPS } from "./groups.ts";
+import { LAYOUTS } from "./layouts.ts";
+import { SENDS } from "./sends.ts";
+
+/** In the order in which they are set up. A feature follows those that it needs or excludes. */
+export const FEATURES: readonly Feature[] = [
+  ...LAYOUTS,
+  accessControl,
+  ...SENDS,
+  ...GROUPS,
+  blame,
+  ...FAULTS,
+  ...MQTT,
+  revocations,
+  daysAway,
+  ...OPERATIONS,
+  backups,
+  ...TOOLS,
+  work,
+];

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A group dies with messages in hand, and returns after all log files of that time have expired. */
+import { type Feature, pick } from "../feature.ts";
+import { Producers } from "../producers.ts";
+import { sleep } from "../runtime/process.ts";
+import { LOG_FILE_BYTES, LOG_RETENTION_HOURS } from "../servers.ts";
+import type { World } from "../world.ts";
+import { ANY_GROUP } from "./groups.ts";
+
+const FILLER_BYTES = 7000;
+
+export const daysAway: Feature = {
+  name: "days away",
+  chance: 0.2,
+  needs: ANY_GROUP,
+  setUp: (world) => world.operator.define("topic create filler --replace --yes --queues 1"),
+  act(world, random) {
+    world.operator.begin(async () => {
+      const group = pick(random, world.groups);
+      world.tell(`the members of ${group.name} are killed, and stay away`);
+      group.kill();
+      await sleep(random.between(1, 25_000));
+      await fillLogFiles(world);
+      world.tell("two days pass");
+      world.scheduler.jumpedMs += 2 * LOG_RETENTION_HOURS * 3_600_000;
+      await sleep(10_000);
+      group.start();
+    });
+  },
+};
+
+/** The file that is being written never expires. */
+function fillLogFiles(world: World): Promise<unknown> {
+  const producers = world.the(Producers);
+  const body = new Uint8Array(FILLER_BYTES);
+  world.work(producers.process, () => {
+    const count = Math.ceil(LOG_FILE_BYTES / FILLER_BYTES);
+    const sets = world.servers.sets.flatMap((set) => Array<string>(count).fill(set));
+    return Promise.allSettled(
+      sets.map((brokerName) => producers.producer.send({ topic: "filler", body, brokerName })),
+    );
+  });
+  return sleep(1000);
+}

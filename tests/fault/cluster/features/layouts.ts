@@ -1,0 +1,11 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The shape of the cluster. `Servers` asks for these by name. */
+import type { Feature } from "../feature.ts";
+
+export const LAYOUTS: Feature[] = [
+  { name: "two sets", chance: 0.65 },
+  { name: "controlled sets", chance: 0.45 },
+  { name: "slaves", chance: 0.2, excludes: ["controlled sets"] },
+  { name: "async flush", chance: 0.4, keys: ["flushDiskType=ASYNC_FLUSH"] },
+  { name: "few pending messages", chance: 0.2, keys: ["maxPendingMessages=64"] },
+];
