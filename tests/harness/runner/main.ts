@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The test runner: `deno task test [--bun] [--quick] [--strict] [FILE or FOLDER]…`. The runtimes' own runners
- * give each file a core, although the slow files mostly wait. This one overlaps them in several processes.
- * With `--strict`, a skip that `../skips.ts` does not expect is a failure.
+ * The test runner: `main.ts [--bun] [--core | --without-core | --quick] [--strict] [FILE or FOLDER]…`. The runtimes'
+ * own runners give each file a core, although the slow files mostly wait. This one overlaps them in several processes.
+ * `--core` runs the files of `core.ts`, unless others are named. With `--strict`, a skip that `../skips.ts` does not
+ * expect is a failure.
  */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -12,27 +13,42 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import { apacheMissing } from "../../interop/apache.ts";
 import { compileDriver } from "../../interop/driver.ts";
-import { findJobs, type Job, schedule } from "./plan.ts";
+import { WHAT_ALL_ADDS } from "./core.ts";
+import { findJobs, type Job, schedule, type Scope } from "./plan.ts";
 import { type Counts, type Outcome, readOutcome } from "./summary.ts";
 
 const BUN = "bun@1.4.5";
-const JOB_TIMEOUT_MS = 12 * 60_000;
+const JOB_TIMEOUT_MS = 25 * 60_000;
 /** Most test files end before Bun's last compiler and its parallel collector pay off: a fifth less CPU time. */
 const SHORT_LIVED = { BUN_JSC_useFTLJIT: "0", BUN_JSC_useConcurrentGC: "0", BUN_JSC_numberOfGCMarkers: "1" };
 /** The files whose Java tests run with RMQ_INTEROP=smoke. */
 const SMOKE = /^tests\/interop\/(clients|kinds|transactions)_test\.ts$/;
 
 const { values: options, positionals } = parseArgs({
-  options: { bun: { type: "boolean" }, quick: { type: "boolean" }, strict: { type: "boolean" } },
+  options: {
+    bun: { type: "boolean" },
+    core: { type: "boolean" },
+    "without-core": { type: "boolean" },
+    quick: { type: "boolean" },
+    strict: { type: "boolean" },
+  },
   allowPositionals: true,
 });
 const defaultLevel = positionals.length > 0 ? "" : "smoke";
-const interop = options.quick ? "none" : process.env.RMQ_INTEROP ?? defaultLevel;
+const scope = scopeOf();
+const interop = scope === "core" || scope === "quick" ? "none" : process.env.RMQ_INTEROP ?? defaultLevel;
 const [runtime, ...testArgs] = options.bun
   ? [bunPath(), "test", "--timeout=120000"]
   : [process.execPath, "test", "-A", "--no-check", "--preload=./tests/harness/uncaught.ts"];
 /** Each job is a process group, so that the servers of a crashed test can be killed with it. */
 const groups = new Set<number>();
+const finished = new Set<Job>();
+
+function scopeOf(): Scope {
+  if (options.quick) return "quick";
+  if (options["without-core"]) return "withoutCore";
+  return options.core && positionals.length === 0 ? "core" : "all";
+}
 
 function bunPath(): string {
   return execFileSync("npx", ["-y", BUN, "--print", "process.execPath"], { encoding: "utf8" }).trim();
@@ -53,6 +69,10 @@ function fileArgs({ files }: Job): string[] {
 
 function nameOf({ files }: Job): string {
   return files.length > 1 ? `${files[0]} and ${files.length - 1} more` : files[0];
+}
+
+function fileCountOf(some: Iterable<Job>): number {
+  return [...some].reduce((count, { files }) => count + files.length, 0);
 }
 
 function describe({ passed, failed, skipped }: Counts): string {
@@ -90,7 +110,8 @@ async function runJob(job: Job): Promise<Outcome> {
   const outcome = readOutcome(output, status);
   if (outcome.failed > 0) console.log(output);
   const verdict = outcome.failed > 0 ? "FAILED" : "ok";
-  console.log(`${verdict} ${nameOf(job)}: ${describe(outcome)} (${timeSince(startMs)})`);
+  const progress = `${fileCountOf(finished.add(job))}/${fileCountOf(jobs)} files`;
+  console.log(`${verdict} ${nameOf(job)}: ${describe(outcome)} (${timeSince(startMs)}) [${progress}]`);
   return outcome;
 }
 
@@ -114,8 +135,13 @@ process.on("exit", () => groups.forEach(killGroup));
 const paths = positionals.length > 0 ? positionals : ["tests"];
 for (const path of paths) if (!existsSync(path)) usageError(`no such file or folder: ${path}`);
 const cores = Number(process.env.RMQ_TEST_CORES) || Math.min(availableParallelism(), 8);
-const jobs = findJobs(paths, { isQuick: options.quick === true, scopesHooks: options.bun === true });
+const jobs = findJobs(paths, { scope, scopesHooks: options.bun === true });
 if (jobs.length === 0) usageError(`no *_test.ts files to run in ${paths.join(", ")}`);
+if (scope === "core") {
+  console.log(
+    `Running the ${fileCountOf(jobs)} core test files, which takes about two minutes on two cores.`,
+  );
+}
 if (interop !== "none" && jobs.some((job) => job.kind === "interop")) await prepareJava();
 
 const results = new Map<Job, Outcome>();
@@ -150,6 +176,7 @@ if (unexpectedSkips.length > 0) {
     total.skipped -= unexpectedSkips.length;
   }
 }
+if (scope === "core") console.log(WHAT_ALL_ADDS);
 for (const job of retriedJobs) console.log(`RETRIED ${nameOf(job)}`);
 for (const job of failedJobs()) console.log(`FAILED ${nameOf(job)}`);
 console.log(`${describe(total)}, ${retriedJobs.length} retried (${timeSince(0)})`);

@@ -2,6 +2,7 @@
 /** Finds the test files and decides in which order, and how many at a time, they run. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
+import { isCore } from "./core.ts";
 
 /** Estimated cores that a file of each kind keeps busy. Kinds start in this order, the longest first. */
 const CORES = { interop: 0.4, servers: 0.3, simulation: 0.65, unit: 0.5 };
@@ -15,6 +16,8 @@ export interface Job {
 
 /** Loading and compiling the broker costs more than most files' tests, so this many share a process. */
 const FILES_PER_JOB = 10;
+/** Core files are cheaper still, and share a process with their whole top folder. */
+const CORE_FILES_PER_JOB = 25;
 
 interface TestFile {
   readonly path: string;
@@ -22,37 +25,49 @@ interface TestFile {
   readonly kind: Kind;
 }
 
+/** Which of the files run. `quick` leaves out Java and the slow files. */
+export type Scope = "all" | "core" | "withoutCore" | "quick";
+
+const IS_IN_SCOPE: Record<Scope, (file: TestFile) => boolean> = {
+  all: () => true,
+  core: (file) => isCore(file, isSlow(file)),
+  withoutCore: (file) => !isCore(file, isSlow(file)),
+  quick: (file) => !isSlow(file),
+};
+
 export interface PlanOptions {
-  /** Leaves out Java and the slow files. */
-  readonly isQuick: boolean;
+  readonly scope: Scope;
   /** Whether the runtime applies a top-level hook only to the tests of its own file. */
   readonly scopesHooks: boolean;
 }
 
 /** The jobs for every `*_test.ts` in these files and folders. Within a kind, larger jobs come first. */
-export function findJobs(paths: readonly string[], { isQuick, scopesHooks }: PlanOptions): Job[] {
+export function findJobs(paths: readonly string[], { scope, scopesHooks }: PlanOptions): Job[] {
   const files = [...new Set(paths.flatMap((path) => testFiles(relative(".", path) || "tests")))]
     .map((path): TestFile => {
       const source = readFileSync(path, "utf8");
       return { path, source, kind: kindOf(path, source) };
     })
-    .filter((file) => !isQuick || !isSlow(file));
+    .filter(IS_IN_SCOPE[scope]);
+  const isQuick = scope === "quick" || scope === "core";
   const runsAlone = (file: TestFile) =>
     isSlow(file) || !scopesHooks && /^(before|after)(Each)?\(/m.test(file.source);
+  const folderOf = (path: string) => scope === "core" ? path.split("/")[1] : dirname(path);
+  const filesPerJob = scope === "core" ? CORE_FILES_PER_JOB : FILES_PER_JOB;
   const folders = Map.groupBy(
     files,
-    (file) => runsAlone(file) ? file.path : `${file.kind} ${dirname(file.path)}`,
+    (file) => runsAlone(file) ? file.path : `${file.kind} ${folderOf(file.path)}`,
   );
   const rank = ([{ kind }]: TestFile[]) => Object.keys(CORES).indexOf(kind);
   const size = (group: TestFile[]) => group.reduce((sum, { source }) => sum + source.length, 0);
-  return [...folders.values()].flatMap(evenGroups)
+  return [...folders.values()].flatMap((some) => evenGroups(some, filesPerJob))
     .sort((a, b) => rank(a) - rank(b) || size(b) - size(a))
     // Without Java and kills, nothing suffers from a busy machine, so as many jobs overlap as with servers.
     .map((group) => ({ files: group.map(({ path }) => path), kind: isQuick ? "servers" : group[0].kind }));
 }
 
-function evenGroups(files: TestFile[]): TestFile[][] {
-  const count = Math.ceil(files.length / FILES_PER_JOB);
+function evenGroups(files: TestFile[], maxCount: number): TestFile[][] {
+  const count = Math.ceil(files.length / maxCount);
   return [...Map.groupBy(files, (_, index) => index % count).values()];
 }
 
