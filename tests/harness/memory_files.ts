@@ -74,6 +74,9 @@ interface Disk {
 /** The size that `space` reports for an unlimited disk. */
 const UNBOUNDED_BYTES = 2 ** 50;
 
+/** The error of every call after a kill or a crash. */
+export const PROCESS_ENDED = "the process has ended";
+
 export class MemoryFileError extends Error {
   override name = "MemoryFileError";
 
@@ -438,7 +441,7 @@ export class MemoryFiles implements Files {
   }
 
   #checkAlive(): void {
-    if (this.#isDead) throw new MemoryFileError("ESRCH", "the process has ended", "");
+    if (this.#isDead) throw new MemoryFileError("ESRCH", PROCESS_ENDED, "");
   }
 
   #fault(operation: Operation, path: string, bytes?: { from: number; end: number }): void {
