@@ -224,7 +224,7 @@ class Pop implements HeldPop {
   #check(): TopicConfig {
     const { pollTime, maxMsgNums } = this.#header;
     const { clock, settings } = this.#options;
-    const patienceMs = pollTime === 0 ? NO_POLL_PATIENCE_MS : pollTime;
+    const patienceMs = this.#isLongPoll ? pollTime : NO_POLL_PATIENCE_MS;
     if (clock.monotonicMs() - this.#sentMs - patienceMs > LATE_MS) {
       throw new ResponseError(
         ResponseCode.POLLING_TIMEOUT,
