@@ -184,6 +184,25 @@ describe("a group that changes its way to consume", () => {
     assert.deepEqual(await popAs("first"), ["held", "new", "retry held"]);
     assert.deepEqual(await popAs("second"), ["new", "retry held"]);
   });
+
+  test("broadcasts what waited behind its key, in order", async () => {
+    await a.create("keyed");
+    for (const body of ["a1", "a2", "b1"]) await a.requests.send("keyed", [body], { __SHARDINGKEY: body[0] });
+    const byKey = { order: "true", orderByKey: "true", maxMsgNums: "1" };
+    const [[a1], [b1]] = [await a.pop("keyed", "keyed", byKey), await a.pop("keyed", "keyed", byKey)];
+    assert.deepEqual([a1.body, b1.body], ["a1", "b1"]);
+    await a.requests.ack(b1, "keyed");
+    await a.rmq.ok("group", "update", "keyed", "--delivery", "broadcast");
+    const member = { receiver: "first" };
+    for (const expected of [["a1"], ["a2"], []]) {
+      const popped = await a.pop("keyed", "keyed", { ...byKey, ...member });
+      assert.deepEqual(popped.map(({ body }) => body), expected);
+      for (const { receipt: extraInfo, queueOffset } of popped) {
+        const place = { consumerGroup: "keyed", topic: "keyed", queueId: "0", offset: String(queueOffset) };
+        await a.requests.ask(RequestCode.ACK_MESSAGE, { ...place, ...member, extraInfo });
+      }
+    }
+  });
 });
 
 describe("a deletion", () => {
