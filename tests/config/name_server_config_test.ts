@@ -46,6 +46,7 @@ test("without a file everything has Apache's default", () => {
     consoleUrl: "",
     consoleCertPath: "",
     consoleKeyPath: "",
+    consoleNameServers: [],
     consoleAccessKey: "",
     consoleSecretKeyFile: "",
     consoleReadOnly: false,

@@ -11,6 +11,7 @@ import { withDirectory } from "../config/temp_directory.ts";
 import { ACCESS_CONTROL, ROOT } from "../grpc/world.ts";
 import { opensslTest, withAuthority } from "../harness/certificates.ts";
 import { startTestCluster } from "../harness/cluster.ts";
+import { DEAD_ADDRESS } from "../harness/dead_address.ts";
 import { nameServerSettingsOf } from "../harness/name_server_settings.ts";
 import { eventually } from "../harness/until.ts";
 import { freePort } from "../interop/ports.ts";
@@ -33,6 +34,11 @@ test("a console listens on its own address, and can reject all changes", () =>
     const { status, text } = await new Visitor(`http://127.0.0.2:${port}`).get("/new/topic");
     assert.equal(status, 403);
     assert.match(text, /read-only/);
+  }));
+
+test("a console knows further name servers", () =>
+  withConsole([], [`consoleNamesrvAddr=${DEAD_ADDRESS}`], async (port) => {
+    await new Visitor(`http://127.0.0.1:${port}`).sees("/name-servers", new RegExp(DEAD_ADDRESS));
   }));
 
 test("a console collects its figures with its own account", () =>

@@ -118,7 +118,9 @@ export async function openOwnConsole(
   if (port === 0) return undefined;
   if (nameServers.length === 0) throw new Error("consolePort needs the name servers: set -n or namesrvAddr");
   const cluster = {
-    nameServers: nameServers.join(";"),
+    nameServers: (settings.consoleNameServers.length > 0 ? settings.consoleNameServers : nameServers).join(
+      ";",
+    ),
     timeoutMs: TIMEOUT_MS,
     credentials: accountOf(settings),
     tls: settings.tls.client,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { area, key } from "../key.ts";
-import { flag, host, port, text } from "../kinds.ts";
+import { flag, host, nameServers, port, text } from "../kinds.ts";
 
 export const DEFAULT_CONSOLE_PORT = 8876;
 
@@ -15,6 +15,10 @@ export const consoleArea = area("Web console", {
     .doc("The https:// address that people open. Without consoleCertPath, a proxy must terminate TLS."),
   consoleCertPath: key(text("path"), "").as("consoleCertPath").doc("PEM certificate chain, to serve HTTPS."),
   consoleKeyPath: key(text("path"), "").as("consoleKeyPath").doc("PEM private key of that certificate."),
+  consoleNamesrvAddr: key(nameServers(), "").as("consoleNameServers")
+    .doc(
+      "All name servers, which changes must reach. If empty, this name server, or a broker's namesrvAddr.",
+    ),
   consoleAccessKey: key(text(), "").as("consoleAccessKey")
     .doc(
       "Account that collects the figures. If empty, innerClientAuthenticationCredentials or initAuthenticationUser.",

@@ -180,6 +180,9 @@ function nameServerSecurity(site: Site, host: string, passwords: Passwords): Set
     consolePort: site.port(host, ports.console),
     consoleBindAddress: bindAddressOf(site),
     consoleUrl: `https://${addressAt(site, host, ports.console)}`,
+    // Its own name server first, which is up whenever the console is.
+    consoleNamesrvAddr: [...new Set([addressAt(site, host, ports.nameServer), ...nameServerAddresses(site)])]
+      .join(";"),
     consoleCertPath: fileOn(site, host, "server.pem"),
     consoleKeyPath: fileOn(site, host, "server.key"),
     ...hasFailover(site.description) && etcdClientSecurity(site, host, passwords),
