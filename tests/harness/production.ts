@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The cluster that `rmq cluster init` generates, on loopback: three hosts with etcd, name servers, controllers and
- * consoles, two controlled sets of three with every protocol, access control and TLS, and a proxy in front.
+ * The cluster that `rmq cluster init` generates, on loopback: three hosts with etcd, name servers and controllers,
+ * a console, two controlled sets of three with every protocol, access control and TLS, and a proxy in front.
  * Every server runs its own command line with its generated files. All but etcd share this process, which is
  * what makes the cluster cheap.
  */
@@ -158,9 +158,9 @@ export class Production {
     return nameServerAddresses(this.site, "controller");
   }
 
-  /** The consoles' addresses, as `https://host:port`. */
-  get consoles(): string[] {
-    return nameServerAddresses(this.site, "console").map((address) => `https://${address}`);
+  /** The console of the first name server. */
+  get consoleUrl(): string {
+    return `https://${nameServerAddresses(this.site, "console")[0]}`;
   }
 
   /** `host:port` of one port of a set's master. */
@@ -196,7 +196,7 @@ export class Production {
     await this.#stopAll(serversOf(this.site).filter(isAt).map(keyOf));
   }
 
-  /** Stops a name server with its controller and console. @param address one of `nameServers` */
+  /** Stops a name server with its controller. @param address one of `nameServers` */
   async stopNameServer(address: string): Promise<void> {
     await this.#stopAll([`namesrv ${this.site.description.nameServers[this.nameServers.indexOf(address)]}`]);
   }
@@ -236,7 +236,10 @@ export class Production {
       // Each server configures the logging of this process in its first turn, and two can't do so at once.
       await turns(rank);
       const file = join(this.site.directories(server.host).config, configFileOf(server));
-      if (server.kind !== "etcd") return this.#startRmq(keyOf(server), [server.kind, "-c", file]);
+      // Further consoles would only repeat the first one's work.
+      const isSpare = server.kind === "namesrv" && server.host !== this.site.description.nameServers[0];
+      const args = [server.kind, "-c", file, ...isSpare ? ["--set", "consolePort=0"] : []];
+      if (server.kind !== "etcd") return this.#startRmq(keyOf(server), args);
       const etcd = new Child("etcd", ["--config-file", file], { name: keyOf(server) });
       // An etcd that leads would wait for a successor.
       return this.#running.set(keyOf(server), { stop: () => etcd.kill() });
