@@ -73,3 +73,24 @@ grpcTest(
     }
   },
 );
+
+grpcTest(
+  "a push consumer's last failure becomes a dead letter without a further receive",
+  [],
+  async ({ admin, client }) => {
+    await createTopic(admin, "t");
+    await createGroup(admin, "g", { retryMaxTimes: 1 });
+    await client.receive("t", "g", PUSH);
+    await client.send("t", "bad");
+    for (const attempt of [1, 2]) {
+      const [message] = await client.next("t", "g", PUSH);
+      assert.equal(message.systemProperties.deliveryAttempt, attempt);
+      await client.call("changeInvisibleDuration", {
+        ...leaseOf("g", message),
+        invisibleDuration: durationFromMs(0),
+      });
+    }
+    await eventually(async () => await topicConfigOf(admin, "%DLQ%g") !== undefined);
+    assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["bad"]);
+  },
+);

@@ -283,9 +283,11 @@ grpcTest(
     };
     defer(() => Durability.prototype.when = when);
     await createTopic(admin, "t", "FIFO");
-    await createGroup(admin, "g", { consumeMessageOrderly: true, retryMaxTimes: 0 });
+    await createGroup(admin, "g", { consumeMessageOrderly: true, retryMaxTimes: 1 });
     for (const body of ["a", "b"]) await client.send("t", body, { messageGroup: "order-1" });
     await change(client, (await client.next("t", "g", { batchSize: 1, autoRenew: true }))[0], 0);
+    // The broker stores the dead letter of a last attempt itself, so only a lower limit leaves one to a receive.
+    await createGroup(admin, "g", { consumeMessageOrderly: true, retryMaxTimes: 0 });
     const repeated = { batchSize: 1, attemptId: "same" };
     assert.deepEqual(await client.receive("t", "g", repeated), []);
     assert.deepEqual((await client.receive("t", "g", repeated)).map(attemptOf), ["b 1"]);

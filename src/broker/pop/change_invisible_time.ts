@@ -96,6 +96,7 @@ function changeLease(
     renewalMs: renewal ? leaseMs : 0,
     inherited: undefined,
     awaitsReport: lease.awaitsReport === true && !isReport,
+    isLast: lease.isLast === true || (isReport && lease.isAtLimit === true),
   });
   if (isReport) pop.onAnswered(cursor, lease);
   cursors.whenStored(true, (error) => error === undefined ? call.answer(result) : call.fail(error));

@@ -47,21 +47,21 @@ export class LoneDeliveries {
 
   /** Whether the lease keeps its consumer from other suspects. */
   isTrial({ holder }: Lease): boolean {
-    return holder !== undefined && this.#holders.has(holder);
+    return this.#trials.size > 0 && holder !== undefined && this.#holders.has(holder);
   }
 
   /** Call once a response is complete, before its leases are stored. */
   note(query: PopQuery, popped: Popped): void {
     const { group, maxAttempts, isRenewed, popTimeMs: token } = query;
     if (maxAttempts === undefined || popped.messageCount !== 1 || (isRenewed && !popped.hasSuspect)) return;
+    const earlierCount = popped.attempts[0] ?? reconsumeTimesAt(asBuffer(popped.records[0]), 0);
+    const isLast = isLastAttempt(earlierCount + 1, maxAttempts);
+    if (!isLast && !isRenewed) return;
     const [{ topic, queueId, offsets: [offset] }] = popped.leased;
     const cursor = this.#cursors.find(topic, group, queueId);
     const lease = cursor?.pending.get(offset);
     if (lease?.token !== token || !this.#cursors.isWritable) return;
-    const earlierCount = popped.attempts[0] ?? reconsumeTimesAt(asBuffer(popped.records[0]), 0);
-    if (isLastAttempt(earlierCount + 1, maxAttempts)) {
-      this.#cursors.lease(cursor!, cursor!.next, [[offset, { ...lease, isLast: true }]]);
-    }
+    if (isLast) this.#cursors.lease(cursor!, cursor!.next, [[offset, { ...lease, isLast }]]);
     if (!isRenewed) return;
     const nowMs = this.#clock.monotonicMs();
     for (const [receiver, { endMs }] of this.#trials) {

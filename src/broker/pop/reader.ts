@@ -16,6 +16,7 @@ import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import type { Cursor, GroupQueue } from "./cursors/cursor.ts";
 import type { Cursors } from "./cursors/cursors.ts";
+import type { Leased } from "./cursors/lease.ts";
 import { MAX_DISTANCE, Selection } from "./cursors/selection.ts";
 import { byteCountOf, type Fetched, fetchRuns, type Run, runsOf } from "./fetch.ts";
 import type { LoneDeliveries } from "./lone_deliveries.ts";
@@ -26,7 +27,7 @@ import { queueKey } from "./queue_key.ts";
 import { queueOffsetsIn } from "./queue_offset.ts";
 import { withOriginalTopic } from "./record_views.ts";
 import type { Retries } from "./retries.ts";
-import { recordsByOffset, type Taken, Taking } from "./taking.ts";
+import { firstLease, recordsByOffset, type Taken, takesAll, Taking } from "./taking.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
@@ -109,14 +110,15 @@ export class PopReader {
     const { cursors, clock } = this.#options;
     const cursor = this.#cursorFor(visit);
     const next = cursor?.next ?? cursors.nextOf(topic, group, queueId);
-    const selection = this.#select(query, cursor, popped);
+    const isPlain = takesAll(query, topic) && !cursors.retriesInPlace(group, false);
+    const selection = isPlain ? undefined : this.#select(query, cursor, popped);
     const runs = this.#runsFor(visit, cursor, selection, next);
     if (runs.length === 0) {
       this.#noteLeft(selection, popped);
       return void this.#skipBusy(query, queue, popped);
     }
     if (popped.roomFor(query) <= 0) {
-      popped.restCount += selection.plan.length + this.#unread(topic, queueId, next);
+      popped.restCount += (selection?.plan.length ?? 0) + this.#unread(topic, queueId, next);
       return;
     }
     const from = runs[0].offset;
@@ -133,7 +135,11 @@ export class PopReader {
     } catch (error) {
       return void this.#skipUnreadable(key, from, error);
     }
-    if (!(fetched instanceof Promise)) return this.#take(visit, cursor, selection, fetched);
+    if (!(fetched instanceof Promise)) {
+      return isPlain
+        ? this.#takeAll(visit, cursor, fetched[0])
+        : this.#take(visit, cursor, selection, fetched);
+    }
     const { removalCount } = cursors;
     return fetched.then((fetched) => {
       if (!cursors.isWritable) return this.#refuse(queue, popped);
@@ -141,12 +147,20 @@ export class PopReader {
       const isCurrent = cursors.removalCount === removalCount && this.#cursorFor(visit) === cursor &&
         cursors.nextOf(topic, group, queueId) === next;
       if (!isCurrent) return this.#discard(query, queue, popped);
-      return this.#take(visit, cursor, undefined, fetched);
+      return isPlain
+        ? this.#takeAll(visit, cursor, fetched[0])
+        : this.#take(visit, cursor, undefined, fetched);
     }, (error) => this.#skipUnreadable(key, from, error));
   }
 
-  #runsFor(visit: Visit, cursor: Cursor | undefined, selection: Selection, next: number): Run[] {
+  /** @param selection undefined if the pop takes all that it reads */
+  #runsFor(visit: Visit, cursor: Cursor | undefined, selection: Selection | undefined, next: number): Run[] {
     const { query, queue: { topic, queueId }, popped } = visit;
+    if (selection === undefined) {
+      return cursor && this.isFull(cursor)
+        ? []
+        : [{ offset: next, count: popped.roomFor(query), isNew: true }];
+    }
     const runs = runsOf(selection.plan);
     // A leased message that has expired would block its key. Only a read can tell that it is gone.
     const mayHaveExpired = query.order !== "NONE" && cursor !== undefined && cursor.pending.size > 0 &&
@@ -278,6 +292,25 @@ export class PopReader {
     popped.hasMore = true;
   }
 
+  /** The usual pop: unordered, of new messages, none of which needs to be decoded. */
+  #takeAll(visit: Visit, known: Cursor | undefined, { offset: from, result }: Fetched): undefined {
+    const { query, queue, popped } = visit;
+    const { cursors, statistics, clock } = this.#options;
+    const { records, byteCount, messageCount, nextBeginOffset, maxOffset } = result;
+    if (messageCount === 0) statistics.onGetMiss();
+    if (messageCount === 0 && nextBeginOffset === from) return;
+    const offsets = queueOffsetsIn(queue.topic, records);
+    if ((offsets[0] ?? nextBeginOffset) < from) return void this.#moveBack(queue, result, offsets, popped);
+    const lease = firstLease(query, clock.monotonicMs());
+    const leases = offsets.map((offset): Leased => [offset, lease]);
+    cursors.lease(known ?? cursors.open(queue, from), nextBeginOffset, leases);
+    popped.restCount += Math.max(0, maxOffset - nextBeginOffset);
+    if (messageCount > 0) {
+      popped.reads.push(result);
+      this.#deliver(visit, from, { records, offsets, attempts: [], byteCount, leases });
+    } else popped.hasMore ||= maxOffset > nextBeginOffset;
+  }
+
   /** @param planned undefined if the cursor may have changed since the reads were planned */
   #take(
     visit: Visit,
@@ -302,10 +335,8 @@ export class PopReader {
     popped.hasMore ||= isStale;
     const hasAdvanced = fresh !== undefined && fresh.result.nextBeginOffset > fresh.offset;
     if (!hasAdvanced && pending.size === 0 && goneCount === 0) return void this.#noteLeft(selection, popped);
-    const taking = new Taking(this.#options, query, topic);
-    const taken = hasAdvanced && selection.plan.length === 0 && taking.takesAll
-      ? taking.all(fresh.result, offsets)
-      : taking.select(selection, pending, hasAdvanced ? recordsByOffset(topic, fresh.result) : new Map());
+    const unexamined = hasAdvanced ? recordsByOffset(topic, fresh.result) : new Map();
+    const taken = new Taking(this.#options, query, topic).select(selection, pending, unexamined);
     const cursor = known ?? cursors.open(queue, last.offset);
     const from = cursor.next;
     const next = hasAdvanced ? Math.min(fresh.result.nextBeginOffset, selection.stopOffset) : from;
@@ -347,8 +378,8 @@ export class PopReader {
   }
 
   /** A suspect that only the company has kept from this response is for the next. */
-  #noteLeft({ hasLeftSuspect }: Selection, popped: Popped): void {
-    if (!hasLeftSuspect || popped.messageCount === 0) return;
+  #noteLeft(selection: Selection | undefined, popped: Popped): void {
+    if (!selection?.hasLeftSuspect || popped.messageCount === 0) return;
     popped.hasMore = true;
     popped.restCount++;
   }

@@ -2,6 +2,7 @@
 /** Turns what a pop has read from one queue into leases, and into a part of its response. */
 import { crc32 } from "node:zlib";
 import type { Clock } from "../../base/loop/clock.ts";
+import { isLastAttempt } from "../../protocol/attempts.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { liteAddresseeOf, parseLiteQueue } from "../../protocol/lite.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
@@ -40,6 +41,29 @@ export function recordsByOffset(topic: string, { records }: GetResult): Map<numb
   return new Map(stored.map((bytes, index) => [offsets[index], bytes]));
 }
 
+/** Whether the pop delivers any new message of the topic as it is. */
+export function takesAll({ order }: PopQuery, topic: string): boolean {
+  return order === "NONE" && !isRetryTopic(topic) && parseLiteQueue(topic) === undefined;
+}
+
+/** The lease of a message's first delivery from its queue. @param nowMs by the monotonic clock */
+export function firstLease(query: PopQuery, nowMs: number): Lease {
+  const { popTimeMs, invisibleMs, order, attemptId, isRenewed, maxAttempts, holder } = query;
+  return {
+    token: popTimeMs,
+    dueMs: nowMs + invisibleMs,
+    attempts: 0,
+    isSuspended: false,
+    key: NO_KEY,
+    attemptId: order === "NONE" ? undefined : attemptId,
+    renewalMs: isRenewed ? invisibleMs : 0,
+    inherited: undefined,
+    awaitsReport: maxAttempts !== undefined,
+    isAtLimit: maxAttempts !== undefined && isLastAttempt(1, maxAttempts),
+    holder,
+  };
+}
+
 export class Taking {
   readonly #options: TakingOptions;
   readonly #query: PopQuery;
@@ -54,39 +78,10 @@ export class Taking {
   };
 
   constructor(options: TakingOptions, query: PopQuery, topic: string) {
-    const { popTimeMs, invisibleMs, order, attemptId, isRenewed, maxAttempts, holder } = query;
     this.#options = options;
     this.#query = query;
     this.#topic = topic;
-    this.#fresh = {
-      token: popTimeMs,
-      dueMs: options.clock.monotonicMs() + invisibleMs,
-      attempts: 0,
-      isSuspended: false,
-      key: NO_KEY,
-      attemptId: order === "NONE" ? undefined : attemptId,
-      renewalMs: isRenewed ? invisibleMs : 0,
-      inherited: undefined,
-      awaitsReport: maxAttempts !== undefined,
-      holder,
-    };
-  }
-
-  /** Whether any new message is delivered as it is, so that no record needs to be decoded. */
-  get takesAll(): boolean {
-    const topic = this.#topic;
-    return this.#query.order === "NONE" && !isRetryTopic(topic) && parseLiteQueue(topic) === undefined;
-  }
-
-  /** Only if `takesAll`, and the pop gets no pending message. */
-  all({ records, byteCount }: GetResult, offsets: readonly number[]): Taken {
-    return {
-      records,
-      offsets,
-      attempts: [],
-      byteCount,
-      leases: offsets.map((offset) => [offset, this.#fresh]),
-    };
+    this.#fresh = firstLease(query, options.clock.monotonicMs());
   }
 
   /** @param pending the pending messages that were read @param unexamined the new ones, in order */

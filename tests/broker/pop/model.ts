@@ -91,7 +91,8 @@ export class Model {
     for (const entry of this.#entries) {
       const { state, delivery, expiryMs } = entry;
       if (state !== "open" || delivery === undefined || delivery.deadlineMs > nowMs) continue;
-      const isBlamed = delivery.isAlone && delivery.end !== "release" && delivery.deadlineMs < expiryMs;
+      const isBlamed = (delivery.isAlone ? delivery.end !== "release" : delivery.end === "report") &&
+        delivery.deadlineMs < expiryMs;
       if (isBlamed && delivery.attempt === this.#rules.maxAttempts) entry.state = "dead";
     }
   }

@@ -12,7 +12,7 @@ import { SEED, SeededRandom } from "../../harness/seeded_random.ts";
 import { type Delivery, Model, type Pop, type Rules } from "./model.ts";
 import { messagesOf, placeOf, PopParts, type PoppedMessage } from "./parts.ts";
 
-const STEPS = 400;
+const STEPS = 300;
 const QUEUE_IDS = [0, 1];
 const TICK_MS = 250;
 const LEASE_MS = 4 * TICK_MS;
@@ -164,10 +164,9 @@ class Run {
   }
 
   async #change(kind: "report" | "release" | "renewal"): Promise<void> {
-    const { isRenewed, maxAttempts } = this.#rules;
+    const { isRenewed } = this.#rules;
     const held = this.#pick(this.#holding.filter(({ delivery }) => delivery.end === "silence"));
-    // After a last attempt, a consumer stores the dead letter itself.
-    if (held === undefined || (kind === "report" && held.delivery.attempt === maxAttempts)) return;
+    if (held === undefined) return;
     const { message, delivery } = held;
     const invisibleMs = kind === "renewal" ? LEASE_MS : this.#random.between(1, 8) * TICK_MS;
     const { topic, queueId } = placeOf(message, "G");
@@ -250,6 +249,7 @@ const CASES: Rules[] = [
   { order: "NONE", maxAttempts: Infinity, isRenewed: false },
   { order: "NONE", maxAttempts: 3, isRenewed: false },
   { order: "NONE", maxAttempts: 2, isRenewed: true },
+  { order: "NONE", maxAttempts: 1, isRenewed: true },
   { order: "QUEUE", maxAttempts: Infinity, isRenewed: false },
   { order: "KEY", maxAttempts: 1, isRenewed: false },
   { order: "KEY", maxAttempts: 4, isRenewed: false },

@@ -3,7 +3,6 @@
  * A group's progress in one queue. Every message below `next` is either pending or finished, and none from
  * `next` on has been examined.
  */
-import assert from "node:assert/strict";
 import { dueMsOf, type Lease, type Leased, NO_TOKEN } from "./lease.ts";
 import { Lines } from "./lines.ts";
 
@@ -90,7 +89,6 @@ export class Cursor implements GroupQueue {
   hold(offset: number, lease: Lease): void {
     const before = this.#pending.get(offset);
     if (this.#pending.size === 0) this.#lowest = offset;
-    assert.ok(offset >= this.#lowest, "a finished message is pending again");
     this.#pending.set(offset, lease);
     this.#count(
       Number(before === undefined),

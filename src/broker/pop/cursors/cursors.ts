@@ -9,7 +9,6 @@
  *
  * An acting master replays its copy of the journal, and then keeps changes in memory and commits floors at once.
  */
-import assert from "node:assert/strict";
 import { getLogger } from "@logtape/logtape";
 import { ByteGate } from "../../../base/loop/byte_gate.ts";
 import type { Clock } from "../../../base/loop/clock.ts";
@@ -240,13 +239,14 @@ export class Cursors implements OffsetMoves {
    * @param leases in offset order; those below the cursor's `next` must be pending
    */
   lease(cursor: Cursor, next: number, leases: readonly Leased[]): void {
+    // Offsets come from stored records, so a wrong one fails its pop and not the broker.
+    const wrong = leases.find(([offset]) =>
+      offset >= next || (offset < cursor.next && !cursor.pending.has(offset))
+    );
+    if (wrong) throw new Error(`the message ${wrong[0]} of ${cursor.topic} is not open for ${cursor.group}`);
     let dueMs = Infinity;
     const nowMs = this.#options.clock.monotonicMs();
     for (const [offset, lease] of leases) {
-      assert.ok(
-        offset < next && (offset >= cursor.next || cursor.pending.has(offset)),
-        "a lease is out of range",
-      );
       cursor.hold(offset, lease);
       if (lease.token !== NO_TOKEN) dueMs = Math.min(dueMs, dueMsOf(lease));
     }

@@ -24,7 +24,9 @@ export interface Lease {
   readonly inherited: { untilMs: number } | undefined;
   /** The pop has stated a limit of attempts, and its consumer has reported no failure. */
   readonly awaitsReport?: boolean;
-  /** The message has come alone for its last attempt. */
+  /** This attempt is the last that the pop's limit allows. The journal does not keep it. */
+  readonly isAtLimit?: boolean;
+  /** The message has come alone for its last attempt, or its consumer has reported that attempt as failed. */
   readonly isLast?: boolean;
   /** When the time to live of an ordered message ends, and the lease with it. The journal does not keep it. */
   readonly expiryMs?: number;

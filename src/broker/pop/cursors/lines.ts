@@ -4,7 +4,7 @@
  * them. A line holds the messages that must not overtake each other: those of one key, or a single unordered one.
  * A line without a running lease is *ready*. The index follows from the pending messages alone, and is not stored.
  */
-import assert from "node:assert/strict";
+import { brokenInvariant } from "../../../base/invariant.ts";
 import { Heap, type HeapNode, NOT_IN_HEAP } from "./heap.ts";
 import { dueMsOf, endsInDeadLetter, type Lease, NO_TOKEN } from "./lease.ts";
 
@@ -37,7 +37,7 @@ export class Line implements HeapNode {
   /** Costs as much as there are messages before it. */
   remove(offset: number): void {
     const index = this.#indexOf(offset);
-    assert.ok(this.at(index) === offset, "a pending message is missing from its line");
+    if (this.at(index) !== offset) brokenInvariant(`the pending message ${offset} is missing from its line`);
     this.#offsets.copyWithin(this.#head + 1, this.#head, this.#head + index);
     this.#head++;
     if (this.#head <= this.size) return;
@@ -185,7 +185,9 @@ export class Lines {
 
   /** Keeps a free line among the ready ones exactly once. */
   #updateReady(line: Line): void {
-    assert.ok(line.runningCount >= 0 && line.runningCount <= line.size, "a line has miscounted its leases");
+    if (line.runningCount < 0 || line.runningCount > line.size) {
+      brokenInvariant("a line has miscounted its leases");
+    }
     const isFree = line.size > 0 && line.runningCount === 0;
     if (isFree && line.heapIndex !== NOT_IN_HEAP && line.rank === line.at(0)) return;
     this.#ready.remove(line);

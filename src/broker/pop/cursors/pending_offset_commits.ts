@@ -3,6 +3,7 @@
  * Commits the floors of cursors as consumer offsets. A floor waits until the log is flushed, and in a controlled
  * set confirmed, up to its journal entries: it may pass a message only because a copy was stored for a retry.
  */
+import { brokenInvariant } from "../../../base/invariant.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import type { Cursor } from "./cursor.ts";
 
@@ -50,7 +51,10 @@ export class PendingOffsetCommits {
 
   commitFlushed(): void {
     while (this.#steps.length > 0 && this.#steps[0].endOffset <= this.#store.flushedOffset) {
-      for (const [cursor, floor] of this.#steps.shift()!.floors) this.commit(cursor, floor);
+      for (const [cursor, floor] of this.#steps.shift()!.floors) {
+        if (floor > cursor.floor) brokenInvariant(`the offset of ${cursor.group} passes a pending message`);
+        this.commit(cursor, floor);
+      }
     }
   }
 

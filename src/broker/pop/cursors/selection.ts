@@ -10,7 +10,7 @@
  *   When a lease has ended, only the first message of its key counts an attempt, and comes without the later ones.
  * - A suspect of `protocol/attempts.ts` gets a response of its own.
  */
-import { attemptAfterSilence, isSuspect } from "../../../protocol/attempts.ts";
+import { attemptAfterSilence, isLastAttempt, isSuspect } from "../../../protocol/attempts.ts";
 import { MAX_BITS } from "../../../protocol/bodies/batch_ack.ts";
 import type { Cursor } from "./cursor.ts";
 import {
@@ -225,8 +225,9 @@ export class Selection {
     const shown = isSuspect
       ? attemptAfterSilence(earlierCount + attempts, this.#rules.maxAttempts!) - 1 - earlierCount
       : attempts;
-    const isPlain = shown <= 0 && key === NO_KEY;
-    const lease = isPlain ? fresh : { ...fresh, key, attempts: Math.max(0, shown) };
+    const isAtLimit = isLastAttempt(earlierCount + shown + 1, this.#rules.maxAttempts ?? Infinity);
+    const isPlain = shown <= 0 && key === NO_KEY && isAtLimit === fresh.isAtLimit;
+    const lease = isPlain ? fresh : { ...fresh, key, attempts: Math.max(0, shown), isAtLimit };
     this.#leases.push([offset, expiryMs === undefined ? lease : { ...lease, expiryMs }]);
     this.#takenCounts.set(lineId, (this.#takenCounts.get(lineId) ?? 0) + 1);
     this.#firstOffset ??= offset;
