@@ -147,6 +147,8 @@ export function runtimeInfoOf(parts: BrokerParts): ReadonlyMap<string, string> {
   });
   if (parts.grpc.address !== undefined) info.set(GRPC_ADDRESS, parts.grpc.address);
   for (const [name, { address }] of parts.protocols) info.set(`${name}Address`, address);
+  const { openCount } = parts.transactions.transactions;
+  if (openCount > 0) info.set("openTransactionCount", String(openCount));
   const heldGroups = parts.pop.groupsAtLimit().slice(0, MAX_GROUPS_NAMED);
   if (heldGroups.length > 0) info.set(GROUPS_AT_PENDING_LIMIT, heldGroups.join(";"));
   const { knownSlaves } = parts.replicaSet;

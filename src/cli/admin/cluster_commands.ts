@@ -7,9 +7,16 @@ import type { Broker, Cluster } from "../../admin/cluster.ts";
 import { adminCommand } from "./command.ts";
 import { byName } from "../../admin/names.ts";
 import { formatPercent, formatRate } from "../command/text.ts";
-import { deployCommand, restartCommand, upgradeCommand } from "./deployment/deploy.ts";
+import { backupCommand, restoreCommand } from "./deployment/backup.ts";
+import { deployCommand } from "./deployment/deploy.ts";
+import { destroyCommand } from "./deployment/destroy.ts";
+import { fetchCommand } from "./deployment/fetch.ts";
 import { initCommand } from "./deployment/init.ts";
+import { removeCommand } from "./deployment/remove.ts";
+import { replaceCommand } from "./deployment/replace.ts";
+import { rotateCommand } from "./deployment/rotate.ts";
 import { upCommand } from "./deployment/up.ts";
+import { restartCommand, upgradeCommand } from "./deployment/upgrade.ts";
 
 const list = adminCommand({
   name: "list",
@@ -92,4 +99,18 @@ function summed(brokers: readonly Broker[], states: readonly [Broker, BrokerStat
   };
 }
 
-export const clusterCommands = [list, initCommand, upCommand, deployCommand, restartCommand, upgradeCommand];
+export const clusterCommands = [
+  list,
+  initCommand,
+  upCommand,
+  deployCommand,
+  restartCommand,
+  upgradeCommand,
+  replaceCommand,
+  removeCommand,
+  rotateCommand,
+  backupCommand,
+  restoreCommand,
+  fetchCommand,
+  destroyCommand,
+];

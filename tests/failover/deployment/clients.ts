@@ -3,25 +3,28 @@
 import assert from "node:assert/strict";
 import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Folder } from "../../cli/admin/deployment/folder.ts";
 import { exchangeWithNode } from "../../cli/admin/deployment/official_client.ts";
 import { Driver } from "../../interop/driver.ts";
 import { Workspace } from "../../interop/servers.ts";
-import type { Host } from "../server.ts";
+import { eventually } from "../../harness/until.ts";
+import { PATIENCE_MS } from "../../interop/child.ts";
+import type { Life } from "./life.ts";
 
-export const CONTEXT = ["--context", "prod", "--timeout", "30s"];
+/** A new Node.js client sends a message and receives it at each host, before and after the master's is lost. */
+export async function exchangeOverGrpc(life: Life): Promise<void> {
+  const [first, ...others] = life.hosts;
+  await life.rmq("topic", "create", "bills", "--queues", "1");
+  await exchangeWithNode(life.folder.path, `${others[0].ip}:8081`, "node-before");
+  await life.machines.destroy(first);
+  await eventually(async () => (await life.masters()).some((ip) => ip !== first.ip), PATIENCE_MS);
+  await life.ledger.untilServed();
+  for (const { ip } of others) await exchangeWithNode(life.folder.path, `${ip}:8081`, `node-after-${ip}`);
+}
 
-export class Clients {
-  constructor(readonly folder: Folder, readonly nameServers: readonly Host[]) {}
-
-  /** A new Node.js client sends a message and receives it. */
-  exchange({ ip }: Host, body: string): Promise<void> {
-    return exchangeWithNode(this.folder.path, `${ip}:8081`, body);
-  }
-
-  /** No send of the stock Java clients may fail, and every one must be stored. */
-  async underLoad(name: string, run: () => Promise<void>): Promise<void> {
-    const { folder } = this;
+/** No send of the stock Java clients may fail during `chapter`, and every one must be stored. */
+export function withStockClients(chapter: (life: Life) => Promise<void>) {
+  return async function underStockLoad(life: Life): Promise<void> {
+    const { folder } = life;
     const workspace = await Workspace.create();
     const tlsFile = join(workspace.path, "tls.properties");
     // Java reads its properties as Latin-1, which can't name the cluster's folder.
@@ -35,19 +38,20 @@ export class Clients {
     );
     const loads = drivers.map((driver) =>
       driver.hold("StockSends", {
-        namesrv: this.nameServers.map(({ ip }) => `${ip}:9876`).join(";"),
+        namesrv: life.hosts.map(({ ip }) => `${ip}:9876`).join(";"),
         topic: "orders",
-        prefix: `order-${name}_${driver.version.replaceAll(".", "")}`,
+        prefix: `order-${chapter.name}_${driver.version.replaceAll(".", "")}`,
         accessKey: "admin",
         secretKey: folder.read("secrets/admin.secret").trim(),
       })
     );
     await Promise.all(loads.map((load) => load.printed("SENDING")));
-    await run().finally(() => loads.forEach((load) => load.release()));
+    life.pause = "35s";
+    await chapter(life).finally(() => loads.forEach((load) => load.release()));
     const results = await Promise.all(loads.map(({ result }) => result));
     await Promise.all(drivers.map((driver) => driver.stop()));
     await workspace.remove();
-    const stored = await this.storedBodies();
+    const stored = await life.storedBodies();
     for (const result of results) {
       const acknowledged = result.column("ACKNOWLEDGED", "body");
       console.log(
@@ -57,10 +61,5 @@ export class Clients {
       assert.deepEqual(result.all("UNSENT"), []);
       assert.deepEqual(acknowledged.filter((body) => !stored.has(body)), []);
     }
-  }
-
-  async storedBodies(): Promise<Set<string>> {
-    const output = await this.folder.ok("message", "tail", "orders", "--count", "1000000", ...CONTEXT);
-    return new Set(output.match(/order-\w+/g));
-  }
+  };
 }

@@ -4,14 +4,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
-import { notAllInterop, notLongRun, testUnless } from "../../harness/skips.ts";
+import { noReleasedExecutable, notAllInterop, notLongRun, testUnless } from "../../harness/skips.ts";
 import { apacheMissing } from "../../interop/apache.ts";
 import { runToEnd } from "../../interop/child.ts";
 import { installNode } from "../../interop/grpc/driver.ts";
 import { networkMissing, RUNTIME } from "../network.ts";
 import { isOnPath } from "../server.ts";
 
-const absent = ["etcd", "ssh", "sshd", "systemd-notify", "unshare", "npm"].find((program) =>
+const absent = ["etcd", "ssh", "sshd", "systemctl", "unshare", "setpriv", "flock"].find((program) =>
   !isOnPath(program)
 );
 const missing = absent === undefined ? networkMissing() : `${absent} is not installed`;
@@ -25,10 +25,7 @@ function runScript(path: string, ...args: string[]): Promise<void> {
   });
 }
 
-async function runScenario(
-  form: "short" | "import" | "replace" | "restart" | "grow" | "long",
-): Promise<void> {
-  await installNode();
+async function runScenario(form: string): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "rmq-executable-"));
   try {
     const executable = process.env.RMQ_EXECUTABLE || join(directory, "rmq");
@@ -40,39 +37,39 @@ async function runScenario(
 }
 
 testUnless(notAllInterop, missing)(
-  "three empty machines become a cluster that survives the loss of one",
-  { timeout: 600_000 },
+  "empty machines become a cluster, which is changed under load, lost, and restored onto others",
+  { timeout: 900_000 },
   () => runScenario("short"),
 );
 
-testUnless(noJava, missing)(
-  "a single set is restarted and upgraded without a failed send",
-  { timeout: 1_200_000 },
-  () => runScenario("restart"),
-);
-
-testUnless(noJava, missing)(
-  "changes, upgrades and restarts fail no send, and stop at the first problem",
-  { timeout: 3_600_000 },
-  () => runScenario("long"),
-);
-
-testUnless(noJava, missing)(
-  "a host is added without a failed send, and an interrupted deployment still gives it the users",
-  { timeout: 1_200_000 },
-  () => runScenario("grow"),
-);
-
 testUnless(notLongRun, missing)(
-  "an empty machine replaces a lost one",
-  { timeout: 1_200_000 },
-  () => runScenario("replace"),
+  "a cluster lives through years of changes, mistakes and losses, and misses no acknowledged message",
+  { timeout: 3_600_000 },
+  () => runScenario("years"),
+);
+
+testUnless(noJava, missing)(
+  "a single set is restarted and upgraded without a failed send of a stock client",
+  { timeout: 1_800_000 },
+  () => installNode().then(() => runScenario("stock")),
+);
+
+testUnless(notLongRun, noReleasedExecutable, missing)(
+  "a cluster that the release has deployed is taken over and upgraded",
+  { timeout: 900_000 },
+  () => runScenario("released"),
 );
 
 testUnless(notLongRun, missing)(
   "a DLedger group moves, and the member with the imported store becomes the first master",
   { timeout: 600_000 },
   () => runScenario("import"),
+);
+
+testUnless(notLongRun, missing)(
+  "a classic master without a store starts after its slave, and takes that one's log",
+  { timeout: 600_000 },
+  () => runScenario("pair"),
 );
 
 for (const form of ["compose", "kubernetes"]) {

@@ -7,7 +7,7 @@ import { rmqCommand } from "../../../base/text/command_line.ts";
 import type { Surroundings } from "../../command/command.ts";
 import { clusterOptionsOf } from "../cluster_options.ts";
 import { readContexts, writeContexts } from "../contexts.ts";
-import { ADMIN_SECRET } from "./secrets.ts";
+import { ADMIN_SECRET, innerUserOf, SECRETS } from "./secrets.ts";
 import { ADMIN } from "./server_settings.ts";
 import { addressAt, nameServerAddresses, type Site } from "./site.ts";
 
@@ -21,8 +21,24 @@ function connectionOptions(site: Site) {
   };
 }
 
-export async function asAdministrator<T>(site: Site, use: (cluster: Cluster) => Promise<T>): Promise<T> {
-  const cluster = new Cluster(clusterOptionsOf(connectionOptions(site), {}));
+export function asAdministrator<T>(site: Site, use: (cluster: Cluster) => Promise<T>): Promise<T> {
+  return connected(connectionOptions(site), use);
+}
+
+/** Signs as the servers' own user, for when they may know another password of the administrator. */
+export function asInnerUser<T>(site: Site, use: (cluster: Cluster) => Promise<T>): Promise<T> {
+  const keys = {
+    "access-key": innerUserOf(site.folder),
+    "secret-key-file": join(site.folder, SECRETS, "inner.secret"),
+  };
+  return connected({ ...connectionOptions(site), ...keys }, use);
+}
+
+async function connected<T>(
+  options: ReturnType<typeof connectionOptions>,
+  use: (cluster: Cluster) => Promise<T>,
+): Promise<T> {
+  const cluster = new Cluster(clusterOptionsOf(options, {}));
   try {
     return await use(cluster);
   } finally {

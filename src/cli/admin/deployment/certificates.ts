@@ -31,10 +31,10 @@ export async function authorityCertificate(name: string, key: string): Promise<s
   return `${certificate.toString("pem")}\n`;
 }
 
-/** Servers also connect to each other, so the certificate is for both ends. */
+/** Servers also connect to each other, so the certificate is for both ends. @param names the host comes first */
 export async function hostCertificate(
   authority: Authority,
-  host: string,
+  names: readonly string[],
   key: string,
   notAfter: Date,
 ): Promise<string> {
@@ -42,7 +42,7 @@ export async function hostCertificate(
   const { publicKey } = await keyPairOf(key);
   const certificate = await x509.X509CertificateGenerator.create({
     // A common name has at most 64 characters.
-    subject: [{ CN: [host.slice(0, 64)] }],
+    subject: [{ CN: [names[0].slice(0, 64)] }],
     issuer: new x509.X509Certificate(authority.cert).subjectName,
     notBefore: yesterday(),
     notAfter,
@@ -56,7 +56,9 @@ export async function hostCertificate(
         x509.ExtendedKeyUsage.serverAuth,
         x509.ExtendedKeyUsage.clientAuth,
       ]),
-      new x509.SubjectAlternativeNameExtension([{ type: isIP(host) === 0 ? "dns" : "ip", value: host }]),
+      new x509.SubjectAlternativeNameExtension(
+        names.map((value) => ({ type: isIP(value) === 0 ? "dns" as const : "ip" as const, value })),
+      ),
       await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
     ],
   }, crypto);

@@ -4,8 +4,11 @@ import { existsSync, readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
-import { type Document, parseDocument } from "yaml";
+import { type Document, isScalar, parseDocument, visit } from "yaml";
 import { isHost } from "../../../base/net/addresses.ts";
+import { parseLocation } from "../../../base/objects/object_store.ts";
+import { ENDPOINT_FORM, isEndpoint } from "../../../base/objects/s3_access.ts";
+import { parseDuration } from "../../../base/text/time_text.ts";
 import { printable } from "../../../base/text/printable.ts";
 
 export const LAYOUTS = ["failover", "2m-noslave", "2m-2s-async", "2m-2s-sync"] as const;
@@ -40,6 +43,18 @@ const settings = v.optional(
   {},
 );
 
+const duration = v.pipe(
+  v.string(),
+  v.check((given) => (parseDuration(given) ?? 0) >= 1000, "must be a time such as 5m or 14d"),
+);
+const backupLocation = v.pipe(
+  text,
+  v.check(
+    (given) => /^(\/|s3:)/.test(given) && parseLocation(given) !== undefined,
+    "must be an absolute path or s3://BUCKET/PREFIX",
+  ),
+);
+
 const brokerSet = v.strictObject({
   name,
   hosts,
@@ -57,6 +72,18 @@ const schema = v.strictObject({
   nameServers: hosts,
   sets: v.pipe(v.array(brokerSet), v.nonEmpty("must have a broker set")),
   certificatesValidUntil: v.pipe(v.string(), v.isoDate("must be a date such as 2030-12-31")),
+  /** Further names in every host's certificate, such as a load balancer's. */
+  certificateNames: v.optional(hosts),
+  /** The operator's own certificates for clients. Paths are as for `etcd`, and `{host}` stands for each host. */
+  certificates: v.optional(v.strictObject({ caFile: text, certFile: text, keyFile: text })),
+  backup: v.optional(v.strictObject({
+    location: backupLocation,
+    every: v.optional(duration, "5m"),
+    keep: v.optional(duration, "14d"),
+    endpoint: v.optional(v.pipe(text, v.check(isEndpoint, `must be ${ENDPOINT_FORM}`))),
+    region: v.optional(text),
+    credentialsFile: v.optional(text),
+  })),
   /** An existing etcd. Paths are on this machine, relative to the description. */
   etcd: v.optional(v.strictObject({
     endpoints: v.pipe(v.array(text), v.nonEmpty("must name a URL")),
@@ -94,7 +121,7 @@ export type Description = v.InferOutput<typeof schema>;
 export type BrokerSet = v.InferOutput<typeof brokerSet>;
 
 /** Excludes what ssh would read as an option, and what a certificate can't name. */
-function isPlainHost(host: string): boolean {
+export function isPlainHost(host: string): boolean {
   return isHost(host) && !/^-|%|\.$/.test(host) && host.length <= 200;
 }
 
@@ -116,6 +143,16 @@ export function readDocument(folder: string): Document {
   const document = parseDocument(readFileSync(file, "utf8"));
   if (document.errors.length > 0) throw new Error(`${file}: ${document.errors[0].message}`);
   return document;
+}
+
+/** Lists of hosts take one line. */
+export function textOf(document: Document): string {
+  visit(document, {
+    Seq(_, list) {
+      if (list.range === undefined && list.items.every(isScalar)) list.flow = true;
+    },
+  });
+  return document.toString({ flowCollectionPadding: false, lineWidth: 0 });
 }
 
 /** @throws Error that names the file and the key */
@@ -140,7 +177,7 @@ function issueText(issue: v.BaseIssue<unknown>): string {
 }
 
 function contradiction(description: Description): string | undefined {
-  const { layout, hosts, nameServers, sets, etcd } = description;
+  const { layout, hosts, nameServers, sets, etcd, backup } = description;
   const unlisted = [...nameServers, ...sets.flatMap((set) => set.hosts)].find((one) => !hosts.includes(one));
   if (unlisted !== undefined) return `${unlisted} has a server, but is not in hosts`;
   const size = SET_SIZES[layout];
@@ -155,6 +192,12 @@ function contradiction(description: Description): string | undefined {
   }
   if (etcd !== undefined && !hasFailover(description)) return `the layout ${layout} does not use etcd`;
   if (hasOwnEtcd(description) && nameServers.length < 3) return "etcd needs three hosts in nameServers";
+  if (backup?.location.startsWith("s3:") && !(backup.endpoint && backup.credentialsFile)) {
+    return "a backup to S3 needs backup.endpoint and backup.credentialsFile";
+  }
+  if (description.certificates && description.certificateNames) {
+    return "certificateNames has no effect on your own certificates";
+  }
   const uses = new Map<string, string>();
   for (const { host, port, server } of portsOf(description)) {
     const address = addressOf(host, port);

@@ -139,6 +139,14 @@ export function settingsOf(files: readonly BrokerFile[], layout: Layout, managed
       notes.push(`The files differ in ${name}. All brokers get ${settings[name]}, from ${path}.`);
     }
   }
+  for (const { path, keys } of files.filter(({ keys }) => keys.get("storePathCommitLog"))) {
+    notes.push(
+      `${path} has its log in ${
+        keys.get("storePathCommitLog")
+      } (storePathCommitLog). The cluster keeps each log ` +
+        "in its store: move the files into the store's folder commitlog, or mount that disk there.",
+    );
+  }
   for (const [reason, keys] of Map.groupBy(leftOut, ([, reason]) => reason)) {
     notes.push(`Left out, because ${reason}: ${keys.map(([name]) => name).join(", ")}.`);
   }

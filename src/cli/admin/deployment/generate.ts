@@ -1,17 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Turns a description into the files of its folder. The same description gives the same files. */
-import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { messageOf } from "../../../base/message_of.ts";
 import { replaceFile, replaceSecretFile } from "../../../base/os/replace_file.ts";
-import type { Authority } from "./certificates.ts";
 import { COMMITMENTS, commitmentsOf } from "./commitments.ts";
-import { descriptionFile, hasFailover, hasOwnEtcd } from "./description.ts";
-import { newPassword, newPasswordKey, readIfPresent, SECRETS, Secrets } from "./secrets.ts";
+import { descriptionFile, hasFailover } from "./description.ts";
+import { readGiven, readGivenFiles } from "./given_files.ts";
+import {
+  type Authorities,
+  certificatesIn,
+  innerUserOf,
+  newPassword,
+  newPasswordKey,
+  readIfPresent,
+  SECRETS,
+  Secrets,
+} from "./secrets.ts";
 import { configurationOf, GENERATED, hasSecretSetting, yamlText } from "./server_settings.ts";
-import { configFileOf, type Server, serversOf } from "./servers.ts";
+import { configFileOf, type Server, serversOn } from "./servers.ts";
 import { addressAt, nameServerAddresses, type Site } from "./site.ts";
-import { unitNameOf, unitOf } from "./units.ts";
+import { backupUnitsOf, unitNameOf, unitOf } from "./units.ts";
 
 export interface HostFile {
   readonly host: string;
@@ -19,7 +27,7 @@ export interface HostFile {
   readonly place: "config" | "systemd";
   readonly name: string;
   readonly content: string;
-  /** The servers that read it. */
+  /** The servers that read it only at their start. */
   readonly readers: readonly Server[];
 }
 
@@ -29,60 +37,76 @@ export interface Generated {
   readonly files: ReadonlyMap<string, string>;
 }
 
-const IGNORED =
+export const IGNORED =
   `# These hold keys and passwords. Back up ${SECRETS}/ elsewhere.\n${SECRETS}/\nhosts/\nlocal/\n`;
+
+/** Servers reload all other keys and certificates. The console, in the name server, does not reload its own. */
+const READ_ONCE_BY: Readonly<Record<string, readonly Server["kind"][]>> = {
+  "password.key": ["namesrv", "broker"],
+  "server.pem": ["namesrv"],
+  "own.pem": ["namesrv"],
+  "etcd-ca.pem": ["etcd"],
+};
 
 const pathOf = ({ host, place, name }: Pick<HostFile, "host" | "place" | "name">) =>
   `hosts/${host}/${place}/${name}`;
 
 /** Writes nothing. @throws Error */
 export async function generate(site: Site): Promise<Generated> {
-  const { name, hosts } = site.description;
+  const { name, hosts, etcd, certificates } = site.description;
   const secrets = new Secrets(site.folder);
   const passwords = {
     admin: (await secrets.shared("admin.secret", newPassword)).trim(),
     inner: (await secrets.shared("inner.secret", newPassword)).trim(),
-    etcd: readGiven(site, "passwordFile")?.trim(),
+    innerUser: innerUserOf(site.folder),
+    etcd: etcd?.passwordFile &&
+      readGiven("etcd.passwordFile", resolve(site.source, etcd.passwordFile)).trim(),
   };
   const passwordKey = await secrets.shared("password.key", newPasswordKey);
   const authority = await secrets.authority("ca", `rmq ${name}`);
   // Made for every layout, so that a missing one is always a lost one.
   const etcdAuthority = await secrets.authority("etcd-ca", `rmq ${name} etcd`);
+  const ownAuthorities = certificates &&
+    readGiven("certificates.caFile", resolve(site.source, certificates.caFile));
+  const trusted = authority.trusted + certificatesIn(ownAuthorities ?? "").join("");
 
   const hostFiles: HostFile[] = [];
   for (const host of hosts) {
-    const servers = serversOf(site).filter((server) => server.host === host);
-    const add = (place: HostFile["place"], readers: Server[], files: Record<string, string | undefined>) => {
+    const servers = serversOn(site, host);
+    const ofKinds = (...kinds: Server["kind"][]) => servers.filter(({ kind }) => kinds.includes(kind));
+    const add = (place: HostFile["place"], files: Record<string, string>, readers?: Server[]) => {
       for (const [name, content] of Object.entries(files)) {
-        if (content !== undefined) hostFiles.push({ host, place, name, content, readers });
+        hostFiles.push({
+          host,
+          place,
+          name,
+          content,
+          readers: readers ?? ofKinds(...READ_ONCE_BY[name] ?? []),
+        });
       }
     };
-    add("config", [], { [COMMITMENTS]: commitmentsOf(site, host, authority.cert) });
-    for (const server of servers) {
-      add("config", [server], { [configFileOf(server)]: configurationOf(site, server, passwords) });
-      if (!site.isLocal) add("systemd", [server], { [unitNameOf(site, server)]: unitOf(site, server) });
-    }
-    const ofRmq = servers.filter(({ kind }) => kind !== "etcd");
-    if (ofRmq.length === 0) {
+    if (ofKinds("namesrv", "broker").length === 0) {
       throw new Error(`${host} has no server. Add it to a set, or remove it from hosts.`);
     }
-    const identity = await identityFiles(site, secrets, host, "server", authority);
-    add("config", ofRmq, { ...identity, "ca.pem": authority.cert, "password.key": passwordKey });
-    const ofEtcd = servers.filter(({ kind }) => kind !== "broker");
-    if (ofEtcd.length === 0) continue;
-    if (hasOwnEtcd(site.description)) {
-      const member = await identityFiles(site, secrets, host, "etcd", etcdAuthority);
-      add("config", ofEtcd, { ...member, "etcd-ca.pem": etcdAuthority.cert });
+    add("config", { [COMMITMENTS]: commitmentsOf(site, host, authority.cert) });
+    for (const server of servers) {
+      add("config", { [configFileOf(server)]: configurationOf(site, server, passwords) }, [server]);
+      if (site.isLocal) continue;
+      add("systemd", { [unitNameOf(site, server)]: unitOf(site, server) }, [server]);
+      add("systemd", backupUnitsOf(site, server));
     }
-    add("config", ofEtcd, {
-      "etcd-ca.pem": readGiven(site, "caFile"),
-      "etcd.pem": readGiven(site, "certFile"),
-      "etcd.key": readGiven(site, "keyFile"),
-    });
+    const identity = await identityFiles(site, secrets, host, "server", authority);
+    add("config", { ...identity, "ca.pem": trusted, "password.key": passwordKey });
+    if (certificates) add("config", { "cluster-ca.pem": authority.trusted });
+    if (ofKinds("etcd").length > 0) {
+      const member = await identityFiles(site, secrets, host, "etcd", etcdAuthority);
+      add("config", { ...member, "etcd-ca.pem": etcdAuthority.trusted });
+    }
+    add("config", readGivenFiles(site, host));
   }
   const files = new Map([
     ...secrets.made,
-    ["ca.pem", authority.cert],
+    ["ca.pem", trusted],
     ["prometheus.yml", GENERATED + yamlText(scrapeConfiguration(site))],
     ...hostFiles.map((file) => [pathOf(file), file.content] as const),
   ]);
@@ -90,20 +114,17 @@ export async function generate(site: Site): Promise<Generated> {
   return { hostFiles, files };
 }
 
-/** A file for an existing etcd. @throws Error */
-function readGiven(site: Site, key: "caFile" | "certFile" | "keyFile" | "passwordFile"): string | undefined {
-  const path = site.description.etcd?.[key];
-  try {
-    return path === undefined ? undefined : readFileSync(resolve(site.source, path), "utf8");
-  } catch (cause) {
-    throw new Error(`etcd.${key} can't be read: ${messageOf(cause)}`, { cause });
-  }
-}
-
-async function identityFiles(site: Site, secrets: Secrets, host: string, stem: string, authority: Authority) {
+async function identityFiles(
+  site: Site,
+  secrets: Secrets,
+  host: string,
+  stem: string,
+  authority: Authorities,
+) {
+  const { certificateNames = [], certificatesValidUntil } = site.description;
   const { key, cert } = await secrets.identity(`${host}.${stem}.key`, authority, {
-    host: site.host(host),
-    notAfter: new Date(`${site.description.certificatesValidUntil}T23:59:59Z`),
+    names: [...new Set([site.host(host), ...stem === "server" ? certificateNames : []])],
+    notAfter: new Date(`${certificatesValidUntil}T23:59:59Z`),
     known: readIfPresent(join(site.folder, pathOf({ host, place: "config", name: `${stem}.pem` }))),
   });
   return { [`${stem}.key`]: key, [`${stem}.pem`]: cert };

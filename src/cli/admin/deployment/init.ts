@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { existsSync, readdirSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
-import { Document, isScalar, visit } from "yaml";
+import { Document } from "yaml";
 import { splitAddresses } from "../../../base/net/addresses.ts";
 import { rmqCommand } from "../../../base/text/command_line.ts";
 import { printable } from "../../../base/text/printable.ts";
@@ -16,7 +16,9 @@ import {
   type Layout,
   LAYOUTS,
   readDocument,
+  ROUTE_POLL_MS,
   SET_SIZES,
+  textOf,
 } from "./description.ts";
 import { layoutOf, placesOf, readBrokerFiles, settingsOf } from "./from_apache.ts";
 import { generate, writeGenerated } from "./generate.ts";
@@ -155,7 +157,12 @@ function newDocument(folder: string, given: Given<typeof options>, paths: readon
       "The cluster requires TLS and credentials of every client. See docs/from-apache/dledger.md.",
     );
   }
-  const brokerSettings = { flushDiskType: "ASYNC_FLUSH", fileReservedTime: 72, ...settings };
+  const brokerSettings = {
+    flushDiskType: "ASYNC_FLUSH",
+    fileReservedTime: 72,
+    ...layout === "failover" && { shutdownForwardTime: ROUTE_POLL_MS },
+    ...settings,
+  };
   const document = new Document({ ...described, brokerSettings }, { aliasDuplicateObjects: false });
   document.commentBefore =
     " An rmq cluster. The first host of a set is its master. See docs/deploy/production.md.";
@@ -196,14 +203,4 @@ function setEtcd(document: Document, given: Given<typeof options>): void {
   for (const [key, value] of Object.entries(etcd)) {
     if (value !== undefined) document.setIn(["etcd", key], document.createNode(value));
   }
-}
-
-/** Lists of hosts take one line. */
-function textOf(document: Document): string {
-  visit(document, {
-    Seq(_, list) {
-      if (list.range === undefined && list.items.every(isScalar)) list.flow = true;
-    },
-  });
-  return document.toString({ flowCollectionPadding: false, lineWidth: 0 });
 }

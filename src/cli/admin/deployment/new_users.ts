@@ -1,61 +1,111 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Every name server and every set keeps its own users. Those that a deployment adds get them from an older set. */
+/** Every name server and every set keeps its own users. New and emptied servers get them from an older set. */
 import { describeError } from "../../../admin/checks/sentences.ts";
 import { readUsers, writeUsers } from "../../../admin/user_copy.ts";
+import { deleteUser, findUsers, updateUser } from "../../../admin/users.ts";
+import type { AdminPeer } from "../../../requests/ask.ts";
 import type { Output } from "../../command/output.ts";
-import type { BrokerSet } from "./description.ts";
-import type { HostPlan } from "./plan.ts";
-import type { Rollout } from "./rollout.ts";
-import type { Server } from "./servers.ts";
+import { type BrokerSet, hasFailover } from "./description.ts";
+import { needs } from "./host_state.ts";
+import type { Plan } from "./plan.ts";
+import type { RunningCluster } from "./readiness.ts";
+import { innerUserOf, isInnerUser } from "./secrets.ts";
+import { ADMIN } from "./server_settings.ts";
+import { isAmong, type Server, serversOf } from "./servers.ts";
 import { addressAt } from "./site.ts";
-import { onEach } from "./ssh.ts";
 
 export interface UserCopy {
-  readonly source: BrokerSet;
+  /** Undefined in a new cluster. */
+  readonly source: BrokerSet | undefined;
   /** Name servers, and all members of sets. */
   readonly targets: readonly Server[];
 }
 
-/** A set that comes with a store keeps its own users. Undefined if there is nothing to copy. */
-export function planUserCopy(plans: readonly HostPlan[]): UserCopy | undefined {
-  const all = (key: "added" | "lackingUsers" | "withLog") => plans.flatMap((plan) => plan[key]);
-  const isNew = (set: BrokerSet) => {
-    const countIn = (servers: Server[]) => servers.filter((server) => server.set === set).length;
-    return countIn(all("lackingUsers")) > 0 ||
-      (countIn(all("added")) === set.hosts.length && countIn(all("withLog")) === 0);
-  };
-  const newServers = [...all("added"), ...all("lackingUsers")];
-  const targets = plans.flatMap(({ host }) => host.servers).filter((server) =>
-    server.set ? isNew(server.set) : server.kind === "namesrv" && newServers.includes(server)
+/** A set that comes with a store keeps its own users. */
+export function planUserCopy({ site, hosts }: Plan): UserCopy {
+  const servers = hosts.flatMap((host) => host.servers);
+  const added = hosts.flatMap((host) => host.added);
+  const lacking = hosts.flatMap(({ servers, state }) => servers.filter((one) => needs(state, one, "users")));
+  const membersOf = ({ name }: BrokerSet) => servers.filter((server) => server.name === name);
+  const hasLog = ({ name }: BrokerSet) => hosts.some(({ state }) => state.withLog.includes(name));
+  const isNew = (set: BrokerSet) =>
+    membersOf(set).some((member) => lacking.includes(member)) ||
+    (membersOf(set).every((member) => added.includes(member)) && !hasLog(set));
+  const source = site.description.sets.find((set) => !isNew(set));
+  const targets = servers.filter((server) =>
+    server.set ? isNew(server.set) : server.kind === "namesrv" && [...added, ...lacking].includes(server)
   );
-  const source = plans[0].host.site.description.sets.find((set) => !isNew(set));
-  return source !== undefined && targets.length > 0 ? { source, targets } : undefined;
+  return { source, targets: source === undefined ? [] : targets };
 }
 
-export function targetsOn(host: string, copy: UserCopy | undefined): Server[] {
-  return copy?.targets.filter((server) => server.host === host) ?? [];
+function peerOf({ site, cluster }: RunningCluster, { host, set }: Pick<Server, "host" | "set">): AdminPeer {
+  return cluster.at(addressAt(site, host, set?.port ?? site.description.ports.nameServer));
 }
 
-/** @throws Error */
-export async function copyUsers(copy: UserCopy, { running, hosts }: Rollout, out: Output): Promise<void> {
-  const { site, cluster } = running;
-  const { source, targets } = copy;
-  const masterOf = async (set: BrokerSet) =>
-    cluster.at(addressAt(site, await running.masterOf(set) ?? set.hosts[0], set.port));
-  await out.line(`Copying the users of ${source.name} to the new servers`);
+/** The servers that take changes of users. With failover, slaves have a change before their master confirms it. */
+export async function userKeepers(
+  running: RunningCluster,
+  servers = serversOf(running.site),
+): Promise<AdminPeer[]> {
+  const present = servers.filter(({ kind, host }) => kind !== "etcd" && !running.scope.absent.includes(host));
+  if (!hasFailover(running.site.description)) return present.map((server) => peerOf(running, server));
+  const peers = present.filter(({ set }) => set === undefined).map((server) => peerOf(running, server));
+  for (const set of new Set(present.flatMap(({ set }) => set ?? []))) {
+    const host = await running.masterOf(set);
+    if (host === undefined) throw new Error(`${set.name} has no master.`);
+    peers.push(peerOf(running, { set, host }));
+  }
+  return peers;
+}
+
+/** Copies to the targets, and to name servers that have started on an empty disk. @throws Error */
+export async function copyUsers(
+  { source, targets }: UserCopy,
+  running: RunningCluster,
+  out: Output,
+): Promise<void> {
+  if (source === undefined) return;
+  const hasOwnUsers = async (peer: AdminPeer) =>
+    (await findUsers(peer, (name) => name !== ADMIN && !isInnerUser(name), 1)).length > 0;
   // A master may return to its preferred member meanwhile.
   await running.withRetries(async () => {
-    const users = await readUsers(await masterOf(source));
-    for (const { host } of targets.filter(({ kind }) => kind === "namesrv")) {
-      await writeUsers(cluster.at(addressAt(site, host, site.description.ports.nameServer)), users);
+    const present = running.presentHosts(source);
+    const master = await running.masterOf(source);
+    const from = peerOf(running, {
+      set: source,
+      host: present.find((host) => host === master) ?? present[0],
+    });
+    const lacking = [...targets];
+    if (await hasOwnUsers(from)) {
+      for (const server of serversOf(running.site).filter(({ kind }) => kind === "namesrv")) {
+        if (isAmong(targets, server) || running.scope.absent.includes(server.host)) continue;
+        if (!await hasOwnUsers(peerOf(running, server))) lacking.push(server);
+      }
     }
-    for (const set of new Set(targets.flatMap(({ set }) => set ?? []))) {
-      await writeUsers(await masterOf(set), users);
-    }
+    if (lacking.length === 0) return;
+    await out.line(`Copying the users of ${source.name} to the new servers`);
+    const users = await readUsers(from);
+    for (const peer of await userKeepers(running, lacking)) await writeUsers(peer, users);
   }).catch((cause) => {
     throw new Error(`${describeError(cause)}\nThe new servers lack your users. Repeat the command.`, {
       cause,
     });
   });
-  await onEach(hosts, (host) => host.confirmUsers(targetsOn(host.name, copy)));
+}
+
+export function setAdministratorPassword(running: RunningCluster, password: string): Promise<void> {
+  return running.withRetries(async () => {
+    for (const peer of await userKeepers(running)) await updateUser(peer, { username: ADMIN, password });
+  });
+}
+
+/** Call once no server signs as one of them. */
+export function deleteFormerInnerUsers(running: RunningCluster): Promise<void> {
+  const current = innerUserOf(running.site.folder);
+  return running.withRetries(async () => {
+    for (const peer of await userKeepers(running)) {
+      const former = await findUsers(peer, (name) => isInnerUser(name) && name !== current, Infinity);
+      for (const { username } of former) await deleteUser(peer, username);
+    }
+  });
 }

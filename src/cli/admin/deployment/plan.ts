@@ -1,137 +1,179 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Checks a host, and decides what a deployment changes there. */
-import { commitmentOfSet, COMMITMENTS } from "./commitments.ts";
-import { hasFailover, portsOf } from "./description.ts";
+/** Decides what a deployment changes. It asks no host, and changes nothing. */
+import { commitmentOfSet } from "./commitments.ts";
+import { hasFailover } from "./description.ts";
 import type { Generated, HostFile } from "./generate.ts";
-import type { Host, HostState } from "./host.ts";
-import { ETCD_PACKAGES, isRecentEtcd, NOT_THE_EXECUTABLE, type Program } from "./programs.ts";
-import type { Server } from "./servers.ts";
-
-const MAX_CLOCK_SKEW_MS = 60_000;
-const SHOWN_FILES = 8;
+import { commitmentsOn, type HostState, isDeployed, needs, type Survey } from "./host_state.ts";
+import type { Program } from "./programs.ts";
+import { hostProblems, requireEnoughHosts, stakesOf } from "./refusals.ts";
+import { type Server, serversOf } from "./servers.ts";
+import type { Site } from "./site.ts";
+import { unitNameOf } from "./units.ts";
+import { chooseEtcd, chooseRmq, type LocalPrograms, versionWarnings } from "./versions.ts";
 
 export interface HostPlan {
-  readonly host: Host;
+  readonly name: string;
+  readonly state: HostState;
+  readonly servers: readonly Server[];
   readonly programs: readonly Program[];
+  /** The files that differ from the host's. */
   readonly files: readonly HostFile[];
+  /** Stopped servers, and those that can't serve until they have started again. */
   readonly starts: readonly Server[];
   readonly restarts: readonly Server[];
   /** The servers that were never installed here. */
   readonly added: readonly Server[];
-  /** The servers that an interrupted deployment has added, but not given the cluster's users. */
-  readonly lackingUsers: readonly Server[];
-  readonly withLog: readonly Server[];
   /** The brokers whose stores are given to the account. */
   readonly takeOvers: readonly Server[];
+  /** Units of backups that the description does not have. */
+  readonly obsoleteUnits: readonly string[];
+}
+
+export interface Plan {
+  readonly site: Site;
+  /** The plans of the hosts that answer. */
+  readonly hosts: readonly HostPlan[];
+  readonly absent: readonly string[];
+  /** Empty members of etcd that join those which have data. */
+  readonly rejoins: readonly Server[];
+  /** etcd has lost the data of most members, so all begin empty. */
+  readonly rebuildsEtcd: boolean;
+  /** Brokers that start only once another member of their set serves its log. */
+  readonly laterStarts: readonly Server[];
   readonly warnings: readonly string[];
-  readonly hasEtcdData: boolean;
 }
 
-/** What this machine can copy to hosts. */
-export interface LocalPrograms {
-  readonly rmq: Program | undefined;
-  readonly etcd: Program | undefined;
+export interface PlanOptions {
+  readonly programs: LocalPrograms;
+  /** Whether the command changes what a line of a host's commitments states. */
+  readonly isReleased?: (commitment: string) => boolean;
+  /** The cluster may go on with what its remaining members have. */
+  readonly acceptsLoss?: boolean;
+  /** The name of a set whose units the command removes. */
+  readonly removedSet?: string;
 }
 
-/** @throws Error that names every problem of the host */
-export async function planHost(host: Host, generated: Generated, local: LocalPrograms): Promise<HostPlan> {
-  const own = generated.hostFiles.filter((file) => file.host === host.name);
-  const commitments = own.find(({ name }) => name === COMMITMENTS)!.content.split("\n");
-  const state = await host.inspect(own);
-  const problems = [...problemsOf(host, state, commitments)];
-  const programs: Program[] = [];
-  if (state.rmqDigest === undefined) {
-    if (local.rmq === undefined) problems.push(`rmq is missing, and ${NOT_THE_EXECUTABLE}`);
-    else programs.push(local.rmq);
+/** @throws Error that names every problem of the hosts */
+export function planDeployment(site: Site, generated: Generated, survey: Survey, options: PlanOptions): Plan {
+  requireEnoughHosts(site, survey);
+  const servers = serversOf(site).filter(({ host }) => survey.states.has(host));
+  const stateOf = ({ host }: Server) => survey.states.get(host)!;
+  const members = servers.filter(({ kind }) => kind === "etcd");
+  const empty = members.filter((member) => !stateOf(member).hasEtcdData);
+  const hasMajority = members.length - empty.length > site.description.nameServers.length / 2;
+  // Without a proof, etcd is being founded, and members that have started wait for the others.
+  const rebuildsEtcd = !hasMajority &&
+    members.some((member) => isDeployed(stateOf(member)) && !needs(stateOf(member), member, "proof"));
+  const hosts = hostPlans(site, generated, survey, servers, rebuildsEtcd, options);
+  const away = site.description.nameServers.filter((host) => survey.unreachable.has(host));
+  if (rebuildsEtcd && away.length > 0) {
+    throw new Error(`etcd has no majority without ${away.join(" and ")}. Start that host, or replace it.`);
   }
-  const hasEtcd = state.etcdVersion !== undefined && isRecentEtcd(state.etcdVersion);
-  if (!hasEtcd && host.servers.some(({ kind }) => kind === "etcd")) {
-    if (state.etcdVersion === undefined && local.etcd !== undefined) programs.push(local.etcd);
-    else problems.push(`etcd is ${state.etcdVersion ?? "missing"}. ${ETCD_PACKAGES}.`);
+  if (rebuildsEtcd && !options.acceptsLoss) {
+    const lost = empty.map(({ host }) => host);
+    const emptied = lost.filter((host) => !survey.states.get(host)?.withLog.length);
+    throw new Error([
+      `etcd has no data on ${
+        lost.join(" and ")
+      }, and so no majority. If such a disk can return, nothing is lost.`,
+      ...stakesOf(site, emptied),
+      "Otherwise pass --accept-loss: etcd begins empty, and each set goes on with its longest log.",
+    ].join("\n"));
   }
-  if (problems.length > 0) throw new Error(problems.map((problem) => `${host.name}: ${problem}`).join("\n"));
-
-  const readers = state.changedFiles.flatMap((file) => file.readers.map(({ name }) => name));
-  const outdated = host.servers.filter((server) =>
-    state.marked.includes(server) || readers.includes(server.name)
-  );
-  const restarts = outdated.filter((server) => state.running.includes(server));
-  // A server that is still starting may be recovering its store, and is left alone if nothing changed.
-  const starts = host.servers.filter((server) =>
-    state.stopped.includes(server) || (outdated.includes(server) && !restarts.includes(server))
-  );
-  const warnings = state.strayUnits.map((unit) => `has ${unit}, which cluster.yml lacks. It is left alone.`);
-  if (local.rmq && state.rmqDigest && state.rmqDigest !== local.rmq.digest) {
-    warnings.push("keeps another executable than this one. `rmq cluster upgrade` replaces it.");
-  }
-  const isNew = state.commitments.length === 0;
-  const { changedFiles: files, hasEtcdData, lackingUsers, withLog } = state;
-  const added = host.servers.filter(({ set }) =>
-    isNew || (set && !state.commitments.includes(commitmentOfSet(set)))
-  );
-  const takeOvers = state.withForeignStore.filter((server) => starts.includes(server));
   return {
-    host,
-    programs,
-    files,
-    starts,
-    restarts,
-    added,
-    lackingUsers,
-    withLog,
-    takeOvers,
-    warnings,
-    hasEtcdData,
+    site,
+    hosts,
+    absent: [...survey.unreachable.keys()],
+    rejoins: hasMajority ? empty : [],
+    rebuildsEtcd,
+    laterStarts: laterStarts(site, hosts),
+    warnings: [...versionWarnings(survey), ...hosts.flatMap((host) => hostWarnings(site, host, options))],
   };
 }
 
-function* problemsOf(host: Host, state: HostState, commitments: readonly string[]): Generator<string> {
-  if (!state.hasSystemd) yield "systemd does not run there.";
-  if (state.clockSkewMs > MAX_CLOCK_SKEW_MS) {
-    yield `its clock is ${Math.round(state.clockSkewMs / 1000)} s from this machine's. Synchronize both.`;
-  }
-  const file = host.configPath(COMMITMENTS);
-  if (state.commitments.length === 0 && state.stopped.length < host.servers.length) {
-    yield `the cluster runs there, but ${file} is missing. Was directories.config changed?`;
-  }
-  for (const line of state.commitments.filter((one) => !commitments.includes(one))) {
-    yield `it was deployed with "${line}", which deploy can't change. Restore that in the folder, or make ` +
-      `the change by hand and delete that line from ${file}.`;
-  }
-  for (const { host: name, port, server } of portsOf(host.site.description)) {
-    const isNeeded = name === host.name && state.stopped.some((stopped) => stopped.name === server);
-    if (isNeeded && state.listeningPorts.includes(port)) {
-      yield `port ${port}, which ${server} needs, is in use.`;
+function hostPlans(
+  site: Site,
+  generated: Generated,
+  survey: Survey,
+  all: readonly Server[],
+  startsAll: boolean,
+  { programs, isReleased = () => false }: PlanOptions,
+): HostPlan[] {
+  const problems: string[] = [];
+  const plans = Array.from(survey.states, ([name, state]): HostPlan => {
+    const servers = all.filter(({ host }) => host === name);
+    const own = generated.hostFiles.filter(({ host }) => host === name);
+    const choices = [chooseRmq(survey, name, programs)];
+    if (servers.some(({ kind }) => kind === "etcd")) {
+      choices.push(chooseEtcd(survey, name, site.description.nameServers, programs));
     }
-  }
+    const found = [
+      ...hostProblems(site, survey, name, own, isReleased),
+      ...choices.flatMap((one) => one.problem ?? []),
+    ];
+    problems.push(...found.map((problem) => `${name}: ${problem}`));
+
+    const files = own.filter((file) => state.files[file.place].get(file.name) !== file.content);
+    const readers = files.flatMap((file) => file.readers.map(({ name }) => name));
+    const isOutdated = (server: Server) => readers.includes(server.name) || needs(state, server, "restart");
+    const starts = servers.filter((server) => {
+      if (startsAll || (server.kind === "etcd" && !state.hasEtcdData)) return true;
+      // A server that is still starting may be recovering its store, and is left alone if nothing changed.
+      return state.starting.includes(server.name) ? isOutdated(server) : !state.running.includes(server.name);
+    });
+    return {
+      name,
+      state,
+      servers,
+      programs: choices.flatMap(({ program }) => program ?? []),
+      files,
+      starts,
+      restarts: servers.filter((server) => isOutdated(server) && !starts.includes(server)),
+      added: servers.filter(({ set }) =>
+        !isDeployed(state) || (set && !commitmentsOn(state).includes(commitmentOfSet(set)))
+      ),
+      takeOvers: starts.filter((server) => state.withForeignStore.includes(server.name)),
+      obsoleteUnits: [...state.files.systemd.keys()].sort().reverse()
+        .filter((unit) => isBackupUnit(unit) && !own.some((file) => file.name === unit)),
+    };
+  });
+  if (problems.length > 0) throw new Error(problems.join("\n"));
+  return plans;
+}
+
+/** A set may be named `backup` too, so the dots count. */
+const isBackupUnit = (unit: string) => /^[^.]+\.[^.]+\.backup\.(service|timer)$/.test(unit);
+
+function hostWarnings(site: Site, { name, state, servers }: HostPlan, options: PlanOptions): string[] {
+  const { programs: { rmq }, removedSet = "" } = options;
+  const expected = [...servers, { name: removedSet }].map((server) => unitNameOf(site, server));
+  const strays = [...state.files.systemd.keys()]
+    .filter((unit) => unit.endsWith(".service") && !isBackupUnit(unit) && !expected.includes(unit));
+  return [
+    ...strays.map((unit) => `${name} has ${unit}, which cluster.yml lacks. It is left alone.`),
+    ...rmq && state.rmq && state.rmq.digest !== rmq.digest
+      ? [`${name} keeps another executable than this one. \`rmq cluster upgrade\` replaces it.`]
+      : [],
+  ];
 }
 
 /**
- * The first member to register becomes master, and the others then set aside what it lacks. So in a set that has
- * a log, the members start one after the other: the first one with a log, and the rest once there is a master.
- * @returns the brokers that must wait
+ * With failover, the first member to register becomes master, and the others then set aside what it lacks. So in a
+ * set that has a log, the first member with a log starts before the rest. A classic master without a log copies
+ * its slave's, but begins a new one if it finds no slave.
  */
-export function laterStarts(plans: readonly HostPlan[]): Server[] {
-  if (!hasFailover(plans[0].host.site.description)) return [];
-  const withLog = plans.flatMap((plan) => plan.withLog);
-  const imported = plans.flatMap((plan) => [...plan.added, ...plan.takeOvers]);
-  return plans.flatMap(({ starts }) => starts).filter((server) => {
-    const rank = ({ host }: Server) => server.set!.hosts.indexOf(host);
-    const [first] = withLog.filter(({ set }) => set === server.set).sort((a, b) => rank(a) - rank(b));
+function laterStarts(site: Site, hosts: readonly HostPlan[]): Server[] {
+  const stateOf = ({ host }: Server) => hosts.find(({ name }) => name === host)!.state;
+  const hasLog = (server: Server) => stateOf(server).withLog.includes(server.name);
+  const rank = ({ set, host }: Server) => set!.hosts.indexOf(host);
+  const withLog = hosts.flatMap(({ servers }) => servers).filter(hasLog).sort((a, b) => rank(a) - rank(b));
+  return hosts.flatMap(({ starts }) => starts).filter((server) => {
+    const first = withLog.find(({ name }) => name === server.name);
+    if (first === undefined || first === server) return false;
+    if (!hasFailover(site.description)) return rank(server) === 0;
     // A member that has served this set may be needed for an election.
-    return first !== undefined && first !== server &&
-      (!withLog.includes(server) || imported.includes(server));
+    const state = stateOf(server);
+    return !(hasLog(server) && state.withIdentity.includes(server.name) &&
+      !state.withForeignStore.includes(server.name));
   });
-}
-
-export function planLines({ programs, files, takeOvers, starts, restarts }: HostPlan): string[] {
-  const line = (verb: string, items: readonly { name: string }[]) =>
-    items.length === 0 ? [] : [`${verb} ${items.map(({ name }) => name).join(", ")}`];
-  return [
-    ...programs.map(({ file, path }) => `copy ${file} to ${path}`),
-    ...files.length > SHOWN_FILES ? [`write ${files.length} files`] : line("write", files),
-    ...line("take over the store of", takeOvers),
-    ...line("start", starts),
-    ...line("restart", restarts),
-  ];
 }

@@ -9,8 +9,8 @@ import { isCompiled } from "../../../base/runtime/own_command.ts";
 import type { Surroundings } from "../../command/command.ts";
 import { EXECUTABLE } from "./units.ts";
 
-export const ETCD_PACKAGES = "Install etcd 3.4 or later: the package etcd-server on Debian and Ubuntu, " +
-  "etcd on Fedora and in Homebrew, or a release from https://etcd.io";
+export const ETCD_PACKAGES = "Install etcd 3.4 or later: a release from https://etcd.io, the package " +
+  "etcd-server of Debian 12 or Ubuntu 24.04 (that of 22.04 is too old), or etcd on Fedora and in Homebrew";
 
 export const NOT_THE_EXECUTABLE = "this rmq is not the single executable. Pass --executable FILE.";
 
@@ -20,19 +20,20 @@ export const digestOf = (content: string | Uint8Array) => createHash("sha256").u
 export interface Program {
   readonly name: "rmq" | "etcd";
   readonly file: string;
+  /** The host that has `file`; undefined for this machine. */
+  readonly host?: string;
   readonly digest: string;
+  /** Undefined if it is unknown, or any will do. */
+  readonly version?: string;
   /** The program's path on a host. */
   readonly path: string;
 }
 
 function programAt(name: Program["name"], file: string): Program {
-  return {
-    name,
-    file,
-    digest: digestOf(readFileSync(file)),
-    path: posix.join(posix.dirname(EXECUTABLE), name),
-  };
+  return { name, file, digest: digestOf(readFileSync(file)), path: placeOf(name) };
 }
+
+export const placeOf = (name: Program["name"]) => posix.join(posix.dirname(EXECUTABLE), name);
 
 /** The given executable, or else the running one. Undefined under a runtime such as Node.js. */
 export function localRmq(given: string | undefined, { program }: Surroundings): Program | undefined {
@@ -49,7 +50,7 @@ export function localEtcd({ environment }: Surroundings): Program | undefined {
   if (file === undefined) return undefined;
   const { stdout } = spawnSync(file, ["--version"], { encoding: "utf8" });
   const [, version = ""] = /^etcd Version: (\S+)/.exec(stdout ?? "") ?? [];
-  return isRecentEtcd(version) ? programAt("etcd", file) : undefined;
+  return isRecentEtcd(version) ? { ...programAt("etcd", file), version } : undefined;
 }
 
 function isFile(path: string): boolean {

@@ -1,29 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Compares a running cluster with its description. */
+/** A described cluster that runs, or is about to: waits for it, and moves its masters. */
 import { setTimeout } from "node:timers/promises";
-import {
-  absenceOf,
-  ABSENCES,
-  controllerApi,
-  electMember,
-  livingMaster,
-  requesterOf,
-  steppedDownAgoMs,
-} from "../../../admin/brokers/broker_sets.ts";
-import { haRuntimeInfo, runtimeInfo } from "../../../requests/brokers.ts";
-import type { Cluster } from "../../../admin/cluster.ts";
+import { electMember, livingMaster, steppedDownAgoMs } from "../../../admin/brokers/broker_sets.ts";
 import { describeError } from "../../../admin/checks/sentences.ts";
-import { metadataOf } from "../../../requests/controllers.ts";
-import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
-import { parseAddress } from "../../../remoting/host_address.ts";
+import type { Cluster } from "../../../admin/cluster.ts";
+import { forgetBroker } from "../../../admin/missing_brokers.ts";
+import type { Replica, ReplicasInfo } from "../../../protocol/bodies/replicas_info.ts";
+import {
+  type Ailment,
+  ailmentsOf,
+  controllersOf,
+  isAt,
+  masterHostOf,
+  type Scope,
+  WHOLE_CLUSTER,
+} from "./ailments.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
-import { addressAt, nameServerAddresses, type Site } from "./site.ts";
+import { titleOf } from "./servers.ts";
+import { addressAt, type Site } from "./site.ts";
 
-const POLL_MS = 300;
+const POLL_MS = 500;
 const ATTEMPTS = 5;
 const RETRY_MS = 2000;
 
-/** A described cluster that runs, or is about to. */
+/** Called after each look that finds something missing. @returns true if it has acted, and the wait begins anew */
+export type OnWait = (reason: string) => Promise<boolean> | void;
+
 export class RunningCluster {
   /** @param stop ends every wait with its reason */
   constructor(
@@ -31,42 +33,66 @@ export class RunningCluster {
     readonly cluster: Cluster,
     readonly patienceMs: number,
     readonly stop: AbortSignal,
+    readonly scope: Scope = WHOLE_CLUSTER,
   ) {}
 
+  ailments(): Promise<Ailment[]> {
+    return ailmentsOf(this.site, this.cluster, this.scope);
+  }
+
   /** Waits until every server answers, and every slave is in sync. @throws Error that names what is missing */
-  untilWhole(onWait?: (reason: string) => void): Promise<void> {
-    return this.#until(() => this.#requireWhole(), onWait);
+  untilWhole(onWait?: OnWait): Promise<void> {
+    return this.until(async () => {
+      const [first] = await this.ailments();
+      if (first !== undefined) throw new Error(`${titleOf(first.server)}: ${first.reason}`);
+    }, onWait);
   }
 
   /** @throws Error that names what is missing */
-  untilMaster(set: BrokerSet, onWait: (reason: string) => void): Promise<void> {
-    return this.#until(async () => {
+  untilMaster(set: BrokerSet, onWait?: OnWait): Promise<void> {
+    return this.until(async () => {
       if (await this.masterOf(set) === undefined) throw new Error(`${set.name} has no master on its hosts`);
     }, onWait);
   }
 
-  async #until(require: () => Promise<void>, onWait: ((reason: string) => void) | undefined): Promise<void> {
-    const endMs = performance.now() + this.patienceMs;
+  /** Waits until the name servers list a slave of a classic set, where its master looks for it. */
+  untilSlave(set: BrokerSet, hosts: readonly string[], onWait?: OnWait): Promise<void> {
+    return this.until(async () => {
+      const members = await this.cluster.asking().brokers({ broker: set.name });
+      const missing = hosts.find((host) =>
+        !members.some(({ address }) => isAt(this.site, set, host, address))
+      );
+      if (missing !== undefined) throw new Error(`${set.name} on ${missing} has not registered`);
+    }, onWait);
+  }
+
+  /** Repeats `attempt` until it succeeds. */
+  async until(attempt: () => Promise<void>, onWait?: OnWait): Promise<void> {
+    let endMs = performance.now() + this.patienceMs;
     while (true) {
       this.stop.throwIfAborted();
       try {
-        return await require();
+        return await attempt();
       } catch (error) {
         const reason = describeError(error);
+        if (await onWait?.(reason)) endMs = performance.now() + this.patienceMs;
         if (performance.now() > endMs) {
           throw new Error(`the cluster is not whole after ${this.patienceMs / 1000} s: ${reason}`);
         }
-        onWait?.(reason);
       }
       await setTimeout(POLL_MS);
     }
   }
 
+  /** The hosts of a set that are not down, the preferred master's first. */
+  presentHosts({ hosts }: Pick<BrokerSet, "hosts">): string[] {
+    return hosts.filter((host) => !this.scope.absent.includes(host));
+  }
+
   /** The host of a set's master; undefined if the description does not have it. */
   async masterOf(set: BrokerSet): Promise<string | undefined> {
-    if (!hasFailover(this.site.description)) return set.hosts[0];
-    const master = livingMaster(await this.#replicasOf(set));
-    return master && set.hosts.find((host) => this.#isAt(set, host, master.brokerAddress));
+    const info = hasFailover(this.site.description) ? await this.#replicasOf(set) : undefined;
+    return masterHostOf(this.site, set, info);
   }
 
   /** How long ago the member on `host` stopped being master, if it says so. */
@@ -78,8 +104,62 @@ export class RunningCluster {
   /** Makes the member on `host` master, and waits until the others follow it. */
   async moveMaster(set: BrokerSet, host: string): Promise<void> {
     // Controllers refuse a member that has just missed a heartbeat.
-    await this.withRetries(() => this.#elect(set, host));
+    await this.withRetries(async () => {
+      const info = await this.#replicasOf(set);
+      const member = this.#livingAt(set, info, host);
+      if (member === undefined) throw new Error(`${set.name} on ${host} sends no heartbeats.`);
+      await this.#elect(set, info, member, false);
+    });
     await this.untilWhole();
+  }
+
+  /**
+   * Elects the member with the longest log, if no member that is known to have every message is left.
+   * @param hosts those with a log, which must all be heard
+   * @returns the host of the elected member; undefined if there is no need, or it is too early
+   */
+  async electSurvivor(set: BrokerSet, hosts: readonly string[]): Promise<string | undefined> {
+    const info = await this.#replicasOf(set);
+    if (livingMaster(info) !== undefined || info.replicas.some(({ alive, inSync }) => alive && inSync)) {
+      return;
+    }
+    const candidates = hosts.flatMap((host) => {
+      const member = this.#livingAt(set, info, host);
+      return member?.log ? { host, member, log: member.log } : [];
+    });
+    if (candidates.length === 0 || candidates.length < hosts.length) return;
+    const [best] = candidates.sort((a, b) => b.log.epoch - a.log.epoch || b.log.maxOffset - a.log.maxOffset);
+    await this.#elect(set, info, best.member, true);
+    return best.host;
+  }
+
+  /** Makes controllers and name servers stop expecting a set's members on `hosts`, and the former ids of the others. */
+  async forgetMembers(set: BrokerSet, hosts: readonly string[]): Promise<void> {
+    const { site, cluster } = this;
+    const brokerName = set.name;
+    const controllers = controllersOf(site, cluster);
+    const info = hasFailover(site.description)
+      ? (await controllers.replicas([brokerName])).get(brokerName)
+      : undefined;
+    const gone =
+      info?.replicas.filter(({ alive, inSync, brokerAddress }) =>
+        hosts.some((host) => isAt(site, set, host, brokerAddress)) ||
+        (!alive && !inSync &&
+          info.replicas.some((other) => other.alive && other.brokerAddress === brokerAddress))
+      ) ?? [];
+    if (gone.length > 0) {
+      const brokerControllerIdsToClean = gone.map(({ brokerId }) => brokerId).join(";");
+      const clusterName = site.description.name;
+      await controllers.clean({
+        clusterName,
+        brokerName,
+        brokerControllerIdsToClean,
+        isCleanLivingBroker: false,
+      });
+    }
+    for (const host of hosts) {
+      await forgetBroker(cluster.asking(), { name: brokerName, address: addressAt(site, host, set.port) });
+    }
   }
 
   /** Repeats a failed step a few times, each once the cluster is whole again. */
@@ -95,95 +175,23 @@ export class RunningCluster {
     }
   }
 
-  async #elect(set: BrokerSet, host: string): Promise<void> {
-    const info = await this.#replicasOf(set);
-    const member = info.replicas.find(({ brokerAddress, alive }) =>
-      alive && this.#isAt(set, host, brokerAddress)
-    );
-    if (member === undefined) throw new Error(`${set.name} on ${host} sends no heartbeats.`);
-    await electMember(this.cluster, this.#controllers(), info, {
-      clusterName: this.site.description.name,
-      brokerName: set.name,
-      brokerId: member.brokerId,
-      unclean: false,
-    });
+  async #elect(
+    { name }: BrokerSet,
+    info: ReplicasInfo,
+    { brokerId }: Replica,
+    unclean: boolean,
+  ): Promise<void> {
+    const request = { clusterName: this.site.description.name, brokerName: name, brokerId, unclean };
+    await electMember(this.cluster, controllersOf(this.site, this.cluster), info, request);
   }
 
-  async #requireWhole(): Promise<void> {
-    const { site, cluster } = this;
-    const { sets } = site.description;
-    const masters = new Map<BrokerSet, string>();
-    if (hasFailover(site.description)) await this.#requireControllers();
-    for (const set of sets) masters.set(set, await this.#requireInSync(set));
-    const view = cluster.asking();
-    await view.eachNameServer(async (nameServer) => {
-      const { brokerAddrTable } = await nameServer.clusterInfo();
-      for (const [set, master] of masters) {
-        const listed = [...brokerAddrTable.get(set.name)?.brokerAddrs ?? []];
-        const missing = set.hosts.find((host) =>
-          !listed.some(([id, at]) => this.#isAt(set, host, at) && (id === MASTER_ID) === (host === master))
-        );
-        if (missing !== undefined) throw new Error(`${set.name} on ${missing} has not registered`);
-      }
-    }).catch(() => {});
-    const [failure] = view.failures;
-    if (failure !== undefined) throw new Error(`name server ${failure.address}: ${failure.error}`);
+  #livingAt(set: BrokerSet, { replicas }: ReplicasInfo, host: string): Replica | undefined {
+    return replicas.find(({ brokerAddress, alive }) => alive && isAt(this.site, set, host, brokerAddress));
   }
 
-  async #requireControllers(): Promise<void> {
-    for (const address of nameServerAddresses(this.site, "controller")) {
-      const { timeoutMs } = this.cluster.at(address);
-      const { controllerLeaderAddress, problem } = await metadataOf(
-        requesterOf(this.cluster),
-        address,
-        timeoutMs,
-      );
-      if (!controllerLeaderAddress) throw new Error(`controller ${address}: ${problem ?? "not ready"}`);
-    }
-  }
-
-  /** @returns the host of the master */
-  async #requireInSync(set: BrokerSet): Promise<string> {
-    const broker = (host: string) => this.cluster.at(addressAt(this.site, host, set.port));
-    for (const host of set.hosts) {
-      await runtimeInfo(broker(host)).catch((error) => {
-        throw new Error(`${set.name} on ${host}: ${describeError(error)}`);
-      });
-    }
-    if (hasFailover(this.site.description)) await this.#requireElectable(set);
-    const master = await this.masterOf(set);
-    if (master === undefined) throw new Error(`${set.name} has no master on its hosts`);
-    if (set.hosts.length === 1) return master;
-    // The controllers may not have noticed yet that a slave has restarted.
-    const replication = await haRuntimeInfo(broker(master));
-    const slaves = replication.isMaster ? replication.slaves : [];
-    if (slaves.filter(({ inSync }) => inSync).length >= set.hosts.length - 1) return master;
-    throw new Error(`a slave of ${set.name} is not in sync`);
-  }
-
-  async #requireElectable(set: BrokerSet): Promise<void> {
-    const info = await this.#replicasOf(set);
-    for (const host of set.hosts) {
-      // A host that lost its disk is listed once for each id that it had.
-      const absences = info.replicas.filter(({ brokerAddress }) => this.#isAt(set, host, brokerAddress))
-        .map((member) => absenceOf(info, member));
-      if (absences.includes(undefined)) continue;
-      throw new Error(`${set.name} on ${host} ${ABSENCES[absences.at(-1) ?? "silent"][0]}`);
-    }
-  }
-
-  async #replicasOf({ name }: BrokerSet) {
-    const info = (await this.#controllers().replicas([name])).get(name);
+  async #replicasOf({ name }: BrokerSet): Promise<ReplicasInfo> {
+    const info = (await controllersOf(this.site, this.cluster).replicas([name])).get(name);
     if (info === undefined) throw new Error(`${name} has not registered with the controllers`);
     return info;
-  }
-
-  #controllers() {
-    return controllerApi(this.cluster, nameServerAddresses(this.site, "controller"));
-  }
-
-  #isAt(set: BrokerSet, host: string, address: string): boolean {
-    const reported = parseAddress(address);
-    return reported.host === this.site.host(host) && reported.port === this.site.port(host, set.port);
   }
 }

@@ -1,19 +1,50 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The secrets of a cluster. Each is made once, and never replaced. */
+/** The secrets of a cluster. Each is made once, and only `rmq cluster rotate` replaces it. */
 import { createPrivateKey, generateKeyPairSync, randomBytes, X509Certificate } from "node:crypto";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { isIP } from "node:net";
 import { join } from "node:path";
+import { replaceSecretFile } from "../../../base/os/replace_file.ts";
 import type { Authority } from "./certificates.ts";
 
 export const SECRETS = "secrets";
 export const ADMIN_SECRET = `${SECRETS}/admin.secret`;
 
+export const AUTHORITY_NAMES = ["ca", "etcd-ca"] as const;
+export type AuthorityName = typeof AUTHORITY_NAMES[number];
+
+/** An authority, and during its rotation the next or former one. */
+export interface Authorities {
+  readonly name: AuthorityName;
+  readonly cert: string;
+  /** All their certificates, `cert` first. */
+  readonly trusted: string;
+  /** Hosts don't have an authority's key, so a fetched folder lacks it. The next authority then issues. */
+  readonly issuer: Authority | undefined;
+}
+
 export const newPassword = () => `${randomBytes(16).toString("hex")}\n`;
 export const newPasswordKey = () => `${randomBytes(32).toString("base64")}\n`;
 
-function newKey(): string {
+export function newKey(): string {
   const { privateKey } = generateKeyPairSync("ec", { namedCurve: "prime256v1" });
   return privateKey.export({ type: "pkcs8", format: "pem" }) as string;
+}
+
+export async function newAuthorityCertificate(title: string, key: string): Promise<string> {
+  return await (await import("./certificates.ts")).authorityCertificate(title, key);
+}
+
+/** The name of the servers' own user. A user has one password, so each rotation makes another user. */
+export function innerUserOf(folder: string): string {
+  return readIfPresent(join(folder, SECRETS, "inner.user"))?.trim() || "inner";
+}
+
+export const isInnerUser = (name: string) => /^inner(-\d+)?$/.test(name);
+
+export function writeSecret(folder: string, name: string, content: string): void {
+  mkdirSync(join(folder, SECRETS), { recursive: true, mode: 0o700 });
+  replaceSecretFile(join(folder, SECRETS, name), content);
 }
 
 export function readIfPresent(path: string): string | undefined {
@@ -43,33 +74,51 @@ export class Secrets {
     return this.#add(name, await make());
   }
 
-  async authority(name: string, title: string): Promise<Authority> {
-    const key = await this.shared(`${name}.key`, newKey);
-    const make = async () => await (await import("./certificates.ts")).authorityCertificate(title, key);
-    const cert = await this.shared(`${name}.pem`, make);
-    if (isCertificateOf(cert, key)) return { key, cert };
-    throw new Error(`${join(this.#folder, SECRETS, name)}.pem is not the certificate of ${name}.key.`);
+  /** @throws Error if its certificate is lost, or does not fit its key */
+  async authority(name: AuthorityName, title: string): Promise<Authorities> {
+    const key = this.#isNewCluster ? await this.shared(`${name}.key`, newKey) : this.#read(`${name}.key`);
+    const cert = await this.shared(`${name}.pem`, () => newAuthorityCertificate(title, key!));
+    if (key !== undefined && !isCertificateOf(cert, key)) {
+      throw new Error(`${join(this.#folder, SECRETS, name)}.pem is not the certificate of ${name}.key.`);
+    }
+    const [nextCert, nextKey] = [this.#read(`${name}.next.pem`), this.#read(`${name}.next.key`)];
+    const next = nextCert && nextKey ? { cert: nextCert, key: nextKey } : undefined;
+    const trusted = [cert, nextCert, this.#read(`${name}.former.pem`)].join("");
+    return { name, cert, trusted, issuer: key === undefined ? next : { key, cert } };
   }
 
   /** A host's key, and its certificate: `known` if that is still right, or else a new one. */
   async identity(
     keyName: string,
-    authority: Authority,
-    wanted: { host: string; notAfter: Date; known: string | undefined },
+    { name, cert, issuer }: Authorities,
+    wanted: { names: readonly string[]; notAfter: Date; known: string | undefined },
   ): Promise<{ key: string; cert: string }> {
-    const { host, notAfter, known } = wanted;
-    const key = readIfPresent(join(this.#folder, SECRETS, keyName)) ?? this.#add(keyName, newKey());
-    const issuer = new X509Certificate(authority.cert);
+    const { names, notAfter, known } = wanted;
+    const key = this.#read(keyName) ?? this.#add(keyName, newKey());
     if (known !== undefined && isCertificateOf(known, key)) {
       const certificate = new X509Certificate(known);
-      const isCurrent = Date.parse(certificate.validTo) === notAfter.getTime();
-      if (isCurrent && certificate.verify(issuer.publicKey)) return { key, cert: known };
+      const isCurrent = Date.parse(certificate.validTo) === notAfter.getTime() &&
+        certificate.subjectAltName?.split(", ").length === names.length &&
+        names.every((one) => namesHost(certificate, one));
+      const isIssuedBy = (one: string) => certificate.verify(new X509Certificate(one).publicKey);
+      if (isCurrent && [cert, issuer?.cert ?? cert].some(isIssuedBy)) return { key, cert: known };
     }
-    if (!(notAfter.getTime() > Date.now() && notAfter.getTime() <= Date.parse(issuer.validTo))) {
-      throw new Error(`certificatesValidUntil must lie between today and ${issuer.validTo}.`);
+    if (issuer === undefined) {
+      throw new Error(
+        `${names[0]} needs a new certificate, but ${join(this.#folder, SECRETS, name)}.key is missing. ` +
+          "Restore it from a backup, or make a new authority with `rmq cluster rotate FOLDER authority`.",
+      );
+    }
+    const { validTo } = new X509Certificate(issuer.cert);
+    if (!(notAfter.getTime() > Date.now() && notAfter.getTime() <= Date.parse(validTo))) {
+      throw new Error(`certificatesValidUntil must lie between today and ${validTo}.`);
     }
     const { hostCertificate } = await import("./certificates.ts");
-    return { key, cert: await hostCertificate(authority, host, key, notAfter) };
+    return { key, cert: await hostCertificate(issuer, names, key, notAfter) };
+  }
+
+  #read(name: string): string | undefined {
+    return readIfPresent(join(this.#folder, SECRETS, name));
   }
 
   #add(name: string, content: string): string {
@@ -78,7 +127,18 @@ export class Secrets {
   }
 }
 
-function isCertificateOf(cert: string, key: string): boolean {
+export function namesHost(certificate: X509Certificate, host: string): boolean {
+  return (isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined;
+}
+
+/** Each certificate of a PEM file. */
+export function certificatesIn(pem: string): string[] {
+  return (pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []).map((one) =>
+    `${one}\n`
+  );
+}
+
+export function isCertificateOf(cert: string, key: string): boolean {
   try {
     return new X509Certificate(cert).checkPrivateKey(createPrivateKey(key));
   } catch {

@@ -25,7 +25,12 @@ export function serversOf({ description }: Site): Server[] {
   ];
 }
 
+export const serversOn = (site: Site, host: string) => serversOf(site).filter((one) => one.host === host);
+
 export const titleOf = ({ name, host }: Server) => `${name} on ${host}`;
+
+export const isAmong = (servers: readonly Server[], { name, host }: Server) =>
+  servers.some((one) => one.name === name && one.host === host);
 
 export function configFileOf({ kind, name }: Server): string {
   return kind === "etcd" ? "etcd.yml" : `${name}.properties`;

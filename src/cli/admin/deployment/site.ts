@@ -42,15 +42,24 @@ export function hostsSite(folder: string, description: Description): Site {
   };
 }
 
-/** With these, a trial's brokers would expire the objects of their namesakes, or take their place in routes. */
-const OF_REAL_CLUSTER = ["tieredStoreUrl", "fetchNamesrvAddrByAddressServer"];
+/**
+ * With these, a trial's brokers would expire the objects of their namesakes, take their place in routes, or
+ * outlast Ctrl-C.
+ */
+const OF_REAL_CLUSTER = ["tieredStoreUrl", "fetchNamesrvAddrByAddressServer", "shutdownForwardTime"];
 
 /** Has secrets and an etcd of its own, so that a trial can't touch the real cluster. @throws Error */
 export function localSite(source: string, described: Description, firstPort: number): Site {
   const brokerSettings = Object.fromEntries(
     Object.entries(described.brokerSettings).filter(([key]) => !OF_REAL_CLUSTER.includes(key)),
   );
-  const description = { ...described, etcd: undefined, brokerSettings };
+  const description = {
+    ...described,
+    etcd: undefined,
+    certificates: undefined,
+    backup: undefined,
+    brokerSettings,
+  };
   const folder = resolve(source, "local");
   if (folder.includes(",")) {
     throw new Error(`${folder} has a comma, at which brokers would split the path of their log.`);

@@ -1,11 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The systemd unit of each server. */
+import { posix } from "node:path";
+import { parseDuration } from "../../../base/text/time_text.ts";
+import { hasFailover } from "./description.ts";
 import { GENERATED } from "./server_settings.ts";
 import { argumentsOf, type Server } from "./servers.ts";
-import type { Site } from "./site.ts";
+import { type Site, storeOf } from "./site.ts";
 
 export const EXECUTABLE = "/usr/local/bin/rmq";
 export const ACCOUNT = "rmq";
+/** A file beside the configuration: this host's etcd has served, and so must not start without its data. */
+export const ETCD_JOINED = "etcd.joined";
 
 /** The hardening of the units in conf/systemd. */
 const HARDENING = `NoNewPrivileges=yes
@@ -33,21 +38,17 @@ export function unitNameOf({ description }: Site, { name }: Pick<Server, "name">
 }
 
 export function unitOf(site: Site, server: Server): string {
-  const directories = Object.values(site.directories(server.host));
-  // Only command lines expand variables.
-  const words = argumentsOf(site, server).map((word) => quoted(word).replaceAll("$", () => "$$"));
-  const isInHome = directories.some((path) => /^\/(home|root)\//.test(path));
   // No unit waits for another one: etcd is ready only once other hosts have started theirs.
   return `${GENERATED}[Unit]
 Description=${server.name} of the rmq cluster ${site.description.name}
 After=network-online.target
 Wants=network-online.target
 StartLimitIntervalSec=0
-
+${server.kind === "etcd" ? etcdConditions(site, server) : ""}
 [Service]
 Type=notify
 NotifyAccess=all
-ExecStart=${server.kind === "etcd" ? "etcd" : EXECUTABLE} ${words.join(" ")}
+ExecStart=${server.kind === "etcd" ? "etcd" : EXECUTABLE} ${commandLine(argumentsOf(site, server))}
 User=${ACCOUNT}
 Group=${ACCOUNT}
 Restart=on-failure
@@ -55,13 +56,87 @@ RestartSec=1
 TimeoutStartSec=infinity
 TimeoutStopSec=2min
 LimitNOFILE=1048576
-ReadWritePaths=${directories.map(quoted).join(" ")}
-ProtectHome=${isInHome ? "read-only" : "yes"}
-${HARDENING}
+${sandbox(Object.values(site.directories(server.host)))}
 
 [Install]
 WantedBy=multi-user.target
 `;
+}
+
+/** A member that has lost its data has forgotten its votes, so only a deployment may bring it back. */
+function etcdConditions(site: Site, { host }: Server): string {
+  const { config, data } = site.directories(host);
+  const conditions = [`!${posix.join(config, ETCD_JOINED)}`, posix.join(data, "etcd/member/wal")];
+  return conditions.map((path) => `ConditionPathExists=|${path.replaceAll("%", "%%")}\n`).join("");
+}
+
+/** What `rmq store backup` and `restore` need to reach a set's backups. Undefined if the cluster has none. */
+export function backupAccessOf(site: Site, { name, host }: Server) {
+  const { backup } = site.description;
+  if (backup === undefined) return undefined;
+  const { endpoint, region, credentialsFile } = backup;
+  const location = `${backup.location.replace(/\/+$/, "")}/${name}`;
+  const credentials = posix.join(site.directories(host).config, "backup.credentials");
+  return {
+    location,
+    isDirectory: location.startsWith("/"),
+    environment: [
+      ...endpoint ? [`AWS_ENDPOINT_URL=${endpoint}`] : [],
+      ...region ? [`AWS_REGION=${region}`] : [],
+      ...credentialsFile ? [`AWS_SHARED_CREDENTIALS_FILE=${credentials}`] : [],
+    ],
+    backupArguments: ["store", "backup", storeOf(site, host, { name }), location, "--keep", backup.keep],
+  };
+}
+
+export function backupUnitNameOf(site: Site, { name }: Server, type: "service" | "timer"): string {
+  return `rmq-${site.description.name}.${name}.backup.${type}`;
+}
+
+/** By their names. Every member of a set with failover takes backups, and of a classic set the master. */
+export function backupUnitsOf(site: Site, server: Server): Record<string, string> {
+  const { description } = site;
+  const { set, host } = server;
+  const access = backupAccessOf(site, server);
+  if (!access || !set || !(hasFailover(description) || set.hosts[0] === host)) return {};
+  const head =
+    `${GENERATED}[Unit]\nDescription=Backup of ${set.name} of the rmq cluster ${description.name}\n`;
+  const seconds = Math.round(parseDuration(description.backup!.every)! / 1000);
+  const service = `${head}
+[Service]
+Type=oneshot
+Environment=${access.environment.map(quoted).join(" ")}
+ExecStart=${EXECUTABLE} ${commandLine(access.backupArguments)}
+User=${ACCOUNT}
+Group=${ACCOUNT}
+Nice=10
+${sandbox([site.directories(host).data, ...access.isDirectory ? [access.location] : []])}
+`;
+  const timer = `${head}
+[Timer]
+OnActiveSec=${seconds}
+OnUnitInactiveSec=${seconds}
+AccuracySec=1
+
+[Install]
+WantedBy=timers.target
+`;
+  return {
+    [backupUnitNameOf(site, server, "service")]: service,
+    [backupUnitNameOf(site, server, "timer")]: timer,
+  };
+}
+
+function sandbox(writable: readonly string[]): string {
+  const isInHome = writable.some((path) => /^\/(home|root)\//.test(path));
+  return `ReadWritePaths=${writable.map(quoted).join(" ")}
+ProtectHome=${isInHome ? "read-only" : "yes"}
+${HARDENING}`;
+}
+
+/** Only command lines expand variables. */
+function commandLine(words: readonly string[]): string {
+  return words.map((word) => quoted(word).replaceAll("$", () => "$$")).join(" ");
 }
 
 /** One word, without specifiers. [systemd.syntax] */

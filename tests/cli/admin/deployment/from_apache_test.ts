@@ -47,6 +47,7 @@ test(
     assert.deepEqual(Object.keys(brokerSettings), [
       "flushDiskType",
       "fileReservedTime",
+      "shutdownForwardTime",
       "mappedFileSizeCommitLog",
     ]);
     assert.match(output, /differ in fileReservedTime. All brokers get 48/);

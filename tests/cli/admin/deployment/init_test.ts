@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { chmodSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { parse } from "yaml";
@@ -84,6 +84,78 @@ test(
     assert.deepEqual([...folder.files().keys()].filter((path) => !before.has(path)), [
       "secrets/10.0.0.4.server.key",
     ]);
+  }),
+);
+
+test(
+  "certificates take further names, and etcd listens on addresses that a cloud host has",
+  inFolder(async (folder) => {
+    await folder.init(...THREE);
+    folder.edit("certificateNames", ["mq.example.com", "192.0.2.1"]);
+    await folder.init();
+    const certificate = new X509Certificate(folder.read(`hosts/${HOSTS[0]}/config/server.pem`));
+    assert.ok(
+      certificate.checkHost("mq.example.com") && certificate.checkIP("192.0.2.1") &&
+        certificate.checkIP(HOSTS[0]),
+    );
+    assert.equal(await folder.init(), "Nothing changed.\n");
+    const etcd = parse(folder.read(`hosts/${HOSTS[0]}/config/etcd.yml`));
+    assert.deepEqual([etcd["listen-peer-urls"], etcd["advertise-client-urls"]], [
+      "https://0.0.0.0:9880",
+      "https://10.0.0.1:9879",
+    ]);
+  }),
+);
+
+test(
+  "the operator's own certificates are checked, and their authority admits no slave",
+  inFolder(async (folder) => {
+    await folder.init(...THREE);
+    const other = join(folder.home, "other");
+    await folder.ok("cluster", "init", other, ...THREE);
+    const certificates = {
+      caFile: join(other, "ca.pem"),
+      certFile: join(other, "hosts/{host}/config/server.pem"),
+      keyFile: join(other, "hosts/{host}/config/server.key"),
+    };
+    const ofFirstHost = (key: "certFile" | "keyFile") => ({
+      [key]: certificates[key].replace("{host}", HOSTS[0]),
+    });
+    const mistakes: [object, RegExp][] = [
+      [{ caFile: "secrets/etcd-ca.pem" }, /was not issued by an authority in caFile/],
+      [ofFirstHost("keyFile"), /is not the certificate of keyFile/],
+      [
+        { ...ofFirstHost("keyFile"), ...ofFirstHost("certFile") },
+        /of mq2\.example\.com does not name that host/,
+      ],
+    ];
+    for (const [mistake, error] of mistakes) {
+      folder.edit("certificates", { ...certificates, ...mistake });
+      assert.match(await folder.initFails(), error);
+    }
+    folder.edit("certificates", certificates);
+    await folder.init();
+    const settings = folder.settings(HOSTS[0], "broker-a");
+    const fileOf = (key: string) => folder.read(`hosts/${HOSTS[0]}/config/${basename(settings[key])}`);
+    const [own, authority] = [`hosts/${HOSTS[0]}/config/server.pem`, "ca.pem"].map((path) =>
+      readFileSync(join(other, path), "utf8")
+    );
+    assert.equal(fileOf("tls.server.certPath"), own);
+    assert.ok(fileOf("tls.client.trustCertPath").includes(authority));
+    assert.equal(settings["tls.client.verifyHostname"], "true");
+    assert.equal(fileOf("haTrustCertPath"), folder.read("secrets/ca.pem"));
+  }),
+);
+
+test(
+  "a log outside its store is named",
+  inFolder(async (folder) => {
+    const file = join(folder.home, "broker.conf");
+    writeFileSync(file, "brokerName=broker-a\nstorePathCommitLog=/fast/log\n");
+    assert.match(
+      await folder.init("--from", file, "--hosts", "a,b"),
+      /has its log in \/fast\/log \(storePathCommitLog\)/,
+    );
   }),
 );
 

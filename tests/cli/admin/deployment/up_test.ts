@@ -119,6 +119,6 @@ test(
     await folder.init("--hosts", "a,b,c");
     const { status, err } = await folder.run("cluster", "up", folder.path, "--local");
     assert.equal(status, 1);
-    assert.match(err, /etcd-server on Debian/);
+    assert.match(err, /etcd-server of Debian/);
   }),
 );

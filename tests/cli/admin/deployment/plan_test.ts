@@ -1,0 +1,281 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What the commands decide from the state of the hosts. */
+import assert from "node:assert/strict";
+import { cpSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { replaceFile } from "../../../../src/base/os/replace_file.ts";
+import { restoreTargets } from "../../../../src/cli/admin/deployment/backup.ts";
+import { describedIn } from "../../../../src/cli/admin/deployment/deployment.ts";
+import { folderFiles } from "../../../../src/cli/admin/deployment/fetch.ts";
+import { generate } from "../../../../src/cli/admin/deployment/generate.ts";
+import type { HostState, Survey } from "../../../../src/cli/admin/deployment/host_state.ts";
+import { planDeployment, type PlanOptions } from "../../../../src/cli/admin/deployment/plan.ts";
+import { planLines } from "../../../../src/cli/admin/deployment/plan_text.ts";
+import type { Program } from "../../../../src/cli/admin/deployment/programs.ts";
+import { removalOf } from "../../../../src/cli/admin/deployment/remove.ts";
+import {
+  folderRevision,
+  latestRevision,
+  noteRevisions,
+  requireCurrent,
+} from "../../../../src/cli/admin/deployment/revision.ts";
+import { serversOf, serversOn, titleOf } from "../../../../src/cli/admin/deployment/servers.ts";
+import { upgradeSteps } from "../../../../src/cli/admin/deployment/upgrade.ts";
+import { requireNoDowngrade } from "../../../../src/cli/admin/deployment/versions.ts";
+import { type Folder, inFolder } from "./folder.ts";
+
+const THREE = ["--hosts", "a,b,c"];
+const local = (name: Program["name"], version?: string): Program => (
+  { name, file: `/here/${name}`, digest: "local", path: `/usr/local/bin/${name}`, version }
+);
+const PROGRAMS = { rmq: local("rmq"), isRmqGiven: false, etcd: local("etcd", "3.7.0") };
+const rmqOf = (version: string) => ({ digest: version, build: { version, commit: undefined } });
+const etcdOf = (version: string, path = "/usr/bin/etcd") => ({ version, path, digest: version });
+
+const EMPTY: HostState = {
+  hasSystemd: true,
+  clockSkewMs: 0,
+  rmq: undefined,
+  etcd: undefined,
+  hasEtcdData: false,
+  lacksBackupLocation: false,
+  listeningPorts: [],
+  files: { config: new Map(), systemd: new Map() },
+  running: [],
+  starting: [],
+  withLog: [],
+  withIdentity: [],
+  withForeignStore: [],
+  withPartialStore: [],
+};
+
+/** The hosts as a deployment of the folder leaves them. Revision 0 is one by 0.2.0, which keeps no description. */
+async function deployed(folder: Folder, number = 1): Promise<Survey> {
+  await folder.init();
+  const { site, text } = describedIn(folder.path);
+  const { hostFiles } = await generate(site);
+  const { hosts } = site.description;
+  const revision = {
+    number,
+    digest: folderRevision(folder.path, text).digest,
+    time: "then",
+    hosts,
+    description: text,
+  };
+  if (number > 0) noteRevisions(folder.path, [revision]);
+  const states = hosts.map((host): [string, HostState] => {
+    const [config, systemd] = ["config", "systemd"].map((place) =>
+      new Map(
+        hostFiles.filter((one) => one.host === host && one.place === place).map((
+          one,
+        ) => [one.name, one.content]),
+      )
+    );
+    if (number > 0) config.set("deployed.json", JSON.stringify(revision));
+    const running = serversOn(site, host).map(({ name }) => name);
+    const brokers = running.filter((name) => name.startsWith("broker"));
+    const programs = { rmq: rmqOf("0.3.0"), etcd: etcdOf("3.4.23"), hasEtcdData: running.includes("etcd") };
+    return [host, {
+      ...EMPTY,
+      ...programs,
+      files: { config, systemd },
+      running,
+      withLog: brokers,
+      withIdentity: brokers,
+    }];
+  });
+  return { states: new Map(states), unreachable: new Map() };
+}
+
+/** @param changes by host; undefined for one that is down */
+function changed({ states }: Survey, changes: Record<string, Partial<HostState> | undefined>): Survey {
+  const down = Object.keys(changes).filter((host) => changes[host] === undefined);
+  return {
+    states: new Map(
+      [...states].filter(([host]) => !down.includes(host)).map((
+        [host, one],
+      ) => [host, { ...one, ...changes[host] }]),
+    ),
+    unreachable: new Map(down.map((host) => [host, `${host}: no route`])),
+  };
+}
+
+async function plan(folder: Folder, survey: Survey, options: Partial<PlanOptions> = {}) {
+  const { site } = describedIn(folder.path);
+  return planDeployment(site, await generate(site), survey, { programs: PROGRAMS, ...options });
+}
+
+const restartsOf = async (folder: Folder, survey: Survey) =>
+  (await plan(folder, survey)).hosts.flatMap(({ restarts }) => restarts).map(titleOf);
+
+function withCluster(
+  name: string,
+  run: (folder: Folder, survey: Survey) => Promise<void>,
+  options = THREE,
+): void {
+  test(
+    name,
+    inFolder(async (folder) => {
+      await folder.init(...options);
+      await run(folder, await deployed(folder));
+    }),
+  );
+}
+
+withCluster("the plan shows changed settings, but no secret", async (folder, survey) => {
+  assert.deepEqual(planLines(await plan(folder, survey), []), [
+    "a: up to date",
+    "b: up to date",
+    "c: up to date",
+  ]);
+  folder.edit("brokerSettings", {
+    fileReservedTime: 720,
+    shutdownForwardTime: 35_000,
+    objectStoreSecretKey: "hush",
+  });
+  assert.deepEqual(planLines(await plan(folder, survey), []).slice(0, 7), [
+    "a:",
+    "  change broker-a.properties",
+    "    - fileReservedTime=72",
+    "    + fileReservedTime=720",
+    "    - flushDiskType=ASYNC_FLUSH",
+    "    + objectStoreSecretKey=(secret)",
+    "  restart broker-a",
+  ]);
+});
+
+withCluster("an older copy of the folder is refused, and an edited one is not", async (folder) => {
+  const copy = join(folder.home, "copy");
+  cpSync(folder.path, copy, { recursive: true });
+  folder.edit("brokerSettings.fileReservedTime", 720);
+  const survey = await deployed(folder, 2);
+  const check = (path: string) => requireCurrent(survey, folderRevision(path, describedIn(path).text));
+  assert.throws(() => check(copy), /the hosts have revision 2/);
+  folder.edit("brokerSettings.fileReservedTime", 72);
+  check(folder.path);
+});
+
+withCluster("a new secret is refused, also by hosts that 0.2.0 deployed", async (folder) => {
+  const survey = await deployed(folder, 0);
+  for (const name of ["password.key", "inner.secret"]) {
+    const former = folder.read(`secrets/${name}`);
+    writeFileSync(join(folder.path, "secrets", name), crypto.randomUUID());
+    await assert.rejects(plan(folder, survey), new RegExp(`a: secrets/${name} is not the one`));
+    writeFileSync(join(folder.path, "secrets", name), former);
+  }
+  await plan(folder, survey);
+});
+
+withCluster(
+  "renewed certificates restart only the name servers, for their console",
+  async (folder, survey) => {
+    folder.edit("certificatesValidUntil", `${new Date().getFullYear() + 5}-01-31`);
+    assert.deepEqual(await restartsOf(folder, survey), ["namesrv on a", "namesrv on b", "namesrv on c"]);
+  },
+);
+
+withCluster("one host that is down is left out, and two are explained", async (folder, survey) => {
+  folder.edit("brokerSettings.fileReservedTime", 720);
+  assert.deepEqual(await restartsOf(folder, changed(survey, { a: undefined })), [
+    "broker-a on b",
+    "broker-a on c",
+  ]);
+  await assert.rejects(
+    plan(folder, changed(survey, { a: undefined, b: undefined })),
+    /broker-a keeps what is on c[^]*replace FOLDER a NEW b NEW --accept-loss/,
+  );
+  await assert.rejects(plan(folder, changed(survey, { a: undefined, b: EMPTY, c: EMPTY })), /a: no route/);
+});
+
+withCluster("a host that missed a rotation gets the secrets that the others have", async (folder, before) => {
+  writeFileSync(join(folder.path, "secrets/inner.secret"), crypto.randomUUID());
+  const survey = changed(await deployed(folder, 2), { a: before.states.get("a") });
+  assert.deepEqual(await restartsOf(folder, survey), ["namesrv on a", "broker-a on a"]);
+});
+
+withCluster("an empty host gets the cluster's versions, not this machine's", async (folder, survey) => {
+  const copiesTo = async (state: Partial<HostState>) =>
+    (await plan(folder, changed(survey, { c: { ...EMPTY, ...state } }))).hosts[2].programs
+      .map(({ name, host, version }) => `${name} ${version} from ${host}`);
+  for (const etcd of [undefined, etcdOf("3.7.0"), etcdOf("3.3.25")]) {
+    assert.deepEqual(await copiesTo({ etcd }), ["rmq 0.3.0 from a", "etcd 3.4.23 from a"]);
+  }
+  assert.deepEqual(await copiesTo({ etcd: etcdOf("3.4.30") }), ["rmq 0.3.0 from a"]);
+  await assert.rejects(copiesTo({ etcd: etcdOf("3.7.0", "/usr/local/bin/etcd") }), /the cluster needs 3\.4/);
+});
+
+withCluster("hosts with etcd 3.3 get this machine's, or advice that helps", async (folder, survey) => {
+  const old = { ...EMPTY, etcd: etcdOf("3.3.25") };
+  const hosts = changed(survey, { a: old, b: old, c: old });
+  assert.deepEqual((await plan(folder, hosts)).hosts[0].programs, [PROGRAMS.rmq, PROGRAMS.etcd]);
+  await assert.rejects(
+    plan(folder, hosts, { programs: { ...PROGRAMS, etcd: undefined } }),
+    /22\.04 is too old/,
+  );
+});
+
+withCluster("one empty member of etcd rejoins, and two need the operator's word", async (folder, survey) => {
+  const lost = { hasEtcdData: false, withLog: [], withIdentity: [], running: [] };
+  assert.deepEqual((await plan(folder, changed(survey, { b: lost }))).rejoins.map(titleOf), ["etcd on b"]);
+  const two = changed(survey, { a: lost, b: lost });
+  await assert.rejects(plan(folder, two), /no data on a and b[^]*keeps what is on c[^]*--accept-loss/);
+  const { rebuildsEtcd, laterStarts } = await plan(folder, two, { acceptsLoss: true });
+  assert.deepEqual([rebuildsEtcd, laterStarts.map(titleOf)], [true, ["broker-a on a", "broker-a on b"]]);
+});
+
+withCluster("a classic master without a log starts after its slave", async (folder, survey) => {
+  const hosts = changed(survey, { a: EMPTY, b: { ...EMPTY, withLog: ["broker-a"] } });
+  assert.deepEqual((await plan(folder, hosts)).laterStarts.map(titleOf), ["broker-a on a"]);
+}, ["--hosts", "a,b", "--layout", "2m-2s-sync"]);
+
+withCluster(
+  "a mixed cluster is named, upgraded where it is behind, and not downgraded",
+  async (folder, survey) => {
+    const mixed = changed(survey, { a: { rmq: rmqOf("0.1.0") }, b: { rmq: rmqOf("0.1.0") } });
+    assert.match((await plan(folder, mixed)).warnings[0], /0\.1\.0 on a, b; 0\.3\.0 on c/);
+    const { site } = describedIn(folder.path);
+    assert.deepEqual(upgradeSteps(site, mixed, serversOf(site), "0.3.0").map(({ host }) => host), ["b", "a"]);
+    assert.throws(() => requireNoDowngrade(mixed, rmqOf("0.2.0").build), /c has 0\.3\.0.*--allow-downgrade/);
+    requireNoDowngrade(mixed, rmqOf("0.3.0").build);
+  },
+);
+
+withCluster(
+  "a restore needs empty hosts, and goes on with the sets that it has not finished",
+  async (folder, survey) => {
+    const { site } = describedIn(folder.path);
+    assert.throws(() => restoreTargets(site, survey, false), /a has this cluster or its data/);
+    const begun = changed(survey, {
+      a: { ...EMPTY, withLog: ["broker-a"] },
+      b: { ...EMPTY, withLog: ["broker-b"], withPartialStore: ["broker-b"] },
+      c: EMPTY,
+    });
+    assert.deepEqual(restoreTargets(site, begun, true).map(({ name }) => name), ["broker-b", "broker-c"]);
+  },
+  [...THREE, "--brokers-per-host", "3"],
+);
+
+withCluster(
+  "a set leaves with the hosts that have nothing else, and a name server does not leave",
+  async (folder) => {
+    const { description } = describedIn(folder.path).site;
+    assert.deepEqual(removalOf(description, "broker-b", false).hosts, ["d"]);
+    assert.throws(() => removalOf(description, "a", false), /a has a name server/);
+    assert.throws(() => removalOf(description, "e", false), /has no host or set e/);
+  },
+  ["--hosts", "a,b,c,d"],
+);
+
+withCluster(
+  "a fetched folder changes nothing on the hosts, and says what new certificates need",
+  async (folder, survey) => {
+    rmSync(folder.path, { recursive: true });
+    const files = await folderFiles(describedIn(folder.path, latestRevision(survey)!.description), survey);
+    for (const [path, content] of files) replaceFile(path, content);
+    requireCurrent(survey, folderRevision(folder.path, folder.read("cluster.yml")));
+    assert.deepEqual((await plan(folder, survey)).hosts.flatMap(({ files }) => files), []);
+    folder.edit("certificateNames", ["mq.example.com"]);
+    await assert.rejects(plan(folder, survey), /ca\.key is missing.*rotate FOLDER authority/);
+  },
+);

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Rolling restarts and repairs, on a model of a cluster whose servers take a while to serve again. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Ailment } from "../../../../src/cli/admin/deployment/ailments.ts";
+import { descriptionOf } from "../../../../src/cli/admin/deployment/description.ts";
+import { RunningCluster } from "../../../../src/cli/admin/deployment/readiness.ts";
+import { Repairs } from "../../../../src/cli/admin/deployment/repairs.ts";
+import { Rollout } from "../../../../src/cli/admin/deployment/rollout.ts";
+import { type Server, serversOf, titleOf } from "../../../../src/cli/admin/deployment/servers.ts";
+import { hostsSite } from "../../../../src/cli/admin/deployment/site.ts";
+
+const hosts = ["a", "b", "c"];
+const site = hostsSite(
+  ".",
+  descriptionOf({
+    name: "prod",
+    layout: "failover",
+    hosts,
+    nameServers: hosts,
+    sets: [{ name: "broker-a", hosts, port: 10911, grpcPort: 8081, metricsPort: 5557 }],
+    certificatesValidUntil: "2100-01-01",
+  }, "the test"),
+);
+const servers = serversOf(site);
+const brokers = servers.filter(({ kind }) => kind === "broker");
+
+/** A restarted server ails at the first look, and serves at the second. */
+class Model extends RunningCluster {
+  readonly events: string[] = [];
+  readonly rollout: Rollout;
+  /** The server that does not start with its new files. */
+  failing: Server | undefined;
+  #master = "a";
+  #ailing: Server[] = [];
+  #hasLooked = false;
+
+  constructor() {
+    super(site, undefined as never, 60_000, new AbortController().signal);
+    const host = {
+      restart: async (server: Server) => this.#restart(server),
+      start: async (some: Server[]) => void this.events.push(...some.map((one) => `start ${titleOf(one)}`)),
+    };
+    const fleet = { host: () => host, out: { line: async () => {} }, pauseMs: 0, surroundings: {} };
+    this.rollout = new Rollout(this, fleet as never);
+  }
+
+  override async ailments(): Promise<Ailment[]> {
+    if (this.#hasLooked) this.#ailing = [];
+    this.#hasLooked = true;
+    return this.#ailing.map((server) => ({ server, reason: "it is catching up", isSilent: false }));
+  }
+
+  override async masterOf(): Promise<string> {
+    return this.#master;
+  }
+
+  override async steppedDownAgoMs(): Promise<undefined> {}
+
+  override async moveMaster(_: unknown, host: string): Promise<void> {
+    this.events.push(`elect ${host}${this.#meanwhile()}`);
+    this.#master = host;
+  }
+
+  #restart(server: Server): void {
+    this.events.push(`restart ${titleOf(server)}${this.#meanwhile()}`);
+    if (server === this.failing) throw new Error("it does not start");
+    this.#ailing.push(server);
+    this.#hasLooked = false;
+  }
+
+  #meanwhile(): string {
+    return this.#ailing.map((server) => ` while ${titleOf(server)} does not serve`).join("");
+  }
+}
+
+test("a rolling restart waits for each restarted server, and takes the master last", async () => {
+  const { rollout, events } = new Model();
+  await rollout.restart(servers);
+  await rollout.returnMasters();
+  assert.deepEqual(events, [
+    ...["etcd", "namesrv"].flatMap((name) => hosts.map((host) => `restart ${name} on ${host}`)),
+    "restart broker-a on b",
+    "restart broker-a on c",
+    "elect b",
+    "restart broker-a on a",
+    "elect a",
+  ]);
+});
+
+test("a server that fails with a change goes back, and no other one gets the change", async () => {
+  const model = new Model();
+  model.failing = brokers[1];
+  const note = (verb: string, server: Server) => void model.events.push(`${verb} ${server.host}`);
+  const restarting = model.rollout.restart(brokers, {
+    apply: async (server) => note("apply on", server),
+    async undo(server) {
+      note("undo on", server);
+      return [server];
+    },
+  });
+  await assert.rejects(restarting, /it does not start\nb has gone back/);
+  assert.deepEqual(model.events, ["apply on b", "restart broker-a on b", "undo on b", "start broker-a on b"]);
+});
+
+test("a server is repaired at once only if it certainly does not serve, and has had its time", () => {
+  const lasting = (ailing: Server[], isSilent: boolean, unproven: Server[] = []) => {
+    const repairs = new Repairs(servers, unproven, 10);
+    const ailments = ailing.map((server) => ({ server, reason: "", isSilent }));
+    assert.deepEqual(repairs.lasting(ailments, 0), []);
+    return repairs.lasting(ailments, 10);
+  };
+  assert.deepEqual(lasting(brokers, false), brokers);
+  assert.deepEqual(lasting([brokers[1]], true), [brokers[1]]);
+  // A wrong password or a firewall on the operator's side looks like this.
+  assert.deepEqual(lasting(brokers, true), []);
+  assert.deepEqual(lasting(brokers, true, brokers), brokers);
+});
