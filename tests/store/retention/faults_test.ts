@@ -103,11 +103,11 @@ test("a topic that gets its retention during a copy is part of it", () =>
     const late = await site.send(store, "Late", "late", 5);
     const { rules } = store.retention;
     // The copy asks once for each topic.
-    const msOf = (topic: string) => {
+    const keptMsOf = (topic: string) => {
       if (topic === "Filler") retentions.set("Late", YEAR_MS);
-      return rules.msOf(topic);
+      return rules.keptMsOf(topic);
     };
-    store.retention.rules = { ...rules, msOf };
+    store.retention.rules = { ...rules, keptMsOf };
     await site.expire(store);
     assert.deepEqual(await consume(store, "Late"), late);
   }));
