@@ -12,7 +12,7 @@ import type { Sight } from "../protocol/sight.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { VERSION_NAMES } from "./counts.ts";
 import type { Feed } from "./delivery/feed.ts";
-import { listedOffsets } from "./delivery/unread.ts";
+import { backlogOffsets } from "./delivery/unread.ts";
 import type { Session } from "./sessions/session.ts";
 import type { State } from "./state.ts";
 import { kicked } from "./wire/reasons.ts";
@@ -82,7 +82,7 @@ export async function countBacklog(
 ): Promise<number | null> {
   let { count, listedFrom } = feed.unread;
   if (listedFrom !== undefined && clock.monotonicMs() >= endMs) return null;
-  for await (const offsets of listedOffsets(backlog, feed)) {
+  for await (const offsets of backlogOffsets(backlog, feed)) {
     if (clock.monotonicMs() >= endMs) return null;
     count += offsets.length;
     if (slices.isOver) await slices.pause();

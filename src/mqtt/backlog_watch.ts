@@ -7,11 +7,11 @@ import { eachSliced, Slices } from "../base/loop/slices.ts";
 import { type BacklogLimits, mqttGroupOf, type SubscriberBacklog } from "../protocol/mqtt_groups.ts";
 import { originalOf } from "./cluster/copies.ts";
 import type { Feed } from "./delivery/feed.ts";
-import { firstInMemory, listedOffsets, mayLag } from "./delivery/unread.ts";
-import { mayFollow } from "./permissions.ts";
+import { backlogOffsets, firstInMemory, mayLag } from "./delivery/unread.ts";
+import { mayReadNewMessages } from "./permissions.ts";
 import type { State } from "./state.ts";
 
-/** Of each kind. It bounds the findings and the series of metrics. */
+/** The limit for each kind of suspect, which bounds the findings and the series of metrics. */
 const MAX_SUSPECTS = 100;
 const LOOK_READ_MS = 100;
 
@@ -19,11 +19,11 @@ interface Suspect extends Pick<SubscriberBacklog, "isShared" | "isConnected"> {
   readonly feed: Feed;
 }
 
-interface Seen {
+interface FeedProgress {
   readonly position: number;
-  /** By the monotonic clock. */
+  /** When the position last moved, by the monotonic clock. */
   readonly movedMs: number;
-  /** Kept, because reading it may need the disk. */
+  /** The first unfinished message. It is cached, because reading it may need the disk. */
   first?: { readonly offset: number; readonly topic: string; readonly storedMs: number };
   /** The filter's `matchedEnd` when the backlog turned out to be empty. */
   emptyAt?: number;
@@ -31,7 +31,7 @@ interface Seen {
 
 export class BacklogWatch {
   readonly #state: State;
-  readonly #seen = new WeakMap<Feed, Seen>();
+  readonly #seen = new WeakMap<Feed, FeedProgress>();
 
   constructor(state: State) {
     this.#state = state;
@@ -82,8 +82,10 @@ export class BacklogWatch {
   }
 
   /** @returns undefined if the feed has no backlog, or one that is reported as unreadable */
-  #note(feed: Feed): Seen | undefined {
-    if (!mayLag(feed) || !mayFollow(this.#state, feed.filter.namedTopic)) return void this.#seen.delete(feed);
+  #note(feed: Feed): FeedProgress | undefined {
+    if (!mayLag(feed) || !mayReadNewMessages(this.#state, feed.filter.namedTopic)) {
+      return void this.#seen.delete(feed);
+    }
     const { clock, pauses } = this.#state;
     const { position, filter, reader } = feed;
     const last = this.#seen.get(feed);
@@ -102,7 +104,7 @@ export class BacklogWatch {
     const { matchedEnd } = feed.filter;
     let firstOffset = firstInMemory(feed);
     let lag = feed.offsetsInMemory().toArray().length;
-    for await (const listed of listedOffsets(backlog, feed)) {
+    for await (const listed of backlogOffsets(backlog, feed)) {
       const offsets = listed.filter((offset) => offset >= store.minPhysicalOffset);
       firstOffset ??= offsets[0];
       lag += offsets.length;

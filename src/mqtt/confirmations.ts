@@ -5,7 +5,7 @@
  */
 import type { Broker } from "./broker_view.ts";
 
-export interface Unconfirmed {
+export interface DurabilityWaiter {
   /** False once the client has gone. */
   readonly isWanted: boolean;
   confirm(): void;
@@ -14,19 +14,19 @@ export interface Unconfirmed {
 
 export class Confirmations {
   readonly #broker: Pick<Broker, "store" | "durability">;
-  #overdue: Unconfirmed[] = [];
+  #overdue: DurabilityWaiter[] = [];
 
   constructor(broker: Pick<Broker, "store" | "durability">) {
     this.#broker = broker;
   }
 
   /** Waits for everything that is appended so far. */
-  add(waiter: Unconfirmed): void {
+  add(waiter: DurabilityWaiter): void {
     const { store, durability } = this.#broker;
     durability.when(store.maxPhysicalOffset, true, (outcome) => this.settle(waiter, outcome));
   }
 
-  settle(waiter: Unconfirmed, outcome: string | Error): void {
+  settle(waiter: DurabilityWaiter, outcome: string | Error): void {
     if (outcome === "STORED") waiter.confirm();
     else if (typeof outcome === "string") this.#overdue.push(waiter);
     else waiter.fail(outcome);

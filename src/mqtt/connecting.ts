@@ -4,12 +4,12 @@ import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { ASSIGNED_ID_PREFIX } from "./cluster/known_clients.ts";
 import { isStandIn, STAND_IN_PREFIX } from "./cluster/membership.ts";
-import type { Guest } from "./cluster/questions.ts";
+import type { ForwardedClient } from "./cluster/questions.ts";
 import { MAX_TOPIC_ALIASES, Outbox } from "./delivery/outbox.ts";
 import { Inbox, type InboxConnection } from "./inbox.ts";
 import { draftOf } from "./messages/publisher.ts";
 import { isStorable, requireTopic } from "./messages/topics.ts";
-import { FormerRights, quotaError, Rights } from "./rights.ts";
+import { PreauthenticatedRights, quotaError, Rights } from "./rights.ts";
 import { willRowOf } from "./sessions/wills.ts";
 import type { State } from "./state.ts";
 import type { Reply, Subscriber } from "./subscribing.ts";
@@ -19,10 +19,10 @@ import { MqttError } from "./wire/reasons.ts";
 const MAX_NAME_BYTES = 1024;
 
 /** A connection with its session. */
-export interface Connected extends Subscriber {
+export interface ConnectedClient extends Subscriber {
   readonly inbox: Inbox;
   readonly outbox: Outbox;
-  /** As the client was told. */
+  /** The limit that the CONNACK has stated. */
   readonly maxPacketBytes: number;
 }
 
@@ -37,7 +37,8 @@ export function mayBeElsewhere(state: State, { remote, version }: InboxConnectio
   const clientId = clientIdOf(given, version);
   new Rights(state, remote, given).requireUser();
   // Opening the session would publish its will, which is wrong if the client has connected elsewhere since.
-  return !state.homes.isHere(`session ${clientId}`) || state.sessions.table.get(clientId)?.will !== undefined;
+  return !state.owners.isHere(`session ${clientId}`) ||
+    state.sessions.table.get(clientId)?.will !== undefined;
 }
 
 /** @param member whom the session stands for @throws MqttError */
@@ -46,8 +47,8 @@ export function connect(
   admission: Admission,
   connection: InboxConnection,
   given: Connect,
-  member?: Guest["member"],
-): { connected: Connected; reply: Reply } {
+  member?: ForwardedClient["member"],
+): { connected: ConnectedClient; reply: Reply } {
   const { version, output, remote } = connection;
   const settings = state.settings();
   const { will, username, password, isCleanStart, maxPacketBytes, maxTopicAlias } = given;
@@ -57,7 +58,7 @@ export function connect(
   }
   const rights = member === undefined
     ? new Rights(state, remote, { clientId, username, password })
-    : new FormerRights(state, remote, { ...member, password });
+    : new PreauthenticatedRights(state, remote, { ...member, password });
   rights.requireUser();
   state.restoration.restore(clientId);
   const replaced = state.sessions.table.get(clientId)?.client;
@@ -89,7 +90,7 @@ export function connect(
   session.source = remote;
   for (const subscription of session.subscriptions.values()) {
     outbox.add(subscription);
-    // Only now: a session that is no longer kept still gets what it has collected.
+    // This follows the attachment, so a session that is no longer kept still gets what it has collected.
     subscription.update();
   }
   session.memberships?.forEach((membership) => session.attach(membership, false));

@@ -6,20 +6,20 @@ import { getLogger } from "@logtape/logtape";
 import { BufferUsage } from "../base/memory/client_buffers.ts";
 import { garbage } from "../base/memory/garbage.ts";
 import { messageOf } from "../base/message_of.ts";
-import type { Connected as Listed } from "../remoting/connected.ts";
+import type { Connected } from "../remoting/connected.ts";
 import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
 import { formatAddress, type HostAddress } from "../remoting/connection.ts";
 import { hostAddress } from "../remoting/host_address.ts";
 import type { Peer } from "./cluster/peer.ts";
-import type { Guest } from "./cluster/questions.ts";
+import type { ForwardedClient } from "./cluster/questions.ts";
 import { Relay } from "./cluster/relay.ts";
 import { TICKET_PACKET } from "./cluster/tickets.ts";
-import { type Admission, connect, type Connected, mayBeElsewhere } from "./connecting.ts";
+import { type Admission, connect, type ConnectedClient, mayBeElsewhere } from "./connecting.ts";
 import { VERSION_NAMES } from "./counts.ts";
 import type { InboxConnection } from "./inbox.ts";
 import { NotAuthenticated } from "./rights.ts";
 import type { State } from "./state.ts";
-import { type Joining, type Reply, subscribe, unsubscribe } from "./subscribing.ts";
+import { type PendingReply, type Reply, subscribe, unsubscribe } from "./subscribing.ts";
 import { type Connect, readConnect, versionOf } from "./wire/connect.ts";
 import { connackRefusal, disconnect, readDisconnect } from "./wire/control.ts";
 import {
@@ -53,12 +53,12 @@ const PINGRESP = 0xd0;
 export interface ConnectionHost extends Admission {
   readonly state: State;
   /** Accounts for the memory of incomplete CONNECT packets. @throws MqttError if it is too much */
-  holdForStranger(moreBytes: number, totalBytes: number): void;
+  holdBeforeConnect(moreBytes: number, totalBytes: number): void;
   onClosed(connection: MqttConnection): void;
 }
 
 export class MqttConnection implements InboxConnection {
-  /** Of the client, also if another master relays it. */
+  /** The client's address, also if another master relays it. */
   remote: HostAddress;
   isSecure: boolean;
   readonly connectedMs: number;
@@ -70,9 +70,9 @@ export class MqttConnection implements InboxConnection {
   readonly #socket: Socket;
   readonly #framer = new Framer();
   #webSocket: WebSocketStream | null | undefined;
-  #connected: Connected | undefined;
+  #connected: ConnectedClient | undefined;
   /** Set if another master has opened the connection. */
-  #guest: Guest | undefined;
+  #guest: ForwardedClient | undefined;
   /** Set if another master has the session. */
   #relay: Relay | undefined;
   #hasConnack = false;
@@ -81,7 +81,7 @@ export class MqttConnection implements InboxConnection {
   /** Calls of `pause` that have not ended. */
   #pauseCount = 0;
   #isReading = false;
-  /** Its time slice has ended. */
+  /** Whether the connection waits for its next time slice. */
   #isResting = false;
   #isPaused = false;
   /** The peer has gone, but its last packets may still be unread. */
@@ -114,7 +114,7 @@ export class MqttConnection implements InboxConnection {
   }
 
   /** MQTT names no library, so the protocol's version stands for it. */
-  listed(): Listed {
+  listed(): Connected {
     const session = this.#connected?.session;
     return {
       protocol: "mqtt",
@@ -217,7 +217,7 @@ export class MqttConnection implements InboxConnection {
     let endMs: number | undefined;
     for (let count = 1; this.isOpen && !this.#isStalled; count++) {
       if (!this.#framer.next(this.#maxPacketBytes)) return;
-      // Anew, because this client completes its packets.
+      // A client that completes a packet does not count as holding its buffer since earlier.
       if (count === 1) this.#packets?.set(0);
       const isLong = this.#framer.end - this.#framer.start > LONG_PACKET_BYTES;
       if (this.#connected !== undefined) this.#onPacket(this.#connected);
@@ -256,7 +256,7 @@ export class MqttConnection implements InboxConnection {
     const strangerBytes = this.#isStranger && !this.#isResting ? bytes : 0;
     const moreBytes = strangerBytes - this.#strangerBytes;
     this.#strangerBytes = strangerBytes;
-    if (moreBytes !== 0) this.#host.holdForStranger(moreBytes, bytes);
+    if (moreBytes !== 0) this.#host.holdBeforeConnect(moreBytes, bytes);
   }
 
   #onConnect(): void {
@@ -284,30 +284,30 @@ export class MqttConnection implements InboxConnection {
   }
 
   async #findSession(packet: Frame): Promise<void> {
-    const { homes, tickets } = this.#host.state;
+    const { owners, tickets } = this.#host.state;
     const given = readConnect(packet, this.version);
-    let home: Peer | undefined;
-    await homes.find(`session ${given.clientId}`, (found) => {
-      ({ home } = found);
+    let owner: Peer | undefined;
+    await owners.find(`session ${given.clientId}`, (found) => {
+      ({ owner } = found);
       // A master that was frozen finds the CONNECTs of clients that have given up, and may be elsewhere by now.
       if (this.#hasEnded && !this.#framer.hasMore) this.close();
-      if (home !== undefined || !this.isOpen || this.#isStopping) return;
+      if (owner !== undefined || !this.isOpen || this.#isStopping) return;
       if (found.awaited === undefined || given.isCleanStart) return this.#open(given);
       this.#turnAway(`${found.awaited.name} may have its session, and is absent (mqttMasterWaitSeconds)`);
     });
-    if (home === undefined || !this.isOpen) return;
+    if (owner === undefined || !this.isOpen) return;
     const { remote: { host, port }, isSecure } = this;
     try {
-      const socket = await tickets.visit(home, { host, port, isSecure });
+      const socket = await tickets.connectTo(owner, { host, port, isSecure });
       if (!this.isOpen) return void socket.destroy();
       this.#relay = new Relay(this, socket);
       this.#relay.send(packet);
     } catch (error) {
-      this.#turnAway(`${home.name} has its session, and can't be reached: ${messageOf(error)}`);
+      this.#turnAway(`${owner.name} has its session, and can't be reached: ${messageOf(error)}`);
     }
   }
 
-  /** Without a CONNACK, after which several clients would not try again. */
+  /** Closes without a CONNACK, because several clients don't try again after a refusal. */
   #turnAway(problem: string): void {
     const error = new MqttError("server_unavailable", problem);
     this.#host.state.counts.refuse(`closed the connection of ${this.name}`, error);
@@ -322,13 +322,13 @@ export class MqttConnection implements InboxConnection {
     state.counts.connections[this.version]++;
     state.quotas.hold(this.user, "connections", 1);
     this.#reply(connected, reply);
-    // Otherwise a client that connects for each message would never wait.
+    // The quota delays a CONNECT too, or a client that connects for each message would never wait.
     const meter = state.quotas.meter("send", this.user, "");
     const waitMs = meter?.waitMs ?? 0;
     if (waitMs > 0) state.quotas.delay(meter!, waitMs, this.pause(), this);
   }
 
-  #onPacket(connected: Connected): void {
+  #onPacket(connected: ConnectedClient): void {
     const framer = this.#framer;
     if (this.version === 3) clearDuplicateFlag(framer);
     const first = framer.bytes[framer.start];
@@ -362,7 +362,7 @@ export class MqttConnection implements InboxConnection {
   }
 
   /** A subscription gets the retained messages that any master has acknowledged before it, and no other old one. */
-  #onSubscribe(connected: Connected): void {
+  #onSubscribe(connected: ConnectedClient): void {
     const { peers } = connected.state;
     if (peers.isAlone) return this.#reply(connected, subscribe(connected, this.#framer));
     const packet = copyOf(this.#framer);
@@ -373,7 +373,7 @@ export class MqttConnection implements InboxConnection {
     );
   }
 
-  #onDisconnect({ state, session }: Connected): void {
+  #onDisconnect({ state, session }: ConnectedClient): void {
     const { keepsWill, sessionExpirySeconds } = readDisconnect(this.#framer, this.version);
     if (sessionExpirySeconds !== undefined) {
       if (sessionExpirySeconds > 0 && !session.isKept) {
@@ -388,7 +388,7 @@ export class MqttConnection implements InboxConnection {
     this.close();
   }
 
-  #reply(connected: Connected, reply: Reply | Joining): void {
+  #reply(connected: ConnectedClient, reply: Reply | PendingReply): void {
     const { outbox } = connected;
     if ("joined" in reply) {
       outbox.hold();

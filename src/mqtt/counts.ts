@@ -13,9 +13,9 @@ const MAX_LINE_LENGTH = 1000;
 export const VERSION_NAMES: Readonly<Record<number, string>> = { 3: "3.1", 4: "3.1.1", 5: "5" };
 
 export class Counts {
-  /** By protocol level. */
+  /** The open connections, by protocol level. */
   readonly connections: Record<number, number> = { 3: 0, 4: 0, 5: 0 };
-  /** By QoS. */
+  /** The messages by QoS. */
   readonly received = [0, 0, 0];
   readonly sent = [0, 0, 0];
   readonly payloadBytes = { in: 0, out: 0 };
@@ -35,7 +35,7 @@ export class Counts {
     this.#clock = clock;
   }
 
-  /** Also logs it, because MQTT 3 tells the client no reason. @param what the subject of the log line */
+  /** Counts and logs a refusal, because MQTT 3 tells the client no reason. @param what the subject of the log line */
   refuse(what: string, { reason, message }: MqttError): void {
     this.refusals[reason] = (this.refusals[reason] ?? 0) + 1;
     const nowMs = this.#clock.monotonicMs();

@@ -15,10 +15,10 @@ import { matchesFilter } from "./messages/topics.ts";
 import type { Session } from "./sessions/session.ts";
 import type { State } from "./state.ts";
 
-/** Of shares, and of sessions. */
+/** The limit for shares, and again for sessions. */
 const MAX_LISTED = 100;
 
-/** All that a client id or share name stands for. */
+/** The session, shares, feeds and members that have a client id or share name. */
 export function readersOf({ sessions, shares: all }: State, name: string) {
   const session = sessions.table.get(name);
   const shares = [...all.values()].filter((share) => share.name === name);
@@ -32,8 +32,8 @@ export function readersOf({ sessions, shares: all }: State, name: string) {
   return { session, shares, feeds, members };
 }
 
-/** Of the shares, and of the connected sessions that are paused or have not acknowledged a message for long. */
-export async function notableStatuses(state: State): Promise<BrokerGroupStatus[]> {
+/** The statuses of the shares, and of the connected sessions that are paused or have long held a message. */
+export async function statusesToReport(state: State): Promise<BrokerGroupStatus[]> {
   const { clock, sessions, shares, pauses } = state;
   const names = new Set(shares.values().take(MAX_LISTED).map(({ name }) => name));
   const limit = names.size + MAX_LISTED;
@@ -66,7 +66,7 @@ export async function statusesOf(
   const endMs = clock.monotonicMs() + countMs;
   let ready = 0;
   for (const feed of feeds) {
-    // One more than is known, if counting takes too long.
+    // If counting takes too long, the backlog counts as one more than is known.
     ready += await countBacklog(state, feed, slices, endMs) ?? feed.unread.count + 1;
   }
   const retrying = shares.reduce((sum, { returned }) => sum + returned.size, 0);
@@ -88,7 +88,7 @@ export async function statusesOf(
   }];
 }
 
-/** Without retained messages, which are in no queue. */
+/** A session's unacknowledged messages from these feeds, except retained ones, which are in no queue. */
 export function deliveriesOf({ inFlight }: Session, feeds: ReadonlySet<Feed>): Delivery[] {
   return [...inFlight?.values() ?? []].filter(({ subscriptions, retained }) =>
     retained === undefined && subscriptions.some(({ feed }) => feeds.has(feed))
@@ -117,7 +117,7 @@ async function headOf(
   };
 }
 
-/** For the sessions and shares whose filters match the message. One more than can be listed means "and others". */
+/** The fate of a message for each matching session and share. One more than can be listed means "and others". */
 export async function fatesOf(state: State, physicalOffset: number): Promise<GroupFate[]> {
   const { store, mapping, filters, sessions, clock, isSystemTopic } = state;
   const record = store.readMessage(physicalOffset);

@@ -5,7 +5,7 @@ import { crc32 } from "node:zlib";
 
 const HASH_BYTES = 4;
 
-/** Part of the stored format, and of the protocol between masters. */
+/** The hash function is part of the stored format, and of the protocol between masters. */
 export function hashOf(text: string): number {
   return crc32(text) | 0;
 }

@@ -4,9 +4,9 @@ import { crc32 } from "node:zlib";
 import type { SendCall, SendResult } from "../broker/operations.ts";
 import { propertyItem } from "../protocol/message/properties.ts";
 import { MqttProperty } from "../protocol/message/reserved_properties.ts";
-import type { Unconfirmed } from "./confirmations.ts";
+import type { DurabilityWaiter } from "./confirmations.ts";
 import { MAX_TOPIC_ALIASES } from "./delivery/outbox.ts";
-import { asMqttError, type Draft, Drafts, retainedRowOf, store } from "./messages/publisher.ts";
+import { asMqttError, type Draft, Drafts, retainedRowOf, storeDraft } from "./messages/publisher.ts";
 import { requireTopic } from "./messages/topics.ts";
 import { NotAuthenticated, type Rights } from "./rights.ts";
 import type { Client, Session } from "./sessions/session.ts";
@@ -19,7 +19,7 @@ import { MqttError, protocolError, Reason } from "./wire/reasons.ts";
 export interface InboxConnection extends Client {
   readonly output: Output;
   readonly isOpen: boolean;
-  /** For log lines. */
+  /** The client's name in log lines. */
   readonly name: string;
   /** Continues to read packets. */
   resume(): void;
@@ -122,10 +122,10 @@ export class Inbox {
     const row = draft.retain ? retainedRowOf(this.state, draft, this.connection.user) : undefined;
     throwIf(row && retained.refusalOf(row));
     if (row !== undefined) answer.awaitedCount++;
-    if (publish.qos < 2 || this.#holdPacketId(draft, answer)) store(this.state, draft, answer);
+    if (publish.qos < 2 || this.#holdPacketId(draft, answer)) storeDraft(this.state, draft, answer);
     else confirmations.add(answer);
     if (row === undefined || answer.error !== undefined) return;
-    // Also for a duplicate: a crash may have separated the first copy from this record.
+    // A duplicate is retained too: a crash may have separated the first copy from this record.
     throwIf(retained.set(row));
     if (publish.qos > 0) confirmations.add(answer);
   }
@@ -210,7 +210,7 @@ export class Inbox {
   }
 }
 
-class Answer implements SendCall, Unconfirmed {
+class Answer implements SendCall, DurabilityWaiter {
   next: Answer | undefined = undefined;
   /** The confirmations that are still missing. */
   awaitedCount = 1;

@@ -7,10 +7,10 @@ import { eachSliced, Slices } from "../base/loop/slices.ts";
 import { ALL_MQTT_SESSIONS, mqttGroupOf, type SubscriberLoss } from "../protocol/mqtt_groups.ts";
 import type { Feed } from "./delivery/feed.ts";
 import type { Filter } from "./delivery/filters.ts";
-import { listedOffsetsFrom, mayLag } from "./delivery/unread.ts";
+import { backlogOffsetsFrom, mayLag } from "./delivery/unread.ts";
 import type { State } from "./state.ts";
 
-/** Divided among the backlogs. Each gets at least one read, which finds its oldest messages. */
+/** The time that all backlogs share. Each gets at least one read, which finds its oldest messages. */
 const READ_MS = 1000;
 /** After this long, the remaining backlogs are left out. */
 const MAX_READ_MS = 3000;
@@ -96,7 +96,7 @@ async function countListed({ clock, backlog }: State, backlogs: readonly [Tally,
     const endMs = clock.monotonicMs() + READ_MS / backlogs.length;
     const [{ feed, from }] = readers;
     let readerCount = 0;
-    for await (const offsets of listedOffsetsFrom(backlog, feed.filter, from)) {
+    for await (const offsets of backlogOffsetsFrom(backlog, feed.filter, from)) {
       for (const offset of offsets) {
         while (readerCount < readers.length && readers[readerCount].from <= offset) readerCount++;
         tally.add(offset, feed, readerCount);

@@ -21,7 +21,7 @@ export function mayRead(
 }
 
 /** Like `mayRead`, for the topic in which a filter's new messages are: the default topic, if it has none of its own. */
-export function mayFollow(source: PermissionSource, namedTopic: string | undefined): boolean {
+export function mayReadNewMessages(source: PermissionSource, namedTopic: string | undefined): boolean {
   const isMissing = namedTopic !== undefined && source.topics.get(namedTopic) === undefined;
   return mayRead(source, namedTopic) && (!isMissing || mayRead(source, source.settings().mqttDefaultTopic));
 }

@@ -57,7 +57,7 @@ export class Rights implements Caller {
     return isRight;
   }
 
-  /** The user of its quotas, after a check. */
+  /** The user whose quotas apply, once a check has proven the password. */
   get provenUser(): string | undefined {
     return this.#provenSecret === undefined ? undefined : this.username;
   }
@@ -118,8 +118,8 @@ export class Rights implements Caller {
   }
 }
 
-/** For a will, and for a member of a share on another master. The password was checked at the CONNECT. */
-export class FormerRights extends Rights {
+/** The rights of a user whose password was checked earlier: for a will, or a member on another master. */
+export class PreauthenticatedRights extends Rights {
   override isSignedWith(): boolean {
     return true;
   }
@@ -134,7 +134,7 @@ export function isEnforcing({ access, settings }: Pick<Broker, "access" | "setti
   return access.isEnabled && !settings().accessDryRun;
 }
 
-/** For a refusal of `Quotas`. */
+/** Turns a refusal of `Quotas` into an MQTT error. */
 export function quotaError(refusal: Error | undefined): MqttError | undefined {
   return refusal && new MqttError("quota_exceeded", refusal.message);
 }

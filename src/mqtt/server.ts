@@ -28,7 +28,7 @@ const KEEP_ALIVE_MS = 120_000;
 const SILENT_TIMEOUT_MS = 10_000;
 const RETRY_MS = 10_000;
 
-export async function listenMqtt(broker: Operations, wantedPort: number, door: PeerRequestHandler) {
+export async function listenMqtt(broker: Operations, wantedPort: number, peerRequests: PeerRequestHandler) {
   const { clock, store } = broker;
   const { advertisedHost } = broker.settings();
   const counts = new Counts(clock);
@@ -77,16 +77,16 @@ export async function listenMqtt(broker: Operations, wantedPort: number, door: P
   const { port } = server;
   const address = formatAddress({ host: advertisedHost, port });
 
-  door.host = { address, state: async () => (await load()).state };
+  peerRequests.host = { address, state: async () => (await load()).state };
 
   /** A server that no client has used stays unloaded. */
   async function inquire(code: number, { consumerGroup, physicalOffset }: Fields): Promise<object[]> {
     if (loading === undefined && store.maxOffset(STATE_TOPIC, 0) <= 0) return [];
-    const [{ state }, { fatesOf, notableStatuses, statusesOf }] = await Promise.all([
+    const [{ state }, { fatesOf, statusesToReport, statusesOf }] = await Promise.all([
       load(),
       import("./diagnostics.ts"),
     ]);
-    if (code === RequestCode.GET_GROUP_STATUS && !consumerGroup) return await notableStatuses(state);
+    if (code === RequestCode.GET_GROUP_STATUS && !consumerGroup) return await statusesToReport(state);
     await state.restored;
     return code === RequestCode.GET_GROUP_STATUS
       ? await statusesOf(state, consumerGroup)
@@ -135,7 +135,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, door: P
     return { found: await kick(state, kickRequest.decode(fields)) };
   }
 
-  /** Without those that an operator has paused. */
+  /** Counts the subscriptions that wait for read permission, but not those that an operator has paused. */
   function pausedSubscriptions(): number {
     const { paused = [], pauses } = service?.state ?? {};
     return [...paused].filter(({ reader }) => !pauses!.has(reader.name)).length;

@@ -30,7 +30,7 @@ export class Service implements ConnectionHost {
   readonly #connections = new Set<MqttConnection>();
   readonly #timer: Timer;
   #tickCount = 0;
-  /** In the current second. */
+  /** The CONNECTs in the current second. */
   #connectCount = 0;
   #strangersBytes = 0;
   #fencedSeconds = 0;
@@ -72,7 +72,7 @@ export class Service implements ConnectionHost {
     }
   }
 
-  holdForStranger(moreBytes: number, totalBytes: number): void {
+  holdBeforeConnect(moreBytes: number, totalBytes: number): void {
     this.#strangersBytes += moreBytes;
     if (moreBytes > 0 && totalBytes > SMALL_HOLD_BYTES && this.#strangersBytes > MAX_STRANGERS_BYTES) {
       throw new MqttError("server_busy", "the incomplete CONNECT packets of all clients use too much memory");

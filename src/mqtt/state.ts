@@ -18,15 +18,15 @@ import type { Feed } from "./delivery/feed.ts";
 import { Filters } from "./delivery/filters.ts";
 import { Handshakes } from "./delivery/handshakes.ts";
 import { LargeFilters } from "./delivery/large_filters.ts";
-import { Pauses } from "./delivery/pauses.ts";
+import { PausedReaders } from "./delivery/pauses.ts";
 import { Payloads } from "./delivery/payloads.ts";
 import { Router } from "./delivery/router.ts";
 import type { Share } from "./delivery/subscription.ts";
-import { Placement } from "./messages/placement.ts";
+import { TopicPlacement } from "./messages/placement.ts";
 import { Retained, type RetainedRow } from "./messages/retained.ts";
 import { TopicMapping } from "./messages/topics.ts";
 import type { Change, WillRow } from "./sessions/changes.ts";
-import { Journal, type Recovered } from "./sessions/journal.ts";
+import { Journal, type RecoveredJournal } from "./sessions/journal.ts";
 import { sendLateRetained } from "./sessions/late_retained.ts";
 import { readJournal } from "./sessions/read_journal.ts";
 import { Restoration } from "./sessions/restoration.ts";
@@ -64,17 +64,17 @@ export class State implements Broker {
   readonly moved = new Set<Feed>();
   readonly paused = new Set<Feed>();
   readonly handshakes: Handshakes = new Handshakes(this);
-  readonly pauses: Pauses;
+  readonly pauses: PausedReaders;
   readonly backlog: Backlog;
   readonly router: Router;
   readonly retained: Retained;
-  readonly placement: Placement;
+  readonly placement: TopicPlacement;
   readonly journal: Journal;
   readonly sessions: Sessions;
   readonly confirmations: Confirmations;
   readonly restoration: Restoration;
   readonly peers: Peers;
-  readonly homes: SessionOwners = new SessionOwners(this);
+  readonly owners: SessionOwners = new SessionOwners(this);
   readonly shareMoves: ShareMoves = new ShareMoves(this);
   readonly willChecks: WillChecks = new WillChecks(this);
   readonly ownFilters: OwnFilters = new OwnFilters(this);
@@ -100,7 +100,7 @@ export class State implements Broker {
     return state;
   }
 
-  private constructor(broker: Broker, counts: Counts, recovered: Recovered) {
+  private constructor(broker: Broker, counts: Counts, recovered: RecoveredJournal) {
     ({ settings: this.settings, clock: this.clock, storeHost: this.storeHost, store: this.store } = broker);
     ({ durability: this.durability, fastSend: this.fastSend, topics: this.topics, access: this.access } =
       broker);
@@ -111,7 +111,7 @@ export class State implements Broker {
     this.isSystemTopic = broker.isSystemTopic;
     this.deletedTopics = broker.deletedTopics;
     this.groupTable = broker.groupTable;
-    this.pauses = new Pauses(broker.groupTable);
+    this.pauses = new PausedReaders(broker.groupTable);
     this.counts = counts;
     this.mapping = new TopicMapping(
       broker.settings().mqttDefaultTopic,
@@ -122,7 +122,7 @@ export class State implements Broker {
     this.backlog = new Backlog(broker);
     this.router = new Router(broker, this.filters, this.backlog, this.mapping);
     this.retained = new Retained(this);
-    this.placement = new Placement(this, recovered.replay.createdTopics);
+    this.placement = new TopicPlacement(this, recovered.replay.createdTopics);
     this.confirmations = new Confirmations(broker);
     this.journal = new Journal(broker, {
       changes: (clientIds) => this.#changes(clientIds),

@@ -31,12 +31,12 @@ export interface Reply {
 }
 
 /** The reply waits for the other masters that have the shares. */
-export interface Joining {
+export interface PendingReply {
   readonly joined: Promise<Reply>;
 }
 
 /** @throws MqttError if the connection must end */
-export function subscribe(subscriber: Subscriber, frame: Frame): Reply | Joining {
+export function subscribe(subscriber: Subscriber, frame: Frame): Reply | PendingReply {
   const { state, session, connection: { version } } = subscriber;
   const { packetId, wanted } = readSubscribe(frame, version);
   if (wanted.some(({ filter, noLocal }) => noLocal && splitShare(filter).group !== undefined)) {
@@ -142,7 +142,7 @@ function requireRoom(state: State, session: Session, text: string): void {
   session.patterns.requireRoom(text);
 }
 
-function add({ sessions, retained, homes }: State, session: Session, wanted: WantedSubscription): Change {
+function add({ sessions, retained, owners }: State, session: Session, wanted: WantedSubscription): Change {
   const { filter, id, noLocal, retainAsPublished, retainHandling } = wanted;
   const isNew = !session.subscriptions.has(filter);
   if (isNew) session.patterns?.add(filter);
@@ -151,7 +151,7 @@ function add({ sessions, retained, homes }: State, session: Session, wanted: Wan
   const { subscription, change } = sessions.subscribe(session, filter, options);
   subscription.getsRetained = retainHandling !== 2;
   if (isNew && subscription.share?.members.size === 1 && isStandIn(session.clientId)) {
-    homes.compareShare(filter);
+    owners.compareShare(filter);
   }
   if (getsRetained && subscription.share === undefined && retained.mayMatch(filter)) {
     session.retained ??= new Map();

@@ -17,11 +17,15 @@ export function mqttServers(
 ): NonNullable<ServerOptions["servers"]> {
   const hasPort = mqttPort === undefined ? byDefault !== "off" : mqttPort >= 0;
 
-  async function listen(operations: Operations, door: PeerRequestHandler) {
+  async function listen(operations: Operations, peerRequests: PeerRequestHandler) {
     const { listenMqtt } = await import("../../mqtt/server.ts");
     try {
       // A broker that takes any free port does so for all its ports.
-      return await listenMqtt(operations, mqttPort ?? (listenPort === 0 ? 0 : DEFAULT_MQTT_PORT), door);
+      return await listenMqtt(
+        operations,
+        mqttPort ?? (listenPort === 0 ? 0 : DEFAULT_MQTT_PORT),
+        peerRequests,
+      );
     } catch (error) {
       if (!(error instanceof ListenError) || mqttPort !== undefined) throw error;
       logger.warn("{problem}; continuing without MQTT", { problem: error.message });
@@ -32,13 +36,13 @@ export function mqttServers(
   return [async (operations) => {
     // A closed port sends clients and load balancers on to the master.
     if (operations.settings().brokerRole === "SLAVE") return undefined;
-    const door = new PeerRequestHandler(operations);
-    const server = hasPort ? await listen(operations, door) : undefined;
-    door.open();
+    const peerRequests = new PeerRequestHandler(operations);
+    const server = hasPort ? await listen(operations, peerRequests) : undefined;
+    peerRequests.open();
     return {
       port: server?.port ?? -1,
       async close() {
-        await door.close();
+        await peerRequests.close();
         await server?.close();
       },
     };

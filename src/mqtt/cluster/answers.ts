@@ -10,24 +10,24 @@ import type { Broker } from "../broker_view.ts";
 import { isEnforcing } from "../rights.ts";
 import type { State } from "../state.ts";
 import { mayRead } from "../permissions.ts";
-import { LogSource, type Run } from "./log_source.ts";
-import type { Envelope, Question, ReadQuestion } from "./questions.ts";
+import { type BrokerRun, LogSource } from "./log_source.ts";
+import type { Question, QuestionHeader, ReadQuestion } from "./questions.ts";
 import { RetainedPages } from "./retained_transfer.ts";
 
 /** The MQTT server of this master. */
-export interface Host {
+export interface MqttHost {
   readonly address: string;
-  /** Loads it, also without clients: those of the asking master may come here when that one is absent. */
+  /** Loads the server, also without clients: those of the asking master may come here when that one is absent. */
   state(): Promise<State>;
 }
 
-export class Answers {
+export class PeerAnswers {
   readonly #broker: Broker;
-  readonly #host: Host | undefined;
+  readonly #host: MqttHost | undefined;
   readonly #source: LogSource;
   readonly #retainedPages = new RetainedPages();
 
-  constructor(broker: Broker, run: Run, host: Host | undefined) {
+  constructor(broker: Broker, run: BrokerRun, host: MqttHost | undefined) {
     this.#broker = broker;
     this.#host = host;
     const announceRetained = async () => await (await host?.state())?.retained.announceAll();
@@ -60,7 +60,7 @@ export class Answers {
    * Copies and retained messages outlast the check of any client, and a master stores what it reads. So a master that
    * serves strangers would let them read and write the topics of one that does not, even if it signed for none.
    */
-  #requireSameEnforcement(question: Envelope): void {
+  #requireSameEnforcement(question: QuestionHeader): void {
     const own = isEnforcing(this.#broker);
     if ((question.isEnforcing ?? own) === own) return;
     const [strict, open] = own ? [question.to, question.from] : [question.from, question.to];
@@ -72,13 +72,13 @@ export class Answers {
   async #answerOf(question: Question, state: State | undefined): Promise<unknown> {
     switch (question.ask) {
       case "find":
-        state?.homes.onNamedBy(question.from, question.keys);
+        state?.owners.onNamedBy(question.from, question.keys);
         // What the client has published on its last master then precedes what it publishes on its next.
         await state?.peers.catchUp();
-        return question.keys.map((key) => state?.homes.holdingOf(key, question.from) ?? "none");
+        return question.keys.map((key) => state?.owners.ownershipOf(key, question.from) ?? "none");
       case "compare":
-        state?.homes.onNamedBy(question.from, question.held.map(([key]) => key));
-        return state?.homes.compare(question.held, question.from) ?? [];
+        state?.owners.onNamedBy(question.from, question.held.map(([key]) => key));
+        return state?.owners.compare(question.held, question.from) ?? [];
       case "admit":
         if (state === undefined) throw refused("this master has no MQTT port");
         return { address: this.#host!.address, ticket: state.tickets.issue(question.guest) };
@@ -87,12 +87,12 @@ export class Answers {
         await state.shareMoves.enrol(question.members);
         return null;
       case "dismiss":
-        state?.homes.dismiss(question.clientId);
+        state?.owners.dismiss(question.clientId);
         return null;
       case "clients":
         await state?.restored;
         if (!state?.restoration.isDone) throw refused("this master has no MQTT sessions now");
-        return await state.homes.clientHashes();
+        return await state.owners.clientHashes();
       case "connected":
         return question.clientIds.map((clientId) => state?.sessions.table.get(clientId)?.connectedMs ?? null);
       case "retained":

@@ -81,7 +81,7 @@ export class Copier {
       }
     });
     retained.adopt(retainedRows.flat());
-    // After the retained messages, because a restart continues behind the last copy.
+    // The copies follow the retained messages, because a restart continues behind the last copy.
     for (const [message, offset] of messages) this.#copy(row, message, offset);
     this.row = { ...row, offset: nextOffset };
     if (this.#unsafe.length > unsafeCount || nextOffset - this.#savedOffset > UNSAVED_LOG_BYTES) this.#save();

@@ -15,7 +15,7 @@ import { PeerFilters } from "./filter_list.ts";
 import { LogTail, type TailWaiter } from "./log_tail.ts";
 import { firstAfterMark, hasMark } from "./lost_tail.ts";
 import {
-  type Mark,
+  type LogMark,
   MAX_ASKING_MASTERS,
   READ_WAIT_MS,
   type ReadAnswer,
@@ -25,7 +25,7 @@ import { ReadBatch } from "./read_batch.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
-export interface Run {
+export interface BrokerRun {
   readonly startMs: number;
   /** The end of the log at the start. */
   readonly startOffset: number;
@@ -42,22 +42,22 @@ interface Reader {
   question: ReadQuestion | undefined;
   reading: Promise<unknown>;
   wake: (() => void) | undefined;
-  /** Its last read for which the retained messages were written. It repeats that while it can't store the answer. */
+  /** The last read for which the retained messages were written. A master repeats it while it can't store. */
   announced?: { readonly key: string; readonly range: Range };
-  /** Its last search for a lost end of the log, which may take longer than it waits for an answer. */
+  /** The last search for a lost end of the log, which may outlast the master's wait for an answer. */
   searched?: { readonly key: string; readonly offset: number };
 }
 
 export class LogSource {
   readonly #broker: Broker;
-  readonly #run: Run;
+  readonly #run: BrokerRun;
   readonly #announceRetained: () => Promise<unknown>;
   readonly #mapping: TopicMapping;
   readonly #tail: LogTail;
   readonly #readers = new Map<string, Reader>();
 
   /** @param announceRetained writes all retained messages to the log again, for a master of 0.2.0 */
-  constructor(broker: Broker, run: Run, announceRetained: () => Promise<unknown>) {
+  constructor(broker: Broker, run: BrokerRun, announceRetained: () => Promise<unknown>) {
     this.#broker = broker;
     this.#run = run;
     this.#announceRetained = announceRetained;
@@ -118,7 +118,7 @@ export class LogSource {
     const isFiltered = question.filters !== undefined && filters.apply(question.filters);
     const batch = new ReadBatch(this.#broker, this.#mapping, question, isFiltered ? filters : undefined);
     const slices = new Slices(clock);
-    // Also while it walks through a long log with nothing to give.
+    // The deadline also ends a walk through a long log with nothing to give.
     const endMs = clock.monotonicMs() + READ_WAIT_MS;
     walker.offset = fromOffset;
     while (reader.question === question && !batch.isComplete && clock.monotonicMs() < endMs) {
@@ -144,8 +144,8 @@ export class LogSource {
     };
   }
 
-  /** For a read that has passed no record. */
-  #unmovedMark({ position }: ReadQuestion): Mark {
+  /** The mark for a read that has passed no record. */
+  #unmovedMark({ position }: ReadQuestion): LogMark {
     const mark = position?.mark;
     const holds = mark !== undefined &&
       (position!.runMs === this.#run.startMs || hasMark(this.#broker, mark));

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Watches the end of the log for all masters that wait there. A record that none wants is read once, and wakes none. */
+/** Watches the end of the log for all waiting masters. A record that none wants is read once, and wakes none. */
 import type { Buffer } from "node:buffer";
 import { PropertyText } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import type { Broker } from "../broker_view.ts";
-import { LogWalker, type Visit } from "../delivery/log_walker.ts";
+import { LogWalker, type RecordVisitor } from "../delivery/log_walker.ts";
 import { storedTopicOf } from "../delivery/router.ts";
 import { isPlain, topicsOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
-import type { Mark } from "./questions.ts";
+import type { LogMark } from "./questions.ts";
 
 /** A record while it is visited. Each part is decoded once, for all masters. */
 export class VisitedRecord {
@@ -48,7 +48,7 @@ export class VisitedRecord {
 export interface TailWaiter {
   wants(record: VisitedRecord): boolean;
   /** Called with each record that it does not want, until it is woken. */
-  pass(mark: Mark, endOffset: number): void;
+  pass(mark: LogMark, endOffset: number): void;
   wake(): void;
 }
 
@@ -97,10 +97,10 @@ export class LogTail {
     this.#waiters.clear();
   }
 
-  readonly #visit: Visit = (bytes, frame) => {
+  readonly #visit: RecordVisitor = (bytes, frame) => {
     if (this.#waiters.size === 0) return;
     const record = new VisitedRecord(bytes, frame, this.#mapping);
-    const mark: Mark = [frame.physicalOffset, frame.storeTimestampMs];
+    const mark: LogMark = [frame.physicalOffset, frame.storeTimestampMs];
     for (const waiter of this.#waiters) {
       if (waiter.wants(record)) {
         this.#waiters.delete(waiter);

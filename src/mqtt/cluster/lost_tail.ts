@@ -6,10 +6,10 @@
 import { Slices } from "../../base/loop/slices.ts";
 import type { Broker } from "../broker_view.ts";
 import { LogWalker } from "../delivery/log_walker.ts";
-import type { Mark } from "./questions.ts";
+import type { LogMark } from "./questions.ts";
 
 /** Whether the log still has the marked record, and so all before it. @throws I/O errors */
-export function hasMark({ store }: Pick<Broker, "store">, [offset, storedMs]: Mark): boolean {
+export function hasMark({ store }: Pick<Broker, "store">, [offset, storedMs]: LogMark): boolean {
   return offset !== null && store.readAppendedMessage(offset)?.storeTimestampMs === storedMs;
 }
 
@@ -19,7 +19,7 @@ export function hasMark({ store }: Pick<Broker, "store">, [offset, storedMs]: Ma
  */
 export async function firstAfterMark(
   { store, clock }: Pick<Broker, "store" | "clock">,
-  [, storedMs]: Mark,
+  [, storedMs]: LogMark,
   endOffset: number,
   isStopped: () => boolean,
 ): Promise<number> {

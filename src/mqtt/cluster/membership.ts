@@ -14,8 +14,8 @@ import type { SubscriptionOptions } from "../delivery/subscription.ts";
 import { MqttError } from "../wire/reasons.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
-import type { Guest, Key } from "./questions.ts";
-import { Refusal, RemoteShareClient } from "./remote_share_client.ts";
+import type { ForwardedClient, OwnedKey } from "./questions.ts";
+import { RemoteShareClient, ShareRefusal } from "./remote_share_client.ts";
 import type { Tickets } from "./tickets.ts";
 
 export const STAND_IN_PREFIX = "$member/";
@@ -29,11 +29,11 @@ const MAX_FIRST_ATTEMPTS = 3;
 const MAX_NAMED_LENGTH = 200;
 const RETRY_MS = 500;
 
-export interface MembershipContext extends Pick<Broker, "clock" | "settings"> {
-  readonly homes: {
+export interface RemoteMembershipContext extends Pick<Broker, "clock" | "settings"> {
+  readonly owners: {
     find(
-      key: Key,
-      use: (found: { home?: Peer | undefined; awaited?: Peer | undefined }) => void,
+      key: OwnedKey,
+      use: (found: { owner?: Peer | undefined; awaited?: Peer | undefined }) => void,
     ): Promise<void>;
     dismiss(clientId: string): void;
   };
@@ -42,7 +42,7 @@ export interface MembershipContext extends Pick<Broker, "clock" | "settings"> {
   readonly counts: Counts;
 }
 
-export interface MqttMaster {
+export interface MemberSession {
   readonly clientId: string;
   readonly username: string | undefined;
   readonly expirySeconds: number;
@@ -52,32 +52,32 @@ export function isStandIn(clientId: string): boolean {
   return clientId.startsWith(STAND_IN_PREFIX);
 }
 
-/** @param master the one that has the member's session */
+/** @param master the master that has the member's session */
 export function standInIdOf(master: string, clientId: string, text: string): string {
   const hash = createHash("sha256").update(JSON.stringify([master, clientId, text])).digest("hex");
   return `${STAND_IN_PREFIX}${[...clientId].slice(0, MAX_NAMED_LENGTH).join("")}/${hash.slice(0, 16)}`;
 }
 
 /** One connection of the session. */
-interface Visit {
+interface MemberConnection {
   readonly outbox: Outbox;
-  readonly guest: Guest;
+  readonly guest: ForwardedClient;
   readonly tried: PromiseWithResolvers<void>;
   refusal?: MqttError | undefined;
   standIn?: RemoteShareClient;
 }
 
-export class Membership {
-  readonly #context: MembershipContext;
-  readonly #member: MqttMaster;
+export class RemoteMembership {
+  readonly #context: RemoteMembershipContext;
+  readonly #member: MemberSession;
   readonly #onHere: () => void;
   readonly #packetIds = new Map<number, number>();
-  #visit: Visit | undefined;
+  #connection: MemberConnection | undefined;
 
   /** @param onHere makes it an ordinary subscription, because the share is here or is new */
   constructor(
-    context: MembershipContext,
-    member: MqttMaster,
+    context: RemoteMembershipContext,
+    member: MemberSession,
     readonly text: string,
     public options: SubscriptionOptions,
     onHere: () => void,
@@ -93,78 +93,80 @@ export class Membership {
 
   /** Resolves once a new member has joined, or an earlier one has tried to, or else with the refusal. */
   get refusal(): Promise<MqttError | undefined> | undefined {
-    const visit = this.#visit;
-    return visit?.tried.promise.then(() => this.#visit === visit ? visit.refusal : undefined);
+    const connection = this.#connection;
+    return connection?.tried.promise.then(() =>
+      this.#connection === connection ? connection.refusal : undefined
+    );
   }
 
   /** @param isNew whether it rather begins the share anew than waits for an absent master */
-  attach(outbox: Outbox, from: Omit<Guest, "member">, isNew: boolean): void {
+  attach(outbox: Outbox, from: Omit<ForwardedClient, "member">, isNew: boolean): void {
     this.detach();
     const { clientId, username } = this.#member;
     const guest = { ...from, member: { clientId, username } };
-    this.#visit = { outbox, guest, tried: Promise.withResolvers() };
-    void this.#keepJoined(this.#visit, isNew);
+    this.#connection = { outbox, guest, tried: Promise.withResolvers() };
+    void this.#keepJoined(this.#connection, isNew);
   }
 
   detach(): void {
-    this.#visit?.standIn?.close();
-    this.#visit = undefined;
+    this.#connection?.standIn?.close();
+    this.#connection = undefined;
   }
 
   /** A stand-in on an absent master stays until it expires. */
   leave(): void {
     this.detach();
-    this.#context.homes.dismiss(this.#standInId);
+    this.#context.owners.dismiss(this.#standInId);
     for (const peer of this.#context.peers.all) {
       if (peer.hasPort) peer.ask("dismiss", { clientId: this.#standInId }).catch(() => {});
     }
   }
 
-  async #keepJoined(visit: Visit, isNew: boolean): Promise<void> {
+  async #keepJoined(connection: MemberConnection, isNew: boolean): Promise<void> {
     const { clock, counts } = this.#context;
     let loggedProblem: string | undefined;
     let isMember = !isNew;
     const onJoined = () => {
       isMember = true;
-      visit.refusal = undefined;
+      connection.refusal = undefined;
       loggedProblem = undefined;
-      visit.tried.resolve();
+      connection.tried.resolve();
     };
-    for (let attempt = 1; this.#visit === visit; attempt++) {
+    for (let attempt = 1; this.#connection === connection; attempt++) {
       try {
-        await this.#join(visit, isMember, onJoined);
+        await this.#join(connection, isMember, onJoined);
       } catch (error) {
-        visit.refusal = error instanceof Refusal ? error : undefined;
-        const problem = visit.refusal ?? new MqttError("server_unavailable", messageOf(error));
+        connection.refusal = error instanceof ShareRefusal ? error : undefined;
+        const problem = connection.refusal ?? new MqttError("server_unavailable", messageOf(error));
         if (problem.message !== loggedProblem) {
           counts.refuse(`${this.#member.clientId} can't receive from ${this.text} now`, problem);
         }
         loggedProblem = problem.message;
       }
       if (!isMember && attempt >= MAX_FIRST_ATTEMPTS) {
-        visit.refusal ??= new MqttError("unspecified", "the master that has the share can't be reached");
+        connection.refusal ??= new MqttError("unspecified", "the master that has the share can't be reached");
       }
-      if (isMember || visit.refusal !== undefined) visit.tried.resolve();
-      if (this.#visit === visit) await sleep(clock, RETRY_MS);
+      if (isMember || connection.refusal !== undefined) connection.tried.resolve();
+      if (this.#connection === connection) await sleep(clock, RETRY_MS);
     }
-    visit.tried.resolve();
+    connection.tried.resolve();
   }
 
-  /** Resolves when the connection to the share's home has ended, or none is needed. */
-  async #join(visit: Visit, mayWait: boolean, onJoined: () => void): Promise<void> {
-    const { homes, tickets, clock } = this.#context;
-    let home: Peer | undefined;
-    await homes.find(`share ${this.text}`, (found) => {
-      if (this.#visit !== visit || (mayWait && found.awaited)) return;
-      ({ home } = found);
-      if (home !== undefined) return;
+  /** Resolves when the connection to the share's master has ended, or none is needed. */
+  async #join(connection: MemberConnection, mayWait: boolean, onJoined: () => void): Promise<void> {
+    const { owners, tickets, clock } = this.#context;
+    let owner: Peer | undefined;
+    await owners.find(`share ${this.text}`, (found) => {
+      if (this.#connection !== connection || (mayWait && found.awaited)) return;
+      ({ owner } = found);
+      if (owner !== undefined) return;
       this.#onHere();
-      // It has one here if the share has moved here.
-      homes.dismiss(this.#standInId);
+      // The member has a stand-in here if the share has moved here.
+      owners.dismiss(this.#standInId);
     });
-    if (home === undefined) return;
-    const socket = await tickets.visit(home, visit.guest);
-    if (this.#visit !== visit) return void socket.destroy();
+    if (owner === undefined) return;
+    const socket = await tickets.connectTo(owner, connection.guest);
+    if (this.#connection !== connection) return void socket.destroy();
     const { text, options } = this;
     const wanted = {
       clientId: this.#standInId,
@@ -173,7 +175,7 @@ export class Membership {
       options,
       packetIds: this.#packetIds,
     };
-    visit.standIn = new RemoteShareClient(clock, socket, visit.outbox, wanted, onJoined);
-    await visit.standIn.ended;
+    connection.standIn = new RemoteShareClient(clock, socket, connection.outbox, wanted, onJoined);
+    await connection.standIn.ended;
   }
 }

@@ -18,10 +18,10 @@ import { Copier, type CopierContext } from "./copier.ts";
 import type { OwnFilters } from "./filter_list.ts";
 import { KnownClients } from "./known_clients.ts";
 import {
-  type Envelope,
   type FilterListPosition,
-  type Holding,
-  type Key,
+  type OwnedKey,
+  type Ownership,
+  type QuestionHeader,
   type Questions,
   READ_WAIT_MS,
   type ReadAnswer,
@@ -32,10 +32,10 @@ import { fetchRetained, type RetainedFetchContext } from "./retained_transfer.ts
 const logger = getLogger(["rmq", "mqtt"]);
 
 const TIMEOUT_MS = 5000;
-/** For questions that wait until the other master has restored its state, or has written all retained messages. */
+/** The timeout of questions that wait until the other master has restored or rewritten its state. */
 const SLOW_TIMEOUT_MS = 60_000;
 const RETRY_MS = 500;
-/** For Apache's brokers and older versions. */
+/** The retry interval for Apache's brokers and `rmq` 0.1.0. */
 const UNSUPPORTED_RETRY_MS = 30_000;
 const KEYS_PER_QUESTION = 1000;
 /** After this many reads in a row that new filters have outdated, one asks for all messages, which none outdates. */
@@ -46,7 +46,7 @@ export interface PeerContext extends CopierContext, Pick<RetainedFetchContext, "
   readonly willChecks: { outdatedAmong(records: Uint8Array, origin: Peer): Promise<Set<number>> };
   /** See `ReadQuestion.sinceMs`. */
   readonly subscribedSinceMs: number;
-  readonly homes: { onReached(peer: Peer): Promise<void> };
+  readonly owners: { onReached(peer: Peer): Promise<void> };
 }
 
 interface CatchUp {
@@ -58,7 +58,7 @@ interface CatchUp {
 export class Peer {
   readonly copier: Copier;
   readonly clients: KnownClients;
-  /** By the monotonic clock; undefined while it answers. */
+  /** When the master became absent, by the monotonic clock; undefined while it answers. */
   absentSinceMs: number | undefined;
   /** Whether the last attempt has failed. */
   isDown = false;
@@ -87,7 +87,7 @@ export class Peer {
   /** The `OwnFilters.version` of the read in progress; undefined if that asks for all messages. */
   #filtersVersion: number | undefined;
   #outdatedCount = 0;
-  #sought: { key: Key; resolve(holding: Holding | undefined): void }[] = [];
+  #sought: { key: OwnedKey; resolve(ownership: Ownership | undefined): void }[] = [];
   #isSeeking = false;
 
   constructor(context: PeerContext, readonly name: string, row?: PeerRow) {
@@ -103,12 +103,12 @@ export class Peer {
     this.absentSinceMs = context.clock.monotonicMs();
   }
 
-  /** Whether it may have sessions and shares. */
+  /** Whether the master may have sessions and shares. */
   get hasPort(): boolean {
     return this.#isSupported && this.copier.row?.hasPort === true;
   }
 
-  /** Also while its first answer is on the way. */
+  /** Like `hasPort`, but also true while the first answer is on the way. */
   get mayHavePort(): boolean {
     return this.hasPort || (this.copier.row === undefined && !this.isDown);
   }
@@ -133,14 +133,14 @@ export class Peer {
     this.#endCatchUps(Infinity);
   }
 
-  /** It is listed for the first time, or another member of its set is master now. */
+  /** Call it when the master is listed for the first time, or another member of its set is master now. */
   moveTo(address: string): void {
     this.address = address;
     this.isDown = false;
     this.#interrupt();
   }
 
-  /** It has asked a question, so it understands ours by now. */
+  /** Call it when the master has asked a question: it then understands this master's too. */
   onAsked(): void {
     if (this.#isSupported) return;
     this.#isSupported = true;
@@ -160,7 +160,7 @@ export class Peer {
     return this.#filtersVersion !== undefined && this.#filtersVersion !== this.#context.ownFilters.version;
   }
 
-  /** Resolves once all that it has acknowledged so far is copied, or it fails to answer. */
+  /** Resolves once all that the master has acknowledged so far is copied, or it fails to answer. */
   catchUp(): Promise<void> | undefined {
     if (this.isDown || this.#isStopped) return undefined;
     if (this.#nextCatchUp === undefined) {
@@ -178,7 +178,7 @@ export class Peer {
     const known = this.#outdatedCount < MAX_OUTDATED_READS ? this.#knownFilters : undefined;
     const filters = known && ownFilters.updateFor(known);
     const waits = this.#catchUps.length === 0 && this.absentSinceMs === undefined;
-    const question: Omit<ReadQuestion, keyof Envelope> = {
+    const question: Omit<ReadQuestion, keyof QuestionHeader> = {
       ask: "read",
       position: row && { runMs: row.runMs, offset: row.offset, mark: row.mark },
       sinceMs: this.#context.subscribedSinceMs,
@@ -273,7 +273,7 @@ export class Peer {
     if (this.#isCompared || !this.hasPort) return;
     this.#isCompared = true;
     void this.clients.refresh();
-    this.#context.homes.onReached(this).catch(() => {
+    this.#context.owners.onReached(this).catch(() => {
       this.#isCompared = false;
     });
   }
@@ -295,7 +295,7 @@ export class Peer {
     this.#endCatchUps(Infinity);
   }
 
-  /** For a restart of this master while the other is absent. */
+  /** Saves the known client ids, for a restart of this master while the other is absent. */
   #saveClients(): void {
     const clientHashes = this.clients.toSaved();
     if (clientHashes !== undefined && clientHashes.length < maxRowBytes(this.#context)) {
@@ -303,8 +303,8 @@ export class Peer {
     }
   }
 
-  /** Undefined if it does not answer. The keys of clients that connect together share a question. */
-  find(key: Key): Promise<Holding | undefined> {
+  /** Undefined if the master does not answer. The keys of clients that connect together share a question. */
+  find(key: OwnedKey): Promise<Ownership | undefined> {
     return new Promise((resolve) => {
       this.#sought.push({ key, resolve });
       if (!this.#isSeeking) void this.#seek();
@@ -315,8 +315,8 @@ export class Peer {
     this.#isSeeking = true;
     while (this.#sought.length > 0) {
       const sought = this.#sought.splice(0, KEYS_PER_QUESTION);
-      const holdings = await this.askIfPresent("find", { keys: sought.map(({ key }) => key) });
-      sought.forEach(({ resolve }, index) => resolve(holdings?.[index]));
+      const ownerships = await this.askIfPresent("find", { keys: sought.map(({ key }) => key) });
+      sought.forEach(({ resolve }, index) => resolve(ownerships?.[index]));
     }
     this.#isSeeking = false;
   }
@@ -348,13 +348,13 @@ export class Peer {
   async #request(question: object, timeoutMs: number): Promise<Command> {
     const { mqttMaster, settings } = this.#context;
     if (this.address === undefined) throw new Error("no name server lists it");
-    const envelope: Envelope = {
+    const header: QuestionHeader = {
       cluster: settings().clusterName,
       from: settings().brokerName,
       to: this.name,
       isEnforcing: isEnforcing(this.#context),
     };
-    const body = Buffer.from(JSON.stringify({ ...question, ...envelope }));
+    const body = Buffer.from(JSON.stringify({ ...question, ...header }));
     const response = await mqttMaster.client.request(this.address, {
       code: RequestCode.ASK_MQTT_MASTER,
       body,

@@ -4,14 +4,14 @@ import type { Operations } from "../../broker/operations.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Request } from "../../remoting/request.ts";
-import type { Answers, Host } from "./answers.ts";
+import type { MqttHost, PeerAnswers } from "./answers.ts";
 
 export class PeerRequestHandler {
   /** Set if this master has an MQTT port. */
-  host: Host | undefined;
+  host: MqttHost | undefined;
   readonly #broker: Operations;
   readonly #run: { readonly startMs: number; readonly startOffset: number };
-  #answers: Promise<Answers> | undefined;
+  #answers: Promise<PeerAnswers> | undefined;
 
   constructor(broker: Operations) {
     this.#broker = broker;
@@ -31,8 +31,8 @@ export class PeerRequestHandler {
     if (!this.#broker.settings().mqttCluster) {
       return { code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark: "it has mqttClusterEnable=false" };
     }
-    this.#answers ??= import("./answers.ts").then(({ Answers }) =>
-      new Answers(this.#broker, this.#run, this.host)
+    this.#answers ??= import("./answers.ts").then(({ PeerAnswers }) =>
+      new PeerAnswers(this.#broker, this.#run, this.host)
     );
     return await (await this.#answers).answer(request);
   }

@@ -34,7 +34,7 @@ export class Peers {
     this.#list(true);
   }
 
-  /** If so, a client waits for nobody. */
+  /** Whether the cluster has no other master, so that clients wait for none. */
   get isAlone(): boolean {
     return this.#peers.size === 0 && !this.#expectsNews;
   }
@@ -113,7 +113,7 @@ export class Peers {
     if (--this.#secondsUntilListing <= 0 || isAwaited) this.#list(false);
   }
 
-  /** For a snapshot. */
+  /** The positions in the other masters' logs, for a snapshot. */
   *changes(): Generator<Change> {
     for (const { name, copier } of this.#peers.values()) if (copier.row) yield ["peer", name, copier.row];
   }

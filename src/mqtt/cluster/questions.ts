@@ -6,8 +6,8 @@
 import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
 import type { RetainedRow } from "../messages/retained.ts";
 
-/** Part of every question. */
-export interface Envelope {
+/** The fields of every question. */
+export interface QuestionHeader {
   readonly cluster: string;
   /** The name of the asking master. */
   readonly from: string;
@@ -21,23 +21,23 @@ export interface Envelope {
  * The last record that a master has read in the log of another. Before the first one, the offset is null and the time
  * is that of the read.
  */
-export type Mark = readonly [offset: number | null, storedMs: number];
+export type LogMark = readonly [offset: number | null, storedMs: number];
 
 /**
  * Asks for the messages and retained messages of a master, which the response's body holds as stored records. The
  * asking master's next read ends this one.
  */
-export interface ReadQuestion extends Envelope {
+export interface ReadQuestion extends QuestionHeader {
   readonly ask: "read";
   /** Absent at the first contact. */
   readonly position?:
-    | { readonly runMs: number; readonly offset: number; readonly mark?: Mark | undefined }
+    | { readonly runMs: number; readonly offset: number; readonly mark?: LogMark | undefined }
     | undefined;
-  /** For the first contact: since when the asking master has subscribers. */
+  /** Since when the asking master has subscribers. It decides where the first read begins. */
   readonly sinceMs: number;
   /** Topics whose messages it does not need. */
   readonly ignored: readonly string[];
-  /** As in the last answer. */
+  /** The unreadable topics of the last answer. */
   readonly unreadable: readonly string[];
   /** Whether the answer waits until there is a record for it. */
   readonly waits: boolean;
@@ -60,14 +60,14 @@ export interface FilterUpdate extends FilterListPosition {
   readonly patterns: readonly string[];
 }
 
-/** In the response's field `answer`. */
+/** The answer to a read, in the response's field `answer`. */
 export interface ReadAnswer {
   /** When the master started, which tells its runs apart. A new run may assign the last offsets of the old again. */
   readonly runMs: number;
   /** The part of the log that was read. */
   readonly fromOffset: number;
   readonly nextOffset: number;
-  readonly mark: Mark;
+  readonly mark: LogMark;
   /** The end of the visible log when the question arrived. */
   readonly endOffset: number;
   readonly hasPort: boolean;
@@ -80,22 +80,22 @@ export interface ReadAnswer {
 }
 
 /** A session or a share, each of which lives on one master. */
-export type Key = `session ${string}` | `share ${string}`;
+export type OwnedKey = `session ${string}` | `share ${string}`;
 
 /** "seeks" means that the master is looking for it too, and gets it unless a third one has it. */
-export type Holding = "has" | "seeks" | "none";
+export type Ownership = "has" | "seeks" | "none";
 
 /** Of two sessions or shares with one key, the one that connected last stays, or else the one with the higher rank. */
-export type Held = readonly [
-  key: Key,
+export type RankedKey = readonly [
+  key: OwnedKey,
   rank: number,
   username: string | null,
   /** Since 0.3.0. Null for a share, and for a session that has had no connection since the master started. */
   connectedMs?: number | null,
 ];
 
-/** Whom a master vouches for when it connects to the MQTT port of another. */
-export interface Guest {
+/** The client that a master vouches for when it connects to the MQTT port of another. */
+export interface ForwardedClient {
   readonly host: string;
   readonly port: number;
   readonly isSecure: boolean;
@@ -104,7 +104,7 @@ export interface Guest {
 }
 
 /** The stand-in for a kept member of a share that moves. */
-export interface Enrolment {
+export interface StandInRequest {
   readonly clientId: string;
   readonly username: string | undefined;
   readonly expirySeconds: number;
@@ -113,11 +113,11 @@ export interface Enrolment {
 }
 
 export interface Questions {
-  find: { question: { keys: readonly Key[] }; answer: Holding[] };
+  find: { question: { keys: readonly OwnedKey[] }; answer: Ownership[] };
   /** The answer lists what the asking master must give up. The other gives up the rest that both have. */
-  compare: { question: { held: readonly Held[] }; answer: Key[] };
-  admit: { question: { guest: Guest }; answer: { address: string; ticket: string } };
-  enrol: { question: { members: readonly Enrolment[] }; answer: null };
+  compare: { question: { held: readonly RankedKey[] }; answer: OwnedKey[] };
+  admit: { question: { guest: ForwardedClient }; answer: { address: string; ticket: string } };
+  enrol: { question: { members: readonly StandInRequest[] }; answer: null };
   /** Ends the session that stands for a member of a share. */
   dismiss: { question: { clientId: string }; answer: null };
   /** Since 0.3.0. The hashes of the client ids of all sessions, in base64. */
@@ -129,7 +129,7 @@ export interface Questions {
 }
 
 export type Question = {
-  [Ask in keyof Questions]: Envelope & { readonly ask: Ask } & Questions[Ask]["question"];
+  [Ask in keyof Questions]: QuestionHeader & { readonly ask: Ask } & Questions[Ask]["question"];
 }[keyof Questions];
 
 /** The largest record or retained message in an answer, which must fit a frame with a few smaller ones. */

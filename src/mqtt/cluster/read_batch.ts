@@ -3,11 +3,11 @@
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { type Broker, isDeleted, STATE_TOPIC } from "../broker_view.ts";
-import type { Visit } from "../delivery/log_walker.ts";
+import type { RecordVisitor } from "../delivery/log_walker.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import type { PeerFilters } from "./filter_list.ts";
 import { VisitedRecord } from "./log_tail.ts";
-import { type Mark, MAX_RECORD_BYTES, type ReadQuestion } from "./questions.ts";
+import { type LogMark, MAX_RECORD_BYTES, type ReadQuestion } from "./questions.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -16,7 +16,7 @@ export class ReadBatch {
   /** The topics whose read permission the answer reports. */
   readonly topics: Set<string>;
   /** Marks the last visited record, wanted or not. */
-  mark: Mark | undefined;
+  mark: LogMark | undefined;
   readonly #broker: Broker;
   readonly #mapping: TopicMapping;
   readonly #ignored: Set<string>;
@@ -43,7 +43,7 @@ export class ReadBatch {
     return this.records.length > 0 && !(this.#awaitsRow && this.#bytes < MAX_RECORD_BYTES / 3);
   }
 
-  readonly visit: Visit = (bytes, frame, at) => {
+  readonly visit: RecordVisitor = (bytes, frame, at) => {
     const { physicalOffset, totalBytes } = frame;
     const record = new VisitedRecord(bytes, frame, this.#mapping);
     this.mark = [physicalOffset, frame.storeTimestampMs];

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The MQTT 5 client by which a `Membership` receives. It reads a message only when the real client can take it. */
+/** The MQTT 5 client of a `RemoteMembership`. It reads a message only when the real client can take it. */
 import type { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
@@ -27,7 +27,7 @@ const REFUSALS = new Map<number, ReasonName>([
 ]);
 
 /** The master that has the share does not admit the member. */
-export class Refusal extends MqttError {}
+export class ShareRefusal extends MqttError {}
 
 interface Wanted {
   readonly clientId: string;
@@ -179,5 +179,5 @@ function requireSuccess(code: number): void {
   const [name] = Object.entries(Reason).find(([, known]) => known === code) ?? [code];
   const problem = `the master that has the share answers ${name}`;
   const reason = REFUSALS.get(code);
-  throw reason === undefined ? new Error(problem) : new Refusal(reason, problem);
+  throw reason === undefined ? new Error(problem) : new ShareRefusal(reason, problem);
 }

@@ -18,7 +18,7 @@ type Page = Questions["retained"]["answer"];
 
 /** The answering side. A message that changes meanwhile reaches the other master through the log. */
 export class RetainedPages {
-  /** By the name of the asking master. */
+  /** The unfinished listings, by the name of the asking master. */
   readonly #listings = new Map<string, { readonly rows: Iterator<RetainedRow>; nextPage: number }>();
 
   /** @throws ResponseError */

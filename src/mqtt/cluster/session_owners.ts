@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A session or a share lives on one master, its home, from its start to its end. There is no directory: a master asks
+ * A session or a share lives on one master, its owner, from its start to its end. There is no directory: a master asks
  * all others before it creates one. If an absent master turns out to have it too, one of the two gives it up.
  */
 import { getLogger } from "@logtape/logtape";
@@ -16,7 +16,7 @@ import { MqttError } from "../wire/reasons.ts";
 import { isStandIn } from "./membership.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
-import type { Held, Holding, Key } from "./questions.ts";
+import type { OwnedKey, Ownership, RankedKey } from "./questions.ts";
 import type { ShareMoves } from "./share_moves.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
@@ -25,7 +25,7 @@ const HELD_PER_QUESTION = 1000;
 /** Added to the rank of a connected session, which goes before any that is offline. */
 const CONNECTED_RANK = 2 ** 50;
 
-export interface HomesContext extends Pick<Broker, "settings" | "clock"> {
+export interface SessionOwnersContext extends Pick<Broker, "settings" | "clock"> {
   readonly peers: Peers;
   readonly sessions: Sessions;
   readonly restoration: Restoration;
@@ -33,30 +33,30 @@ export interface HomesContext extends Pick<Broker, "settings" | "clock"> {
   readonly shareMoves: ShareMoves;
 }
 
-/** Neither is set if it is here, or may be created here. */
-export interface Found {
+/** Neither field is set if the session or share is here, or may be created here. */
+export interface SearchResult {
   /** The master that has it, or is about to create it. */
-  readonly home?: Peer | undefined;
+  readonly owner?: Peer | undefined;
   /** An absent master that may have it. */
   readonly awaited?: Peer | undefined;
 }
 
 export class SessionOwners {
-  readonly #context: HomesContext;
+  readonly #context: SessionOwnersContext;
   /** The searches in progress. One is contested if a master that goes first has searched meanwhile. */
-  readonly #searches = new Map<Key, Set<{ isContested: boolean }>>();
+  readonly #searches = new Map<OwnedKey, Set<{ isContested: boolean }>>();
 
-  constructor(context: HomesContext) {
+  constructor(context: SessionOwnersContext) {
     this.#context = context;
   }
 
   /** @throws MqttError if a session can't be read */
-  isHere(key: Key): boolean {
-    return this.#heldAs(key) !== undefined;
+  isHere(key: OwnedKey): boolean {
+    return this.#rankedKeyOf(key) !== undefined;
   }
 
   /** @param use is called at once with the result, before another master can ask */
-  async find(key: Key, use: (found: Found) => void): Promise<void> {
+  async find(key: OwnedKey, use: (found: SearchResult) => void): Promise<void> {
     const { peers } = this.#context;
     const search = { isContested: false };
     const searches = this.#searches.get(key) ?? new Set();
@@ -72,16 +72,16 @@ export class SessionOwners {
           a.name < b.name ? -1 : 1
         );
         search.isContested = false;
-        const holdings = await Promise.all(asked.map((peer) => peer.find(key)));
+        const ownerships = await Promise.all(asked.map((peer) => peer.find(key)));
         if (this.isHere(key)) return use({});
-        if (holdings.includes("has")) return use({ home: asked[holdings.indexOf("has")] });
-        const home = asked[holdings.indexOf("seeks")];
-        if (home === undefined && search.isContested) continue;
+        if (ownerships.includes("has")) return use({ owner: asked[ownerships.indexOf("has")] });
+        const owner = asked[ownerships.indexOf("seeks")];
+        if (owner === undefined && search.isContested) continue;
         const awaited = asked.find((peer, index) =>
-          holdings[index] === undefined && this.isAwaited(peer) &&
+          ownerships[index] === undefined && this.isAwaited(peer) &&
           (key.startsWith("share") || peer.clients.mayHave(nameOf(key)))
         );
-        return use({ home, awaited });
+        return use({ owner, awaited });
       }
     } finally {
       searches.delete(search);
@@ -96,7 +96,7 @@ export class SessionOwners {
   }
 
   /** Another master has these keys, or is looking for them. */
-  onNamedBy(master: string, keys: readonly Key[]): void {
+  onNamedBy(master: string, keys: readonly OwnedKey[]): void {
     const peer = this.#context.peers.named(master);
     for (const key of keys) if (key.startsWith("session")) peer?.clients.note(nameOf(key));
   }
@@ -110,7 +110,7 @@ export class SessionOwners {
   }
 
   /** Of two masters that search at once, the one with the lower name goes first. */
-  holdingOf(key: Key, asker: string): Holding {
+  ownershipOf(key: OwnedKey, asker: string): Ownership {
     if (this.isHere(key)) return "has";
     const searches = this.#searches.get(key);
     if (searches === undefined) return "none";
@@ -128,15 +128,15 @@ export class SessionOwners {
     return this.#compareWith(peer, this.#keys());
   }
 
-  /** For a share that another master may have too. An absent master is compared when it returns. */
+  /** Compares a share that another master may have too. An absent master is compared when it returns. */
   compareShare(text: string): void {
     void this.compareWithAll([`share ${text}`]);
   }
 
   /** Gives up the keys that another master keeps. Never rejects. @returns the masters that have not answered */
-  async compareWithAll(keys: readonly Key[]): Promise<Peer[]> {
+  async compareWithAll(keys: readonly OwnedKey[]): Promise<Peer[]> {
     const asked = this.#context.peers.all.filter(({ mayHavePort }) => mayHavePort);
-    const held = keys.map((key) => this.#heldAs(key)).filter((one) => one !== undefined);
+    const held = keys.map((key) => this.#rankedKeyOf(key)).filter((one) => one !== undefined);
     const answers = await Promise.all(asked.map(async (peer) => {
       const lostKeys = await peer.askIfPresent("compare", { held });
       for (const key of lostKeys ?? []) this.#giveUp(key, peer.name);
@@ -145,11 +145,11 @@ export class SessionOwners {
     return asked.filter((_, index) => answers[index] === undefined);
   }
 
-  async #compareWith(peer: Peer, keys: Iterator<Key>): Promise<void> {
+  async #compareWith(peer: Peer, keys: Iterator<OwnedKey>): Promise<void> {
     for (;;) {
-      const held: Held[] = [];
+      const held: RankedKey[] = [];
       for (let next = keys.next(); !next.done; next = keys.next()) {
-        const one = this.#heldAs(next.value);
+        const one = this.#rankedKeyOf(next.value);
         if (one !== undefined && held.push(one) === HELD_PER_QUESTION) break;
       }
       if (held.length === 0) return;
@@ -158,9 +158,9 @@ export class SessionOwners {
   }
 
   /** @returns what the other master must give up */
-  compare(others: readonly Held[], master: string): Key[] {
+  compare(others: readonly RankedKey[], master: string): OwnedKey[] {
     return others.filter(([key, otherRank, otherUser, otherConnectedMs]) => {
-      const [, rank, user, connectedMs] = this.#heldAs(key) ?? [];
+      const [, rank, user, connectedMs] = this.#rankedKeyOf(key) ?? [];
       // No user ends the session of another.
       if (rank === undefined || user !== otherUser) return false;
       // A connection that its client has abandoned may still seem open.
@@ -177,7 +177,7 @@ export class SessionOwners {
     if (session !== undefined) this.#discard(session, "the member has left the share here");
   }
 
-  #giveUp(key: Key, master: string): void {
+  #giveUp(key: OwnedKey, master: string): void {
     const { shares, shareMoves } = this.#context;
     const name = nameOf(key);
     if (!this.isHere(key)) return;
@@ -190,7 +190,7 @@ export class SessionOwners {
     else this.#discard(this.#sessionOf(name)!, `the client id has a later session on ${master}`);
   }
 
-  /** Without its will, which would tell that a client is gone that has only moved. */
+  /** Ends a session without its will, because the client has only moved. */
   #discard(session: Session, why: string): void {
     const { sessions } = this.#context;
     session.will = undefined;
@@ -198,13 +198,13 @@ export class SessionOwners {
     if (sessions.table.get(session.clientId) === session) sessions.end(session);
   }
 
-  *#keys(): Generator<Key> {
+  *#keys(): Generator<OwnedKey> {
     const { sessions, shares } = this.#context;
     for (const text of shares.keys()) yield `share ${text}`;
     for (const clientId of sessions.table.keys()) if (!isStandIn(clientId)) yield `session ${clientId}`;
   }
 
-  #heldAs(key: Key): Held | undefined {
+  #rankedKeyOf(key: OwnedKey): RankedKey | undefined {
     const { shares, shareMoves, clock } = this.#context;
     if (key.startsWith("share")) {
       const share = shares.get(nameOf(key));
@@ -229,6 +229,6 @@ export class SessionOwners {
   }
 }
 
-function nameOf(key: Key): string {
+function nameOf(key: OwnedKey): string {
   return key.slice(key.indexOf(" ") + 1);
 }

@@ -15,7 +15,7 @@ import { MqttError } from "../wire/reasons.ts";
 import { isStandIn, MIN_STAND_IN_SECONDS, standInIdOf } from "./membership.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
-import type { Enrolment } from "./questions.ts";
+import type { StandInRequest } from "./questions.ts";
 
 const MEMBERS_PER_QUESTION = 1000;
 const MAX_STALLED_SECONDS = 3;
@@ -26,7 +26,7 @@ export interface ShareMovesContext extends Pick<Broker, "settings" | "clock" | "
   readonly restoration: Restoration;
   readonly confirmations: Confirmations;
   readonly counts: Counts;
-  readonly homes: { dismiss(clientId: string): void; compareShare(text: string): void };
+  readonly owners: { dismiss(clientId: string): void; compareShare(text: string): void };
   readonly router: { readonly offset: number };
   readonly backlog: Backlog;
   readonly shares: ReadonlyMap<string, Share>;
@@ -38,7 +38,7 @@ interface Move {
   /** The share must deliver the log up to this offset. Undefined until the others' messages are copied. */
   endOffset: number | undefined;
   readonly enrolled: WeakSet<Subscription>;
-  /** For how long it has had a backlog and no connected member. */
+  /** How long the share has had a backlog and no connected member. */
   stalledSeconds: number;
   isBusy: boolean;
 }
@@ -118,7 +118,7 @@ export class ShareMoves {
     if (move.stalledSeconds < MAX_STALLED_SECONDS) return;
     this.#moves.delete(share);
     this.#stalled.add(share);
-    this.#context.homes.compareShare(share.text);
+    this.#context.owners.compareShare(share.text);
   }
 
   async #handOver(move: Move, peer: Peer, members: Subscription[]): Promise<void> {
@@ -130,7 +130,7 @@ export class ShareMoves {
     for (const member of members) move.enrolled.add(member);
   }
 
-  #enrolmentOf({ clientId, text, options: { qos } }: Subscription): Enrolment {
+  #enrolmentOf({ clientId, text, options: { qos } }: Subscription): StandInRequest {
     const { sessions, settings, clock } = this.#context;
     const { username, expirySeconds, expiresAtMs } = sessions.table.get(clientId)!;
     const secondsLeft = Math.ceil((expiresAtMs - clock.nowMs()) / 1000);
@@ -144,16 +144,16 @@ export class ShareMoves {
   }
 
   #finish(share: Share): void {
-    const { sessions, homes } = this.#context;
+    const { sessions, owners } = this.#context;
     this.#moves.delete(share);
     for (const { clientId, text, options } of [...share.members]) {
-      if (isStandIn(clientId)) homes.dismiss(clientId);
+      if (isStandIn(clientId)) owners.dismiss(clientId);
       else sessions.moveAway(sessions.table.get(clientId)!, text, options);
     }
   }
 
   /** Creates offline stand-ins for the members of a share that moves here. Resolves once they are durable. */
-  async enrol(members: readonly Enrolment[]): Promise<void> {
+  async enrol(members: readonly StandInRequest[]): Promise<void> {
     const { confirmations, counts } = this.#context;
     for (const member of members) {
       try {
@@ -166,17 +166,17 @@ export class ShareMoves {
     await new Promise<void>((confirm, fail) => confirmations.add({ isWanted: true, confirm, fail }));
   }
 
-  #enrol({ clientId, username, expirySeconds, text, qos }: Enrolment): void {
-    const { sessions, restoration, shares, homes } = this.#context;
+  #enrol({ clientId, username, expirySeconds, text, qos }: StandInRequest): void {
+    const { sessions, restoration, shares, owners } = this.#context;
     restoration.restore(clientId);
     const share = shares.get(text);
     // Both masters have given way, because a rank has changed between their questions.
-    if (share !== undefined && this.#moves.delete(share)) homes.compareShare(text);
+    if (share !== undefined && this.#moves.delete(share)) owners.compareShare(text);
     if (!isStandIn(clientId) || sessions.table.has(clientId)) return;
     const request = { clientId, username, isCleanStart: true, keepAliveSeconds: 0 };
     const { session } = sessions.open({ ...request, sessionExpirySeconds: expirySeconds }, undefined);
     sessions.subscribe(session, text, subscriptionOptions(qos, 0, false, false));
     sessions.detach(session);
-    if (share === undefined) homes.compareShare(text);
+    if (share === undefined) owners.compareShare(text);
   }
 }

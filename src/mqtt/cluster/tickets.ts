@@ -13,7 +13,7 @@ import type { Broker } from "../broker_view.ts";
 import type { Frame } from "../wire/framer.ts";
 import { protocolError } from "../wire/reasons.ts";
 import type { Peer } from "./peer.ts";
-import type { Guest } from "./questions.ts";
+import type { ForwardedClient } from "./questions.ts";
 
 export const TICKET_PACKET = 0;
 const TICKET_BYTES = 16;
@@ -23,15 +23,15 @@ const KEEP_ALIVE_MS = 30_000;
 
 export class Tickets {
   readonly #broker: Pick<Broker, "clock" | "settings">;
-  /** Oldest first. */
-  readonly #issued = new Map<string, { guest: Guest; endMs: number }>();
+  /** The valid tickets, oldest first. */
+  readonly #issued = new Map<string, { guest: ForwardedClient; endMs: number }>();
   #connect: Connect | undefined;
 
   constructor(broker: Pick<Broker, "clock" | "settings">) {
     this.#broker = broker;
   }
 
-  issue(guest: Guest): string {
+  issue(guest: ForwardedClient): string {
     this.#forgetExpired();
     const ticket = randomBytes(TICKET_BYTES).toString("hex");
     this.#issued.set(ticket, { guest, endMs: this.#broker.clock.monotonicMs() + VALID_MS });
@@ -39,7 +39,7 @@ export class Tickets {
   }
 
   /** A ticket is good once. @throws MqttError */
-  redeem({ bytes, bodyStart, end }: Frame): Guest {
+  redeem({ bytes, bodyStart, end }: Frame): ForwardedClient {
     this.#forgetExpired();
     const ticket = bytes.toString("hex", bodyStart, end);
     const issued = this.#issued.get(ticket);
@@ -49,8 +49,8 @@ export class Tickets {
   }
 
   /** Resolves with a socket on which the guest's CONNECT may follow. */
-  async visit(home: Peer, guest: Guest): Promise<Socket> {
-    const { address, ticket } = await home.ask("admit", { guest });
+  async connectTo(owner: Peer, guest: ForwardedClient): Promise<Socket> {
+    const { address, ticket } = await owner.ask("admit", { guest });
     this.#connect ??= connector(this.#broker.settings().tls.client);
     const socket = await openSocket(parseAddress(address), CONNECT_TIMEOUT_MS, this.#connect);
     clientConnections.hold(socket);

@@ -13,13 +13,16 @@ import type { WillRow } from "../sessions/changes.ts";
 import type { Session } from "../sessions/session.ts";
 import { CONNECTED_TIME_PROPERTY, type WillTiming } from "../sessions/wills.ts";
 import type { Peer } from "./peer.ts";
-import type { Key } from "./questions.ts";
+import type { OwnedKey } from "./questions.ts";
 
 const WILLS_PER_QUESTION = 1000;
 
 export interface WillChecksContext extends Pick<Broker, "clock" | "settings"> {
   readonly peers: { readonly isAlone: boolean; readonly all: readonly Peer[] };
-  readonly homes: { compareWithAll(keys: readonly Key[]): Promise<Peer[]>; isAwaited(peer: Peer): boolean };
+  readonly owners: {
+    compareWithAll(keys: readonly OwnedKey[]): Promise<Peer[]>;
+    isAwaited(peer: Peer): boolean;
+  };
   readonly sessions: {
     readonly table: ReadonlyMap<string, Session>;
     onWillChecked(session: Session, timing: WillTiming): void;
@@ -31,13 +34,13 @@ export interface WillChecksContext extends Pick<Broker, "clock" | "settings"> {
 interface DueWill {
   readonly session: Session;
   readonly will: WillRow;
-  /** By the monotonic clock. */
+  /** When its check began, by the monotonic clock. */
   readonly addedMs: number;
 }
 
 export class WillChecks {
   readonly #context: WillChecksContext;
-  /** Oldest first. */
+  /** The wills that wait for their check, oldest first. */
   readonly #due = new Map<Session, DueWill>();
   #isChecking = false;
   #isStopped = false;
@@ -58,7 +61,7 @@ export class WillChecks {
     return true;
   }
 
-  /** Also call it periodically, for the wills that wait for a silent master. */
+  /** Checks the due wills. Also call it periodically, for those that wait for a silent master. */
   async check(): Promise<void> {
     if (this.#isChecking) return;
     this.#isChecking = true;
@@ -85,18 +88,18 @@ export class WillChecks {
 
   /** A master that has stopped has no clients, so no will waits for it. */
   #mustWait({ addedMs }: DueWill, silent: readonly Peer[]): boolean {
-    const { clock, settings, homes } = this.#context;
-    return silent.some((peer) => !peer.hasStopped && homes.isAwaited(peer)) &&
+    const { clock, settings, owners } = this.#context;
+    return silent.some((peer) => !peer.hasStopped && owners.isAwaited(peer)) &&
       clock.monotonicMs() - addedMs < settings().mqttMasterWaitSeconds * 1000;
   }
 
   async #checkBatch(batch: readonly DueWill[]): Promise<void> {
-    const { clock, homes, sessions, subscribedSinceMs } = this.#context;
+    const { clock, owners, sessions, subscribedSinceMs } = this.#context;
     const askedMs = clock.nowMs();
-    const keys = batch.filter((due) => this.#isCurrent(due)).map(({ session }): Key =>
+    const keys = batch.filter((due) => this.#isCurrent(due)).map(({ session }): OwnedKey =>
       `session ${session.clientId}`
     );
-    const silent = (await homes.compareWithAll(keys)).filter(({ hasPort }) => hasPort);
+    const silent = (await owners.compareWithAll(keys)).filter(({ hasPort }) => hasPort);
     const asOfMs = Math.min(askedMs, ...silent.map(({ reachedMs = subscribedSinceMs }) => reachedMs));
     for (const due of batch) {
       const { session } = due;

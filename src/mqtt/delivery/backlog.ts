@@ -17,7 +17,7 @@ import type { Filter } from "./filters.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
-/** Part of the stored format. */
+/** The number of queues is part of the stored format. */
 const QUEUE_COUNT = 256;
 const PLACE_BYTES = 12;
 const PLACES_PER_RECORD = 256;
@@ -29,28 +29,28 @@ const MESSAGES_PER_FLUSH = 256;
 const RECORDS_PER_READ = 16;
 
 /** Pairs of a record's log offset and length. */
-export type Places = number[];
+export type RecordPlaces = number[];
 
 export interface BacklogRead {
-  readonly places: Places;
+  readonly places: RecordPlaces;
   /** The queue offset of the next read. */
   readonly nextAt: number;
 }
 
 interface Batch {
   readonly filter: Filter;
-  readonly places: Places;
+  readonly places: RecordPlaces;
   /** The end of its record. */
   endOffset: number;
 }
 
 export class Backlog {
   readonly #broker: Broker;
-  readonly #open = new Map<Filter, Places>();
-  /** In order. Those before `#appendedCount` are in the log, but not yet visible in their queues. */
+  readonly #open = new Map<Filter, RecordPlaces>();
+  /** The batches in log order. Those before `#appendedCount` are in the log, but not yet visible in their queues. */
   readonly #batches: Batch[] = [];
   #appendedCount = 0;
-  /** Added since the last `flush`. */
+  /** The messages added since the last `flush`. */
   #messageCount = 0;
   #lastOffset = -1;
   #isFailing = false;
@@ -151,7 +151,7 @@ export class Backlog {
     const limits = { maxCount: RECORDS_PER_READ, filter: { matchesEntry: (code: number) => code === hash } };
     const result = store.getMessages(BACKLOG_TOPIC, queueId, at, limits);
     const decode = ({ records, nextBeginOffset, giveBack }: Awaited<typeof result>) => {
-      const places: Places = [];
+      const places: RecordPlaces = [];
       for (const record of decodeRecords(records)) {
         if (new PropertyText(record.properties).get(Property.TAGS) !== text) continue;
         const body = asBuffer(record.body);
@@ -166,7 +166,7 @@ export class Backlog {
   }
 
   /** The places that may not be in the queue yet. */
-  recent(filter: Filter): Places {
+  recent(filter: Filter): RecordPlaces {
     return this.#batches.flatMap((batch) => batch.filter === filter ? batch.places : []);
   }
 }

@@ -9,10 +9,10 @@ import { sleep } from "../../base/loop/clock.ts";
 import { nextTurn } from "../../base/loop/slices.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Message } from "../messages/message.ts";
-import { mayFollow, type PermissionSource } from "../permissions.ts";
-import type { Backlog, BacklogRead, Places } from "./backlog.ts";
-import type { AfterFeeds, Filter, Filters } from "./filters.ts";
-import type { Pauses } from "./pauses.ts";
+import { mayReadNewMessages, type PermissionSource } from "../permissions.ts";
+import type { Backlog, BacklogRead, RecordPlaces } from "./backlog.ts";
+import type { DeferredSends, Filter, Filters } from "./filters.ts";
+import type { PausedReaders } from "./pauses.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -33,14 +33,14 @@ export interface FeedContext extends Pick<Broker, "store" | "clock">, Permission
   readonly moved: Set<Feed>;
   /** The feeds that wait for read permission, or for `rmq group resume`. */
   readonly paused: Set<Feed>;
-  readonly pauses: Pauses;
+  readonly pauses: PausedReaders;
 }
 
 export interface FeedReader {
-  /** Its client id or share name. */
+  /** The reader's client id or share name. */
   readonly name: string;
   /** Takes a new message if it can; otherwise it must `peek` once it has room. */
-  offer(message: Message, afterFeeds: AfterFeeds): boolean;
+  offer(message: Message, deferredSends: DeferredSends): boolean;
   /** Called when `peek` can go on. */
   wake(): void;
   /** Called when messages may wait that were never offered. */
@@ -61,8 +61,8 @@ export class Feed {
   #isKept = false;
   /** Messages before this log offset are waiting or taken. */
   #next: number;
-  /** From `#head` on. */
-  #waiting: Places | undefined;
+  /** The messages that wait in memory, from `#head` on. */
+  #waiting: RecordPlaces | undefined;
   #head = 0;
   /** The offsets of taken messages that await their acknowledgement, in log order. */
   #unacknowledged: Set<number> | undefined;
@@ -108,7 +108,8 @@ export class Feed {
   }
 
   get #isReadable(): boolean {
-    return mayFollow(this.#context, this.filter.namedTopic) && !this.#context.pauses.has(this.reader.name);
+    return mayReadNewMessages(this.#context, this.filter.namedTopic) &&
+      !this.#context.pauses.has(this.reader.name);
   }
 
   get #isListed(): boolean {
@@ -150,10 +151,12 @@ export class Feed {
     this.sentEnd = Math.min(this.sentEnd, offset);
   }
 
-  onMessage(message: Message, afterFeeds: AfterFeeds): void {
+  onMessage(message: Message, deferredSends: DeferredSends): void {
     const { physicalOffset, totalBytes } = message.stored;
     if (physicalOffset < this.#next) return;
-    if (this.#waiting === undefined && !this.pauseIfUnreadable() && this.reader.offer(message, afterFeeds)) {
+    if (
+      this.#waiting === undefined && !this.pauseIfUnreadable() && this.reader.offer(message, deferredSends)
+    ) {
       this.#next = physicalOffset + totalBytes;
     } else if ((this.#waiting?.length ?? 0) - this.#head < MAX_WAITING * 2) {
       this.#add(physicalOffset, totalBytes);

@@ -6,11 +6,11 @@ import type { Message } from "../messages/message.ts";
 import { TopicTree } from "../messages/topic_tree.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 
-/** Given if several filters match a message. A reader adds what it does once all feeds have had the message. */
-export type AfterFeeds = (() => void)[] | undefined;
+/** The sends that wait until all feeds have had a message. Undefined if only one filter matches it. */
+export type DeferredSends = (() => void)[] | undefined;
 
 export interface LiveFeed {
-  onMessage(message: Message, afterFeeds: AfterFeeds): void;
+  onMessage(message: Message, deferredSends: DeferredSends): void;
 }
 
 export class Filter {

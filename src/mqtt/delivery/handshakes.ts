@@ -11,13 +11,13 @@ import type { Journal } from "../sessions/journal.ts";
 import type { Output } from "../wire/output.ts";
 import { MqttError } from "../wire/reasons.ts";
 
-interface Stepping {
+interface HandshakeSession {
   readonly clientId: string;
   toRow(): SessionRow;
 }
 
 /** A connection whose last packet waits for its step. */
-export interface Waiting {
+export interface WaitingConnection {
   readonly output: Output;
   readonly isOpen: boolean;
   close(error: MqttError): void;
@@ -26,20 +26,20 @@ export interface Waiting {
 export interface HandshakesContext {
   readonly journal: Pick<Journal, "writeAll" | "hasGaps">;
   readonly confirmations: Confirmations;
-  readonly sessions: { readonly table: ReadonlyMap<string, Stepping> };
+  readonly sessions: { readonly table: ReadonlyMap<string, HandshakeSession> };
 }
 
 export class Handshakes {
   readonly #context: HandshakesContext;
-  #steps = new Map<Stepping, Change[]>();
-  #waiting = new Set<Waiting>();
+  #steps = new Map<HandshakeSession, Change[]>();
+  #waiting = new Set<WaitingConnection>();
 
   constructor(context: HandshakesContext) {
     this.#context = context;
   }
 
   /** The steps of a turn share a record. */
-  add(session: Stepping, step: Change, waiting?: Waiting): void {
+  add(session: HandshakeSession, step: Change, waiting?: WaitingConnection): void {
     if (this.#steps.size === 0) atEndOfTurn("write", this.flush);
     const steps = this.#steps.get(session);
     if (steps === undefined) this.#steps.set(session, [step]);

@@ -5,13 +5,13 @@ import type { SendingRow } from "../sessions/changes.ts";
 import type { Subscription } from "./subscription.ts";
 
 export interface Delivery {
-  /** A shared subscription is alone. After a restart, those that have ended are missing. */
+  /** The subscriptions that it serves: one shared, or any number of others. A restart drops those that have ended. */
   readonly subscriptions: readonly Subscription[];
   readonly topic: string;
   /** -1 for a retained message. */
   readonly offset: number;
   readonly bytes: number;
-  /** Of its first delivery, by the monotonic clock. */
+  /** When it was first sent, by the monotonic clock. */
   readonly sentMs: number;
   /** A retained message is not read from the log. */
   readonly retained: Message | undefined;

@@ -26,7 +26,7 @@ export class LargeFilters {
     );
   }
 
-  /** Also beyond the limit: a restored session keeps its subscriptions. */
+  /** Counts a filter even beyond the limit: a restored session keeps its subscriptions. */
   add(text: string): void {
     this.#bytes += bytesOf(text);
   }

@@ -12,17 +12,17 @@ import { RETRY_MS } from "./feed.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
-export interface LoaderContext extends Pick<Broker, "store" | "clock" | "deletedTopics"> {
+export interface MessageLoaderContext extends Pick<Broker, "store" | "clock" | "deletedTopics"> {
   readonly mapping: TopicMapping;
 }
 
-export class Loader {
-  readonly #context: LoaderContext;
+export class MessageLoader {
+  readonly #context: MessageLoaderContext;
   readonly #reader: { wake(): void };
   /** The result of the last read that had to wait; "reading" until the reader is woken. */
   #late: { offset: number; record: MessageRecord | undefined } | "reading" | undefined;
 
-  constructor(context: LoaderContext, reader: { wake(): void }) {
+  constructor(context: MessageLoaderContext, reader: { wake(): void }) {
     this.#context = context;
     this.#reader = reader;
   }

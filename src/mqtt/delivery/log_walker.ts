@@ -19,7 +19,7 @@ const BLOCK_BYTES = 1 << 20;
 const OWN_OFFSET_AT = 28;
 
 /** Both arguments are valid during the call only. @param at where the record begins in `bytes` */
-export type Visit = (bytes: Buffer, frame: RecordFrame, at: number) => void;
+export type RecordVisitor = (bytes: Buffer, frame: RecordFrame, at: number) => void;
 
 export class LogWalker {
   /** Every record before this log offset is visited. */
@@ -37,7 +37,7 @@ export class LogWalker {
   }
 
   /** Visits the next block; `offset` must be before the visible end. @throws I/O errors */
-  step(visit: Visit): Promise<void> | void {
+  step(visit: RecordVisitor): Promise<void> | void {
     const store = this.#store;
     this.offset = Math.max(this.offset, store.minPhysicalOffset);
     this.#block ??= Buffer.allocUnsafeSlow(BLOCK_BYTES);
@@ -54,7 +54,7 @@ export class LogWalker {
     });
   }
 
-  #visitBlock(bytes: Buffer, isFromDisk: boolean, visit: Visit): void {
+  #visitBlock(bytes: Buffer, isFromDisk: boolean, visit: RecordVisitor): void {
     const start = this.offset;
     const fileEnd = this.#store.nextLogFileOffset(start);
     if (bytes.length === 0 && fileEnd - start >= BLANK_BYTES) {

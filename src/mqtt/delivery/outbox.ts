@@ -25,19 +25,19 @@ import { type Publish, writeAck, writePublish } from "../wire/publish.ts";
 import { MAX_PLAIN_BODY_BYTES } from "../../protocol/plain_body.ts";
 import { type MqttError, Reason } from "../wire/reasons.ts";
 import { CAUGHT_UP, READING } from "./feed.ts";
-import type { AfterFeeds } from "./filters.ts";
-import type { Handshakes, Waiting } from "./handshakes.ts";
+import type { DeferredSends } from "./filters.ts";
+import type { Handshakes, WaitingConnection } from "./handshakes.ts";
 import { type Delivery, sendingRow } from "./in_flight.ts";
-import { Loader } from "./loader.ts";
+import { MessageLoader } from "./loader.ts";
 import {
   type DeliveryContext,
   MESSAGES_PER_TURN,
   type Receiver,
-  type Returned,
+  type ReturnedMessage,
   type Subscription,
 } from "./subscription.ts";
 
-/** In each direction. */
+/** The limit for each direction of a connection. */
 export const MAX_TOPIC_ALIASES = 64;
 const NO_IDS: readonly number[] = [];
 /** A skipped message takes no room in the socket, but reading and unpacking it takes memory and time. */
@@ -55,11 +55,11 @@ export interface OutboxContext extends DeliveryContext {
 }
 
 /** The part of a session that outlives its outbox. */
-export interface Deliveries {
+export interface SessionDeliveries {
   readonly clientId: string;
   readonly isKept: boolean;
   readonly subscriptions: { readonly size: number };
-  /** By packet id, in the order of sending. */
+  /** The unacknowledged messages by packet id, in the order of sending. */
   inFlight: Map<number, Delivery> | undefined;
   /** The next connection continues the numbering, which leaves the ids of unacknowledged messages free. */
   lastPacketId: number;
@@ -73,33 +73,33 @@ export interface OutboxOptions extends Pick<Connect, "receiveMaximum" | "maxPack
   readonly output: Output;
   readonly rights: Rights;
   readonly quotas: Quotas;
-  readonly connection: Waiting & { revoke(error: MqttError): void; readonly closed?: boolean };
+  readonly connection: WaitingConnection & { revoke(error: MqttError): void; readonly closed?: boolean };
 }
 
 export class Outbox implements Receiver {
   readonly #context: OutboxContext;
-  readonly #session: Deliveries;
+  readonly #session: SessionDeliveries;
   readonly #options: OutboxOptions;
-  #loader: Loader | undefined;
+  #loader: MessageLoader | undefined;
   /** The packet ids that this connection has not sent yet. */
   #toResend: Set<number> | undefined;
   /** The subscriptions whose feeds may have waiting messages. */
   #behind: Set<Subscription> | undefined;
   #shares: Set<Source> | undefined;
-  /** By packet id: what passes on the PUBACK for a message of a share on another master. */
+  /** The callbacks that forward a PUBACK to a share on another master, by packet id. */
   #passed: Map<number, () => void> | undefined;
   /** The message that the router is offering, and the subscriptions that have taken it so far. */
   #gathering: { readonly message: Message; readonly subscriptions: Subscription[] } | undefined;
   #aliases: Map<string, number> | undefined;
   #skippedBytes = 0;
   #isHeld = true;
-  /** Waits for a quota. */
+  /** Whether sending waits for a quota. */
   #isDelayed = false;
   #isAwake = false;
   #servesSharesFirst = false;
 
   /** Sends nothing before `release`. */
-  constructor(context: OutboxContext, session: Deliveries, options: OutboxOptions) {
+  constructor(context: OutboxContext, session: SessionDeliveries, options: OutboxOptions) {
     this.#context = context;
     this.#session = session;
     this.#options = options;
@@ -147,7 +147,7 @@ export class Outbox implements Receiver {
   }
 
   /** A session gets its own unacknowledged message again with the same packet id, and with DUP. [MQTT-4.4.0-1] */
-  #resendLater({ member, packetId: formerId, topic, offset, bytes }: Returned): void {
+  #resendLater({ member, packetId: formerId, topic, offset, bytes }: ReturnedMessage): void {
     const sentMs = this.#context.turnMs.value;
     const delivery: Delivery = {
       subscriptions: [member],
@@ -225,7 +225,7 @@ export class Outbox implements Receiver {
     this.#saveStep(packetId, delivery);
   }
 
-  /** The packet that was just written waits for it. */
+  /** Saves a step of QoS 2, and withholds the packet that was just written until that is durable. */
   #saveStep(packetId: number, delivery: Delivery): void {
     const session = this.#session;
     if (!session.isKept) return;
@@ -255,27 +255,27 @@ export class Outbox implements Receiver {
     if (this.#toResend?.delete(packetId) && this.#toResend.size === 0) this.#toResend = undefined;
   }
 
-  offer(subscription: Subscription, message: Message, afterFeeds: AfterFeeds): boolean {
+  offer(subscription: Subscription, message: Message, deferredSends: DeferredSends): boolean {
     if (this.#gathering?.message === message) {
       this.#gathering.subscriptions.push(subscription);
       return true;
     }
-    if (!this.#hasOwnWork && this.hasRoom && this.#take(subscription, message, afterFeeds)) return true;
+    if (!this.#hasOwnWork && this.hasRoom && this.#take(subscription, message, deferredSends)) return true;
     this.#behind ??= new Set();
     this.#behind.add(subscription);
     return false;
   }
 
   /** Sends a new message, but only once the session's other feeds have had it. See `#sendIfAllowed`. */
-  #take(subscription: Subscription, message: Message, afterFeeds: AfterFeeds): boolean {
+  #take(subscription: Subscription, message: Message, deferredSends: DeferredSends): boolean {
     const subscriptions = [subscription];
-    if (afterFeeds === undefined || this.#session.subscriptions.size === 1) {
+    if (deferredSends === undefined || this.#session.subscriptions.size === 1) {
       return this.#sendIfAllowed(subscriptions, message);
     }
     const isAllowed = this.mayReceive(message);
     if (this.#isHeld) return false;
     this.#gathering = { message, subscriptions };
-    afterFeeds.push(() => {
+    deferredSends.push(() => {
       this.#gathering = undefined;
       if (isAllowed) this.send(subscriptions, message);
       else this.#skip(subscriptions, message, "not_authorized");
@@ -351,8 +351,8 @@ export class Outbox implements Receiver {
     return true;
   }
 
-  #load(offset: number, bytes: number, filter: string): ReturnType<Loader["load"]> {
-    this.#loader ??= new Loader(this.#context, this);
+  #load(offset: number, bytes: number, filter: string): ReturnType<MessageLoader["load"]> {
+    this.#loader ??= new MessageLoader(this.#context, this);
     const message = this.#loader.load(offset, bytes, filter);
     if (message === "gone") this.#context.counts.skipped.unreadable++;
     return message;
@@ -371,12 +371,12 @@ export class Outbox implements Receiver {
     if (isAllowed && this.#write(delivery.subscriptions, message, qos, packetId, true)) {
       if (qos === 2) this.#saveStep(packetId, delivery);
     } else if (qos === 1) this.#complete(packetId, delivery);
-    // Also for a message that it can't get again: the client may hold its id, and would drop the next one with it.
+    // A message that can't be sent again gets a PUBREL too: the client may hold its id, and would drop the next one with it.
     else this.#sendPubrel(packetId, delivery);
     return true;
   }
 
-  #messageOf({ awaits, retained, offset, bytes, topic }: Delivery): ReturnType<Loader["load"]> {
+  #messageOf({ awaits, retained, offset, bytes, topic }: Delivery): ReturnType<MessageLoader["load"]> {
     if (awaits === "PUBCOMP") return "gone";
     if (offset >= 0) return this.#load(offset, bytes, topic);
     return retained ?? this.#context.retained.get(topic) ?? "gone";
@@ -600,7 +600,7 @@ function refusesOwn({ options }: Subscription): boolean {
   return options.noLocal;
 }
 
-/** Each once: the filters of one SUBSCRIBE have the same identifier. */
+/** Lists each identifier once: the filters of one SUBSCRIBE have the same identifier. */
 function idsOf(subscriptions: readonly Subscription[]): readonly number[] {
   if (subscriptions.length === 1) {
     const { id } = subscriptions[0].options;

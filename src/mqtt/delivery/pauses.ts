@@ -3,7 +3,7 @@
 import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
 import type { Broker } from "../broker_view.ts";
 
-export class Pauses {
+export class PausedReaders {
   readonly #groups: Broker["groupTable"];
   #names = new Set<string | undefined>();
   #version: object | undefined;

@@ -5,7 +5,7 @@ import type { Message } from "../messages/message.ts";
 import { PIECE_BYTES } from "../wire/output.ts";
 
 export class Payloads {
-  /** By log offset, or by the row of a retained message. */
+  /** The payloads by log offset, or by the row of a retained message. */
   readonly #shared = new Map<number | object, WeakRef<Buffer>>();
   readonly #unused = new FinalizationRegistry<number | object>((key) => {
     if (this.#shared.get(key)?.deref() === undefined) this.#shared.delete(key);

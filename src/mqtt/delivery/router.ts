@@ -13,7 +13,7 @@ import { type Broker, COPIES_TOPIC, isDeleted } from "../broker_view.ts";
 import { isPlain, Message, type StoredMessage, topicsOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import type { Backlog } from "./backlog.ts";
-import type { AfterFeeds, Filter, Filters } from "./filters.ts";
+import type { DeferredSends, Filter, Filters } from "./filters.ts";
 import { LogWalker } from "./log_walker.ts";
 
 /** Routing pauses while the store has rejected this many backlog records. */
@@ -56,7 +56,7 @@ export class Router {
     this.#walker.isStopped = true;
   }
 
-  /** Also call it periodically, to retry after an error. */
+  /** Routes the new part of the log. Also call it periodically, to retry after an error. */
   advance(): void {
     const walker = this.#walker;
     if (walker.isStopped || this.#isReading) return;
@@ -113,17 +113,17 @@ export class Router {
         for (const filter of filters) served.add(filter);
       }
       let message: Message | undefined;
-      const afterFeeds: AfterFeeds = filters.length > 1 ? [] : undefined;
+      const deferredSends: DeferredSends = filters.length > 1 ? [] : undefined;
       for (const filter of filters) {
         filter.matchedEnd = Math.max(filter.matchedEnd, physicalOffset + totalBytes);
         if (filter.live !== undefined) {
           message ??= new Message(storedMessage(bytes, frame, storedTopic, text), topic, properties);
-          for (const feed of filter.live.values()) feed.onMessage(message, afterFeeds);
+          for (const feed of filter.live.values()) feed.onMessage(message, deferredSends);
         }
-        // Checked last: a feed may just have fallen behind.
+        // The backlog comes last: a feed may just have fallen behind.
         if (filter.listedCount > 0) this.#backlog.add(filter, physicalOffset, totalBytes);
       }
-      afterFeeds?.forEach((finish) => finish());
+      deferredSends?.forEach((finish) => finish());
     }
   }
 }

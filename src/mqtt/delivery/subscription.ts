@@ -6,33 +6,33 @@ import type { Counts } from "../counts.ts";
 import type { Message } from "../messages/message.ts";
 import { splitShare } from "../messages/topics.ts";
 import { Feed, type FeedContext, type FeedReader, READING } from "./feed.ts";
-import type { AfterFeeds } from "./filters.ts";
+import type { DeferredSends } from "./filters.ts";
 import type { LargeFilters } from "./large_filters.ts";
-import { Loader, type LoaderContext } from "./loader.ts";
+import { MessageLoader, type MessageLoaderContext } from "./loader.ts";
 import type { Payloads } from "./payloads.ts";
 
 /** The messages that one subscriber or group may handle before others get their turn. */
 export const MESSAGES_PER_TURN = 1024;
 
-export interface DeliveryContext extends FeedContext, LoaderContext {
+export interface DeliveryContext extends FeedContext, MessageLoaderContext {
   readonly counts: Counts;
   /** The monotonic time of this turn. */
   readonly turnMs: { readonly value: number };
   readonly payloads: Payloads;
   readonly largeFilters: LargeFilters;
-  /** By `$share/GROUP/FILTER`. */
+  /** The shares on this master, by `$share/GROUP/FILTER`. */
   readonly shares: Map<string, Share>;
 }
 
 export interface SubscriptionOptions {
   readonly qos: number;
-  /** 0 for none. */
+  /** The subscription identifier; 0 for none. */
   readonly id: number;
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
 }
 
-/** By QoS. Most subscriptions have one of these. */
+/** The default options for each QoS, which most subscriptions share. */
 const PLAIN_OPTIONS = [0, 1, 2].map((qos) => ({ qos, id: 0, noLocal: false, retainAsPublished: false }));
 
 export function subscriptionOptions(
@@ -55,7 +55,7 @@ export interface Receiver {
   /** Starts or continues to read the subscription's feed. */
   add(subscription: Subscription): void;
   /** See `FeedReader.offer`. */
-  offer(subscription: Subscription, message: Message, afterFeeds: AfterFeeds): boolean;
+  offer(subscription: Subscription, message: Message, deferredSends: DeferredSends): boolean;
   wake(): void;
 }
 
@@ -108,7 +108,7 @@ export class Subscription implements FeedReader {
     return this.subscriber.isKept && this.#options.qos > 0 ? this : undefined;
   }
 
-  /** Also call it when the subscription is new, and when its session's expiry has changed. */
+  /** Applies the options. Also call it for a new subscription, and when its session's expiry has changed. */
   update(options = this.#options): void {
     this.#options = options;
     if (this.share === undefined) this.feed.isKept = this.keptAs !== undefined;
@@ -131,8 +131,8 @@ export class Subscription implements FeedReader {
     else this.share.leave(this);
   }
 
-  offer(message: Message, afterFeeds: AfterFeeds): boolean {
-    return this.subscriber.outbox!.offer(this, message, afterFeeds);
+  offer(message: Message, deferredSends: DeferredSends): boolean {
+    return this.subscriber.outbox!.offer(this, message, deferredSends);
   }
 
   wake(): void {
@@ -146,7 +146,7 @@ export class Subscription implements FeedReader {
 }
 
 /** A share's message whose member has disconnected without acknowledging it. */
-export interface Returned {
+export interface ReturnedMessage {
   readonly member: Subscription;
   readonly packetId: number;
   readonly topic: string;
@@ -162,19 +162,19 @@ export class Share implements FeedReader {
   readonly name: string;
   readonly members = new Set<Subscription>();
   readonly #context: DeliveryContext;
-  readonly #loader: Loader;
+  readonly #loader: MessageLoader;
   readonly #kept = new Set<Subscription>();
   /** The member whose turn it is comes first. */
   readonly #online = new Set<Subscription>();
-  /** By log offset. */
-  readonly #returned = new Map<number, Returned>();
+  /** The messages that wait for another member, by log offset. */
+  readonly #returned = new Map<number, ReturnedMessage>();
   #isAwake = false;
 
   constructor(context: DeliveryContext, text: string, position: number) {
     this.#context = context;
     this.text = text;
     this.name = splitShare(text).group!;
-    this.#loader = new Loader(context, this);
+    this.#loader = new MessageLoader(context, this);
     this.feed = new Feed(context, splitShare(text).filter, this, position);
     context.shares.set(text, this);
   }
@@ -222,13 +222,13 @@ export class Share implements FeedReader {
   }
 
   /** Takes back a message for another member. */
-  giveBack(returned: Returned): void {
+  giveBack(returned: ReturnedMessage): void {
     this.#returned.set(returned.offset, returned);
     this.wake();
   }
 
   /** Takes out the messages that a member has left unacknowledged, and that no other member has got meanwhile. */
-  reclaim(member: Subscription): Returned[] {
+  reclaim(member: Subscription): ReturnedMessage[] {
     if (this.#returned.size === 0 || this.feed.pauseIfUnreadable()) return [];
     const own = [...this.#returned.values()].filter((returned) => returned.member === member);
     for (const { offset } of own) this.#returned.delete(offset);

@@ -7,12 +7,12 @@ import type { Filter } from "./filters.ts";
  * The log offsets of a feed's messages that are only in the backlog, in order. Yields once for each read, so a batch
  * may be empty. @throws I/O errors
  */
-export function listedOffsets(backlog: Backlog, feed: Feed): AsyncGenerator<number[]> {
-  return listedOffsetsFrom(backlog, feed.filter, feed.unread.listedFrom);
+export function backlogOffsets(backlog: Backlog, feed: Feed): AsyncGenerator<number[]> {
+  return backlogOffsetsFrom(backlog, feed.filter, feed.unread.listedFrom);
 }
 
-/** Like `listedOffsets`, for a filter's messages from a log offset on. */
-export async function* listedOffsetsFrom(
+/** Like `backlogOffsets`, for a filter's messages from a log offset on. */
+export async function* backlogOffsetsFrom(
   backlog: Backlog,
   filter: Filter,
   listedFrom: number | undefined,
@@ -41,7 +41,7 @@ export function firstInMemory(feed: Feed): number | undefined {
 export async function firstUnfinished(backlog: Backlog, feed: Feed): Promise<number | undefined> {
   const known = firstInMemory(feed);
   if (known !== undefined) return known;
-  for await (const [first] of listedOffsets(backlog, feed)) if (first !== undefined) return first;
+  for await (const [first] of backlogOffsets(backlog, feed)) if (first !== undefined) return first;
   return undefined;
 }
 

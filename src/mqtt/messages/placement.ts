@@ -15,22 +15,22 @@ import type { TopicMapping } from "./topics.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
-/** Unless `mqttMaxCreatedTopics` is set. */
+/** The default of `mqttMaxCreatedTopics`. */
 const MAX_CREATED_TOPICS = 64;
 
-export interface PlacementContext extends Pick<Broker, "settings" | "topics" | "access"> {
+export interface TopicPlacementContext extends Pick<Broker, "settings" | "topics" | "access"> {
   readonly mapping: TopicMapping;
   readonly journal: Pick<Journal, "write">;
 }
 
-export class Placement {
-  readonly #context: PlacementContext;
+export class TopicPlacement {
+  readonly #context: TopicPlacementContext;
   /** The topics that publishes have created. Ids have digits, so a fleet leaves room for names such as `sensors`. */
   readonly #withDigit = new Set<string>();
   readonly #withoutDigit = new Set<string>();
   #hasWarned = false;
 
-  constructor(context: PlacementContext, createdTopics: Iterable<string>) {
+  constructor(context: TopicPlacementContext, createdTopics: Iterable<string>) {
     this.#context = context;
     for (const topic of createdTopics) this.#createdLike(topic).add(topic);
   }
@@ -71,7 +71,7 @@ export class Placement {
     }
   }
 
-  /** If not, the send creates the missing topic, or is rejected for it. */
+  /** Whether the default topic takes the message. If not, the send creates the missing topic, or is rejected for it. */
   #goesToDefault(missing: string): boolean {
     const { settings, topics, mapping, access, journal } = this.#context;
     const { autoCreateTopic, mqttMaxCreatedTopics } = settings();

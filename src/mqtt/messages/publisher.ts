@@ -19,15 +19,15 @@ import type { Retained, RetainedRow } from "./retained.ts";
 import { storedProperties } from "./stored_properties.ts";
 import type { TopicMapping } from "./topics.ts";
 
-/** As many as RocketMQ's clients ask for. */
+/** A new topic gets as many queues as RocketMQ's clients ask for. */
 const NEW_TOPIC_QUEUE_COUNT = 4;
 
 /** A message that has passed the checks of its connection. */
 export interface Draft {
   readonly topic: string;
-  /** The topic that it names, until `Placement` has decided. */
+  /** The topic that it names, until `TopicPlacement` has decided. */
   readonly storedTopic: string;
-  /** Of `topic`; it selects the queue. */
+  /** The hash of `topic`, which selects the queue. */
   readonly topicHash: number;
   properties: string;
   readonly payload: Buffer;
@@ -46,7 +46,7 @@ export function draftOf(publish: Publish, clientId: string, mapping: TopicMappin
 
 /** The drafts of one connection. Most devices repeat their topic, and then only the rights are checked again. */
 export class Drafts {
-  /** Of the last message that had only a topic, a QoS and a payload. */
+  /** The fields of the last message that had only a topic, a QoS and a payload. */
   #topic: string | undefined;
   #qos = 0;
   #storedTopic = "";
@@ -83,7 +83,7 @@ export class Drafts {
     this.#qos = qos;
     this.#storedTopic = draft.storedTopic;
     this.#topicHash = draft.topicHash;
-    // Without the pieces that it was joined from, which every message would have to visit again.
+    // The copy flattens the joined string, whose pieces every message would visit again.
     this.#properties = Buffer.from(draft.properties).toString();
     return draft;
   }
@@ -106,7 +106,7 @@ export function retainedRowOf(
 }
 
 /** The messages of one MQTT topic go to one queue, which keeps their order for RocketMQ consumers. */
-export function store(
+export function storeDraft(
   broker: Pick<Broker, "topics" | "fastSend" | "clock" | "storeHost">,
   draft: Draft,
   call: SendCall,

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** When retained messages were removed, so that an older one does not return from a master that was absent. */
 
-/** The oldest are forgotten beyond this. */
+/** The oldest removals are forgotten beyond this size. */
 const MAX_BYTES = 16 << 20;
 const ENTRY_BYTES = 100;
 
-export class Removals {
-  /** By topic, in the order of their arrival. */
+export class RetainedRemovals {
+  /** The times of removal by topic, in the order of their arrival. */
   readonly #timesMs = new Map<string, number>();
   #bytes = 0;
 
@@ -20,7 +20,7 @@ export class Removals {
     this.#bytes += topic.length + ENTRY_BYTES;
     if (this.#bytes <= MAX_BYTES) return;
     for (const oldest of this.#timesMs.keys()) {
-      // Many at once, because each search for the oldest passes all that were deleted before.
+      // Many are dropped at once, because each search for the oldest passes all that were deleted before.
       if (this.#bytes <= MAX_BYTES * 0.9) return;
       this.delete(oldest);
     }
@@ -30,7 +30,7 @@ export class Removals {
     if (this.#timesMs.delete(topic)) this.#bytes -= topic.length + ENTRY_BYTES;
   }
 
-  /** Forgets those before `sinceMs`. */
+  /** Lists the removals, and forgets those before `sinceMs`. */
   *since(sinceMs: number): Generator<[topic: string, timeMs: number]> {
     for (const entry of this.#timesMs) {
       if (entry[1] >= sinceMs) yield entry;

@@ -12,7 +12,7 @@ import type { Counts } from "../counts.ts";
 import { quotaError } from "../rights.ts";
 import { MqttError } from "../wire/reasons.ts";
 import { Message } from "./message.ts";
-import { Removals } from "./removals.ts";
+import { RetainedRemovals } from "./removals.ts";
 import { LEVEL_BYTES, TopicTree } from "./topic_tree.ts";
 import type { TopicMapping } from "./topics.ts";
 
@@ -24,7 +24,7 @@ export type RetainedRow = readonly [
   storedMs: number,
   /** The end of the log before its message was appended. */
   logOffset: number,
-  /** Whose quota it counts against. */
+  /** The user whose quota it counts against. */
   user?: string,
 ];
 
@@ -47,7 +47,7 @@ export interface RetainedContext
 export class Retained {
   readonly #context: RetainedContext;
   readonly #tree = new TopicTree<RetainedRow>();
-  readonly #removals = new Removals();
+  readonly #removals = new RetainedRemovals();
   /** For each running `fetchRetained`, the rows that it has adopted. Subscriptions get them when it ends. */
   readonly #arriving = new Set<WeakSet<RetainedRow>>();
 
@@ -124,7 +124,7 @@ export class Retained {
       const refusal = this.refusalOf(row);
       if (refusal !== undefined) {
         counts.refuse(`the message of another master for ${row[0]} is not retained`, refusal);
-        // Just before the message, or announcing this would remove it from the masters that have room.
+        // The removal is dated just before the message, or it would remove that from the masters that have room.
         row = removalOf(row[0], row[STORED_MS] - TICK_MS / 2);
       }
       this.put(row);
@@ -178,7 +178,7 @@ export class Retained {
     flush();
   }
 
-  /** All that another master must know. */
+  /** The current messages and removals, for another master. */
   *rowsAndRemovals(): Generator<RetainedRow> {
     for (const row of this.rows()) if (!this.removeIfGone(row)) yield row;
     yield* this.removals();
@@ -191,7 +191,7 @@ export class Retained {
     for (const [topic, timeMs] of this.#removals.since(sinceMs)) yield removalOf(topic, timeMs);
   }
 
-  /** In memory only. */
+  /** Sets or removes a message without writing to the journal. */
   put(row: RetainedRow): void {
     const [topic, , payload, storedMs] = row;
     const { counts } = this.#context;

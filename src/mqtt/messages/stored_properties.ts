@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { parseProperties, Property, propertyItem } from "../../protocol/message/properties.ts";
 import { JmsProperty, MqttProperty, reservedProperties } from "../../protocol/message/reserved_properties.ts";
-import { FieldReader, hasDisallowed, writeVarint } from "../wire/fields.ts";
+import { FieldReader, hasDisallowedCharacter, writeVarint } from "../wire/fields.ts";
 import { NO_BYTES } from "../wire/framer.ts";
 import { encodeForwarded, type MessageProperties, readProperties } from "../wire/properties.ts";
 import type { Publish } from "../wire/publish.ts";
@@ -81,7 +81,7 @@ export function forwardedProperties(text: string): Buffer {
   const user: [string, string][] = [];
   let hasOthers = false;
   for (const [name, value] of stored) {
-    if (hasDisallowed(name) || hasDisallowed(value)) stored.delete(name);
+    if (hasDisallowedCharacter(name) || hasDisallowedCharacter(value)) stored.delete(name);
     else if (name.startsWith(ESCAPE)) user.push([name.slice(ESCAPE.length), value]);
     else if (!isReserved(name) || (name === MqttProperty.CLIENT_ID && !isPublished)) user.push([name, value]);
     else hasOthers ||= name.startsWith("mqtt") || name === JmsProperty.CONTENT_TYPE;

@@ -2,7 +2,7 @@
 /** Validates MQTT topics and filters, and maps them to RocketMQ's topics and tags. */
 import { Buffer } from "node:buffer";
 import { isLightName, topicNameProblem } from "../../protocol/topic_name.ts";
-import { hasDisallowed } from "../wire/fields.ts";
+import { hasDisallowedCharacter } from "../wire/fields.ts";
 import { MqttError } from "../wire/reasons.ts";
 
 export const MAX_TOPIC_BYTES = 4096;
@@ -21,7 +21,7 @@ export function isStorable(text: string): boolean {
 }
 
 function problemOf(name: string): string | undefined {
-  if (name === "" || hasDisallowed(name) || name.includes("\ufffd")) {
+  if (name === "" || hasDisallowedCharacter(name) || name.includes("\ufffd")) {
     return "is empty, or contains a control character, a non-character or U+FFFD";
   }
   if (name.length < MAX_LEVELS) return undefined;
@@ -92,7 +92,7 @@ export function topicsOfLightQueues(storedTopic: string, names: string): string[
 /**
  * The first level of an MQTT topic is the RocketMQ topic, and the rest is the tag. The default topic takes the
  * first levels that can't be topics. The mapping does not depend on which topics exist, so a producer reaches
- * only the subscribers of the topic that it may send to. A message that `Placement` puts into the default topic
+ * only the subscribers of the topic that it may send to. A message that `TopicPlacement` puts into the default topic
  * states its MQTT topic in a property, which needs the right to that topic.
  */
 export class TopicMapping {
@@ -120,7 +120,7 @@ export class TopicMapping {
     return startsWithWildcard(filter) ? undefined : this.namedTopicOf(filter);
   }
 
-  /** Empty for none. */
+  /** The tag of a message; empty for none. */
   tagOf(topic: string, storedTopic: string): string {
     return storedTopic === this.defaultTopic ? topic : topic.slice(storedTopic.length + 1);
   }

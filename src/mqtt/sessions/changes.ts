@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The stored format of sessions and retained messages: JSON lists of changes. */
-import type { Mark } from "../cluster/questions.ts";
+import type { LogMark } from "../cluster/questions.ts";
 import type { RetainedRow } from "../messages/retained.ts";
 
 export type PackPlace = readonly [offset: number, bytes: number];
@@ -44,7 +44,7 @@ export interface SessionRow {
   /** The QoS 2 messages that are stored but not released. */
   readonly received?: [packetId: number, checksum: number][] | undefined;
   readonly sending?: SendingRow[] | undefined;
-  /** Its subscriptions to shares on other masters. */
+  /** The subscriptions to shares on other masters. */
   readonly memberships?: [filter: string, qos: number, id: number, retainAsPublished: boolean][] | undefined;
 }
 
@@ -52,16 +52,16 @@ export interface SessionRow {
 export interface PeerRow {
   readonly name: string;
   readonly address: string;
-  /** Of the master that has written the row. */
+  /** The address of the master that has written the row. */
   readonly ownAddress: string;
   readonly runMs: number;
   readonly offset: number;
-  readonly mark?: Mark | undefined;
+  readonly mark?: LogMark | undefined;
   readonly hasPort: boolean;
   readonly unreadable: readonly string[];
-  /** Set until its retained messages are fetched. */
+  /** Set until the other master's retained messages are fetched. */
   readonly hasMoreRetained?: true | undefined;
-  /** Set while it is absent; see `KnownClients`. */
+  /** Set while the other master is absent; see `KnownClients`. */
   readonly clientHashes?: string | undefined;
 }
 

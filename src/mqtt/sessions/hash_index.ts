@@ -10,7 +10,7 @@ export class HashIndex {
   readonly #next: Int32Array;
   readonly #heads: Int32Array;
   readonly #shift: number;
-  /** Random, so that clients can't choose ids that share a chain. */
+  /** The multiplier is random, so that clients can't choose ids that share a chain. */
   readonly #multiplier = Math.random() * 2 ** 32 | 1;
 
   /** @param lists each holds big-endian hashes */

@@ -42,7 +42,7 @@ const MIN_SNAPSHOT_AGE_MS = 60_000;
 interface Snapshot {
   /** The queue offset of its first record. */
   readonly from: number;
-  /** Of the records that a start reads, which packs are not. */
+  /** The size of the records that a start reads; it skips packs. */
   readonly listBytes: number;
   /** The last full snapshot, which may be this one. */
   readonly full: {
@@ -66,7 +66,7 @@ export interface JournalSource {
 }
 
 /** What a broker's log holds. */
-export interface Recovered extends Partial<Checkpoint> {
+export interface RecoveredJournal extends Partial<Checkpoint> {
   readonly replay: Replay;
   readonly replayedBytes: number;
   readonly lastChangeMs: number | undefined;
@@ -89,7 +89,7 @@ export class Journal {
   constructor(
     broker: Broker,
     source: JournalSource,
-    { snapshot, routedOffset = 0, replay, replayedBytes }: Recovered,
+    { snapshot, routedOffset = 0, replay, replayedBytes }: RecoveredJournal,
   ) {
     this.#broker = broker;
     this.#source = source;

@@ -70,7 +70,7 @@ interface Pack {
 export class Packs {
   readonly changes: PackedChange[] = [];
   readonly #store: Broker["store"];
-  /** In log order. */
+  /** The packs in log order. */
   readonly #packs: Pack[] = [];
   #hashes: Buffer[] = [];
   #index: HashIndex | undefined;

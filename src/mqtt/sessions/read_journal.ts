@@ -7,14 +7,14 @@ import { PrivateQueue, type RecordUser } from "../../broker/state/private_queue.
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import { type Broker, STATE_TOPIC } from "../broker_view.ts";
 import type { Change } from "./changes.ts";
-import { CHANGES, type Checkpoint, CHECKPOINTS, type Recovered } from "./journal.ts";
+import { CHANGES, type Checkpoint, CHECKPOINTS, type RecoveredJournal } from "./journal.ts";
 import { unpack } from "./packs.ts";
 import { Replay } from "./replay.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
 /** @throws I/O errors */
-export async function readJournal(broker: Broker): Promise<Recovered> {
+export async function readJournal(broker: Broker): Promise<RecoveredJournal> {
   const checkpoints = new PrivateQueue(broker, STATE_TOPIC, CHECKPOINTS);
   const changes = new PrivateQueue(broker, STATE_TOPIC, CHANGES);
   let checkpoint: Checkpoint | undefined;

@@ -8,9 +8,9 @@ import type { RetainedRow } from "../messages/retained.ts";
 import type { Change, PeerRow, SendingRow, SessionRow, SubscriptionRow } from "./changes.ts";
 import { Packs } from "./packs.ts";
 
-interface Logged {
+interface LoggedChange {
   readonly change: Change;
-  /** Of its record. */
+  /** The end of the change's record. */
   readonly endOffset: number;
 }
 
@@ -20,15 +20,15 @@ interface History {
   readonly row: SessionRow | undefined;
   /** The log offset after the record that has set or ended `row`; -1 if there is none. */
   readonly endOffset: number;
-  /** What followed. */
-  changes: Logged[] | undefined;
+  /** The changes after `row`. */
+  changes: LoggedChange[] | undefined;
 }
 
 const TAKEN: History = { row: undefined, endOffset: Infinity, changes: undefined };
 
 export class Replay {
   readonly packs: Packs;
-  /** With the removals. */
+  /** The retained messages and their removals, by topic. */
   readonly retained = new Map<string, RetainedRow>();
   readonly peers = new Map<string, PeerRow>();
   readonly createdTopics = new Set<string>();
@@ -72,7 +72,7 @@ export class Replay {
     return this.#histories.keys();
   }
 
-  /** Includes clients without a row, and may repeat. See `Packs.clientIds`. @throws I/O errors */
+  /** Lists client ids, some twice and some without a row. See `Packs.clientIds`. @throws I/O errors */
   *clientIds(takesAll: boolean): Generator<string> {
     yield* [...this.#histories.keys()];
     yield* this.packs.clientIds(takesAll);
@@ -147,7 +147,7 @@ export class Replay {
     history.changes.push({ change, endOffset });
   }
 
-  #changed(row: SessionRow, changes: readonly Logged[]): SessionRow {
+  #changed(row: SessionRow, changes: readonly LoggedChange[]): SessionRow {
     const subscriptions = new Map(row.subscriptions.map((one) => [one[0], one]));
     const received = new Map(row.received);
     const sending = new Map(row.sending?.map((one) => [one[0], one]));

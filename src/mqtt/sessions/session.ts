@@ -2,9 +2,9 @@
 /** The state of one client id. */
 import { Buffer } from "node:buffer";
 import { SmallMap } from "../../base/collections/small_map.ts";
-import type { Membership } from "../cluster/membership.ts";
+import type { RemoteMembership } from "../cluster/membership.ts";
 import { type Delivery, sendingRows } from "../delivery/in_flight.ts";
-import type { Deliveries, Outbox } from "../delivery/outbox.ts";
+import type { Outbox, SessionDeliveries } from "../delivery/outbox.ts";
 import type { Subscriber, Subscription } from "../delivery/subscription.ts";
 import type { Message } from "../messages/message.ts";
 import type { HostAddress } from "../../remoting/connection.ts";
@@ -24,7 +24,7 @@ export interface Client {
   close(error: MqttError): void;
 }
 
-export class Session implements Subscriber, Deliveries {
+export class Session implements Subscriber, SessionDeliveries {
   username: string | undefined = undefined;
   expirySeconds = 0;
   keepAliveSeconds = 0;
@@ -34,19 +34,19 @@ export class Session implements Subscriber, Deliveries {
   offlineSinceMs: number | undefined = undefined;
   will: WillRow | undefined = undefined;
   willDueMs = Infinity;
-  /** Of its connection in this process, until its will is settled. */
+  /** The address of its last connection in this run, until its will is settled. */
   source: HostAddress | undefined = undefined;
   /** The broker, not the client, has ended its last connection. */
   wasInterrupted = false;
   /** Whether the journal has a row of it. */
   isStored = false;
-  /** By the filter as the client wrote it. */
+  /** The subscriptions, by the filter as the client wrote it. */
   readonly subscriptions = new SmallMap<string, Subscription>();
   /** Its subscriptions to shares on other masters, by filter. */
-  memberships: Map<string, Membership> | undefined = undefined;
+  memberships: Map<string, RemoteMembership> | undefined = undefined;
   /** The room that the subscriptions need in its row. */
   subscriptionBytes = 0;
-  /** Counted only once it has enough subscriptions to reach their limit. */
+  /** The wildcard patterns, counted only once the session has enough subscriptions to reach their limit. */
   patterns: WildcardPatterns | undefined = undefined;
   /** By packet id: the checksums of the QoS 2 messages that are stored but not released. */
   received: Map<number, number> | undefined = undefined;
@@ -66,8 +66,8 @@ export class Session implements Subscriber, Deliveries {
     return (this.offlineSinceMs ?? Infinity) + this.expirySeconds * 1000;
   }
 
-  /** Lets a membership receive, if the session is connected. See `Membership.attach`. */
-  attach(membership: Membership, isNew: boolean): void {
+  /** Lets a membership receive, if the session is connected. See `RemoteMembership.attach`. */
+  attach(membership: RemoteMembership, isNew: boolean): void {
     if (this.client === undefined) return;
     const { remote: { host, port }, isSecure } = this.client;
     membership.attach(this.outbox!, { host, port, isSecure }, isNew);
@@ -105,7 +105,7 @@ export function subscriptionRow({ text, feed, options }: Subscription): Subscrip
   return row;
 }
 
-/** At most: JSON doubles quotes and backslashes. */
+/** An upper bound for a subscription's size in a row: JSON doubles quotes and backslashes. */
 export function subscriptionBytesOf(text: string): number {
   return Buffer.byteLength(text) * 2 + 64;
 }

@@ -5,9 +5,9 @@ import { printable } from "../../base/text/printable.ts";
 import type { Broker } from "../broker_view.ts";
 import {
   isStandIn,
-  Membership,
-  type MembershipContext,
   MIN_STAND_IN_SECONDS,
+  RemoteMembership,
+  type RemoteMembershipContext,
 } from "../cluster/membership.ts";
 import { restoredDelivery } from "../delivery/in_flight.ts";
 import {
@@ -35,13 +35,13 @@ const SOON_MS = 60_000;
 /** After a restart, clients get at least this long to return before their wills are published. */
 const MIN_RETURN_MS = 30_000;
 const WILL_RETRY_MS = 5000;
-/** Per call, so that a fleet that leaves at once does not block the broker. */
+/** The limits per call, so that a fleet that leaves at once does not block the broker. */
 const MAX_SETTLED = 2000;
 const MAX_SAVED_POSITIONS = 20_000;
 
 export interface SessionsContext
-  extends DeliveryContext, MembershipContext, Pick<Broker, "settings" | "access" | "quotas"> {
-  readonly peers: MembershipContext["peers"];
+  extends DeliveryContext, RemoteMembershipContext, Pick<Broker, "settings" | "access" | "quotas"> {
+  readonly peers: RemoteMembershipContext["peers"];
   readonly journal: Pick<Journal, "write" | "writeAll">;
   /** @returns false if it should be tried again */
   publishWill(session: Session, will: WillRow, timing?: WillTiming): boolean;
@@ -53,7 +53,7 @@ export type SessionRequest = Pick<
   "clientId" | "username" | "isCleanStart" | "keepAliveSeconds" | "sessionExpirySeconds"
 >;
 
-export interface Opened {
+export interface OpenedSession {
   readonly session: Session;
   readonly isResumed: boolean;
   /** Whether the CONNACK promises something that is not durable yet. */
@@ -72,7 +72,7 @@ export class Sessions {
   }
 
   /** Resumes or creates a session, and takes it from another connection. @throws MqttError */
-  open(connect: SessionRequest, will: WillRow | undefined): Opened {
+  open(connect: SessionRequest, will: WillRow | undefined): OpenedSession {
     const { clientId, username, sessionExpirySeconds } = connect;
     this.#requireAdmission(connect);
     this.#largeWills.requireRoom(clientId, will, this.#context.settings().memory);
@@ -167,7 +167,7 @@ export class Sessions {
     session.expirySeconds = seconds;
   }
 
-  /** Its connection has ended. @param isInterrupted treats it as a restart would: the client has time to return */
+  /** Takes a session offline. @param isInterrupted treats it as a restart would: the client has time to return */
   detach(session: Session, isInterrupted = false): void {
     session.outbox?.close();
     for (const subscription of session.subscriptions.values()) subscription.detach();
@@ -303,13 +303,13 @@ export class Sessions {
   }
 
   /** Adds or changes a subscription to a share that is not here. The caller saves the session. */
-  join(session: Session, text: string, options: SubscriptionOptions): Membership {
+  join(session: Session, text: string, options: SubscriptionOptions): RemoteMembership {
     const known = session.memberships?.get(text);
     if (known !== undefined) {
       known.options = options;
       return known;
     }
-    const membership: Membership = new Membership(this.#context, session, text, options, () => {
+    const membership: RemoteMembership = new RemoteMembership(this.#context, session, text, options, () => {
       this.#forget(session, membership);
       session.patterns?.add(text);
       this.subscribe(session, text, membership.options);
@@ -330,7 +330,7 @@ export class Sessions {
     return membership !== undefined;
   }
 
-  #forget(session: Session, membership: Membership): void {
+  #forget(session: Session, membership: RemoteMembership): void {
     membership.detach();
     session.memberships!.delete(membership.text);
     if (session.memberships!.size === 0) session.memberships = undefined;

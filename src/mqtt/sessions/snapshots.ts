@@ -9,8 +9,8 @@ import { isPackable } from "./packs.ts";
 import { type RecordSink, writeSnapshot } from "./records.ts";
 
 /**
- * Yields the retained messages, the created topics, the other masters and these sessions, or all. A client id without a session gives an "end". Each
- * change must be current when it is yielded.
+ * Yields the retained messages, the created topics, the other masters and these sessions, or all. A client id
+ * without a session gives an "end". Each change must be current when it is yielded.
  */
 export type StateSource = (clientIds?: Iterable<string>) => Iterable<Change>;
 

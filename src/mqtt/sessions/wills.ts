@@ -7,11 +7,11 @@ import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import { hostAddress } from "../../remoting/host_address.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
-import type { Placement } from "../messages/placement.ts";
-import { asMqttError, type Draft, retainedRowOf, store } from "../messages/publisher.ts";
+import type { TopicPlacement } from "../messages/placement.ts";
+import { asMqttError, type Draft, retainedRowOf, storeDraft } from "../messages/publisher.ts";
 import type { Retained } from "../messages/retained.ts";
 import type { TopicMapping } from "../messages/topics.ts";
-import { FormerRights } from "../rights.ts";
+import { PreauthenticatedRights } from "../rights.ts";
 import { MqttError } from "../wire/reasons.ts";
 import type { WillRow } from "./changes.ts";
 import type { Session } from "./session.ts";
@@ -31,7 +31,7 @@ export interface WillContext extends Broker {
   readonly mapping: TopicMapping;
   readonly counts: Counts;
   readonly retained: Retained;
-  readonly placement: Placement;
+  readonly placement: TopicPlacement;
 }
 
 export function willRowOf(
@@ -47,7 +47,7 @@ function draftOfWill(context: WillContext, session: Session, will: WillRow): Dra
   const { clientId, username, source = hostAddress(will.host, 0) } = session;
   const { topic, properties, retain } = will;
   const storedTopic = context.mapping.namedTopicOf(topic);
-  const rights = new FormerRights(context, source, { clientId, username, password: undefined });
+  const rights = new PreauthenticatedRights(context, source, { clientId, username, password: undefined });
   const denial = rights.refusalToPublish(topic, storedTopic);
   if (denial !== undefined) throw denial;
   const payload = Buffer.from(will.payloadBase64, "base64");
@@ -80,7 +80,7 @@ export function publishWill(
     draft.properties += propertyItem(CONNECTED_TIME_PROPERTY, timing.unverifiedConnectedMs);
   }
   let failure: MqttError | undefined;
-  store(context, draft, {
+  storeDraft(context, draft, {
     connection: { remote: storeHost, user: session.username },
     isUnrejectable: true,
     answer() {},

@@ -26,7 +26,7 @@ export interface Connect {
 }
 
 /** What a CONNACK of MQTT 5 tells the client. */
-export interface Granted {
+export interface ConnackLimits {
   readonly receiveMaximum: number;
   readonly maxPacketBytes: number;
   readonly maxTopicAlias: number;
@@ -85,7 +85,7 @@ export function readConnect({ bytes, bodyStart, end }: Frame, version: number): 
     receiveMaximum,
     maxPacketBytes,
     maxTopicAlias: properties?.get(PropertyId.MAX_TOPIC_ALIAS) ?? 0,
-    // In the order of the packet.
+    // The fields are read in the order of the packet.
     clientId: fields.text(),
     will: readWill(fields, flags, version),
     username: flags & Flag.USER ? fields.text() : undefined,
@@ -106,7 +106,7 @@ function readWill(fields: FieldReader, flags: number, version: number): Publish 
 }
 
 /** Accepts the client. The result must not be changed. */
-export function connack(version: number, isResumed: boolean, granted: Granted): Buffer {
+export function connack(version: number, isResumed: boolean, granted: ConnackLimits): Buffer {
   // MQTT 3.1 has no flag for a resumed session.
   if (version < 5) return CONNACKS_OF_MQTT_3[Number(isResumed && version === 4)];
   const { clientId, sessionExpirySeconds, keepAliveSeconds } = granted;

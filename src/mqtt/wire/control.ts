@@ -47,7 +47,7 @@ export function unsuback(version: number, messageId: number, granted: number[]):
   return generate({ cmd: "unsuback", messageId, granted }, version);
 }
 
-/** For MQTT 5 only. */
+/** The server's DISCONNECT, which only MQTT 5 has. */
 export function disconnect(reason: ReasonName): Buffer {
   return generate({ cmd: "disconnect", reasonCode: Reason[reason] }, 5);
 }

@@ -5,14 +5,14 @@ import { recurringText } from "../../base/text/recurring_text.ts";
 import { malformed } from "./reasons.ts";
 
 const DISALLOWED = /[\p{Cc}\p{Noncharacter_Code_Point}]/u;
-/** Several times faster than a search by Unicode properties. */
+/** This pattern is several times faster than a search by Unicode properties. */
 const UNUSUAL = /[^ -~]/;
 
 /**
  * Whether text has a control character or a non-character. Clients may disconnect when they receive one, and a
  * kept session would get the message again and again. [MQTT 5, 5.4.9]
  */
-export function hasDisallowed(text: string): boolean {
+export function hasDisallowedCharacter(text: string): boolean {
   return UNUSUAL.test(text) && DISALLOWED.test(text);
 }
 
@@ -50,7 +50,7 @@ export class FieldReader {
     throw malformed("a variable-length integer has more than four bytes");
   }
 
-  /** A view. */
+  /** Returns a view of the packet's bytes. */
   binary(): Buffer {
     return this.bytes.subarray(this.skip(this.short()), this.at);
   }

@@ -22,7 +22,7 @@ export const PacketType = {
 /** A packet within `bytes`; valid until its framer is used again. */
 export interface Frame {
   readonly bytes: Buffer;
-  /** The fixed header. */
+  /** Where the fixed header starts. */
   readonly start: number;
   readonly bodyStart: number;
   readonly end: number;
@@ -30,7 +30,7 @@ export interface Frame {
 
 export const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/** For every packet but PUBLISH. It holds a will with its names, or a thousand filters. */
+/** The limit for every packet but PUBLISH. It holds a will with its names, or a thousand filters. */
 export const MAX_CONTROL_BYTES = 256 << 10;
 
 /** @throws MqttError */

@@ -17,7 +17,7 @@ export const MAX_COPIED_BYTES = 16 << 10;
 const TURN_BYTES = 256 << 10;
 /** Longer payloads reach the socket piece by piece, because the runtime copies what the kernel does not take. */
 export const PIECE_BYTES = 128 << 10;
-/** In place of both, while the memory for all clients is short. */
+/** Replaces the limits of a turn and of a piece while the memory for all clients is short. */
 const SHORT_BYTES = 16 << 10;
 /** The memory of a waiting write, besides its bytes. */
 const WRITE_OVERHEAD_BYTES = 256;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The MQTT 5 properties of messages, wills, CONNECT and SUBSCRIBE. */
 import { Buffer } from "node:buffer";
-import { FieldReader, hasDisallowed, withLength } from "./fields.ts";
+import { FieldReader, hasDisallowedCharacter, withLength } from "./fields.ts";
 import { malformed, protocolError } from "./reasons.ts";
 
 export const PropertyId = {
@@ -32,7 +32,7 @@ export interface ForwardedProperties {
   contentType?: string | undefined;
   responseTopic?: string | undefined;
   correlationData?: Buffer | undefined;
-  /** In order; names may repeat. */
+  /** The user properties in order; names may repeat. */
   user: [name: string, value: string][];
 }
 
@@ -114,11 +114,13 @@ export function readNumbers(
 
 function readText(fields: FieldReader): string {
   const text = fields.text();
-  if (hasDisallowed(text)) throw malformed("a property contains a control character or a non-character");
+  if (hasDisallowedCharacter(text)) {
+    throw malformed("a property contains a control character or a non-character");
+  }
   return text;
 }
 
-/** Without the length. */
+/** Encodes the properties without their length. */
 export function encodeForwarded(properties: ForwardedProperties): Buffer {
   const { payloadFormat, contentType, responseTopic, correlationData, user } = properties;
   const parts: Buffer[] = payloadFormat === undefined

@@ -13,7 +13,7 @@ export interface WantedSubscription {
   readonly retainAsPublished: boolean;
   /** Retained messages are sent 0: always, 1: to a new subscription, 2: never. */
   readonly retainHandling: number;
-  /** 0 for none. */
+  /** The subscription identifier; 0 for none. */
   readonly id: number;
 }
 

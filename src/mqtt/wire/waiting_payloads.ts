@@ -5,7 +5,7 @@ import type { Socket } from "node:net";
 import { BufferUsage } from "../../base/memory/client_buffers.ts";
 
 class WaitingPayload {
-  /** With how often each has queued it. */
+  /** The waiting sockets, and how often each has queued the payload. */
   readonly sockets = new Map<Socket, number>();
   readonly holding = new BufferUsage("responses", this);
   destroyed = false;

@@ -16,7 +16,7 @@ const SUBPROTOCOLS = ["mqtt", "mqttv3.1"];
 const FINAL = 0x80;
 const MASKED = 0x80;
 const Opcode = { CONTINUATION: 0, BINARY: 2, CLOSE: 8, PING: 9, PONG: 10 } as const;
-/** With the status 1000, a normal closure. */
+/** A close frame with the status 1000, a normal closure. */
 const CLOSE_FRAME = Buffer.of(FINAL | Opcode.CLOSE, 2, 0x03, 0xe8);
 
 /** No MQTT packet that a client may send first begins like `GET`. */
@@ -41,7 +41,7 @@ export class WebSocketStream {
   readonly #allowedOrigins: readonly string[];
   /** An incomplete request, frame header or control frame. */
   #held = NO_BYTES;
-  /** Of the current data frame. */
+  /** The unread bytes of the current data frame. */
   #leftBytes = 0;
   readonly #mask = [0, 0, 0, 0];
   #maskAt = 0;
@@ -92,7 +92,7 @@ export class WebSocketStream {
   /** Reads the header of a data frame, or a whole control frame. @returns its end, or `at` if it is incomplete */
   #readHeader(bytes: Buffer, at: number): number {
     if (bytes.length - at < 2) return at;
-    // With the reserved bits, which must be 0.
+    // The opcode includes the reserved bits, which must be 0.
     const opcode = bytes[at] & ~FINAL;
     const short = bytes[at + 1] & ~MASKED;
     const isData = opcode === Opcode.BINARY || opcode === Opcode.CONTINUATION;
