@@ -30,7 +30,7 @@ async function remoteWorker(home: Member, other: Member): Promise<Client> {
 }
 
 async function receivesAll(client: Client, payloads: readonly string[]): Promise<void> {
-  await until(() => payloads.every((payload) => client.payloads.includes(payload)), 30_000);
+  await until(() => payloads.every((payload) => client.payloads.includes(payload)));
 }
 
 mastersTest("a member with a clean session misses nothing while its share restarts", [], async ({ a, b }) => {

@@ -29,7 +29,7 @@ for (const [how, pairs] of Object.entries(OPEN)) {
       await stranger.publish("t/command", "forged", { retain: true });
       await user.publish("t/secret", "secret");
       for (const client of [stranger, user]) await client.subscribe("unrelated");
-      await until(() => metric(a, "absent_masters") === 1 || user.messages.length > 0);
+      await until(() => metric(a, "absent_masters") > 0 || user.messages.length > 0);
       assert.deepEqual([stranger.payloads, user.payloads], [[], []]);
       assert.equal(metric(a, "retained_messages"), 1);
     },

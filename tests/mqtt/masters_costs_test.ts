@@ -102,7 +102,9 @@ networkTest(
     }
     const publisher = await connect(a, "p");
     await publisher.publish("t/device/status", "creates the topic");
-    await until(() => filteredReaders.size === 3, 20_000);
+    filteredReaders.clear();
+    for (const subscriber of subscribers) await subscriber.subscribe("+/other");
+    await until(() => filteredReaders.size === 3);
     let readCount = 0;
     const readLog = store.readLog.bind(store);
     store.readLog = (...given) => {
