@@ -175,7 +175,7 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
     setting: {
       option: "delivery",
       placeholder: "shared|broadcast",
-      help: "With broadcast, every gRPC or TypeScript member gets every message (default shared)",
+      help: "With broadcast, every gRPC or TypeScript member gets every message\n(default shared)",
       label: ["Delivery", "投递方式"],
       choices: [
         ["shared", ["shared: one member gets each message", "shared：每条消息投递给一个成员"]],
@@ -212,7 +212,7 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
     setting: {
       option: "member-timeout",
       placeholder: "DURATION",
-      help: "With --delivery broadcast, how long a member that has left can resume (default 5m)",
+      help: "With --delivery broadcast, how long a member that has left can resume\n(default 5m)",
       label: ["Member timeout", "成员超时"],
       hint: [
         "With broadcast, how long a member that has left can resume: from 10s to 7d, by default 5m.",

@@ -5,7 +5,8 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, wri
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
-import { findDeno, root } from "../../../packaging/tools.ts";
+import { buildCommit, findDeno, root } from "../../../packaging/tools.ts";
+import { buildText, VERSION } from "../../../src/base/version.ts";
 import { teardown } from "../../harness/teardown.ts";
 import { installTest, quickStart, shell } from "./user.ts";
 
@@ -35,6 +36,8 @@ installTest("the archive has checksums, units and licences, and runs the quick s
     /Copyright 2008 Google Inc/,
     "a notice in a source file",
   );
+  const build = buildText({ version: VERSION, commit: buildCommit() || undefined });
+  assert.equal((await shell([join(tree, "rmq"), "--version"], tree)).trim(), `rmq ${build}`);
   await quickStart([join(tree, "rmq")], tree);
 });
 
