@@ -29,7 +29,7 @@ const options = {
   file: { short: "f", value: "FILE", help: "Read the body from FILE" },
   lines: { short: "l", help: "Send each line as a separate message" },
   import: {
-    help: "Read JSON lines or an array: body, tags, keys, messageGroup, properties; as the console exports",
+    help: "Read JSON lines or an array: body, tags, keys, messageGroup, properties;\nas the console exports",
   },
   repeat: { value: "COUNT", help: "Send COUNT times" },
 } as const;
