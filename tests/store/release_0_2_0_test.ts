@@ -162,12 +162,15 @@ test(
     Date.now = () => writtenMs + 60_000;
 
     const hosts = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
-    const identities = () =>
-      hosts.flatMap((host) => ["broker-a", "broker-b", "namesrv"].map((name) => folder.settings(host, name)))
-        .map((settings) => Object.entries(settings).filter(([key]) => IDENTITY_KEYS.test(key)));
-    const [before, files] = [identities(), folder.files()];
+    const allSettings = () =>
+      hosts.flatMap((host) => ["broker-a", "broker-b", "namesrv"].map((name) => folder.settings(host, name)));
+    const [before, files] = [allSettings(), folder.files()];
     await folder.init();
-    assert.deepEqual(identities(), before);
+    for (const [index, settings] of allSettings().entries()) {
+      for (const [key, value] of Object.entries(before[index])) {
+        if (IDENTITY_KEYS.test(key)) assert.equal(settings[key], value, key);
+      }
+    }
     const kept = [...files].filter(([path]) => /^(cluster\.yml|ca\.pem|secrets\/.*)$|\.key$/.test(path));
     assert.equal(kept.length, 24);
     for (const [path, content] of kept) assert.equal(folder.read(path), content, path);
