@@ -166,7 +166,10 @@ export class PopReader {
     const mayHaveExpired = query.order !== "NONE" && cursor !== undefined && cursor.pending.size > 0 &&
       cursor.floor < this.#options.store.minOffset(topic, queueId) && selection.plan[0] !== cursor.floor;
     if (mayHaveExpired) runs.unshift({ offset: cursor.floor, count: 1, isNew: false });
-    if (!selection.wantsNew) return runs;
+    // Idle workers of a group with busy keys come here for every queue, after every delivery.
+    const isAtEnd = query.order === "KEY" && !!cursor?.pending.size &&
+      next === this.#options.store.maxOffset(topic, queueId);
+    if (!selection.wantsNew || isAtEnd) return runs;
     // Reads double while a pop finds only busy keys.
     const lookAheadCount = query.order === "KEY" ? visit.messageCount : 0;
     const count = Math.max(popped.roomFor(query) - selection.plan.length, lookAheadCount);

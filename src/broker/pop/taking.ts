@@ -5,7 +5,7 @@ import type { Clock } from "../../base/loop/clock.ts";
 import { isLastAttempt } from "../../protocol/attempts.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { liteAddresseeOf, parseLiteQueue } from "../../protocol/lite.ts";
-import { parseProperties, Property } from "../../protocol/message/properties.ts";
+import { Property, PropertyText } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
@@ -95,13 +95,13 @@ export class Taking {
       if (bytes === undefined) selection.omit(offset);
       else {
         const record = requireRecord(bytes, 0, false);
-        const offer = this.#offerOf(offset, record, parseProperties(record.properties));
+        const offer = this.#offerOf(offset, record, new PropertyText(record.properties));
         this.#add(offset, bytes, selection.offerPending(offer, this.#fresh));
       }
     }
     for (const [offset, bytes] of unexamined) {
       const record = requireRecord(bytes, 0, false);
-      const properties = parseProperties(record.properties);
+      const properties = new PropertyText(record.properties);
       if (this.#isOfOtherGroup(record, properties)) continue;
       this.#add(offset, bytes, selection.offerNew(this.#offerOf(offset, record, properties), this.#fresh));
       if (selection.stopOffset === offset) break;
