@@ -82,8 +82,8 @@ export class OwnFilters {
 export class PeerFilters {
   position: FilterListPosition = { listId: "", count: 0 };
   #hashes = new Set<number>();
-  /** The levels of each pattern: a wildcard, or "" for a name. */
-  #patterns: string[][] = [];
+  /** See `patternOf`. */
+  #patterns: readonly string[] = [];
 
   /** @returns false if hashes are missing before the update, as after a restart of this master */
   apply({ listId, count, hashesBase64, patterns }: FilterUpdate): boolean {
@@ -91,7 +91,7 @@ export class PeerFilters {
     if (count > (isSameList ? this.position.count : 0)) return false;
     if (!isSameList) this.#hashes = new Set();
     for (const hash of decodeHashes(hashesBase64)) this.#hashes.add(hash);
-    this.#patterns = patterns.map((pattern) => pattern.split("/"));
+    this.#patterns = patterns;
     this.position = { listId, count: this.#hashes.size };
     return true;
   }
@@ -101,17 +101,34 @@ export class PeerFilters {
   }
 
   /** Rarely true for a topic that no filter matches. */
-  mayMatch(topic: string): boolean {
-    if (this.#hashes.has(hashOf(topic))) return true;
-    if (this.#patterns.length === 0) return false;
-    const levels = topic.split("/");
-    return this.#patterns.some((pattern) => {
-      const fits = pattern.at(-1) === "#"
-        ? levels.length >= pattern.length - 1
-        : levels.length === pattern.length;
-      // Only one filter with this pattern matches the topic.
-      return fits &&
-        this.#hashes.has(hashOf(pattern.map((wildcard, at) => wildcard || levels[at]).join("/")));
+  mayMatch(topic: HashedTopic): boolean {
+    return this.#hashes.has(topic.hash) || this.#patterns.some((pattern) => {
+      const hash = topic.filterHashOf(pattern);
+      return hash !== undefined && this.#hashes.has(hash);
     });
+  }
+}
+
+/** The hashes of the filters that match a topic. Masters mostly have the same patterns, so each is computed once. */
+export class HashedTopic {
+  /** The hash of the filter without a wildcard. */
+  readonly hash: number;
+  readonly #byPattern: { readonly pattern: string; readonly hash: number | undefined }[] = [];
+
+  constructor(readonly topic: string) {
+    this.hash = hashOf(topic);
+  }
+
+  /** At most one filter with a given pattern matches a topic. Undefined if none does. */
+  filterHashOf(pattern: string): number | undefined {
+    const known = this.#byPattern.find((one) => one.pattern === pattern);
+    if (known !== undefined) return known.hash;
+    const [levels, wildcards] = [this.topic.split("/"), pattern.split("/")];
+    const fits = wildcards.at(-1) === "#"
+      ? levels.length >= wildcards.length - 1
+      : levels.length === wildcards.length;
+    const hash = fits ? hashOf(wildcards.map((wildcard, at) => wildcard || levels[at]).join("/")) : undefined;
+    this.#byPattern.push({ pattern, hash });
+    return hash;
   }
 }

@@ -9,6 +9,7 @@ import { LogWalker, type RecordVisitor } from "../delivery/log_walker.ts";
 import { storedTopicOf } from "../delivery/router.ts";
 import { isPlain, topicsOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
+import { HashedTopic } from "./filter_list.ts";
 import type { LogMark } from "./questions.ts";
 
 /** A record while it is visited. Each part is decoded once, for all masters. */
@@ -18,7 +19,7 @@ export class VisitedRecord {
   readonly isMessage: boolean;
   #properties: PropertyText | undefined;
   #isRetained: boolean | undefined;
-  #mqttTopics: string[] | undefined;
+  #mqttTopics: HashedTopic[] | undefined;
 
   constructor(readonly bytes: Buffer, readonly frame: RecordFrame, readonly mapping: TopicMapping) {
     this.topic = storedTopicOf(bytes, frame);
@@ -39,8 +40,10 @@ export class VisitedRecord {
     return this.#isRetained;
   }
 
-  get mqttTopics(): string[] {
-    this.#mqttTopics ??= topicsOf(this.mapping, this.topic, this.properties);
+  get mqttTopics(): HashedTopic[] {
+    this.#mqttTopics ??= topicsOf(this.mapping, this.topic, this.properties).map((one) =>
+      new HashedTopic(one)
+    );
     return this.#mqttTopics;
   }
 }
