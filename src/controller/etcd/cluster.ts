@@ -35,6 +35,8 @@ export class EtcdCluster {
   readonly #calls = new Set<AbortController>();
   readonly #clusterIds = new ClusterIds();
   #silentEndpoints: readonly string[] = [];
+  /** A member that restarts misses one survey, which is no reason for an alarm. */
+  #lastMissed: readonly Gateway[] = [];
   #surveyedMs = -Infinity;
   #preferred = 0;
   #token: Promise<string | undefined> | undefined;
@@ -47,7 +49,7 @@ export class EtcdCluster {
     this.#clock = clock;
   }
 
-  /** The endpoints that did not answer the last survey. Calls succeed without them, so nothing else shows them. */
+  /** The endpoints that did not answer the last two surveys. Calls succeed without them, so nothing else shows them. */
   get silentEndpoints(): readonly string[] {
     return this.#silentEndpoints;
   }
@@ -103,9 +105,11 @@ export class EtcdCluster {
       this.#post(gateway, "cluster/member/list", {}, token, survey.signal)
     );
     const done = Promise.allSettled(answers).then((outcomes) => {
-      this.#silentEndpoints = this.#gateways.filter((_, index) => outcomes[index].status === "rejected").map((
-        { origin },
-      ) => origin);
+      const missed = this.#gateways.filter((_, index) => outcomes[index].status === "rejected");
+      this.#silentEndpoints = missed.filter((one) => this.#lastMissed.includes(one)).map(({ origin }) =>
+        origin
+      );
+      this.#lastMissed = missed;
       deadline.cancel();
       this.#calls.delete(survey);
     });

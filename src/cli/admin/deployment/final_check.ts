@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import { setTimeout } from "node:timers/promises";
+import type { Cluster } from "../../../admin/cluster.ts";
 import { clusterChecks } from "../../../admin/checks/cluster_checks.ts";
 import { describeClusterFinding } from "../../../admin/checks/cluster_findings.ts";
 import { checksOf, printChecks } from "../doctor/report.ts";
@@ -10,11 +12,14 @@ import { asAdministrator } from "./administrator.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Site } from "./site.ts";
 
+/** Controllers ask the members of etcd every 10 s. */
+const ETCD_SURVEY_MS = 13_000;
+
 /** Prints what `rmq doctor --probe` finds in the cluster, without the checks that pass. @returns the status */
 export function finalCheck(site: Site, { out, surroundings }: Fleet): Promise<number> {
   return asAdministrator(site, async (cluster) => {
     const findings = [
-      ...checksOf(await clusterChecks(cluster), describeClusterFinding),
+      ...checksOf(await settledChecks(cluster), describeClusterFinding),
       ...checksOf(await clusterSecurity(cluster), describeSecurityFinding),
     ];
     const warnings = Map.groupBy(findings.filter(({ state }) => state === "warning"), ({ code }) => code);
@@ -30,4 +35,12 @@ export function finalCheck(site: Site, { out, surroundings }: Fleet): Promise<nu
     }
     return checks.some(({ state }) => state === "problem") ? 1 : 0;
   });
+}
+
+/** The controllers may not have noticed yet that a member of etcd is back. */
+async function settledChecks(cluster: Cluster) {
+  const findings = await clusterChecks(cluster);
+  if (!findings.some(({ code }) => code === "etcdWithoutSpare")) return findings;
+  await setTimeout(ETCD_SURVEY_MS);
+  return await clusterChecks(cluster);
 }
