@@ -420,7 +420,8 @@ for (const { name, from, to } of exchanges) {
         ? ["m1 0", "m2 0", "m3 0", "m4 0", "m5 0", "m6 0", "m7 0"]
         : ["m1 1", "m3 1", "m5 1", "m6 0", "m7 0"];
       assert.deepEqual(sorted(times), expected);
-      assert.deepEqual(ordered, to === APACHE ? ["o1", "o2"] : ["o1"]);
+      // A message that was acknowledged behind an unacknowledged one comes again after it.
+      assert.deepEqual(ordered, ["o1", "o2"]);
     },
   );
 }
