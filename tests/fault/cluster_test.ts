@@ -35,8 +35,41 @@ test("work per message does not grow with a backlog", { timeout }, async () => {
   await passing({ features: "pulling,popping,ordered,work" });
 });
 
-for (const [index, [defect, { features, rule }]] of Object.entries(DEFECTS).entries()) {
-  if (index % 2 !== RUNTIME_HALF) continue;
+/** Each has lost messages, or published a stale will, in a former build. */
+const FORMER_FAILURES = {
+  "retries outlive the log in a topic with a long retention": [
+    "long retention,popping,failing handlers,days away",
+    2,
+  ],
+  "a reset drops no retry unannounced": ["popping,failing handlers,resets", 4],
+  "a group that begins to pull gets its retries": ["popping,failing handlers,mode switches", 1],
+  "a new group misses none of the first messages": ["latecomer", 9],
+  "a share loses nothing while its master restarts": ["two sets,mqtt,clean share,restarts", 7],
+  "a master that was frozen publishes no stale will": ["two sets,mqtt,wills,freezes", 4],
+} as const;
+
+/** Each runtime takes half of the cases. */
+function halfOf<T>(cases: Record<string, T>): [string, T][] {
+  return Object.entries(cases).filter((_, index) => index % 2 === RUNTIME_HALF);
+}
+
+for (const [name, [features, seed]] of halfOf(FORMER_FAILURES)) {
+  test(name, { timeout }, async () => void await passing({ features, seed }));
+}
+
+test("a failing seed shrinks to the features and steps that matter", { timeout }, async () => {
+  const defect = "lets a message pass an earlier one of its key";
+  const { lines } = await simulate({
+    defect,
+    features: "ordered,hanging handlers,delays,async flush",
+    count: 10,
+  });
+  const story = lines.slice(lines.findIndex((line) => line.startsWith("with ")));
+  assert.match(story[0], /^with sends, ordered(, hanging handlers)?:$/);
+  assert.ok(story.length <= 20, story.join("\n"));
+});
+
+for (const [defect, { features, rule }] of halfOf(DEFECTS)) {
   test(`the simulation exposes a broker that ${defect}`, { timeout }, async () => {
     const { lines } = await simulate({ defect, features, count: 100, failure: "tell" });
     assert.match(
