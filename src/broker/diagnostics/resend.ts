@@ -6,6 +6,7 @@ import { isJmsGroup } from "../../protocol/jms_groups.ts";
 import { boundTopicOf, liteQueueOf } from "../../protocol/lite.ts";
 import { encodeProperties, parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
+import { ORIGIN_STORE_TIME } from "../../protocol/message/reserved_properties.ts";
 import { DEAD_LETTER_CAUSE, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { appendCopy, storeForPops, storeForPulls } from "../copies/store_copy.ts";
 import type { Diagnostics } from "./diagnostics.ts";
@@ -15,6 +16,8 @@ const DROPPED_PROPERTIES = [
   DEAD_LETTER_CAUSE,
   Property.FIRST_POP_TIME,
   Property.ORIGIN_GROUP,
+  // Apache and 0.2.0 leave it on a letter, whose copy would then expire with its topic's retention.
+  ORIGIN_STORE_TIME,
   Property.POP_CK,
   Property.TRANSACTION_PREPARED,
   "RECONSUME_TIME",

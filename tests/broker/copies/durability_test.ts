@@ -59,6 +59,21 @@ test(
 );
 
 test(
+  "a resent letter outlasts its topic's retention, also if 0.2.0 or Apache has made it from a retry",
+  onMaster(async (copies, set) => {
+    await copies.create("orders", "--retention", "1h");
+    await copies.sendBack("orders", ["ours"], -1);
+    const ofRetry = { RETRY_TOPIC: "orders", ORIGIN_STORE_TIME: String(Date.now()) };
+    await copies.requests.send("%DLQ%orders", ["theirs"], ofRetry);
+    await set.master.stop();
+    await set.master.start({ clock: Object.assign(aheadClock(), { aheadMs: 2 * 3_600_000 }) });
+    await copies.rmq.ok("group", "mode", "orders", "orders", "pop");
+    await copies.rmq.ok("dlq", "resend", "orders", "--all", "-y");
+    assert.deepEqual(await copies.drain("orders"), ["ours", "theirs"]);
+  }),
+);
+
+test(
   "retries of a topic with a long retention outlast the other topics in tiered storage",
   onMaster(async (copies, set) => {
     await copies.create("kept", "--retention", "365d");
