@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The effects of administrative requests that span several parts of the broker. */
 import { isSharedRetryTopic } from "../protocol/message/copies.ts";
-import { normalTopicOf } from "../protocol/message/retry_topic.ts";
+import { normalTopicOf, retryTopicOf } from "../protocol/message/retry_topic.ts";
 import { REQUEST_TRAITS, type SavedFirst } from "../protocol/request_traits.ts";
 import type { Response } from "../remoting/command.ts";
 import type { ReturningHandler } from "../remoting/request.ts";
@@ -54,6 +54,7 @@ export function removeOffsets(parts: BrokerParts, group: string): void {
     groupsOf: (name: string) => offsets.groupsOf(name),
   };
   const retryTopics = offsets.topicsOf(group).filter((topic) => normalTopicOf(topic, group) !== topic);
+  if (isSharedRetryTopic(retryTopicOf(group), group, known)) retryTopics.push(retryTopicOf(group));
   offsets.removeGroup(group);
   pop.forgetGroup(group);
   for (const topic of retryTopics) {

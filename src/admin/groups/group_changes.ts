@@ -16,9 +16,10 @@ import { deleteGroup, groupConfigOf, putGroup, setRequestMode } from "../../requ
 import { deleteRoutes } from "../topics/topic_changes.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 import { topicsOfGroup } from "../../requests/offsets.ts";
-import { deleteTopic, topicConfigOf } from "../../requests/topics.ts";
+import { deleteTopic, groupsOfTopic, topicConfigOf } from "../../requests/topics.ts";
 import type { GroupRequestMode } from "../../protocol/bodies/request_mode.ts";
 import { type GroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { isSharedRetryTopic } from "../../protocol/message/copies.ts";
 import { dlqTopicOf, normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
 import { groupNameProblem } from "../../protocol/topic_name.ts";
@@ -133,14 +134,26 @@ export async function applyGroupDelete(
     const popRetries = keepsOffsets
       ? []
       : (await topicsOfGroup(broker, group)).filter((topic) => normalTopicOf(topic, group) !== topic);
+    const shared = await sharesRetryTopic(broker, group) ? retryTopicOf(group) : undefined;
     await deleteGroup(broker, group, !keepsOffsets);
-    for (const topic of topics) await deleteTopic(broker, topic);
+    for (const topic of topics) {
+      if (topic === shared) kept.add(topic);
+      else await deleteTopic(broker, topic);
+    }
     for (const topic of popRetries) (await isGone(broker, topic) ? deleted : kept).add(topic);
   });
-  for (const topic of [...topics, ...deleted.difference(kept)]) {
+  for (const topic of new Set(topics).union(deleted).difference(kept)) {
     await deleteRoutes(cluster, topic, brokersOf(done));
   }
   return done;
+}
+
+/** Whether `%RETRY%a_b`, of the group `a_b`, also holds the retries of a group `a` that pops `b`. */
+async function sharesRetryTopic(broker: Broker, group: string): Promise<boolean> {
+  if (!group.includes("_")) return false;
+  const topic = retryTopicOf(group);
+  const readers = await groupsOfTopic(broker, topic);
+  return isSharedRetryTopic(topic, group, { hasGroup: (name) => name === group, groupsOf: () => readers });
 }
 
 /** False if in doubt: the rights on a group need not cover its POP retry topics, and a route that stays does no harm. */

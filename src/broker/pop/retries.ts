@@ -145,8 +145,11 @@ export class Retries {
     // A dead letter that was sent again also names its topic.
     const topic = normalTopicOf(retryTopic, group);
     const isOfOtherTopic = (properties.get(Property.RETRY_TOPIC) ?? topic) !== topic;
-    const wasPulled = isOfOtherTopic && !properties.has(Property.FIRST_POP_TIME);
-    return wasPulled && this.#options.groups.has(retryTopic.slice(RETRY_PREFIX.length));
+    if (!isOfOtherTopic || properties.has(Property.FIRST_POP_TIME)) return false;
+    const { groups, offsets } = this.#options;
+    const namesake = retryTopic.slice(RETRY_PREFIX.length);
+    // A deleted group keeps an offset in a retry topic that it has shared.
+    return groups.has(namesake) || offsets.query(namesake, retryTopic, 0) !== NO_OFFSET;
   }
 
   /** Where the next copy goes. */

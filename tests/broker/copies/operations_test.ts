@@ -232,4 +232,16 @@ describe("a deletion", () => {
       assert.equal(await a.storedCount(`%RETRY%${other}`), 2);
     });
   }
+
+  test("of a group leaves another's POP retries in its retry topic, and gives its own to nobody", async () => {
+    await a.create("pops");
+    await a.failPopped("pops", ["popped"]);
+    await a.create("pops_pops");
+    await a.sendBack("pops_pops", ["pulled"], 1);
+    await eventually(async () => await a.storedCount("%RETRY%pops_pops") === 2);
+    const position = { consumerGroup: "pops_pops", topic: "%RETRY%pops_pops", queueId: "0" };
+    await a.rmq.ok("group", "delete", "pops_pops", "-y");
+    assert.deepEqual(await a.drain("pops"), ["popped"]);
+    assert.equal((await a.requests.ask(RequestCode.QUERY_CONSUMER_OFFSET, position)).fields!.offset, "2");
+  });
 });
