@@ -6,8 +6,10 @@
 import { onGroup, onTopic, SUPER_USER } from "../../access/access.ts";
 import { onMessagesOf } from "../../access/copies.ts";
 import { Slices } from "../../base/loop/slices.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
 import {
+  eventsMentioning,
   parseTrace,
   type TraceEvent,
   type TraceEventList,
@@ -18,27 +20,45 @@ import { SystemTopic } from "../../protocol/topic_name.ts";
 import type { Request } from "../../remoting/request.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 
-/** Clients write the records, so one may repeat an event without end. */
+/** Clients write the records, so one may repeat an event without end, or unpack to any size. */
 const MAX_EVENTS = 1000;
+const MAX_PARSED_BYTES = 2 << 20;
+/** A real event is at most a little longer than a message's keys, which fit in 32 KiB of properties. */
+const MAX_EVENT_BYTES = 64 << 10;
+/** Java's clients begin a new record after 128 kB. */
+const UNPACKED_LIMIT = { maxOutputLength: 4 << 20 };
 
 export async function findTraceEvents(diagnostics: Diagnostics, request: Request): Promise<TraceEventList> {
   const { clock, store, settings, allows } = diagnostics;
   const { messageId, maxCount, fromMs, toMs } = traceEventsRequest.decode(request.fields);
   const count = Math.min(Math.max(maxCount, 1), settings().indexQueryMaxCount);
   const { records } = await store.queryByKey(SystemTopic.TRACE, messageId, count, fromMs, toMs);
-  const slices = new Slices(clock);
-  const found: TraceEvent[] = [];
-  // The index holds only hashes, so it may name a record of another topic.
-  for (const record of decodeRecords(records).filter(({ topic }) => topic === SystemTopic.TRACE)) {
-    const events = parseTrace(new TextDecoder().decode(plainBodyOf(record).body));
-    found.push(
-      ...events.filter((event) => event.messageId === messageId).slice(0, MAX_EVENTS - found.length),
-    );
-    if (slices.isOver) await slices.pause();
-  }
+  const found = await eventsIn(decodeRecords(records), messageId, new Slices(clock));
   const seesAll = allows(request, [onMessagesOf(SystemTopic.TRACE, ["Sub", "Get"])]);
   const events = found.filter((event) => seesAll || allows(request, [rightOn(event, found)]));
   return { events, isPartial: events.length < found.length };
+}
+
+async function eventsIn(
+  records: readonly MessageRecord[],
+  messageId: string,
+  slices: Slices,
+): Promise<TraceEvent[]> {
+  const found: TraceEvent[] = [];
+  let eventCount = 0;
+  let parsedBytes = 0;
+  // The index holds only hashes, so it may name a record of another topic.
+  for (const record of records.filter(({ topic }) => topic === SystemTopic.TRACE)) {
+    const { body = new Uint8Array() } = plainBodyOf(record, UNPACKED_LIMIT);
+    for (const bytes of eventsMentioning(body, messageId)) {
+      if (++eventCount > MAX_EVENTS || parsedBytes > MAX_PARSED_BYTES) return found;
+      if (bytes.length > MAX_EVENT_BYTES) continue;
+      parsedBytes += bytes.length;
+      found.push(...parseTrace(new TextDecoder().decode(bytes)).filter((one) => one.messageId === messageId));
+    }
+    if (slices.isOver) await slices.pause();
+  }
+  return found;
 }
 
 /** Old clients name the group only in the event that begins a consumption. */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Parses the records that clients write to the trace topic. [RMQ TraceDataEncoder] */
 import { header, int, long, text } from "../header.ts";
+import { asBuffer } from "./record.ts";
 
 /** FIND_TRACE_EVENTS, only in rmq: the events of one message in the system's trace topic. */
 export const traceEventsRequest = header({ messageId: text, maxCount: int, fromMs: long, toMs: long });
@@ -53,6 +54,19 @@ export function parseTrace(text: string): TraceEvent[] {
     const event = Object.hasOwn(READERS, fields[0]) ? READERS[fields[0]](fields) : undefined;
     return event === undefined ? [] : [{ ...NO_DETAILS, ...event }];
   });
+}
+
+/** Finds the events of a trace body in which an id occurs, without parsing any. */
+export function* eventsMentioning(body: Uint8Array, messageId: string): Generator<Uint8Array> {
+  const bytes = asBuffer(body);
+  for (let from = 0; from < bytes.length;) {
+    const at = bytes.indexOf(messageId, from);
+    if (at < 0) return;
+    const start = bytes.subarray(0, at).lastIndexOf(EVENT_END) + 1;
+    const end = bytes.indexOf(EVENT_END, at);
+    from = end < 0 ? bytes.length : end + 1;
+    yield bytes.subarray(start, from);
+  }
 }
 
 /** JSON leaves these out. */
