@@ -71,6 +71,15 @@ export async function topicStats(broker: AdminPeer, topic: string): Promise<Topi
 
 /** Current and past subscribers of a topic. */
 export async function groupsOfTopic(broker: AdminPeer, topic: string): Promise<string[]> {
+  return asTextList((await askGroupsOfTopic(broker, topic)).groupList);
+}
+
+/** Whether `groupsOfTopic` leaves out a group that the user may not see. */
+export async function hasHiddenGroups(broker: AdminPeer, topic: string): Promise<boolean> {
+  return (await askGroupsOfTopic(broker, topic)).hidesGroups === true;
+}
+
+async function askGroupsOfTopic(broker: AdminPeer, topic: string) {
   const { body } = await ask(broker, RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, topicRequest.encode({ topic }));
-  return asTextList(parseJsonObject(body).groupList);
+  return parseJsonObject(body);
 }

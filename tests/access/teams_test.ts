@@ -133,6 +133,27 @@ teamTest("a trace holds the events of the team's own topics and groups", async (
   assert.deepEqual(await groupsFor(await addUser("stranger", { "Topic:other": "All" })), []);
 });
 
+teamTest("oversized events in the trace topic don't keep a message from being traced", async () => {
+  const id = "0123456789ABCDEF0123456789ABCDEF";
+  for (const group of ["billing", ...Array(20).fill("x".repeat(900_000))]) {
+    const body = `${["SubBefore", 2, "", group, "r1", id, 0, "k"].join("\x01")}\x02`;
+    await scene.producer.send({ topic: "RMQ_SYS_TRACE_TOPIC", keys: id, body });
+  }
+  const { events } = await root.json("message", "trace", id);
+  assert.deepEqual(events.map(({ group }: { group: string }) => group.slice(0, 10)), ["billing"]);
+});
+
+teamTest("a team is warned before it takes messages from a group that it may not see", async () => {
+  await shop.ok("topic", "create", "orders-shared", "--queues", "2");
+  await scene.group("hr-reader", "orders-shared");
+  await shop.ok("message", "send", "orders-shared", "hello", "--queue", "1");
+  for (const line of ["topic update orders-shared --queues 1", "topic delete orders-shared"]) {
+    const error = await shop.fails(...line.split(" "));
+    assert.match(error, /1 message.*groups that you may not see/, line);
+    assert.doesNotMatch(error, FOREIGN, line);
+  }
+});
+
 teamTest("the console shows a team its own pages", async () => {
   const visitor = new Visitor(scene.url);
   await eventually(async () => (await visitor.logIn(credentialsOf("shop"))).status === 303);

@@ -17,7 +17,14 @@ import { consumeStats } from "../../requests/offsets.ts";
 import { topicGroups, topicQueues } from "./topic_counts.ts";
 import { oneTopic } from "./topic_facts.ts";
 import { changeOrder, keepOrder } from "./topic_order.ts";
-import { deleteTopic, groupsOfTopic, putTopic, topicConfigOf } from "../../requests/topics.ts";
+import {
+  deleteTopic,
+  groupsOfTopic,
+  hasHiddenGroups,
+  putTopic,
+  topicConfigOf,
+  topicStats,
+} from "../../requests/topics.ts";
 import { type TopicConfig, topicConfig } from "../../protocol/bodies/topic_config.ts";
 
 export const DEFAULT_QUEUES = 8;
@@ -104,8 +111,7 @@ export async function strandedBy(
   cluster: Cluster,
   { topic, brokers }: TopicChange,
 ): Promise<{ messages: number; groups: string[] }> {
-  const shrinking = brokers.filter(({ before, after }) => after.readQueueNums < (before?.readQueueNums ?? 0));
-  const counts = new Map(shrinking.map(({ broker, after }) => [broker, after.readQueueNums]));
+  const counts = keptQueueCounts(brokers);
   let messages = 0;
   const late = new Set<string>();
   const answers = await cluster.each([...counts.keys()], async (broker) => {
@@ -126,6 +132,31 @@ export async function strandedBy(
     }
   }
   return { messages, groups: [...late] };
+}
+
+/** The messages in the read queues that a change removes, where a group that the user may not see could miss them. */
+export async function removedFromHiddenGroups(
+  cluster: Cluster,
+  { topic, brokers }: TopicChange,
+): Promise<number> {
+  const counts = keptQueueCounts(brokers);
+  const answers = await cluster.each(
+    [...counts.keys()],
+    async (broker) => await hasHiddenGroups(broker, topic) ? await topicStats(broker, topic) : undefined,
+  );
+  let messages = 0;
+  for (const [broker, stats] of answers) {
+    for (const [{ queueId }, { minOffset, maxOffset }] of stats?.offsetTable ?? []) {
+      if (queueId >= counts.get(broker)!) messages += maxOffset - minOffset;
+    }
+  }
+  return messages;
+}
+
+/** For each broker that loses read queues: how many it keeps. */
+function keptQueueCounts(brokers: TopicChange["brokers"]): Map<Broker, number> {
+  const shrinking = brokers.filter(({ before, after }) => after.readQueueNums < (before?.readQueueNums ?? 0));
+  return new Map(shrinking.map(({ broker, after }) => [broker, after.readQueueNums]));
 }
 
 /** @returns each broker's configuration after the change */
@@ -168,6 +199,8 @@ export interface TopicDeletion {
   readonly brokers: readonly Broker[];
   readonly messages: number;
   readonly groups: readonly string[];
+  /** Groups that the user may not see consume it too. */
+  readonly hidesGroups: boolean;
 }
 
 export async function previewTopicDelete(
@@ -180,7 +213,12 @@ export async function previewTopicDelete(
   requireMasters(brokers, { isClusterWide: true });
   await cluster.willChange({ cluster: choice.cluster });
   const { messages } = await topicQueues(cluster, facts);
-  return { topic, cluster: choice.cluster, brokers, messages, groups: await topicGroups(cluster, facts) };
+  const groups = await topicGroups(cluster, facts);
+  const hiding = cluster.isPartial
+    ? await cluster.each(brokers, (broker) => hasHiddenGroups(broker, topic))
+    : [];
+  const hidesGroups = hiding.some(([, hides]) => hides);
+  return { topic, cluster: choice.cluster, brokers, messages, groups, hidesGroups };
 }
 
 export async function applyTopicDelete(

@@ -146,11 +146,11 @@ class OffsetAdmin {
   groupsOfTopic(request: Request): Response {
     const { topic } = topicRequest.decode(request.fields);
     const { clients, offsets } = this.#options;
-    const groupList = new Set([
-      ...clients.groupsSubscribedTo(topic),
-      ...offsets.groupsOf(topic).map(groupOfName),
-    ].filter(request.sight.showsGroup));
-    return { code: ResponseCode.SUCCESS, body: encodeJson({ groupList }) };
+    const all = [...clients.groupsSubscribedTo(topic), ...offsets.groupsOf(topic).map(groupOfName)];
+    const groupList = new Set(all.filter(request.sight.showsGroup));
+    // Only in rmq: the topic's owner must know of other teams before it removes queues.
+    const hidesGroups = all.some((group) => !groupList.has(group)) || undefined;
+    return { code: ResponseCode.SUCCESS, body: encodeJson({ groupList, hidesGroups }) };
   }
 
   topicsOfGroup(request: Request): Response {

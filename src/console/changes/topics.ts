@@ -7,6 +7,7 @@ import {
   previewTopicCreate,
   previewTopicDelete,
   previewTopicUpdate,
+  removedFromHiddenGroups,
   strandedBy,
   type TopicChange,
   type TopicSettings,
@@ -168,6 +169,7 @@ function update(view: View): Change {
     async plan(input, cluster) {
       const change = await previewTopicUpdate(cluster, topic, settingsOf(view, input), input.choice);
       const { messages, groups } = await strandedBy(cluster, change);
+      const atRisk = await removedFromHiddenGroups(cluster, change);
       const where = namesOf(change.brokers.map(({ broker }) => broker));
       return {
         ...planOf(change),
@@ -179,13 +181,18 @@ function update(view: View): Change {
             `${groups.join(", ")} will miss ${plural(messages, "message")} in the removed queues.`,
             `${groups.join("、")} 将无法消费被移除队列中的 ${count(messages)} 条消息。`,
           ),
+          atRisk > 0 &&
+          t(
+            `Groups that you may not see can miss up to ${plural(atRisk, "message")} in the removed queues.`,
+            `你无权查看的消费组可能无法消费被移除队列中最多 ${count(atRisk)} 条消息。`,
+          ),
           change.brokers.some(({ after }) => after.writeQueueNums > after.readQueueNums) &&
           t(
             "With more write queues than read queues, some messages are not consumed.",
             "写队列多于读队列时，部分消息不会被消费。",
           ),
         ],
-        nameToType: messages > 0 ? topic : undefined,
+        nameToType: messages > 0 || atRisk > 0 ? topic : undefined,
         apply: (cluster) => answersOf(applyTopicChange(cluster, change)),
       };
     },
@@ -199,7 +206,7 @@ function remove(view: View): Change {
     fields: clusterField(view),
     async plan(input, cluster) {
       const deletion = await previewTopicDelete(cluster, topic, input.choice);
-      const { messages, groups } = deletion;
+      const { messages, groups, hidesGroups } = deletion;
       const where = namesOf(deletion.brokers);
       return {
         effect: [
@@ -209,6 +216,8 @@ function remove(view: View): Change {
         warnings: [
           groups.length > 0 &&
           t(`It is consumed by ${groups.join(", ")}.`, `以下消费组在消费它：${groups.join("、")}。`),
+          hidesGroups &&
+          t("It is consumed by groups that you may not see.", "有你无权查看的消费组在消费它。"),
         ],
         // The count of a busy topic is never the same twice.
         basis: [where, groups, messages > 0],

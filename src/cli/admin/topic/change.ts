@@ -27,6 +27,7 @@ import {
   previewTopicCreate,
   previewTopicDelete,
   previewTopicUpdate,
+  removedFromHiddenGroups,
   strandedBy,
   type TopicChange,
   type TopicSettings,
@@ -118,6 +119,8 @@ const update = adminCommand({
   },
 });
 
+const HIDDEN_GROUPS = "groups that you may not see";
+
 const remove = adminCommand({
   name: "delete",
   summary: "Delete topics with all their messages",
@@ -132,7 +135,8 @@ const remove = adminCommand({
     const deleted = [];
     for (const topic of operands) {
       const deletion = await previewTopicDelete(cluster, topic, given);
-      const { brokers, messages, groups } = deletion;
+      const { brokers, messages, hidesGroups } = deletion;
+      const groups = hidesGroups ? [...deletion.groups, HIDDEN_GROUPS] : deletion.groups;
       const names = listed(brokers.map((broker) => broker.name));
       const consumed = groups.length === 0 ? "" : `, consumed by ${listed(groups)},`;
       await confirm(
@@ -159,6 +163,11 @@ async function confirmLosses(
       false,
       `Change the retention of ${change.topic}, which may delete older messages`,
     );
+  }
+  const atRisk = await removedFromHiddenGroups(cluster, change);
+  if (atRisk > 0) {
+    const what = `${counted(atRisk, "message")} perhaps not yet consumed by ${HIDDEN_GROUPS}`;
+    await confirm(surroundings, false, `Remove queues of ${change.topic} that hold ${what}`);
   }
   const { messages, groups } = await strandedBy(cluster, change);
   if (messages === 0) return;
