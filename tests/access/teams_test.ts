@@ -154,6 +154,25 @@ teamTest("a team is warned before it takes messages from a group that it may not
   }
 });
 
+teamTest("a parent of lite topics shows a team only its own groups", async () => {
+  await shop.ok("topic", "create", "orders-lite", "--type", "LITE");
+  for (const group of ["billing-lite", "hr-lite"]) {
+    await root.ok("group", "create", group, "--orderly", "on", "--attribute", "lite.bind.topic=orders-lite");
+  }
+  const cluster = new Cluster({
+    nameServers: root.nameServers,
+    timeoutMs: 30_000,
+    credentials: credentialsOf("shop"),
+  });
+  try {
+    const [broker] = await cluster.masters();
+    const { body } = await answerTo(broker, RequestCode.GET_PARENT_TOPIC_INFO, { topic: "orders-lite" });
+    assert.deepEqual(JSON.parse(new TextDecoder().decode(body!)).groups, ["billing-lite"]);
+  } finally {
+    cluster.close();
+  }
+});
+
 teamTest("the console shows a team its own pages", async () => {
   const visitor = new Visitor(scene.url);
   await eventually(async () => (await visitor.logIn(credentialsOf("shop"))).status === 303);

@@ -234,8 +234,8 @@ function topicAndGroupNeeds(cluster: string): NeedsByName {
     LIST_PENDING_MESSAGES: inspect("consumerGroup"),
     QUERY_CONSUME_QUEUE: (fields, body) =>
       (fields.consumerGroup ? inspect("consumerGroup") : topic("Get"))(fields, body),
-    GET_PARENT_TOPIC_INFO: topic("Get"),
-    GET_LITE_TOPIC_INFO: ({ parentTopic = "" }) => [onTopic(parentTopic, "Get")],
+    GET_PARENT_TOPIC_INFO: ({ topic = "" }) => [onTopic(topic, "Get"), narrowing(cluster)],
+    GET_LITE_TOPIC_INFO: ({ parentTopic = "" }) => [onTopic(parentTopic, "Get"), narrowing(cluster)],
     GET_LITE_CLIENT_INFO: group("group", "Get"),
     GET_LITE_GROUP_INFO: group("group", "Get"),
     TRIGGER_LITE_DISPATCH: group("group", "Update"),
