@@ -916,7 +916,8 @@ describe("an acting master", () => {
     await sendAt(1000, "a");
     slave.copy.adoptCheckpoint(checkpointAt(0));
     const flush = () => Promise.resolve(slave.start());
-    const tables = { clock: broker.clock, timers: slave.copy, log: { writtenOffset: 500, flush } };
+    const log = { writtenOffset: 500, flush };
+    const tables = { clock: broker.clock, timers: slave.copy, log, modes: { copyStep: {} } };
     const steps = copySteps(tables as unknown as CopiedTables);
     const master = { timerCheckpoint: () => checkpointAt(5000), log: () => ({ maxOffset: 500 }) };
     await steps.find(({ what }) => what === "timer checkpoint")!.copy(
