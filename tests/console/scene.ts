@@ -116,7 +116,8 @@ type Form = Record<string, string>;
 export class Visitor {
   cookie = "";
 
-  constructor(readonly url: string) {}
+  /** @param send in place of `fetch` */
+  constructor(readonly url: string, readonly send = (url: string, init: RequestInit) => fetch(url, init)) {}
 
   get(path: string, headers: Form = {}): Promise<Page> {
     return this.#request(path, {}, headers);
@@ -165,7 +166,7 @@ export class Visitor {
   }
 
   async #request(path: string, init: RequestInit, more: Form): Promise<Page> {
-    const response = await fetch(this.url + path, {
+    const response = await this.send(this.url + path, {
       ...init,
       redirect: "manual",
       headers: { cookie: this.cookie, ...more },

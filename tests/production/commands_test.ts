@@ -6,7 +6,9 @@ import { SHOP } from "./shop.ts";
 import { declareCases } from "./trial.ts";
 
 onProduction(SHOP, (test) => {
-  declareCases(test, COMMAND_CASES, ["admin", "team", "stopped"]);
+  for (const circumstance of ["admin", "team", "stopped"] as const) {
+    declareCases(test, COMMAND_CASES, circumstance);
+  }
 
   test("a set that was retired fails no change", async (shop) => {
     await shop.stopSecondSet();

@@ -3,7 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FAMILIES } from "../../src/cli/admin/families.ts";
+import { CHANGES } from "../../src/console/changes/routes.tsx";
+import { SCREENS } from "../../src/console/pages/routes.tsx";
 import { COMMAND_CASES } from "./commands/mod.ts";
+import { CHANGE_CASES } from "./pages/changes.ts";
+import { SCREEN_CASES } from "./pages/screens.ts";
 import type { Cases } from "./trial.ts";
 
 function assertCovers(cases: Cases, declared: readonly string[], folder: string): void {
@@ -23,4 +27,9 @@ test("every command that connects to a cluster has a case", async () => {
     declared.push(...commands.map((command) => isSingle ? name : `${name} ${command.name}`));
   }
   assertCovers(COMMAND_CASES, declared, "commands/");
+});
+
+test("every page of the console has a case", () => {
+  assertCovers(SCREEN_CASES, Object.keys(SCREENS), "pages/screens.ts");
+  assertCovers(CHANGE_CASES, Object.keys(CHANGES), "pages/changes.ts");
 });

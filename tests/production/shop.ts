@@ -41,7 +41,9 @@ export const SHOP = {
 };
 
 /** All that docs/deploy/access-control.md gives a team. */
-const TEAM_RIGHTS = ["--resource Topic:shop-* --action All", "--resource Group:shop-* --action All"];
+const TEAM_RIGHTS = ["Topic:shop-*", "Group:shop-*", "Group:JMS_shop-*"].map((resource) =>
+  `--resource ${resource} --action All`
+);
 const HEARTBEAT_MS = 10_000;
 const HOUR_MS = 3_600_000;
 
@@ -61,8 +63,13 @@ export class Shop {
     production.defer(() => this.producer.stop());
   }
 
+  /** Only the team's user. */
+  static async empty(production: Production): Promise<Shop> {
+    return new Shop(production, await production.createUser("shop", ...TEAM_RIGHTS));
+  }
+
   static async open(production: Production): Promise<Shop> {
-    const shop = new Shop(production, await production.createUser("shop", ...TEAM_RIGHTS));
+    const shop = await Shop.empty(production);
     await shop.#store();
     await shop.#failOver();
     await shop.#connect();
@@ -118,6 +125,18 @@ export class Shop {
     const { consumer, messages } = await this.hold(group, topic, count);
     for (const message of messages) await message.deadLetter("bounced");
     await consumer.stop();
+  }
+
+  /** A gRPC push consumer behind the proxy, which receives only when it is told to. */
+  async joinProxy(group: string, topic: string): Promise<TestClient> {
+    const { production, team: { credentials: { accessKey, secretKey } } } = this;
+    const client = sign(new TestClient(`https://${production.proxy.grpc}`), accessKey, secretKey);
+    production.defer(() => client.close());
+    await client.join(topic, group);
+    const heartbeat = { group: { name: group }, clientType: ClientType.PUSH_CONSUMER };
+    const beating = setInterval(() => client.call("heartbeat", heartbeat).catch(() => {}), HEARTBEAT_MS);
+    production.defer(() => clearInterval(beating));
+    return client;
   }
 
   /** A device on the set's master. */
@@ -207,15 +226,7 @@ export class Shop {
     production.defer(() => audit.stop());
     await audit.start();
 
-    const { accessKey, secretKey } = team.credentials;
-    const proxied = sign(new TestClient(`https://${production.proxy.grpc}`), accessKey, secretKey);
-    production.defer(() => proxied.close());
-    this.proxiedClient = proxied.headers["x-mq-client-id"];
-    await proxied.join("shop-sensors", "shop-meters");
-    const heartbeat = { group: { name: "shop-meters" }, clientType: ClientType.PUSH_CONSUMER };
-    const beating = setInterval(() => proxied.call("heartbeat", heartbeat).catch(() => {}), HEARTBEAT_MS);
-    production.defer(() => clearInterval(beating));
-
+    this.proxiedClient = (await this.joinProxy("shop-meters", "shop-sensors")).headers["x-mq-client-id"];
     for (const set of SETS) await this.device(set, `sensor-${set}`);
     await until(() => auditedCount === ORDERS["broker-a"] + ORDERS["broker-b"]);
     await eventually(async () => (await production.admin.rmq.json("group", "lag", "shop-audit")).lag === 0);

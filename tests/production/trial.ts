@@ -30,7 +30,7 @@ export function adminOnly(run: Case): Case {
   };
 }
 
-export const REFUSAL = /NO_PERMISSION|no permission|super user|may not/i;
+export const REFUSAL = /NO_PERMISSION|no permission|super user|may not|needs the right/i;
 const TEMPORARY = "shop-tmp";
 let nameCount = 0;
 
@@ -181,19 +181,13 @@ export class Trial {
   }
 }
 
-/** Declares a test for each case in each circumstance. `stopped` must come last. */
-export function declareCases(
-  test: ProductionTest<Shop>,
-  cases: Cases,
-  circumstances: readonly Circumstance[],
-): void {
-  for (const circumstance of circumstances) {
-    for (const [name, run] of Object.entries(cases)) {
-      test(`${name}, ${TITLES[circumstance]}`, async (shop) => {
-        if (circumstance === "stopped") await shop.stopSecondSet();
-        await run(new Trial(shop, circumstance));
-      });
-    }
+/** Declares a test for each case. The set stays stopped, so `stopped` must come last in a file. */
+export function declareCases(test: ProductionTest<Shop>, cases: Cases, circumstance: Circumstance): void {
+  for (const [name, run] of Object.entries(cases)) {
+    test(`${name}, ${TITLES[circumstance]}`, async (shop) => {
+      if (circumstance === "stopped") await shop.stopSecondSet();
+      await run(new Trial(shop, circumstance));
+    });
   }
 }
 

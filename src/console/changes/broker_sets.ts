@@ -24,9 +24,13 @@ export function elect({ t, query, params: { broker: brokerName } }: View): Chang
     async plan(input, cluster) {
       const brokerId = input.number("member")!;
       const controllers = await findControllers(cluster);
-      const set = controllers.length === 0
-        ? undefined
-        : (await controllerApi(cluster, controllers).replicas([brokerName])).get(brokerName);
+      if (controllers.length === 0) {
+        throw new Refusal(
+          "Found no controller, or this user may not read the servers' configuration.",
+          "未找到 Controller，或此用户无权读取服务器配置。",
+        );
+      }
+      const set = (await controllerApi(cluster, controllers).replicas([brokerName])).get(brokerName);
       const member = set?.replicas.find((one) => one.brokerId === brokerId);
       if (set === undefined || member === undefined) {
         throw new Refusal(

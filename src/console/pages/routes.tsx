@@ -38,7 +38,7 @@ function ofCluster(screenOf: ScreenOf): ScreenOf {
   };
 }
 
-const SCREENS: Readonly<Record<string, ScreenOf>> = {
+export const SCREENS: Readonly<Record<string, ScreenOf>> = {
   "/": overviewScreen,
   "/topics": topicsScreen,
   "/topics/:topic": topicScreen,

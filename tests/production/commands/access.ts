@@ -108,8 +108,8 @@ export const ACCESS_CASES: Cases = {
   "acl list": adminOnly(async (t) => {
     const { rules } = await t.query("acl list");
     const ofShop = rules.filter(({ username }) => username === "shop");
-    assert.deepEqual(pluck(ofShop, "resource").sort(), ["Group:shop-*", "Topic:shop-*"]);
-    assert.deepEqual(ofShop.map(({ servers }) => servers.length), [t.userServerCount, t.userServerCount]);
+    assert.deepEqual(pluck(ofShop, "resource").sort(), ["Group:JMS_shop-*", "Group:shop-*", "Topic:shop-*"]);
+    assert.deepEqual(ofShop.map(({ servers }) => servers.length), Array(3).fill(t.userServerCount));
   }),
 
   "acl allow": adminOnly(async (t) => {

@@ -6,15 +6,15 @@ import { DEAD_LETTERS, GROUPS, ORDERS, PARCELS } from "../shop.ts";
 import { type Cases, pluck, type Trial } from "../trial.ts";
 
 /** One setting of a group, on each set. */
-async function settingOf(t: Trial, group: string, key: string): Promise<unknown[]> {
+export async function settingOf(t: Trial, group: string, key: string): Promise<unknown[]> {
   return pluck((await t.admin(`group show ${group}`)).brokers, key);
 }
 
-async function offsetsOf(t: Trial, group: string): Promise<number[]> {
+export async function offsetsOf(t: Trial, group: string): Promise<number[]> {
   return pluck((await t.admin(`offset show ${group}`)).queues, "consumerOffset");
 }
 
-async function letterStatesOf(t: Trial, group: string): Promise<string[]> {
+export async function letterStatesOf(t: Trial, group: string): Promise<string[]> {
   return pluck((await t.admin(`dlq show ${group} --all`)).letters, "state");
 }
 

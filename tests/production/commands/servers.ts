@@ -11,12 +11,12 @@ import { adminOnly, type Case, type Cases, pluck, type Trial } from "../trial.ts
 const BENCH_COUNT = 20;
 
 /** The value of a key on each broker that runs. */
-async function valuesOf(t: Trial, key: string): Promise<string[]> {
+export async function valuesOf(t: Trial, key: string): Promise<string[]> {
   return (await t.admin(`broker config get ${key}`)).brokers.map(({ config }) => config[key]);
 }
 
 /** Whether each name server offers the queues of broker-a to producers. */
-function writableAt(t: Trial): Promise<boolean[]> {
+export function writableAt(t: Trial): Promise<boolean[]> {
   return Promise.all(t.shop.production.nameServers.map(async (address) => {
     const { brokers } = await t.admin(`topic route shop-orders -n ${address}`);
     return brokers.find(({ broker }) => broker === "broker-a").perm === 6;

@@ -10,7 +10,7 @@ const jsonLines = (text: string) => text.trimEnd().split("\n").map((line) => JSO
 const fatesOf = ({ whereabouts }) => whereabouts.groups.map(({ group, state }) => `${group} ${state}`);
 const ORDER_FATES = ["shop-audit acknowledged", "shop-billing waiting"];
 
-async function scheduledIn(t: Trial, topic: string): Promise<number> {
+export async function scheduledIn(t: Trial, topic: string): Promise<number> {
   return (await t.admin(`message scheduled ${topic}`)).messages.length;
 }
 
