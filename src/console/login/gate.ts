@@ -122,7 +122,8 @@ export class Gate {
 
   /** Asks one broker of each cluster. Undefined if one of them does not respond. */
   async #seesCluster(cluster: Cluster): Promise<boolean | undefined> {
-    const byCluster = Map.groupBy(readersOf(this.#options.observer.brokers), (broker) => broker.cluster);
+    const { brokers } = this.#options.observer;
+    const byCluster = Map.groupBy(readersOf(brokers), (broker) => broker.cluster);
     const answers = await Promise.all(
       Array.from(byCluster.values(), ([{ address }]) =>
         shownRuntimeInfo(cluster.at(address)).then(
@@ -131,7 +132,8 @@ export class Gate {
         )),
     );
     if (answers.includes(false)) return false;
-    return answers.length === 0 || answers.includes(undefined) ? undefined : true;
+    const isOneDown = brokers.values().some(({ broker }) => !byCluster.has(broker.cluster));
+    return isOneDown || answers.length === 0 || answers.includes(undefined) ? undefined : true;
   }
 
   /** Asks again, because a user may have been demoted since the login. */
