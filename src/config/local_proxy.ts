@@ -71,6 +71,9 @@ function remotingProxyOf(
     tls: grpcSecurity?.tls ?? configuration.settings.tls,
     // A proxy without checks must not lend the broker's user.
     innerCredentials: isOpen ? undefined : checks.innerCredentials,
+    get accessDryRun() {
+      return configuration.settings.accessDryRun;
+    },
     metrics: undefined,
     grpcPort: undefined,
     remotingPort,

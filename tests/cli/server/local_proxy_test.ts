@@ -6,8 +6,12 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { reset } from "@logtape/logtape";
 import { run } from "../../../src/cli/run.ts";
+import { liveConfig } from "../../../src/cli/server/live_config.ts";
 import { Producer } from "../../../src/client/mod.ts";
+import { loadBrokerWithProxy } from "../../../src/config/local_proxy.ts";
+import { sourceOfPairs } from "../../../src/config/sources.ts";
 import { inDirectory, passwordOf } from "../../access/closed_broker.ts";
+import { testMachine } from "../../config/test_machine.ts";
 import { TestClient } from "../../grpc/client.ts";
 import { startTestCluster } from "../../harness/cluster.ts";
 import { eventually } from "../../harness/until.ts";
@@ -97,3 +101,18 @@ test("-bc needs local mode", async () => {
   assert.equal(await run(["proxy", "-bc", "broker.conf"], surroundings), 1);
   assert.match(complaint, /add -pm local/);
 });
+
+test("the remoting port ends its dry run when the broker does", () =>
+  inDirectory(async (home) => {
+    const pairs = [
+      "namesrvAddr=127.0.0.1:9876",
+      "remotingListenPort=8080",
+      "accessDryRun=true",
+      `storePathRootDir=${home}`,
+    ];
+    const options = { overriding: [sourceOfPairs("--set", pairs)], machine: testMachine };
+    const { configuration, remotingProxy } = loadBrokerWithProxy(options, undefined);
+    assert.equal(remotingProxy.accessDryRun, true);
+    liveConfig(configuration).update(new Map([["accessDryRun", "false"]]));
+    assert.equal(remotingProxy.accessDryRun, false);
+  }));
