@@ -8,6 +8,7 @@ import { clientConnections } from "../../../src/base/os/descriptors.ts";
 import { SeededRandom } from "../../harness/seeded_random.ts";
 import type { Violation } from "./model.ts";
 import type { Plan } from "./plan.ts";
+import { Producers, TOPIC } from "./producers.ts";
 import { sleep } from "./runtime/process.ts";
 import { Scheduler } from "./runtime/scheduler.ts";
 import { World } from "./world.ts";
@@ -73,6 +74,9 @@ export async function runPlan({ seed, features, steps }: Plan): Promise<Result> 
   await finishPending();
   world.isHealing = true;
   if (!isBroken()) world.tell("all faults have healed, and handlers succeed");
+  const producers = world.the(Producers);
+  for (const set of world.servers.sets) world.work(producers.process, () => sendUntilStored(world, set));
+  await finishPending();
   await operate(() => settle(world));
   for (const { name, audit } of features) {
     if (audit !== undefined) await operate(() => audit(world, world.randomFor(`audit of ${name}`)));
@@ -91,6 +95,15 @@ export async function runPlan({ seed, features, steps }: Plan): Promise<Result> 
 
 async function setUp(world: World): Promise<void> {
   for (const feature of world.features) await feature.setUp?.(world, world.randomFor(feature.name));
+}
+
+async function sendUntilStored(world: World, brokerName: string): Promise<void> {
+  const { model, scheduler } = world;
+  const endMs = scheduler.elapsedMs + PROGRESS_MS;
+  while (!await world.the(Producers).attempt(model.sent({ topic: TOPIC }), { brokerName })) {
+    if (scheduler.elapsedMs > endMs) return model.fail("stuck", `${brokerName} acknowledges no send`);
+    await sleep(3000);
+  }
 }
 
 /** Waits until nothing is owed. The dead letters are listed first, because a resend takes some off the list. */
