@@ -291,10 +291,12 @@ export class Model {
     if (id < firstId || id >= endId || message.isGivenUp) return true;
     if (this.#nowMs() >= sentMs + lifeMs - 2 * this.skewMs) return true;
     // The producer of a delayed or transactional message does not learn its place.
+    // A recreated topic or a restored set uses the offsets of a range again.
     return drops.some(({ ranges, beforeId }) =>
+      id < beforeId &&
       ranges.some(({ broker, queueId, from, to }) =>
         place === undefined
-          ? id < beforeId && from < to
+          ? from < to
           : broker === place.broker && queueId === place.queueId && from <= place.offset && place.offset < to
       )
     );
