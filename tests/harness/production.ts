@@ -326,7 +326,11 @@ async function generateSite(directory: string, options: ProductionOptions): Prom
   const firstPort = await freePort(portsOf(description).map((_, offset) => offset));
   const site = { ...localSite(folder, description, firstPort), host: () => host };
   const generated = await generate(site);
-  const onLoopback = (text: string) => text.replaceAll(/\b(0\.0\.0\.0|127\.0\.0\.1)\b/g, loopbackOf(host));
+  const onLoopback = (text: string) =>
+    text.replaceAll(
+      /\b(?:0\.0\.0\.0|127\.0\.0\.1)\b(?::(\d+))?/g,
+      (_, port) => port === undefined ? loopbackOf(host) : addressOf(loopbackOf(host), Number(port)),
+    );
   const files = new Map([...generated.files].map(([path, text]) => [path, onLoopback(text)]));
   writeGenerated(site, { ...generated, files });
   return site;
