@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Creates, updates and deletes consumer groups. A preview changes nothing. */
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import {
   type Answers,
   type Broker,
@@ -131,9 +133,7 @@ export async function applyGroupDelete(
   const [deleted, kept] = [new Set<string>(), new Set<string>()];
   const done = await cluster.each(brokers, async (broker) => {
     // The broker deletes these itself, unless it is Apache's or another group shares the name.
-    const popRetries = keepsOffsets
-      ? []
-      : (await topicsOfGroup(broker, group)).filter((topic) => normalTopicOf(topic, group) !== topic);
+    const popRetries = keepsOffsets ? [] : await popRetryTopicsOf(broker, group);
     const shared = await sharesRetryTopic(broker, group) ? retryTopicOf(group) : undefined;
     await deleteGroup(broker, group, !keepsOffsets);
     for (const topic of topics) {
@@ -146,6 +146,16 @@ export async function applyGroupDelete(
     await deleteRoutes(cluster, topic, brokersOf(done));
   }
   return done;
+}
+
+async function popRetryTopicsOf(broker: Broker, group: string): Promise<string[]> {
+  try {
+    return (await topicsOfGroup(broker, group)).filter((topic) => normalTopicOf(topic, group) !== topic);
+  } catch (error) {
+    // Apache 4.9 has neither this request nor POP.
+    if (error instanceof ResponseError && error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return [];
+    throw error;
+  }
 }
 
 /** Whether `%RETRY%a_b`, of the group `a_b`, also holds the retries of a group `a` that pops `b`. */
