@@ -16,7 +16,7 @@ export interface Registry {
 export interface AbsentSet {
   readonly cluster: string;
   readonly name: string;
-  /** Of its last master if that is known, or else of another member. */
+  /** The address of the set's last master if that is known, or else of another member. */
   readonly address: string;
   /** The addresses of the slaves that are still registered. */
   readonly slaves: readonly string[];

@@ -14,7 +14,7 @@ export class RecentMessages {
   windowsMs: ReadonlyMap<string, number> = new Map();
   /** By topic, for a table that was loaded: see `Window.sinceOffset`. */
   sinceOffsets: ReadonlyMap<string, number> = new Map();
-  /** Of the hashes. If producers knew it, they could crowd another topic's entries out of their bucket. */
+  /** If producers knew the seed of the hashes, they could crowd another topic's entries out of their bucket. */
   seed = randomInt(2 ** 31);
   readonly saved = new SavedTable();
   repeatCount = 0;

@@ -28,7 +28,7 @@ export type SavedWindow = readonly [topic: string, lengthMs: number, sinceOffset
 
 /** What the entries stand for. */
 export interface Coverage {
-  /** Of the hashes. */
+  /** The seed of the hashes. */
   readonly seed: number;
   /** The entries cover the log before this offset. */
   readonly endOffset: number;

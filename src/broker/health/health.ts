@@ -116,7 +116,11 @@ export class Health {
       lite: parts.lite,
       isCopy,
       topicWatch: new TopicWatch({
-        ...parts,
+        clock,
+        settings,
+        store: parts.store,
+        topics: parts.topics,
+        statistics: parts.statistics,
         refusesAll: () => this.obstacle !== undefined || !isWritable(settings().brokerPermission),
       }),
       proxyWatch: new ProxyWatch({ clock, settings, proxies: () => connectedProxies(parts) }),

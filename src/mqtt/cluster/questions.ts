@@ -85,7 +85,7 @@ export type OwnedKey = `session ${string}` | `share ${string}`;
 /** "seeks" means that the master is looking for it too, and gets it unless a third one has it. */
 export type Ownership = "has" | "seeks" | "none";
 
-/** Of two sessions or shares with one key, the one that connected last stays, or else the one with the higher rank. */
+/** Between two sessions or shares with one key, the one that connected last stays, or else the one with the higher rank. */
 export type RankedKey = readonly [
   key: OwnedKey,
   rank: number,

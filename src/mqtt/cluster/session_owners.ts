@@ -109,7 +109,7 @@ export class SessionOwners {
     return encodeHashes(hashes);
   }
 
-  /** Of two masters that search at once, the one with the lower name goes first. */
+  /** When two masters search at once, the one with the lower name goes first. */
   ownershipOf(key: OwnedKey, asker: string): Ownership {
     if (this.isHere(key)) return "has";
     const searches = this.#searches.get(key);

@@ -63,7 +63,7 @@ export class EscapeRoutes {
     return [...targets.slice(first), ...targets.slice(0, first)];
   }
 
-  /** The same target for the same key, as long as it is listed and accepts messages. */
+  /** A key keeps its target for as long as that is listed and accepts messages. */
   stickyTarget(targets: readonly EscapeTarget[], affinityKey: string): EscapeTarget | undefined {
     if (targets.length === 0) return undefined;
     const chosen = this.#chosen.get(affinityKey);
