@@ -4,6 +4,7 @@ import { Buffer } from "node:buffer";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
+import { OPEN_ACCESS } from "../../src/access/access.ts";
 import { Quotas } from "../../src/access/quotas/quotas.ts";
 import { listenAmqp } from "../../src/amqp/port/server.ts";
 import { systemClock } from "../../src/base/loop/system_clock.ts";
@@ -25,7 +26,7 @@ function brokerWith(...pairs: string[]): Operations {
     settings: () => settings,
     clock: systemClock,
     protocols: new Map(),
-    access: {},
+    access: OPEN_ACCESS,
     quotas: new Quotas(systemClock),
     address: () => "",
   };

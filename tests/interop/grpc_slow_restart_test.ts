@@ -20,8 +20,8 @@ const MESSAGE_COUNT = 240;
 const KEY_COUNT = 8;
 const OUTAGE_MS = 6000;
 const LEASE_MS = 20_000;
-/** Each names a topic and its group. The client works through a FIFO response in one thread. */
-const WORK_MS = { NORMAL: 600, FIFO: 100 };
+/** Each names a topic and its group. The client has four threads, also for the message groups of FIFO. */
+const WORK_MS = { NORMAL: 600, FIFO: 800 };
 const TYPES = Object.keys(WORK_MS) as (keyof typeof WORK_MS)[];
 
 let startPush: StartDriver;
