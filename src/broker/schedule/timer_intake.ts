@@ -7,6 +7,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
+import { Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import type { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { UnitMagic } from "../../store/timer/timer_unit.ts";
@@ -63,6 +64,7 @@ interface Arrival {
   /** The message's TIMER_OUT_MS. */
   readonly slotMs: number;
   readonly bornMs: number;
+  readonly isRolled: boolean;
   readonly isRecall?: boolean;
 }
 
@@ -209,7 +211,8 @@ export class TimerIntake {
       else logger.warn("ignoring a recall: the message is already due");
       return true;
     }
-    return this.#put(message, isReplayed && this.#areReplayedCounted);
+    // A replay meets a rolled message once for each of its copies, and delivers only one.
+    return this.#put(message, isReplayed && (this.#areReplayedCounted || message.isRolled));
   }
 
   /** Undefined for a message that must be skipped. @throws I/O errors */
@@ -233,6 +236,7 @@ export class TimerIntake {
       slotMs: dueTimeOf(message),
       bornMs: message.record.bornTimestampMs,
       isRecall: message.deletes !== undefined,
+      isRolled: message.properties.has(Property.TIMER_ROLL_TIMES),
     };
   }
 
