@@ -9,6 +9,14 @@ import { MemoryBroker, memoryBrokerConfig } from "../harness/memory_broker.ts";
 import { bodyBytes } from "../harness/memory_connection.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
 
+/** Where rmq departs from Apache on purpose, so that a consumer neither misses messages nor stands still. */
+const DEPARTURES = new Map([
+  // A new group gets the end of an empty queue.
+  ["query offset queueId=1", /^0 offset=0$/],
+  // A subscription by tag that is newer than the last heartbeat is served.
+  ["pull consumerGroup=s sysFlag=0 subVersion=6", /^0 .* nextBeginOffset=32 .* T\/0@31=m31\*0$/],
+]);
+
 describe("responses match Apache's", () => {
   const recorded = new Map(Object.entries(answers));
   const former = new Map<string, Record<string, string>>();
@@ -30,7 +38,9 @@ describe("responses match Apache's", () => {
       const response = (await broker.ask(request))!;
       const answer = { code: response.code, fields: response.fields ?? {}, body: bodyBytes(response) };
       former.set(name, answer.fields);
-      assert.equal(shown(answer), recorded.get(name));
+      const departure = DEPARTURES.get(name);
+      if (departure === undefined) assert.equal(shown(answer), recorded.get(name));
+      else assert.match(shown(answer), departure);
     });
   }
 });

@@ -50,7 +50,7 @@ describe("tables beyond a frame", () => {
 
   async function consume(group: string, topic: string, readQueueNums: number) {
     await putGroup(broker, groupConfig(group));
-    await putTopic(broker, topicConfig(topic, { readQueueNums }));
+    await putTopic(broker, topicConfig(topic, { readQueueNums, writeQueueNums: readQueueNums }));
     await writeOffset(broker, { group, topic, queueId: 0, offset: 0 });
   }
 

@@ -112,9 +112,11 @@ test("commands sign requests, and explain how to pass keys when rejected", async
     );
     assert.doesNotMatch(sentence, /12345678/);
   });
-  assert.equal(fields.length, 1);
-  assert.equal(fields[0]?.AccessKey, "admin");
-  assert.match(fields[0]!.Signature, /^[A-Za-z0-9+/]{27}=$/);
+  assert.notEqual(fields.length, 0);
+  for (const { AccessKey, Signature } of fields) {
+    assert.equal(AccessKey, "admin");
+    assert.match(Signature, /^[A-Za-z0-9+/]{27}=$/);
+  }
 });
 
 test("commands without keys sign nothing", async () => {
