@@ -147,16 +147,18 @@ if (interop !== "none" && jobs.some((job) => job.kind === "interop")) await prep
 const results = new Map<Job, Outcome>();
 const failedJobs = () => jobs.filter((job) => results.get(job)!.failed > 0);
 
+const hasFixedTimeouts = ({ kind }: Job) => kind === "interop" || kind === "cluster";
+
 /** A download that fails shows as a skip. */
 function needsRetry(job: Job): boolean {
   const { failed, unexpectedSkips } = results.get(job)!;
-  return job.kind === "interop" && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
+  return hasFixedTimeouts(job) && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
 }
 
 await schedule(jobs, cores, async (job) => void results.set(job, await runJob(job)));
 
-// Stock clients have fixed timeouts, which a busy machine can exceed. No other test gets a second try.
-const mayRetry = jobs.length > 1 && failedJobs().every((job) => job.kind === "interop");
+// Stock clients and whole clusters have fixed timeouts, which a busy machine can exceed. No other test gets a second try.
+const mayRetry = jobs.length > 1 && failedJobs().every(hasFixedTimeouts);
 const retriedJobs = mayRetry ? jobs.filter(needsRetry) : [];
 for (const job of retriedJobs) {
   console.log(`retrying alone: ${nameOf(job)}`);

@@ -5,7 +5,7 @@ import { dirname, join, relative } from "node:path";
 import { isCore } from "./core.ts";
 
 /** Estimated cores that a file of each kind keeps busy. Kinds start in this order, the longest first. */
-const CORES = { interop: 0.4, servers: 0.3, simulation: 0.65, unit: 0.5 };
+const CORES = { cluster: 0.8, interop: 0.4, servers: 0.3, simulation: 0.65, unit: 0.5 };
 type Kind = keyof typeof CORES;
 
 /** Test files that run in one process. */
@@ -77,7 +77,11 @@ function testFiles(path: string): string[] {
     .flatMap((name) => testFiles(join(path, name)));
 }
 
+/** These files run a dozen servers, whose elections and handshakes time out on a small share of a core. */
+const WHOLE_CLUSTERS = /^tests\/(production\/(?!coverage)|failover\/.*\/(everything|deployment)_test)/;
+
 function kindOf(file: string, source: string): Kind {
+  if (WHOLE_CLUSTERS.test(file)) return "cluster";
   if (/^tests\/(interop|examples)\//.test(file)) return "interop";
   // Tests of protocols, and those with real servers or child processes, mostly wait.
   if (/^tests\/(amqp|grpc|proxy)\//.test(file)) return "servers";
@@ -91,7 +95,7 @@ const WITH_PROCESSES = /from ".*(\/set_steps\.ts|\/two_sets\.ts|interop\/|child_
 
 /** Whether a file needs Java, kills servers, or runs a campaign of crashes, random input or measurements. */
 function isSlow({ path, source, kind }: TestFile): boolean {
-  return kind === "interop" || CAMPAIGNS.test(path) || WITH_PROCESSES.test(source);
+  return kind === "interop" || kind === "cluster" || CAMPAIGNS.test(path) || WITH_PROCESSES.test(source);
 }
 
 /** Starts the jobs in order, each as soon as it fits on the cores. */
