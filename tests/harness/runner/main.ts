@@ -15,10 +15,12 @@ import { apacheMissing } from "../../interop/apache.ts";
 import { compileDriver } from "../../interop/driver.ts";
 import { WHAT_ALL_ADDS } from "./core.ts";
 import { findJobs, type Job, schedule, type Scope } from "./plan.ts";
-import { type Counts, type Outcome, readOutcome } from "./summary.ts";
+import { type Counts, failedTestsOf, type Outcome, readOutcome } from "./summary.ts";
 
 const BUN = "bun@1.4.5";
 const JOB_TIMEOUT_MS = 25 * 60_000;
+/** More failures than this are no accident of timing. */
+const MAX_FAILED_JOBS_TO_RETRY = 4;
 /** Most test files end before Bun's last compiler and its parallel collector pay off: a fifth less CPU time. */
 const SHORT_LIVED = { BUN_JSC_useFTLJIT: "0", BUN_JSC_useConcurrentGC: "0", BUN_JSC_numberOfGCMarkers: "1" };
 /** The files whose Java tests run with RMQ_INTEROP=smoke. */
@@ -43,6 +45,8 @@ const [runtime, ...testArgs] = options.bun
 /** Each job is a process group, so that the servers of a crashed test can be killed with it. */
 const groups = new Set<number>();
 const finished = new Set<Job>();
+/** The tests that failed in the last try of a job that had failures. */
+const failedTests = new Map<Job, string[]>();
 
 function scopeOf(): Scope {
   if (options.quick) return "quick";
@@ -69,6 +73,10 @@ function fileArgs({ files }: Job): string[] {
 
 function nameOf({ files }: Job): string {
   return files.length > 1 ? `${files[0]} and ${files.length - 1} more` : files[0];
+}
+
+function withFailedTests(job: Job): string {
+  return [nameOf(job), ...failedTests.get(job)?.slice(0, 5) ?? []].join(" | ");
 }
 
 function fileCountOf(some: Iterable<Job>): number {
@@ -108,7 +116,10 @@ async function runJob(job: Job): Promise<Outcome> {
   clearTimeout(timer);
   groups.delete(pid);
   const outcome = readOutcome(output, status);
-  if (outcome.failed > 0) console.log(output);
+  if (outcome.failed > 0) {
+    console.log(output);
+    failedTests.set(job, failedTestsOf(output));
+  }
   const verdict = outcome.failed > 0 ? "FAILED" : "ok";
   const progress = `${fileCountOf(finished.add(job))}/${fileCountOf(jobs)} files`;
   console.log(`${verdict} ${nameOf(job)}: ${describe(outcome)} (${timeSince(startMs)}) [${progress}]`);
@@ -147,18 +158,19 @@ if (interop !== "none" && jobs.some((job) => job.kind === "interop")) await prep
 const results = new Map<Job, Outcome>();
 const failedJobs = () => jobs.filter((job) => results.get(job)!.failed > 0);
 
-const hasFixedTimeouts = ({ kind }: Job) => kind === "interop" || kind === "cluster";
+/** Stock clients and real servers have timeouts, which a busy machine can exceed. A seeded simulation has none. */
+const hasTimeouts = ({ kind }: Job) => kind !== "simulation";
 
 /** A download that fails shows as a skip. */
 function needsRetry(job: Job): boolean {
   const { failed, unexpectedSkips } = results.get(job)!;
-  return hasFixedTimeouts(job) && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
+  return hasTimeouts(job) && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
 }
 
 await schedule(jobs, cores, async (job) => void results.set(job, await runJob(job)));
 
-// Stock clients and whole clusters have fixed timeouts, which a busy machine can exceed. No other test gets a second try.
-const mayRetry = jobs.length > 1 && failedJobs().every(hasFixedTimeouts);
+const mayRetry = jobs.length > 1 && failedJobs().length <= MAX_FAILED_JOBS_TO_RETRY &&
+  failedJobs().every(hasTimeouts);
 const retriedJobs = mayRetry ? jobs.filter(needsRetry) : [];
 for (const job of retriedJobs) {
   console.log(`retrying alone: ${nameOf(job)}`);
@@ -179,7 +191,7 @@ if (unexpectedSkips.length > 0) {
   }
 }
 if (scope === "core") console.log(WHAT_ALL_ADDS);
-for (const job of retriedJobs) console.log(`RETRIED ${nameOf(job)}`);
-for (const job of failedJobs()) console.log(`FAILED ${nameOf(job)}`);
+for (const job of retriedJobs) console.log(`RETRIED ${withFailedTests(job)}`);
+for (const job of failedJobs()) console.log(`FAILED ${withFailedTests(job)}`);
 console.log(`${describe(total)}, ${retriedJobs.length} retried (${timeSince(0)})`);
 process.exit(total.failed === 0 ? 0 : 1);

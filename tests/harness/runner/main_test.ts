@@ -18,7 +18,7 @@ const IMPORTS = `
   import { teardown } from ${JSON.stringify(pathOf("../teardown.ts"))};
 `;
 
-/** @param files sources by name; they count as interop tests, which get a second try */
+/** @param files sources by name */
 function runSuite(files: Record<string, string>, ...options: string[]) {
   const root = mkdtempSync(join(tmpdir(), "rmq-runner-"));
   try {
@@ -77,7 +77,7 @@ test("a retry shows in the closing count, and a teardown that fails is a failure
     "stuck_test.ts": `teardown(() => { throw new Error("the server does not stop"); });`,
   });
   assert.match(lastLine, /^1 passed, 1 failed, 0 skipped, 2 retried /, stdout);
-  assert.match(stdout, /^RETRIED tests\/interop\/flaky_test.ts$/m);
+  assert.match(stdout, /^RETRIED tests\/interop\/flaky_test.ts \| passes the second time$/m);
 });
 
 test("with --strict, a file whose installation failed gets a second try", () => {

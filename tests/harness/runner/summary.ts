@@ -19,7 +19,13 @@ const UNNAMED = "a test that the runtime does not name, such as one in a skipped
 
 /** A result line of Deno, then of Bun. The group is the test's name. */
 const PASSED = [/^ *(.*) \.\.\. ok \(.*\)$/gm, /^\(pass\) (.*?)(?: \[[\d.]+m?s\])?$/gm];
+const FAILED = [/^ *(.*) \.\.\. FAILED \(.*\)$/gm, /^\(fail\) (.*?)(?: \[[\d.]+m?s\])?$/gm];
 const SKIPPED = [/^ *(.*) \.\.\. ignored \(.*\)$/gm, /^\((?:skip|todo)\) (.*?)(?: \[[\d.]+m?s\])?$/gm];
+
+/** The names of the failed tests, which Bun lists twice. */
+export function failedTestsOf(output: string): string[] {
+  return [...new Set(namesIn(output, FAILED))];
+}
 
 /** A process that prints no summary, or whose status is not 0, counts as at least one failure. */
 export function readOutcome(output: string, status: number | null): Outcome {

@@ -31,7 +31,7 @@ export const TOPIC_CASES: Cases = {
   async "topic show"(t) {
     const { groups, brokers } = await t.query("topic show shop-orders");
     assert.deepEqual([groups, pluck(brokers, "broker")], [["shop-audit", "shop-billing"], t.sets]);
-    assert.equal((await t.query("topic show shop-sensors")).mqttSessions, t.isTeam ? null : t.sets.length);
+    assert.equal((await t.query("topic show shop-sensors")).mqttSessions, t.sets.length);
     await t.findsNothing("topic show shop-nothing", /does not exist/);
   },
 
