@@ -61,6 +61,8 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
 
   // The store and the tables, which must agree with each other before anything else opens.
   const { store, topics, markRecovered } = await openStoreAndTopics(context);
+  // Only its role tells a member of a controlled set which files it may delete early.
+  if (options.join !== undefined) store.limitForcedDeletion(() => 0);
   const groups = openGroups(context);
   const notes = openReplicaNotes(context, store);
   const { resets, deletedTopics } = notes;

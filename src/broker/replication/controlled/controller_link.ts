@@ -16,7 +16,7 @@ import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import { type LogEnd, logEndOf } from "../../../log_shipping/controlled/epochs.ts";
 import type { OtherMembers } from "./candidacy.ts";
-import type { Peer, Peers } from "./disk_watch.ts";
+import type { InSyncPeers, Peer, Peers } from "./disk_watch.ts";
 import type { PeerClient } from "./log_follower.ts";
 import { type HeartbeatClient, Heartbeats } from "./heartbeats.ts";
 import { Identity } from "./identity.ts";
@@ -141,12 +141,14 @@ export class ControllerLink implements OtherMembers, Peers {
     return new Map(await Promise.all(ends));
   }
 
-  async inSyncPeers(): Promise<Peer[]> {
+  async inSyncPeers(): Promise<InSyncPeers> {
     const members = (await this.#otherMembers()).filter(({ inSync, alive }) => inSync && alive);
     const peers = members.map(({ brokerId: id, brokerAddress }) =>
       this.#diskAt(brokerAddress).then((disk) => [{ id, ...disk }], () => [])
     );
-    return (await Promise.all(peers)).flat();
+    const answering = (await Promise.all(peers)).flat();
+    const ids = members.map(({ brokerId }) => brokerId);
+    return { answering, silentIds: ids.filter((id) => !answering.some((peer) => peer.id === id)) };
   }
 
   handOver(brokerId: number, resignedEpoch: number): Promise<unknown> {

@@ -20,9 +20,17 @@ export interface Peer {
   readonly hasRoom: boolean;
 }
 
+/** The other in-sync members that are alive. One that changes its role is silent for a moment. */
+export interface InSyncPeers {
+  readonly answering: Peer[];
+  readonly silentIds: number[];
+}
+
+const NO_PEERS: InSyncPeers = { answering: [], silentIds: [] };
+
 export interface Peers {
-  /** The other in-sync members that answer. Rejects if no controller says who they are. */
-  inSyncPeers(): Promise<Peer[]>;
+  /** Rejects if no controller says who they are. */
+  inSyncPeers(): Promise<InSyncPeers>;
   /** Has an in-sync member elected, unless the set has left this epoch. */
   resignTo(id: number, epoch: number): Promise<unknown>;
 }
@@ -72,11 +80,14 @@ export class DiskWatch {
     if (trouble === undefined || !isLasting) return undefined;
     try {
       const isAlone = role.inSync?.known.members.length === 1;
-      const peers = isAlone ? [] : await this.#peers.inSyncPeers();
-      const [best] = peers.sort((a, b) => a.fitness - b.fitness);
-      const keeper = peers.find(({ hasRoom }) => hasRoom);
+      const { answering, silentIds } = isAlone ? NO_PEERS : await this.#peers.inSyncPeers();
+      const [best] = answering.toSorted((a, b) => a.fitness - b.fitness);
+      const keeper = answering.find(({ hasRoom }) => hasRoom);
       const isMaster = role.inSync?.confirmation.isOver === false;
       const hasSuccessor = isMaster && best !== undefined && best.fitness < this.fitness;
+      if (!hasSuccessor && keeper === undefined && silentIds.length > 0) {
+        return `${trouble}; member ${silentIds[0]} has not said whether it has room`;
+      }
       this.hasNoRelief = !hasSuccessor && keeper === undefined;
       if (!hasSuccessor) {
         if (keeper === undefined) return undefined;

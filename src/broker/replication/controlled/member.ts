@@ -129,7 +129,7 @@ export class SetMember {
   async resign(beforeElection: () => Promise<unknown>): Promise<void> {
     const { inSync, masterEpoch } = this.#role;
     if (inSync === undefined || inSync.known.members.length === 1) return;
-    const [best] = (await this.#link.inSyncPeers()).sort((a, b) => a.fitness - b.fitness);
+    const [best] = (await this.#link.inSyncPeers()).answering.sort((a, b) => a.fitness - b.fitness);
     if (best === undefined) return;
     await beforeElection();
     await this.#link.resignTo(best.id, masterEpoch!);

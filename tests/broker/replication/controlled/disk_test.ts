@@ -52,7 +52,7 @@ test(
     const { members: [one, , three], settled, send, epochCache } = steps;
     const disks = await startWithBacklog(steps);
     disks[1].usedPercent = 87;
-    disks[0].usedPercent = 92;
+    disks[0].usedPercent = 96;
     await eventually(() => steps.record()!.master === 3 && steps.record()!.inSync.includes(2));
     // The full member counts as in sync until there is something that it can't copy.
     assert.equal((await send(three, "after")).code, ResponseCode.SUCCESS);
@@ -132,6 +132,7 @@ for (const [kind, leave] of Object.entries(WITHOUT_OFFSET)) {
       await steps.elect(2);
       await steps.settled(2, [1, 2]);
       disks[0].usedPercent = 87;
+      await eventually(async () => await logStartOf(one) >= 2 * FILE_BYTES);
       await eventually(async () => /member 2 has room/.test(String((await epochCache(one)).problem)));
       assert.deepEqual([await logStartOf(one), await logStartOf(two)], [2 * FILE_BYTES, 0]);
     }),
