@@ -6,17 +6,20 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { MessageStore } from "../../store/message_store.ts";
+import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
+import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import { LogReader, offsetBefore, type ReadLog } from "./log_reader.ts";
 import type { RecentMessages } from "./recent_messages.ts";
+import { type LogRange, type QueuedLog, topicRanges } from "./topic_ranges.ts";
 import type { Windows } from "./windows.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-/** Less of the log is read sooner than searched for the windows' start. */
+/** Less of the log is read sooner than searched for the windows' records. */
 const SEARCHED_FROM_BYTES = 16 << 20;
 
 export interface FillOptions {
-  store: ReadLog & Pick<MessageStore, "maxPhysicalOffset">;
+  store: ReadLog & QueuedLog & Pick<MessageStore, "maxPhysicalOffset">;
   clock: Clock;
   recent: RecentMessages;
   windows: Windows;
@@ -61,20 +64,15 @@ export class WindowFill {
   }
 
   async #read(endOffset: number): Promise<void> {
-    const { store, clock, recent } = this.#options;
+    const { store, recent } = this.#options;
+    const isWanted = () => !this.#isStopped;
     try {
-      const longestMs = [...recent.windowsMs.values()].reduce((a, b) => Math.max(a, b));
-      // A saved table may be far older than the windows.
-      if (recent.coveredOffset === undefined || endOffset - recent.coveredOffset > SEARCHED_FROM_BYTES) {
-        const windowsStart = offsetBefore(store, clock.nowMs() - longestMs);
-        recent.coveredOffset = Math.max(recent.coveredOffset ?? 0, windowsStart);
-      }
-      while (recent.coveredOffset < endOffset && !this.#isStopped) {
-        recent.coveredOffset = await this.#reader.read(
-          recent.coveredOffset,
-          endOffset,
-          () => !this.#isStopped,
-        );
+      for (const { start, end } of this.#rangesBefore(endOffset)) {
+        recent.coveredOffset = Math.max(recent.coveredOffset ?? 0, start);
+        while (recent.coveredOffset < end && isWanted()) {
+          recent.coveredOffset = await this.#reader.read(recent.coveredOffset, end, isWanted);
+        }
+        if (!isWanted()) return;
       }
     } catch (error) {
       logger.error(
@@ -84,5 +82,18 @@ export class WindowFill {
       );
       recent.coveredOffset = endOffset;
     }
+  }
+
+  /** The parts of the log that may hold records that the table lacks. @throws I/O errors */
+  #rangesBefore(end: number): Iterable<LogRange> {
+    const { store, clock, recent: { coveredOffset, windowsMs } } = this.#options;
+    if (coveredOffset !== undefined && end - coveredOffset <= SEARCHED_FROM_BYTES) {
+      return [{ start: coveredOffset, end }];
+    }
+    // A saved table may be far older than the windows.
+    const longestMs = [...windowsMs.values()].reduce((a, b) => Math.max(a, b));
+    const start = Math.max(coveredOffset ?? 0, offsetBefore(store, clock.nowMs() - longestMs));
+    if (end - start <= SEARCHED_FROM_BYTES) return [{ start, end }];
+    return topicRanges(store, [...windowsMs.keys(), TIMER_TOPIC, SCHEDULE_TOPIC], { start, end });
   }
 }

@@ -3,9 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RecentMessages } from "../../../src/broker/dedup/recent_messages.ts";
+import { topicRanges } from "../../../src/broker/dedup/topic_ranges.ts";
 import { adminPeer } from "../../../src/requests/ask.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
+import { MessageStore } from "../../../src/store/message_store.ts";
 import { newBrokerSet } from "../../harness/broker_set.ts";
 import { brokerTest, type ConfiguredBroker } from "../../harness/configured_broker.ts";
 import { STORE } from "../../harness/memory_broker.ts";
@@ -108,6 +110,70 @@ brokerTest("after a kill, only the log after the saved table is read", [], async
   });
   assert.deepEqual(await sendLarge(broker, ...keys.slice(1), "g", "h", "i"), firsts.slice(1));
   assert.equal(fault.hits, 0);
+});
+
+/** First tries of each kind, between 20 MB of another topic. @returns a function that repeats them */
+async function sendAmongOthers(broker: ConfiguredBroker) {
+  await createTopic(broker.admin);
+  await createTopic(broker.admin, "U", {});
+  const sendings = [
+    keyed("first", "a"),
+    keyed("other queue", "b", { header: { queueId: "1" } }),
+    keyed("timed", "c", { properties: { TIMER_DELAY_SEC: "600" } }),
+    keyed("delayed", "d", { properties: { DELAY: "18" } }),
+    keyed("large", "x".repeat(700_000)),
+    keyed("last", "e"),
+  ];
+  const firsts: unknown[] = [];
+  for (const sending of sendings) {
+    firsts.push((await broker.send(sending)).fields);
+    for (let count = 0; count < 4; count++) await broker.send({ topic: "U", body: "u".repeat(900_000) });
+  }
+  await broker.stop();
+  broker.files.remove(`${SAVED}/0`);
+  return async () => {
+    for (const [at, sending] of sendings.entries()) {
+      assert.deepEqual((await broker.send(sending)).fields, firsts[at]);
+    }
+  };
+}
+
+brokerTest("without a saved table, the messages of other topics are not read", [], async (broker) => {
+  const repeatAll = await sendAmongOthers(broker);
+  const { readLog } = MessageStore.prototype;
+  let readBytes = 0;
+  MessageStore.prototype.readLog = function (...given) {
+    readBytes += given[3];
+    return readLog.apply(this, given);
+  };
+  try {
+    await broker.start();
+    await repeatAll();
+  } finally {
+    MessageStore.prototype.readLog = readLog;
+  }
+  assert.ok(readBytes > 700_000 && readBytes < 2 << 20, `${readBytes} bytes`);
+});
+
+test("where queues lag or are damaged, the rest of the log is read", () => {
+  const MB = 1 << 20;
+  const rangesOf = (starts: (number | undefined)[]) => {
+    const log = {
+      dispatchedOffset: 90 * MB,
+      queueIdsOf: () => [0],
+      maxOffset: () => starts.length,
+      offsetByTime: () => 0,
+      placeInOrder: (_topic: string, _queueId: number, at: number) =>
+        starts[at] === undefined ? undefined : { physicalOffset: starts[at] * MB, size: MB },
+    };
+    return Array.from(
+      topicRanges(log, ["T"], { start: 5 * MB, end: 100 * MB }),
+      ({ start, end }) => `${start / MB}-${end / MB}`,
+    );
+  };
+  assert.deepEqual(rangesOf([1, 10, 20, 30, 40]), ["10-11", "20-21", "30-31", "40-41", "90-100"]);
+  assert.deepEqual(rangesOf([1, 10, 20, undefined, 40]), ["10-11", "11-100"]);
+  assert.deepEqual(rangesOf([1, 10, undefined, 30, 40]), ["5-100"]);
 });
 
 for (const position of [0, 40, 200, 400]) {
