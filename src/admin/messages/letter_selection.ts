@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Selects dead letters by id and time. It reads what it selects, and can hand that out in pages. */
 import {
+  letterIdHashOf,
+  type LetterPlaces,
+  MAX_LETTER_IDS,
   type SettledLetterList,
   type SettledLetters,
   settledLettersRequest,
@@ -29,7 +32,7 @@ export class Settlements {
 
   /** Undefined if the broker is Apache's or an older rmq, which keep none. */
   static async of(broker: Broker, consumerGroup: string): Promise<Settlements | undefined> {
-    const fields = settledLettersRequest.encode({ consumerGroup });
+    const fields = settledLettersRequest.encode({ consumerGroup, idHashes: undefined });
     const list = await tryJson<SettledLetterList>(broker, RequestCode.LIST_SETTLED_LETTERS, fields);
     return list && new Settlements(list.ranges);
   }
@@ -183,36 +186,62 @@ async function* clusterLetters(
 
 /**
  * Looks the chosen ids up in the brokers' indexes. These may be off, and lack the ids that letters had before, so
- * the queues are searched unless every id is found.
+ * unless every id is found, the brokers are asked to search their letters.
  */
 export async function withPlaces(
   sources: readonly LetterSource[],
   { group, ids = [] }: LetterChoice,
 ): Promise<readonly LetterSource[]> {
+  if (ids.length === 0) return sources;
   const missing = new Set(ids);
-  const found: LetterSource[] = [];
-  for (const source of ids.length === 0 ? [] : sources) {
-    const places = new Map<string, Place>();
-    let isWhole = true;
-    for (const key of new Set(ids)) {
-      const query = {
-        topic: dlqTopicOf(group),
-        key,
-        isUniqueKey: true,
-        maxCount: MAX_INDEX_HITS,
-        ...ALL_TIME,
-      };
-      const hits = await findMessages(source.broker, query).catch(() => undefined);
-      isWhole = hits !== undefined && hits.length < MAX_INDEX_HITS;
-      if (!isWhole) break;
-      if (hits!.length > 0) missing.delete(key);
-      for (const { queueId, queueOffset } of hits!) {
-        places.set(`${queueId}/${queueOffset}`, { queueId, queueOffset });
-      }
-    }
-    found.push(isWhole ? { ...source, places: [...places.values()] } : source);
+  const indexed = [];
+  for (const { broker } of sources) {
+    indexed.push(await indexedPlaces(broker, group, new Set(ids), (id) => missing.delete(id)));
   }
-  return ids.length > 0 && missing.size === 0 ? found : sources;
+  const found: LetterSource[] = [];
+  for (const [at, source] of sources.entries()) {
+    const places = (missing.size === 0 ? indexed[at] : undefined) ??
+      await searchedPlaces(source.broker, group, ids);
+    found.push({ ...source, places });
+  }
+  return found;
+}
+
+/** Undefined if the broker may have more. */
+async function indexedPlaces(
+  broker: Broker,
+  group: string,
+  ids: ReadonlySet<string>,
+  onFound: (id: string) => void,
+): Promise<Place[] | undefined> {
+  const places: Place[] = [];
+  for (const key of ids) {
+    const query = { topic: dlqTopicOf(group), key, isUniqueKey: true, maxCount: MAX_INDEX_HITS, ...ALL_TIME };
+    const hits = await findMessages(broker, query).catch(() => undefined);
+    if (hits === undefined || hits.length >= MAX_INDEX_HITS) return undefined;
+    if (hits.length > 0) onFound(key);
+    places.push(...hits.map(({ queueId, queueOffset }) => ({ queueId, queueOffset })));
+  }
+  return places;
+}
+
+/** Undefined if the broker is Apache's or an older rmq, or fails. Reading its queues then shows the failure. */
+async function searchedPlaces(
+  broker: Broker,
+  consumerGroup: string,
+  ids: readonly string[],
+): Promise<Place[] | undefined> {
+  let places: Place[] = [];
+  for (let at = 0; at < ids.length;) {
+    const idHashes = ids.slice(at, at + MAX_LETTER_IDS).map(letterIdHashOf).join();
+    const fields = settledLettersRequest.encode({ consumerGroup, idHashes });
+    const found = await tryJson<LetterPlaces>(broker, RequestCode.LIST_SETTLED_LETTERS, fields)
+      .catch(() => undefined);
+    if (found?.places === undefined) return undefined;
+    places = places.concat(found.places);
+    if (!found.isUnfinished) at += MAX_LETTER_IDS;
+  }
+  return places;
 }
 
 /**
@@ -259,7 +288,7 @@ interface LetterQueue {
 /** An index outlives a deleted topic, so its hits are read again from the queue. */
 async function* readPlaces({ broker, topic, queueId }: LetterQueue, places: readonly Place[]) {
   const offsets = places.filter((place) => place.queueId === queueId).map(({ queueOffset }) => queueOffset);
-  for (const offset of offsets.sort((a, b) => a - b)) {
+  for (const offset of new Set(offsets.sort((a, b) => a - b))) {
     const { messages } = await pull(broker, { topic, queueId, offset, maxCount: 1 });
     yield* messages.filter(({ queueOffset }) => queueOffset === offset);
   }

@@ -31,6 +31,9 @@ import { byName } from "../names.ts";
 import { consumeStats } from "../../requests/offsets.ts";
 import { groupsOfTopic, topicConfigs } from "../../requests/topics.ts";
 
+/** After its start, a broker reads all waiting messages once. That may take it several requests. */
+const MAX_SEARCHES = 3;
+
 export interface Located {
   readonly broker: string;
   /** The record that `whereabouts.named` or else `whereabouts.place` points to. */
@@ -129,9 +132,18 @@ export async function waitingMessages(
 ): Promise<LocatedList> {
   const answers = await cluster.each(await brokersWith(cluster, query.topic, choice), async (broker) => {
     const fields = waitingRequest.encode(query);
-    const list = await tryJson<WhereaboutsList>(broker, RequestCode.LIST_WAITING_MESSAGES, fields);
-    if (list !== undefined) return await withMessages(broker, list);
-    throw new Error(`Apache and older versions of rmq can't list ${query.state} messages`);
+    const search = () => tryJson<WhereaboutsList>(broker, RequestCode.LIST_WAITING_MESSAGES, fields);
+    let list = await search();
+    for (let count = 1; list?.isUnfinished && count < MAX_SEARCHES; count++) list = await search();
+    if (list === undefined) {
+      throw new Error(`Apache and older versions of rmq can't list ${query.state} messages`);
+    }
+    if (list.isUnfinished) {
+      const error =
+        `its search ran out of time, so earlier ${query.state} messages may be missing; try again`;
+      cluster.fail({ peer: broker.name, address: broker.address, error });
+    }
+    return await withMessages(broker, list);
   });
   const timeOf = ({ whereabouts, message }: Located) => whereabouts.dueMs ?? message.bornTimestampMs;
   const messages = answers.flatMap(([, { messages }]) => messages).sort((a, b) => timeOf(a) - timeOf(b));

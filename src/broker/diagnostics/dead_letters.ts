@@ -9,9 +9,12 @@ import { onTopic } from "../../access/access.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import {
+  type LetterPlaces,
+  MAX_LETTER_IDS,
   MAX_LETTERS_SETTLED,
   type SettledLetterList,
   type SettledLetters,
+  type SettledLettersRequest,
   type SettleRequest,
   type SettleResult,
 } from "../../protocol/bodies/decisions.ts";
@@ -49,11 +52,14 @@ export function letterCounts(
 export const OF_LETTERS = "";
 
 export async function settledLetters(
-  { store, decisions }: Diagnostics,
-  { consumerGroup }: { consumerGroup: string },
-): Promise<SettledLetterList> {
-  await decisions.update();
+  { store, decisions, letterIds }: Diagnostics,
+  { consumerGroup, idHashes }: SettledLettersRequest,
+): Promise<SettledLetterList | LetterPlaces> {
   const topic = dlqTopicOf(consumerGroup);
+  if (idHashes !== undefined) {
+    return await letterIds.find(topic, numbersOf("idHashes", idHashes, MAX_LETTER_IDS));
+  }
+  await decisions.update();
   const ranges: SettledLetters[] = [];
   for (const queueId of store.queueIdsOf(topic).toSorted((a, b) => a - b)) {
     const settled = decisions.of({ topic, group: OF_LETTERS, queueId });
@@ -81,7 +87,7 @@ export function settleLetters(
   const { consumerGroup: group, queueId, dryRun } = request;
   const action = ACTIONS.get(request.action);
   if (action === undefined) throw refused(`the action must be one of ${[...ACTIONS.keys()].join(", ")}`);
-  const offsets = offsetsOf(request.offsets);
+  const offsets = numbersOf("offsets", request.offsets, MAX_LETTERS_SETTLED);
   const mayPublish = () => diagnostics.allows(asked, [onTopic(request.topic, "Pub")]);
   const resender = new Resender(diagnostics, request, mayPublish);
   return diagnostics.decisions.inTurn(async () => {
@@ -112,12 +118,12 @@ export function settleLetters(
 }
 
 /** @throws ResponseError */
-function offsetsOf(text: string): Set<number> {
-  const items = text.split(",", MAX_LETTERS_SETTLED + 1);
-  if (items.length <= MAX_LETTERS_SETTLED && items.every((item) => /^\d{1,15}$/.test(item))) {
+function numbersOf(field: string, text: string, maxCount: number): Set<number> {
+  const items = text.split(",", maxCount + 1);
+  if (items.length <= maxCount && items.every((item) => /^\d{1,15}$/.test(item))) {
     return new Set(items.map(Number));
   }
-  throw refused(`offsets must be 1 to ${MAX_LETTERS_SETTLED} numbers, separated by commas`);
+  throw refused(`${field} must be 1 to ${maxCount} numbers, separated by commas`);
 }
 
 /** @returns the topic of the copy, if there is one @throws Error with the reason for the operator */

@@ -37,7 +37,7 @@ export class DelayedCounts {
   /** The spans, by queue id. */
   readonly #spans = new Map<number, Span[]>();
   readonly #counts = new Map<string, number>();
-  #updating: Promise<void> | undefined;
+  #updating: Promise<boolean> | undefined;
 
   constructor(options: DelayedCountsOptions) {
     this.#options = options;
@@ -59,18 +59,19 @@ export class DelayedCounts {
     );
   }
 
-  /** Rejects with read errors. */
-  update(): Promise<void> {
+  /** Rejects with read errors. @returns whether all messages are read */
+  update(): Promise<boolean> {
     this.#updating ??= this.#update().finally(() => {
       this.#updating = undefined;
     });
     return this.#updating;
   }
 
-  async #update(): Promise<void> {
+  async #update(): Promise<boolean> {
     const { clock, store, delay } = this.#options;
     const endMs = clock.monotonicMs() + MAX_READ_MS;
     const slices = new Slices(clock);
+    let isWhole = true;
     for (const { level, offset, maxOffset } of delay.progress()) {
       const queueId = level - 1;
       const spans = this.#spans.get(queueId) ?? [];
@@ -82,7 +83,9 @@ export class DelayedCounts {
         next = await this.#read(spans, queueId, next);
         if (slices.isOver) await slices.pause();
       }
+      isWhole &&= next >= maxOffset;
     }
+    return isWhole;
   }
 
   /** @returns the offset to read next */

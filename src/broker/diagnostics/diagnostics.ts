@@ -17,6 +17,7 @@ import type { Statistics } from "../stats/statistics.ts";
 import type { TransactionService } from "../transactions/open.ts";
 import type { Decisions, DecisionsOptions } from "./decisions.ts";
 import type { DelayedCounts, DelayedCountsOptions } from "./delayed_counts.ts";
+import type { LetterIds } from "./letter_ids.ts";
 import type { Standstills, StandstillsOptions } from "./standstills.ts";
 
 export type DiagnosticsParts =
@@ -41,5 +42,6 @@ export type DiagnosticsParts =
 export type Diagnostics = DiagnosticsParts & {
   readonly decisions: Decisions;
   readonly delayedCounts: DelayedCounts;
+  readonly letterIds: LetterIds;
   readonly standstills: Standstills;
 };

@@ -91,9 +91,9 @@ class Locating {
     const near = hit.group === undefined
       ? { fromMs: storedMs - TIME_MARGIN_MS }
       : { toMs: storedMs + TIME_MARGIN_MS, maxFound: 1 };
-    let originals = await find([origin], near);
+    let originals = hit.group !== undefined && this.#copies.knows(origin) ? [] : await find([origin], near);
     if (hit.group !== undefined && !originals.some((one) => one.physicalOffset < physicalOffset)) {
-      originals = await find([origin]);
+      originals = await this.#copies.find([origin], messageId, 0);
     }
     return [...waiting, ...originals].sort((a, b) => a.physicalOffset - b.physicalOffset);
   }

@@ -2,6 +2,7 @@
 import { Decisions } from "./decisions.ts";
 import { DelayedCounts } from "./delayed_counts.ts";
 import type { Diagnostics, DiagnosticsParts } from "./diagnostics.ts";
+import { LetterIds } from "./letter_ids.ts";
 import { Standstills } from "./standstills.ts";
 
 export function openDiagnostics(parts: DiagnosticsParts): Diagnostics {
@@ -30,5 +31,6 @@ export function openDiagnostics(parts: DiagnosticsParts): Diagnostics {
     standstills: new Standstills(parts),
     decisions: new Decisions(parts),
     delayedCounts: new DelayedCounts(parts),
+    letterIds: new LetterIds(parts),
   };
 }

@@ -51,20 +51,42 @@ export interface SearchRange {
 
 /** The newest records of a topic that have this key or message id, oldest first. */
 export async function tracesByKey(
+  diagnostics: Diagnostics,
+  topic: string,
+  key: string,
+  range: SearchRange = {},
+): Promise<Trace[]> {
+  return (await searchKey(diagnostics, topic, key, range)).traces;
+}
+
+interface KeySearch {
+  readonly traces: Trace[];
+  /** From this offset of the log on, no record is missing. */
+  readonly fromOffset: number;
+  readonly largestBytes: number;
+}
+
+async function searchKey(
   { store, settings }: Diagnostics,
   topic: string,
   key: string,
-  { fromMs = 0, toMs = Number.MAX_SAFE_INTEGER, maxFound = settings().indexQueryMaxCount }: SearchRange = {},
-): Promise<Trace[]> {
+  { fromMs = 0, toMs = Number.MAX_SAFE_INTEGER, maxFound = settings().indexQueryMaxCount }: SearchRange,
+): Promise<KeySearch> {
   const { records } = await store.queryByKey(topic, key, maxFound, fromMs, toMs);
+  const all = decodeRecords(records).map(traceOf);
   // The index holds only hashes, and outlives a deleted topic.
-  return decodeRecords(records).map(traceOf).filter((
+  const traces = all.filter((
     { messageId, propertyMap, queueId, queueOffset, physicalOffset },
   ) =>
     (messageId === key || (propertyMap.get(Property.KEYS) ?? "").split(" ").includes(key)) &&
     queueOffset < store.maxOffset(topic, queueId) &&
     (store.queueEntry(topic, queueId, queueOffset)?.physicalOffset ?? physicalOffset) === physicalOffset
   );
+  return {
+    traces,
+    fromOffset: all.length < maxFound ? 0 : all[0]?.physicalOffset ?? 0,
+    largestBytes: Math.max(1, ...records.map(({ length }) => length)),
+  };
 }
 
 /** The records of a message in the given topics, in the order of the log. */
@@ -84,18 +106,29 @@ export async function tracesById(
   return traces.sort((a, b) => a.physicalOffset - b.physicalOffset);
 }
 
+/** The limits of a second search in a topic. The count suffices for 64 hits with 16 retries each. */
+const MAX_KEYED_COUNT = 2048;
+const MAX_KEYED_BYTES = 64 << 20;
+
 /**
- * Finds the copies of the messages that have one key. A search in a topic with a long retention reads from every
- * segment. Copies have their original's keys, so one search by that key serves all hits.
+ * Finds the originals and copies of the messages that have one key. A search in a topic with a long retention
+ * reads from every segment. Copies have their original's keys, so one search by that key serves all hits.
  */
 export class CopySearch {
   readonly #diagnostics: Diagnostics;
   readonly #key: string | undefined;
-  readonly #byTopic = new Map<string, Trace[]>();
+  readonly #byTopic = new Map<string, KeySearch>();
+  /** The topics that were searched a second time, for more records. */
+  readonly #widened = new Set<string>();
 
   constructor(diagnostics: Diagnostics, key: string | undefined) {
     this.#diagnostics = diagnostics;
     this.#key = key;
+  }
+
+  /** Whether `find` needs no search in this topic. */
+  knows(topic: string): boolean {
+    return this.#byTopic.get(topic)?.fromOffset === 0;
   }
 
   /** Like `tracesById`, but may leave out the records before `fromOffset` in the log. */
@@ -113,9 +146,13 @@ export class CopySearch {
   /** Undefined if some from `fromOffset` on may be missing. */
   async #withKey(topic: string, fromOffset: number): Promise<Trace[] | undefined> {
     if (this.#key === undefined) return undefined;
-    const traces = this.#byTopic.get(topic) ?? await tracesByKey(this.#diagnostics, topic, this.#key);
-    this.#byTopic.set(topic, traces);
-    const isWhole = traces.length < this.#diagnostics.settings().indexQueryMaxCount;
-    return isWhole || traces[0].physicalOffset <= fromOffset ? traces : undefined;
+    let found = this.#byTopic.get(topic) ?? await searchKey(this.#diagnostics, topic, this.#key, {});
+    const maxFound = Math.min(MAX_KEYED_COUNT, Math.floor(MAX_KEYED_BYTES / found.largestBytes));
+    if (found.fromOffset > fromOffset && maxFound > found.traces.length && !this.#widened.has(topic)) {
+      this.#widened.add(topic);
+      found = await searchKey(this.#diagnostics, topic, this.#key, { maxFound });
+    }
+    this.#byTopic.set(topic, found);
+    return found.fromOffset <= fromOffset ? found.traces : undefined;
   }
 }

@@ -74,6 +74,7 @@ class Search {
   readonly #endMs: number;
   readonly #found: Whereabouts[] = [];
   #isCut = false;
+  #isUnfinished = false;
   /** The due time from which no message can get into the list. */
   #latestMs = Infinity;
 
@@ -89,7 +90,7 @@ class Search {
     await this.#findDelayed();
     await this.#findTimed();
     this.#keepSoonest();
-    return { messages: this.#found, isCut: this.#isCut };
+    return this.#result();
   }
 
   async undecided(): Promise<WhereaboutsList> {
@@ -101,12 +102,24 @@ class Search {
       if (this.#found.length === this.#maxCount) return { messages: this.#found, isCut: true };
       this.#found.push(waitingWhereabouts(this.#diagnostics, trace, []));
     }
-    return { messages: this.#found, isCut: this.#isCut };
+    return this.#result();
+  }
+
+  #result(): WhereaboutsList {
+    const isUnfinished = this.#isUnfinished;
+    return { messages: this.#found, isCut: this.#isCut || isUnfinished, isUnfinished };
+  }
+
+  /** Call only if there is more to search. */
+  #givesUp(): boolean {
+    const isOver = this.#diagnostics.clock.monotonicMs() > this.#endMs;
+    this.#isUnfinished ||= isOver;
+    return isOver;
   }
 
   async #findDelayed(): Promise<void> {
     const { store, delayedCounts } = this.#diagnostics;
-    await delayedCounts.update();
+    this.#isUnfinished = !await delayedCounts.update();
     // Each level is in the order of its due times.
     for (const { queueId, offset } of delayedCounts.firstPlacesOf(this.#topic, this.#maxCount + 1)) {
       const record = await messageAt(store, SCHEDULE_TOPIC, queueId, offset);
@@ -115,7 +128,7 @@ class Search {
     }
   }
 
-  /** The wheel has its messages in the order of their due times. The others are in the order of their sends. */
+  /** Messages that are not in the wheel yet, and all on a slave, are read in the order of their sends. */
   async #findTimed(): Promise<void> {
     const { store, timers } = this.#diagnostics;
     const { wheelEndOffset } = timers;
@@ -128,21 +141,14 @@ class Search {
   }
 
   async #findInWheel(): Promise<void> {
-    const { store, timers, clock, settings } = this.#diagnostics;
-    const topicHash = javaHashCode(this.#topic);
-    const { timerPrecisionMs } = settings();
-    for (const unit of timers.unitsInWheel()) {
-      if (unit !== undefined && unit.slotTimeMs + timerPrecisionMs >= this.#latestMs) return;
-      if (unit?.topicHash === topicHash) {
-        const record = await store.fetchMessage(unit.physicalOffset, unit.messageBytes);
-        if (record?.topic === TIMER_TOPIC) await this.#addTimed(traceOf(record));
-      }
+    const { store, timers, settings } = this.#diagnostics;
+    const beforeMs = () => this.#latestMs - settings().timerPrecisionMs;
+    for (const unit of timers.unitsInWheel(javaHashCode(this.#topic), beforeMs)) {
+      const record = unit && await store.fetchMessage(unit.physicalOffset, unit.messageBytes);
+      if (record?.topic === TIMER_TOPIC) await this.#addTimed(traceOf(record));
       if (!this.#slices.isOver) continue;
       await this.#slices.pause();
-      if (clock.monotonicMs() > this.#endMs) {
-        this.#isCut = true;
-        return;
-      }
+      if (this.#givesUp()) return;
     }
   }
 
@@ -172,12 +178,9 @@ class Search {
 
   /** The records of the wanted topic in a queue where messages wait. @param nextFrom skips what is done */
   async *#read(waitsIn: string, end: number, nextFrom: (offset: number) => number): AsyncGenerator<Trace> {
-    const { store, clock } = this.#diagnostics;
+    const { store } = this.#diagnostics;
     for (let offset = nextFrom(store.minOffset(waitsIn, 0)); offset < end;) {
-      if (clock.monotonicMs() > this.#endMs) {
-        this.#isCut = true;
-        return;
-      }
+      if (this.#givesUp()) return;
       const { records, nextBeginOffset } = await store.getMessages(waitsIn, 0, offset, {
         maxCount: READ_COUNT,
       });

@@ -17,6 +17,7 @@ import type { PlaceWatch } from "../state/unreadable_places.ts";
 import type { MessageCopier } from "./copier.ts";
 import { beganAfter, type ClockSetback } from "./clock_setback.ts";
 import type { MessageReader } from "./message_reader.ts";
+import { RolledCopies } from "./rolled_copies.ts";
 import { deliveredCopy, recordKeyOf, rolledCopy, type TimedMessage, tombstoneOf } from "./timer_copy.ts";
 import type { TimerMetrics } from "./timer_metrics.ts";
 
@@ -123,8 +124,7 @@ export class TimerDelivery {
   async #deliverSlot(timeMs: number, slices: Slices, part: "ALL" | "SPANS" = "ALL"): Promise<boolean> {
     const { pending, metrics } = this.#options;
     const recalls = new Recalls();
-    // At intake, the wheel's time may have lagged by almost two slots.
-    const rolledCopies = new RolledCopies(this.#options.rollWindowMs() - 2 * pending.precisionMs);
+    const rolledCopies = new RolledCopies(this.#options.rollWindowMs(), pending.precisionMs);
     const marks = await this.#walk(timeMs, recalls, slices);
     if (marks === undefined) {
       await this.#rebuild();
@@ -157,12 +157,12 @@ export class TimerDelivery {
 
   /** @returns the position of each piece, newest first; undefined if the chain is broken */
   async #walk(timeMs: number, recalls: Recalls, slices: Slices): Promise<number[] | undefined> {
-    const { pending } = this.#options;
+    const { pending, reader, rollWindowMs } = this.#options;
     const marks: number[] = [];
+    const deletes: TimerUnit[] = [];
     let position = pending.slot(timeMs)?.lastPosition ?? -1;
     while (position >= pending.minPosition) {
       marks.push(position);
-      const deletes: TimerUnit[] = [];
       let count = 0;
       let next = -1;
       const isWhole = walkBack(pending, position, timeMs, (_, unit) => {
@@ -171,8 +171,13 @@ export class TimerDelivery {
         return ++count < PIECE_UNITS;
       });
       if (!isWhole) return undefined;
-      for (const unit of deletes) recalls.add(await this.#options.reader.read(unit));
       position = next;
+      if (slices.isOver) await slices.pause();
+    }
+    const rolledRecalls = new RolledCopies(rollWindowMs(), pending.precisionMs);
+    for (const unit of deletes.reverse()) {
+      const recall = await reader.read(unit);
+      if (recall !== undefined) recalls.add(recall, rolledRecalls.isDuplicate(recall) ? 0 : 1);
       if (slices.isOver) await slices.pause();
     }
     return marks;
@@ -313,12 +318,13 @@ function unitAt(pending: PendingTimers, position: number, slotTimeMs: number): T
 class Recalls {
   #keys = new Map<string, { topic: string; recallCount: number; offsets: Set<number> }>();
 
-  add(message: TimedMessage | undefined): void {
-    if (message?.deletes === undefined || message.realTopic === undefined) return;
+  /** @param count 0 for a further copy of a rolled recall, which the intake has not counted */
+  add(message: TimedMessage, count: number): void {
+    if (message.deletes === undefined || message.realTopic === undefined) return;
     const key = `${message.realTopic} ${message.deletes}`;
     const known = this.#keys.get(key);
-    if (known !== undefined) known.recallCount++;
-    else this.#keys.set(key, { topic: message.realTopic, recallCount: 1, offsets: new Set() });
+    if (known !== undefined) known.recallCount += count;
+    else this.#keys.set(key, { topic: message.realTopic, recallCount: count, offsets: new Set() });
   }
 
   /** A key may or may not include the topic. [RMQ buildDeleteKey, appendTopicForTimerDeleteKey] */
@@ -337,33 +343,5 @@ class Recalls {
     for (const { topic, recallCount, offsets } of this.#keys.values()) {
       yield [topic, recallCount - offsets.size];
     }
-  }
-}
-
-/**
- * Detects duplicates of rolled messages. Normally a slot holds only the latest copy, but after a rebuild it
- * can also hold the original, and the later copies must then be dropped.
- */
-class RolledCopies {
-  #rounds = new Map<string, number>();
-  #aheadMs: number;
-
-  /** @param aheadMs a message stored more than this long before its due time may have been rolled */
-  constructor(aheadMs: number) {
-    this.#aheadMs = aheadMs;
-  }
-
-  /** Whether an earlier roll of the message was already seen. */
-  isDuplicate({ realTopic, properties, record }: TimedMessage): boolean {
-    const due = properties.get(Property.TIMER_OUT_MS);
-    const isEarly = Number(due) - record.storeTimestampMs > this.#aheadMs;
-    const uniqueKey = properties.get(Property.UNIQ_KEY);
-    if (uniqueKey === undefined || !(isEarly || this.#rounds.size > 0)) return false;
-    // Producers that reuse a message object send different messages with the same key.
-    const key = [realTopic, uniqueKey, due, record.bornTimestampMs, record.bodyCrc].join(" ");
-    const rounds = Number(properties.get(Property.TIMER_ROLL_TIMES) ?? 0);
-    const before = this.#rounds.get(key);
-    if (isEarly && before === undefined) this.#rounds.set(key, rounds);
-    return before !== undefined && rounds > before;
   }
 }

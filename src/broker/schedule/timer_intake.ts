@@ -7,13 +7,13 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
-import { Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import type { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { UnitMagic } from "../../store/timer/timer_unit.ts";
 import type { MessageCopier } from "./copier.ts";
 import { entryPlace, type PlaceWatch, recordPlace } from "../state/unreadable_places.ts";
 import type { MessagePlace, MessageReader } from "./message_reader.ts";
+import { RolledCopies } from "./rolled_copies.ts";
 import { deliveredCopy, dueTimeOf, type TimedMessage, timedMessage } from "./timer_copy.ts";
 import type { TimerHistory } from "./timer_history.ts";
 import type { TimerMetrics } from "./timer_metrics.ts";
@@ -64,7 +64,8 @@ interface Arrival {
   /** The message's TIMER_OUT_MS. */
   readonly slotMs: number;
   readonly bornMs: number;
-  readonly isRolled: boolean;
+  /** Whether a recount has met an earlier roll of the message. Only one of them is delivered. */
+  readonly isDuplicate: boolean;
   readonly isRecall?: boolean;
 }
 
@@ -80,8 +81,8 @@ export class TimerIntake {
   #isBlocked = false;
   /** Incremented by `restart` to invalidate work in progress. */
   #restartCount = 0;
-  /** Whether the counts by topic include the messages that are replayed. */
-  #areReplayedCounted = true;
+  /** Set while the counts by topic lack the messages that are replayed. */
+  #recount: RolledCopies | undefined;
   takenCount = 0;
 
   /** The end of the timer queue at startup. */
@@ -96,9 +97,9 @@ export class TimerIntake {
 
   /** A new master fills an empty wheel, and the counts that it has copied may be old. */
   #recountIfEmpty(): void {
-    const { pending, metrics } = this.#options;
-    this.#areReplayedCounted = pending.count !== 0;
-    if (!this.#areReplayedCounted) metrics.replace(new Map());
+    const { pending, metrics, rollWindowMs } = this.#options;
+    this.#recount = pending.count === 0 ? new RolledCopies(rollWindowMs(), pending.precisionMs) : undefined;
+    if (this.#recount !== undefined) metrics.replace(new Map());
   }
 
   /**
@@ -185,6 +186,7 @@ export class TimerIntake {
     if (this.#late.length > 0 && !await this.#deliverLate()) return false;
     if (restartCount !== this.#restartCount) return true;
     pending.passQueue(this.#nextOffset);
+    if (this.#nextOffset >= pending.masterQueueOffset) this.#recount = undefined;
     if (failure !== undefined) throw failure;
     if (pending.isFull) await pending.flush();
     return hasTaken && this.#nextOffset < store.maxOffset(TIMER_TOPIC, 0);
@@ -211,8 +213,7 @@ export class TimerIntake {
       else logger.warn("ignoring a recall: the message is already due");
       return true;
     }
-    // A replay meets a rolled message once for each of its copies, and delivers only one.
-    return this.#put(message, isReplayed && (this.#areReplayedCounted || message.isRolled));
+    return this.#put(message, isReplayed && (this.#recount === undefined || message.isDuplicate));
   }
 
   /** Undefined for a message that must be skipped. @throws I/O errors */
@@ -236,7 +237,7 @@ export class TimerIntake {
       slotMs: dueTimeOf(message),
       bornMs: message.record.bornTimestampMs,
       isRecall: message.deletes !== undefined,
-      isRolled: message.properties.has(Property.TIMER_ROLL_TIMES),
+      isDuplicate: this.#recount?.isDuplicate(message) ?? false,
     };
   }
 
@@ -266,9 +267,8 @@ export class TimerIntake {
     let { slotTimeMs, magic } = placeInWheel(dueMs, writeTimeMs, rollWindowMs, precisionMs);
     if (message.isRecall) magic |= UnitMagic.DELETE;
     const topicHash = javaHashCode(topic);
-    if (!pending.put({ physicalOffset, messageBytes, slotTimeMs, magic, writeTimeMs, topicHash })) {
-      return false;
-    }
+    const put = { physicalOffset, messageBytes, slotTimeMs, magic, writeTimeMs, topicHash };
+    if (!pending.put(put, dueMs)) return false;
     this.takenCount++;
     if (!wasCounted) metrics.add(topic, message.isRecall ? -1 : 1);
     metrics.onTaken(topic, dueMs - message.bornMs);

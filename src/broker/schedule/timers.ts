@@ -204,13 +204,11 @@ export class Timers {
     return this.#wheel?.pending.queueOffset ?? 0;
   }
 
-  /** See `PendingTimers.units`. A message is never due before its slot. Empty on a slave. */
-  *unitsInWheel(): Generator<TimerUnit | undefined> {
+  /** See `PendingTimers.unitsOf`. Empty on a slave. */
+  *unitsInWheel(topicHash: number, beforeMs: () => number): Generator<TimerUnit | undefined> {
     const wheel = this.#wheel;
     if (wheel === undefined) return;
-    const { clock, slotCount = WHEEL_SLOTS } = this.#options;
-    // The roll window is at most half of the wheel.
-    for (const unit of wheel.pending.units(clock.nowMs() + slotCount / 2 * wheel.pending.precisionMs)) {
+    for (const unit of wheel.pending.unitsOf(topicHash, beforeMs)) {
       yield unit;
       if (wheel.isStopped) return;
     }

@@ -3,7 +3,8 @@
  * SKIP_MESSAGE, SETTLE_DEAD_LETTERS and LIST_SETTLED_LETTERS, only in rmq: an operator's decisions about single
  * messages. The responses are JSON.
  */
-import { bool, header, type HeaderOf, int, long, text, withDefault } from "../header.ts";
+import { crc32 } from "node:zlib";
+import { bool, header, type HeaderOf, int, long, optional, text, withDefault } from "../header.ts";
 
 export const skipRequest = header({
   consumerGroup: text,
@@ -50,7 +51,25 @@ export interface SettleResult {
   readonly letters: readonly { offset: number; topic?: string | undefined; error?: string }[];
 }
 
-export const settledLettersRequest = header({ consumerGroup: text });
+export const MAX_LETTER_IDS = 128;
+
+export const settledLettersRequest = header({
+  consumerGroup: text,
+  /** Values of `letterIdHashOf`, separated by commas. With them, the response is `LetterPlaces`. */
+  idHashes: optional(text),
+});
+export type SettledLettersRequest = HeaderOf<typeof settledLettersRequest>;
+
+export function letterIdHashOf(id: string): number {
+  return crc32(id);
+}
+
+/** The letters, settled or not, that may have the ids. */
+export interface LetterPlaces {
+  readonly places: readonly { queueId: number; queueOffset: number }[];
+  /** The broker is still reading its letters; ask again. */
+  readonly isUnfinished: boolean;
+}
 
 /** Consecutive dead letters that were settled together. */
 export interface SettledLetters {

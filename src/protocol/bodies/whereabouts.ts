@@ -111,6 +111,8 @@ export interface WhereaboutsList {
   readonly messages: readonly Whereabouts[];
   /** There may be more. */
   readonly isCut: boolean;
+  /** The search ran out of time, so messages that belong before the listed ones may be missing. */
+  readonly isUnfinished?: boolean;
 }
 
 export const MAX_WAITING_LISTED = 1000;

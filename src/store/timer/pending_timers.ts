@@ -19,6 +19,7 @@ import { TimerCheckpoint, type TimerCheckpointValues } from "./timer_checkpoint.
 import { TimerLog } from "./timer_log.ts";
 import { type TimerUnit, UNIT_BYTES, UnitMagic } from "./timer_unit.ts";
 import { isEmptied, type Slot, TimerWheel } from "./timer_wheel.ts";
+import { TopicUnits } from "./topic_units.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -28,7 +29,6 @@ const EARLIEST_MS = Date.UTC(2014, 0);
 const MAX_DIRTY_SLOTS = 50_000;
 /** A timer log up to this size is replayed in full at startup; a longer one only after the checkpoint. */
 const MAX_COMPARED_BYTES = 4 << 20;
-const SLOTS_PER_STEP = 4096;
 const SNAPSHOT = /^timerwheel\.[0-9]+$/;
 
 export interface PendingTimersOptions {
@@ -53,6 +53,7 @@ export class PendingTimers {
   #checkpoint: TimerCheckpoint;
   #log!: TimerLog;
   #wheel!: TimerWheel;
+  #topicUnits!: TopicUnits;
   #readTimeMs: number;
   #queueOffset: number;
   #masterQueueOffset: number;
@@ -167,9 +168,10 @@ export class PendingTimers {
 
   /**
    * Adds a message to its slot. @throws I/O errors; nothing is added then
+   * @param dueMs later than the slot if the message must be rolled
    * @returns false while the slot holds undelivered messages for another time
    */
-  put(put: TimerPut): boolean {
+  put(put: TimerPut, dueMs = put.slotTimeMs): boolean {
     const { slotTimeMs } = put;
     const occupant = this.#wheel.occupant(slotTimeMs);
     const isOther = occupant !== undefined && occupant.timeMs !== slotTimeMs;
@@ -187,6 +189,7 @@ export class PendingTimers {
       topicHash,
     };
     const position = this.#log.append(unit);
+    this.#topicUnits.add(position, unit, dueMs);
     const step = stepOf(put);
     this.#wheel.put({
       timeMs: slotTimeMs,
@@ -272,22 +275,14 @@ export class PendingTimers {
     return unit !== undefined && this.#momentOf(unit.slotTimeMs) === slotTimeMs ? unit : undefined;
   }
 
-  /**
-   * The units of the undelivered slots before `beforeMs`, slot by slot. Between two steps, the files may change.
-   * Yields undefined in long stretches of empty slots, where a caller may pause. @throws I/O errors
-   */
-  *units(beforeMs: number): Generator<TimerUnit | undefined> {
-    for (let fromMs = this.#readTimeMs; fromMs < beforeMs;) {
-      const endMs = Math.min(beforeMs, fromMs + SLOTS_PER_STEP * this.precisionMs);
-      const timeMs = this.#wheel.next(fromMs, endMs);
-      fromMs = timeMs === undefined ? endMs : timeMs + this.precisionMs;
-      const slot = timeMs === undefined ? undefined : this.slot(timeMs);
-      if (slot === undefined) yield undefined;
-      for (let position = slot?.lastPosition ?? -1; slot !== undefined && position >= slot.firstPosition;) {
-        const unit = this.unit(position, slot.timeMs);
-        yield unit;
-        position = unit?.previousPosition ?? -1;
-      }
+  /** The undelivered units among those of `TopicUnits.find`. Between two steps, the files may change. */
+  *unitsOf(topicHash: number, beforeMs: () => number): Generator<TimerUnit | undefined> {
+    const topicUnits = this.#topicUnits;
+    for (const placed of topicUnits.find(topicHash, this.#readTimeMs, beforeMs)) {
+      const slot = placed && this.slot(this.#momentOf(placed.unit.slotTimeMs));
+      // After the clock was set back, a slot is used a second time.
+      yield slot !== undefined && placed!.position >= slot.firstPosition ? placed!.unit : undefined;
+      if (topicUnits !== this.#topicUnits) return;
     }
   }
 
@@ -367,6 +362,7 @@ export class PendingTimers {
    * Deletes timer log files whose messages have expired. Concurrent calls share one run. @throws I/O errors
    */
   deleteBefore(minPhysicalOffset: number): Promise<void> {
+    this.#topicUnits.dropBefore(this.#readTimeMs);
     this.#deleting ??= this.#log.deleteBefore(minPhysicalOffset)
       .finally(() => {
         this.#deleting = undefined;
@@ -473,7 +469,7 @@ export class PendingTimers {
     if (end < logFlushPosition) return `the timer log ends at ${end}, and not at ${logFlushPosition}`;
     if (from >= 0) this.#isDirty = true;
     this.#known = { position: from < 0 ? end : from, end, fromMs: this.#readTimeMs };
-    return this.#countSlots(wheel, minPosition, end);
+    return this.#countSlots(wheel, log);
   }
 
   /** Applies a unit that the wheel may lack. @returns whether the unit is pending */
@@ -511,10 +507,12 @@ export class PendingTimers {
     return nowMs < EARLIEST_MS ? 2 * EARLIEST_MS : nowMs + wheel.slotCount * this.precisionMs;
   }
 
-  #countSlots(wheel: TimerWheel, logStart: number, logEnd: number): string | undefined {
+  #countSlots(wheel: TimerWheel, log: TimerLog): string | undefined {
+    const { minPosition: logStart, endPosition: logEnd } = log;
     const latestMs = this.#latestMs(wheel);
     let problem: string | undefined;
     let earliestMs = Infinity;
+    let pendingPosition = logEnd;
     this.#count = 0;
     wheel.scan((slot) => {
       if (isEmptied(slot)) return;
@@ -530,8 +528,10 @@ export class PendingTimers {
         }
         this.#count += count;
         earliestMs = Math.min(earliestMs, timeMs);
+        pendingPosition = Math.min(pendingPosition, firstPosition);
       }
     });
+    this.#topicUnits = new TopicUnits(log, pendingPosition);
     // Skip the time in which nothing is due.
     const quietMs = Math.min(earliestMs, this.#momentOf(this.#options.nowMs()));
     if (problem === undefined) this.#readTimeMs = Math.max(this.#readTimeMs, quietMs);
@@ -559,6 +559,7 @@ export class PendingTimers {
     if (files.problem !== undefined) throw new StoreCorruptError(this.#options.storeDirectory, files.problem);
     this.#log = files.log!;
     this.#wheel = files.wheel!;
+    this.#topicUnits = new TopicUnits(this.#log, this.#log.endPosition);
     // The files whose sync failed are gone.
     this.#syncFailure = undefined;
     // Log only on success: failures are retried every second.

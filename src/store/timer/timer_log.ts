@@ -13,7 +13,8 @@ import { StoreCorruptError } from "../types.ts";
 import { BLANK_BYTES, BLANK_MAGIC, readUnit, type TimerUnit, UNIT_BYTES, writeUnit } from "./timer_unit.ts";
 
 const MAX_OPEN_FILES = 16;
-const WRITE_BYTES = UNIT_BYTES * 1024;
+export const BLOCK_UNITS = 1024;
+const WRITE_BYTES = UNIT_BYTES * BLOCK_UNITS;
 /** Read size: a compromise between clustered and scattered units. */
 const PAGE_BYTES = 4096;
 
@@ -21,6 +22,11 @@ export interface TimerLogOptions {
   directory: string;
   fileBytes: number;
   files: Files;
+}
+
+export interface PlacedUnit {
+  readonly position: number;
+  readonly unit: TimerUnit;
 }
 
 export class TimerLog {
@@ -147,6 +153,22 @@ export class TimerLog {
       if (at + UNIT_BYTES > this.#pageBytes) return undefined;
     }
     return readUnit(this.#page, at, position);
+  }
+
+  /** The valid ones among up to `BLOCK_UNITS` units of one file. @throws I/O errors */
+  readBlock(start: number, end: number): { units: PlacedUnit[]; nextPosition: number } {
+    this.write();
+    if (start < this.minPosition) return { units: [], nextPosition: this.minPosition };
+    const block = Buffer.allocUnsafe(
+      Math.min(WRITE_BYTES, end - start, this.#segments.bytesToFileEnd(start)),
+    );
+    const bytes = this.#segments.read(block, start);
+    const units: PlacedUnit[] = [];
+    for (let at = 0; at + UNIT_BYTES <= bytes; at += UNIT_BYTES) {
+      const unit = readUnit(block, at, start + at);
+      if (unit !== undefined) units.push({ position: start + at, unit });
+    }
+    return { units, nextPosition: start + block.length };
   }
 
   nextFileStart(position: number): number {

@@ -65,17 +65,25 @@ export const SEARCH_JOBS: readonly Job[] = [
   {
     name: "scheduled",
     operation: `list the ${LISTED} soonest timed messages`,
-    unit: "later ones",
+    unit: "later ones, and sooner ones of another topic",
     size: 600_000,
-    shortSize: 3000,
+    // The timer log is searched in stretches of 1024 units.
+    shortSize: 10_240,
     async prepare(site, size) {
-      const peer = (await site.startBroker(TABLES, LARGE_INDEX))();
-      const dueIn = (seconds: number, index: number) => ({
-        topic: TOPIC,
+      const peer = (await site.startBroker({ ...TABLES, topics: 2 }, LARGE_INDEX))();
+      const dueIn = (seconds: number, index: number, topic = TOPIC) => ({
+        topic,
         properties: { UNIQ_KEY: idAt(index), TIMER_DELAY_SEC: String(seconds) },
       });
-      await sendMany(peer, size, (index) => dueIn(86_400 + index % 3600, index));
-      await sendMany(peer, LISTED + 1, (index) => dueIn(600 + index, size + index));
+      await sendMany(
+        peer,
+        size,
+        (index) =>
+          index % 2 === 0
+            ? dueIn(86_400 + index % 3600, index)
+            : dueIn(1800 + index % 600, index, topicAt(1)),
+      );
+      await sendMany(peer, LISTED + 1, (index) => dueIn(3600 + index, size + index));
       await settle(site, peer, "timerOffsetBehind", (count) => count === 0);
       return async () => {
         const fields = { topic: TOPIC, state: "scheduled", maxCount: String(LISTED) };
@@ -91,14 +99,17 @@ export const SEARCH_JOBS: readonly Job[] = [
   },
   {
     name: "letters",
-    operation: `select a dead letter by its id, and ${LISTED} by their time`,
+    operation: `select dead letters by a known and an unknown id, and ${LISTED} by their time`,
     unit: "dead letters",
     size: 100_000,
     shortSize: 1000,
     async prepare(site, size) {
       const select = await withLetters(site, size);
       const fromMs = site.clock.nowMs();
+      // The first search for an id that the index lacks reads every letter.
+      await select({ group: GROUP, ids: ["unknown"] });
       return async () => {
+        assert.deepEqual(await select({ group: GROUP, ids: ["unknown"] }), []);
         assert.deepEqual(await select({ group: GROUP, ids: [idAt(size - 1)] }), [idAt(size - 1)]);
         assert.equal((await select({ group: GROUP, fromMs })).length, LISTED);
         return 1;

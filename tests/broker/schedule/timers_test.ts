@@ -270,6 +270,46 @@ for (const [when, ms] of [["while", 1000], ["after", 1900]] as const) {
   });
 }
 
+for (const hasExpired of [false, true]) {
+  const originals = hasExpired ? "have expired" : "are still there";
+  test(`a new wheel counts rolled messages and recalls once if their originals ${originals}`, async () => {
+    await broker.close();
+    const hours = Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";");
+    const pairs = [
+      `fileReservedTime=${hasExpired ? 1 : 72}`,
+      `deleteWhen=${hours}`,
+      "timerRollWindowSlot=1500",
+      "mappedFileSizeCommitLog=65536",
+      "maxMessageSize=40000",
+      "recallMessageEnable=true",
+    ];
+    const passMinutes = async (count: number) => {
+      for (let minute = 0; minute < count; minute++) {
+        broker.clock.advance(60_000);
+        await turns(20);
+      }
+    };
+    await start({ clock: new ManualClock(START_MS), pairs });
+    for (const topic of ["T", "U"]) broker.createTopic(topic);
+    for (const body of ["a", "b"]) await sendAt(100 * 60_000, body);
+    const { recallHandle } = (await send({ TIMER_DELIVER_MS: START_MS + 100 * 60_000 }, "c")).fields!;
+    const fields = { producerGroup: "pg", topic: "T", recallHandle };
+    await broker.connection.ask(broker.dispatch, { code: RequestCode.RECALL_MESSAGE, fields });
+    for (let count = 0; count < 2; count++) await broker.send({ topic: "U", body: "x".repeat(40_000) });
+    await passMinutes(80);
+    assert.equal(broker.store.minOffset(TIMER, 0) > 0, hasExpired);
+    const { files, clock } = broker;
+    await broker.close();
+    files.remove("/store/timerwheel");
+    await start({ files, clock: new ManualClock(clock.nowMs()), pairs });
+    await passMinutes(1);
+    assert.equal(broker.timers.metrics()!.countOf("T"), 2);
+    await passMinutes(20);
+    assert.deepEqual(await broker.bodies("T"), ["a", "b"]);
+    assert.equal(broker.timers.metrics()!.countOf("T"), 0);
+  });
+}
+
 test("a message sent for two distant times is delivered at both", async () => {
   await broker.close();
   const pairs = ["timerRollWindowSlot=6", "timerPrecisionMs=100"];
